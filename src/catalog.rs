@@ -106,7 +106,10 @@ mod tests {
         let options = [BTreeMap::new(), BTreeMap::from([("version".to_string(), "2".to_string())])];
         let kinds = KINDS.iter().chain(AUTH_KINDS);
         let backends = kinds.flat_map(move |kind| options.clone().map(|options| find(kind, &options)));
-        backends.flatten().flat_map(Backend::endpoints).filter(|endpoint| endpoint.verb(Operation::Update).is_some())
+        backends
+            .flatten()
+            .flat_map(Backend::endpoints)
+            .filter(|endpoint| endpoint.find_handler(Operation::Update).is_some())
     }
 
     /// Sends a write with the required fields. The field `name` gets `value`, or is left out. Returns whether the write

@@ -18,7 +18,7 @@ pub fn unsupported_reason(scenario: &Scenario) -> Option<&'static str> {
 }
 
 /// Returns what is different on real processes, one line for each difference.
-pub fn differences(scenario: &Scenario) -> Vec<&'static str> {
+pub fn differences_from_simulator(scenario: &Scenario) -> Vec<&'static str> {
     let mut found = Vec::new();
     if scenario.log_kept.is_some() {
         found.push("log_kept has no effect: the server takes snapshots as in production, after many more log entries");
@@ -91,7 +91,7 @@ mod tests {
         let text = "name = \"x\"\nabout = \"y\"\n[[step]]\ndo = \"power-cut\"\nwho = \"n1\"\n[[step]]\ndo = \"repeat\"\n\
                     times = \"2\"\nsteps = [{ do = \"degrade\", who = \"n1\", latency_max = \"1s\" }, { do = \"power-cut\", who = \"n1\" }]\n";
         let scenario = holdfast_sim::scenario::parse("x.toml", text).unwrap();
-        assert_eq!(differences(&scenario).len(), 2);
+        assert_eq!(differences_from_simulator(&scenario).len(), 2);
         assert!(has_slow_links(&scenario.steps));
     }
 }

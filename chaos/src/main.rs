@@ -92,7 +92,7 @@ type ExitResult = Result<i32, String>;
 
 impl RunArgs {
     fn load_scenario(&self) -> Result<Scenario, String> {
-        scenario::load_or_draw(&self.scenario, self.seed, self.nodes).map_err(|error| error.to_string())
+        scenario::load_or_generate(&self.scenario, self.seed, self.nodes).map_err(|error| error.to_string())
     }
 
     /// Returns the same arguments for another process, with absolute paths.
@@ -130,7 +130,7 @@ fn run_one(what: &RunArgs) -> ExitResult {
     }
     std::fs::create_dir_all(into.join(run::LOGS)).map_err(failed)?;
     let into = into.canonicalize().map_err(failed)?;
-    write_case(what, &into)?;
+    write_replay_files(what, &into)?;
     let folder = tempfile::Builder::new().prefix("holdfast-chaos-").tempdir().map_err(failed)?;
     let own = std::env::current_exe().map_err(failed)?;
     let entrance = namespaces::unshare_command();
@@ -151,7 +151,7 @@ fn run_one(what: &RunArgs) -> ExitResult {
         println!("\n{}", compare::format_table(&simulated, &real));
         same = compare::has_same_verdict(&simulated, &real);
     }
-    for difference in limits::differences(&scenario) {
+    for difference in limits::differences_from_simulator(&scenario) {
         println!("different from the simulator: {difference}");
     }
     println!("folder: {}", into.display());
@@ -169,7 +169,7 @@ fn run_one(what: &RunArgs) -> ExitResult {
 }
 
 /// Writes the input files for `holdfast-sim replay`.
-fn write_case(what: &RunArgs, into: &Path) -> Result<(), String> {
+fn write_replay_files(what: &RunArgs, into: &Path) -> Result<(), String> {
     let (name, text) = scenario::read_text(&what.scenario, what.seed).map_err(|error| error.to_string())?;
     let nodes = what.nodes.map(|nodes| format!("extra = [\"--nodes\", \"{nodes}\"]\n")).unwrap_or_default();
     let program = holdfast_sim::program::version_and_commit();

@@ -55,7 +55,7 @@ pub fn unsupported_reason() -> Option<String> {
 ///
 /// # Errors
 /// If the program fails. The error contains the command line and the program's output.
-pub fn run(words: &[&str], input: &str) -> Result<(), String> {
+pub fn run_command(words: &[&str], input: &str) -> Result<(), String> {
     let failed = |what: String| format!("{}: {what}", words.join(" "));
     let mut command = Command::new(words[0]);
     command.args(&words[1..]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -76,12 +76,12 @@ pub fn run(words: &[&str], input: &str) -> Result<(), String> {
 /// # Errors
 /// If one of the programs fails.
 pub fn create_switch(own: &[IpAddr]) -> Result<(), String> {
-    run(&["ip", "link", "set", "lo", "up"], "")?;
-    run(&["ip", "link", "add", SWITCH, "type", "bridge"], "")?;
+    run_command(&["ip", "link", "set", "lo", "up"], "")?;
+    run_command(&["ip", "link", "add", SWITCH, "type", "bridge"], "")?;
     for address in own {
-        run(&["ip", "address", "add", &format!("{address}/16"), "dev", SWITCH], "")?;
+        run_command(&["ip", "address", "add", &format!("{address}/16"), "dev", SWITCH], "")?;
     }
-    run(&["ip", "link", "set", SWITCH, "up"], "")
+    run_command(&["ip", "link", "set", SWITCH, "up"], "")
 }
 
 /// Mounts an in-memory file system of this size.
@@ -90,7 +90,7 @@ pub fn create_switch(own: &[IpAddr]) -> Result<(), String> {
 /// If `mount` fails.
 pub fn mount_tmpfs(at: &Path, bytes: u64) -> Result<(), String> {
     std::fs::create_dir_all(at).map_err(|error| format!("{}: {error}", at.display()))?;
-    run(
+    run_command(
         &["mount", "-t", "tmpfs", "-o", &format!("size={bytes},mode=755"), "holdfast-chaos", &at.display().to_string()],
         "",
     )
@@ -115,9 +115,9 @@ impl Machine {
         let machine = Machine { holder, link: None };
         machine.wait_for_network()?;
         let (pid, outside) = (machine.holder.id().to_string(), format!("to-{name}"));
-        run(&["ip", "link", "add", &outside, "type", "veth", "peer", "name", INSIDE, "netns", &pid], "")?;
-        run(&["ip", "link", "set", &outside, "master", SWITCH, "up"], "")?;
-        machine.run(&["ip", "link", "set", "lo", "up"], "")?;
+        run_command(&["ip", "link", "add", &outside, "type", "veth", "peer", "name", INSIDE, "netns", &pid], "")?;
+        run_command(&["ip", "link", "set", &outside, "master", SWITCH, "up"], "")?;
+        machine.run_command(&["ip", "link", "set", "lo", "up"], "")?;
         machine.set_connected(true)?;
         machine.set_address(address)?;
         Ok(machine)
@@ -145,11 +145,11 @@ impl Machine {
     /// Runs a program on this machine until it ends.
     ///
     /// # Errors
-    /// See [`run`].
-    pub fn run(&self, words: &[&str], input: &str) -> Result<(), String> {
+    /// See [`run_command`].
+    pub fn run_command(&self, words: &[&str], input: &str) -> Result<(), String> {
         let entrance = self.nsenter_command();
         let all: Vec<&str> = entrance.iter().map(String::as_str).chain(words.iter().copied()).collect();
-        run(&all, input)
+        run_command(&all, input)
     }
 
     /// Connects the machine to the switch, or disconnects it.
@@ -157,7 +157,7 @@ impl Machine {
     /// # Errors
     /// If `ip` fails.
     pub fn set_connected(&self, plugged: bool) -> Result<(), String> {
-        self.run(&["ip", "link", "set", INSIDE, if plugged { "up" } else { "down" }], "")
+        self.run_command(&["ip", "link", "set", INSIDE, if plugged { "up" } else { "down" }], "")
     }
 
     /// Redirects the machine's connections to other servers through a program that can slow them down (`link.rs`). The
@@ -171,7 +171,7 @@ impl Machine {
         let mut command = Command::new(enter);
         command.arg(network).arg(own).args(["link", "--seed", &seed.to_string(), "--delays"]).arg(delays);
         self.link = Some(command.stdin(Stdio::null()).spawn().map_err(|error| format!("link: {error}"))?);
-        self.run(&["nft", "-f", "-"], &crate::slow_link::redirect_rules())
+        self.run_command(&["nft", "-f", "-"], &crate::slow_link::redirect_rules())
     }
 
     /// Replaces the address of the machine.
@@ -179,8 +179,8 @@ impl Machine {
     /// # Errors
     /// If `ip` fails.
     pub fn set_address(&self, address: IpAddr) -> Result<(), String> {
-        self.run(&["ip", "address", "flush", "dev", INSIDE], "")?;
-        self.run(&["ip", "address", "add", &format!("{address}/16"), "dev", INSIDE], "")
+        self.run_command(&["ip", "address", "flush", "dev", INSIDE], "")?;
+        self.run_command(&["ip", "address", "add", &format!("{address}/16"), "dev", INSIDE], "")
     }
 
     /// Drops incoming messages. `lost` contains the sender's address, and how many of a million messages are dropped.
@@ -188,7 +188,7 @@ impl Machine {
     /// # Errors
     /// If `nft` fails.
     pub fn set_packet_loss(&self, lost: &[(IpAddr, u64)]) -> Result<(), String> {
-        self.run(&["nft", "-f", "-"], &firewall_rules(lost))
+        self.run_command(&["nft", "-f", "-"], &firewall_rules(lost))
     }
 }
 

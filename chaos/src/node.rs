@@ -105,7 +105,7 @@ impl Node {
         }
         let (Some(fault), Some(child)) = (fault, process.child.as_ref()) else { return Ok(()) };
         let pid = child.id();
-        let (calls, effect) = strace_injection(&fault);
+        let (calls, effect) = strace_fault_arguments(&fault);
         let mut command = Command::new("strace");
         command.args(["-q", "-f", "-p", &pid.to_string(), "-o", "/dev/null", "-e", &format!("trace={calls}")]);
         command.args(["-e", &format!("inject={calls}:{effect}")]);
@@ -141,7 +141,7 @@ impl Node {
     ///
     /// # Errors
     /// If there is no process.
-    pub fn pause(&self, paused: bool) -> Result<(), String> {
+    pub fn set_paused(&self, paused: bool) -> Result<(), String> {
         let mut process = self.process();
         let child = process.child.as_ref().ok_or_else(|| format!("{} does not run", self.name))?;
         send_signal(child, if paused { Signal::STOP } else { Signal::CONT })
@@ -201,7 +201,7 @@ impl Node {
     pub fn fill_disk(&self, audit: bool, but: Option<u64>) -> Result<(), String> {
         let path = self.filler_path(audit);
         let result = match but {
-            Some(but) => write_filler(&path, but),
+            Some(but) => write_filler_file(&path, but),
             None => std::fs::remove_file(&path),
         };
         match result {
@@ -239,7 +239,7 @@ fn send_signal(child: &Child, signal: Signal) -> io::Result<()> {
 
 /// Returns the system calls that a fault affects, and its effect on them, as arguments for `strace`. The server reads
 /// and writes files at offsets, and uses other calls for sockets.
-fn strace_injection(fault: &DiskFault) -> (&'static str, String) {
+fn strace_fault_arguments(fault: &DiskFault) -> (&'static str, String) {
     const SYNC: &str = "fsync,fdatasync,sync_file_range";
     const EIO: &str = "error=EIO";
     match fault {
@@ -257,7 +257,7 @@ fn strace_injection(fault: &DiskFault) -> (&'static str, String) {
 }
 
 /// Writes a file until the disk is full, then frees `back` bytes.
-fn write_filler(path: &Path, back: u64) -> io::Result<()> {
+fn write_filler_file(path: &Path, back: u64) -> io::Result<()> {
     let mut file = File::options().create(true).append(true).open(path)?;
     let mut size = 1 << 20;
     while size > 0 {

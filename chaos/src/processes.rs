@@ -17,7 +17,7 @@ use holdfast_sim::base::trace::TraceLog;
 use holdfast_sim::check::plaintext::PlaintextScanner;
 use holdfast_sim::cluster::http::HttpClient;
 use holdfast_sim::cluster::{Cluster, ClusterChange, ProcessStatus, node_name};
-use holdfast_sim::config::installation::{DATA, ETC, Installation, all_addresses, audit_log_path, node_address};
+use holdfast_sim::config::installation::{DATA, ETC, NodeInstallation, all_addresses, audit_log_path, node_address};
 use holdfast_sim::config::tls::Tls;
 use holdfast_sim::fault::gate::IoGate;
 use holdfast_sim::fault::{AuditFault, DiskFault, damage};
@@ -123,7 +123,7 @@ impl ProcessCluster {
     /// # Errors
     /// If a server does not start.
     pub fn start_all(&self) -> Result<(), String> {
-        (0..self.size()).try_for_each(|node| self.start(node))
+        (0..self.size()).try_for_each(|node| self.start_node(node))
     }
 
     /// Kills all servers.
@@ -134,7 +134,7 @@ impl ProcessCluster {
     /// Returns the audit logs of the nodes; `None` if they have none.
     pub fn audit_logs(&self) -> Option<Vec<Vec<u8>>> {
         let path = |node: &Node| self.0.audit.iter().find_map(|device| audit_log_path(device, &node.name));
-        let log = |node: &Node| Some(std::fs::read(path_below(&node.root, &path(node)?)).unwrap_or_default());
+        let log = |node: &Node| Some(std::fs::read(path_in_node_folder(&node.root, &path(node)?)).unwrap_or_default());
         self.0.nodes.iter().map(log).collect()
     }
 
@@ -153,10 +153,10 @@ impl ProcessCluster {
         self.0.nodes.iter().map(|node| (node.name.clone(), node.log())).collect()
     }
 
-    fn start(&self, index: usize) -> Result<(), String> {
+    fn start_node(&self, index: usize) -> Result<(), String> {
         let (inner, node) = (&self.0, &self.0.nodes[index]);
         // A full disk has no space for new configuration files, but those of the first start still exist.
-        match self.configure(index) {
+        match self.write_node_config(index) {
             Err(error) if !node.is_full() => return Err(error),
             _ => {}
         }
@@ -167,12 +167,12 @@ impl ProcessCluster {
     }
 
     /// Writes the configuration and the certificates of a node.
-    fn configure(&self, index: usize) -> Result<(), String> {
+    fn write_node_config(&self, index: usize) -> Result<(), String> {
         let (inner, node) = (&self.0, &self.0.nodes[index]);
         let all = self.links().addresses.clone();
         let others: Vec<IpAddr> = all.iter().copied().filter(|address| *address != all[index]).collect();
-        let etc = path_below(&node.root, ETC);
-        let installation = Installation {
+        let etc = path_in_node_folder(&node.root, ETC);
+        let installation = NodeInstallation {
             label: &node.name,
             address: all[index],
             others: &others,
@@ -198,7 +198,7 @@ impl ProcessCluster {
     }
 
     /// Applies the faults of the links to all machines.
-    fn set_links(&self) -> Result<(), String> {
+    fn apply_link_faults(&self) -> Result<(), String> {
         let links = self.links();
         for (to, node) in self.0.nodes.iter().enumerate() {
             let lost = |(from, address): (usize, &IpAddr)| {
@@ -262,23 +262,23 @@ impl ProcessCluster {
                 dying.iter().try_for_each(|node| nodes[*node].machine.set_connected(false))?;
                 dying.iter().for_each(|node| nodes[*node].kill());
             }
-            ClusterChange::Start(node) => self.start(node)?,
-            ClusterChange::Pause(paused) => paused.iter().try_for_each(|node| nodes[*node].pause(true))?,
+            ClusterChange::Start(node) => self.start_node(node)?,
+            ClusterChange::Pause(paused) => paused.iter().try_for_each(|node| nodes[*node].set_paused(true))?,
             ClusterChange::Resume(paused) => {
                 // Processes that were killed in the meantime cannot be resumed.
                 let mut stopped = paused.iter().filter(|node| nodes[**node].is_paused());
-                stopped.try_for_each(|node| nodes[*node].pause(false))?;
+                stopped.try_for_each(|node| nodes[*node].set_paused(false))?;
             }
             ClusterChange::Cut { from, to } => {
                 let pairs = from.iter().flat_map(|from| to.iter().map(|to| (*from, *to)));
                 self.links().cut.extend(pairs.filter(|(from, to)| from != to));
-                self.set_links()?;
+                self.apply_link_faults()?;
             }
             ClusterChange::HealLinks => {
                 let mut links = self.links();
                 (links.cut, links.loss, links.slow) = Default::default();
                 drop(links);
-                self.set_links()?;
+                self.apply_link_faults()?;
             }
             ClusterChange::Degrade { nodes: chosen, loss_millionths, latency_max } => {
                 let mut links = self.links();
@@ -288,7 +288,7 @@ impl ProcessCluster {
                     links.slow.insert((a, b), latency_max.unwrap_or_default());
                 }
                 drop(links);
-                self.set_links()?;
+                self.apply_link_faults()?;
             }
             ClusterChange::Disk(node, DiskFault::Full) => nodes[node].fill_disk(false, Some(0))?,
             ClusterChange::Disk(node, DiskFault::NearlyFull) => {
@@ -306,31 +306,31 @@ impl ProcessCluster {
                 self.0.collectors[node].open();
             }
             ClusterChange::Rot(node, part, draw) => {
-                let place = damage::flip_bits_in_files(&path_below(&nodes[node].root, DATA), &part, &draw)
+                let place = damage::flip_bits_in_files(&path_in_node_folder(&nodes[node].root, DATA), &part, &draw)
                     .map_err(error_text)?;
                 self.0.trace.event("world", "world", format_args!("rotten {} {place}", nodes[node].name));
             }
             ClusterChange::Wipe(node) => {
-                damage::remove_folder(&path_below(&nodes[node].root, DATA)).map_err(error_text)?
+                damage::remove_folder(&path_in_node_folder(&nodes[node].root, DATA)).map_err(error_text)?
             }
             ClusterChange::Image(node, name) => {
-                damage::copy_tree(&path_below(&nodes[node].root, DATA), &self.0.image_folder(&name))
+                damage::copy_tree(&path_in_node_folder(&nodes[node].root, DATA), &self.0.disk_image_folder(&name))
                     .map_err(error_text)?;
             }
             ClusterChange::RestoreImage(node, name) => {
-                let data = path_below(&nodes[node].root, DATA);
+                let data = path_in_node_folder(&nodes[node].root, DATA);
                 damage::remove_folder(&data).map_err(error_text)?;
-                damage::copy_tree(&self.0.image_folder(&name), &data).map_err(error_text)?;
+                damage::copy_tree(&self.0.disk_image_folder(&name), &data).map_err(error_text)?;
             }
             ClusterChange::Readdress(node, generation) => {
                 let address = node_address(generation, node);
                 nodes[node].machine.set_address(address)?;
                 self.links().addresses[node] = address;
-                self.set_links()?;
+                self.apply_link_faults()?;
             }
             ClusterChange::Recover(node) => {
                 let (file, text) = damage::peers_file(&nodes[node].name);
-                std::fs::write(path_below(&nodes[node].root, DATA).join(file), text).map_err(error_text)?;
+                std::fs::write(path_in_node_folder(&nodes[node].root, DATA).join(file), text).map_err(error_text)?;
             }
             ClusterChange::Kms { number, mood } => {
                 let meant = self.0.kms.iter().filter(|kms| number.is_none_or(|number| kms.number() == number));
@@ -338,7 +338,7 @@ impl ProcessCluster {
             }
             ClusterChange::Configure(node, stanza) => self.0.seals[node].set(stanza),
             ClusterChange::Reload(node) => {
-                self.configure(node)?;
+                self.write_node_config(node)?;
                 nodes[node].send_sighup()?;
             }
             ClusterChange::Services(_)
@@ -405,7 +405,7 @@ impl Cluster for ProcessCluster {
 
 impl ClusterInner {
     /// Returns the folder for a copy of a disk.
-    fn image_folder(&self, name: &str) -> PathBuf {
+    fn disk_image_folder(&self, name: &str) -> PathBuf {
         self.folder.join("images").join(name)
     }
 }
@@ -416,7 +416,7 @@ fn delays_path(folder: &Path, node: usize) -> PathBuf {
 }
 
 /// Returns the real path of a file in a node's folder.
-fn path_below(root: &Path, path: &str) -> PathBuf {
+fn path_in_node_folder(root: &Path, path: &str) -> PathBuf {
     root.join(path.trim_start_matches('/'))
 }
 

@@ -43,7 +43,7 @@ pub async fn run(scenario: &Scenario, seed: u64, program: &Path, folder: &Path, 
     let took = trace.now();
     violations.sort_by_key(|violation| violation.class);
     trace.finish(&violations);
-    add_logs(&trace_path, &logs, began);
+    append_logs_to_trace(&trace_path, &logs, began);
     ChaosResult { took, violations }
 }
 
@@ -89,7 +89,7 @@ async fn run_and_check(
 }
 
 /// Adds the log lines of the nodes to the trace, so that the trace shows which node was active.
-fn add_logs(path: &Path, logs: &[(String, String)], began: i64) {
+fn append_logs_to_trace(path: &Path, logs: &[(String, String)], began: i64) {
     let Ok(bytes) = std::fs::read(path) else { return };
     let time = |line: &str| line.get(1..13).and_then(|ns| ns.trim().parse::<i64>().ok()).unwrap_or(i64::MAX);
     let mut lines: Vec<(i64, String)> =

@@ -31,7 +31,7 @@ pub fn serve(delays: &Path, seed: u64) -> Result<i32, String> {
         let Ok((near, _)) = listener.accept() else { continue };
         let link = Arc::clone(&link);
         std::thread::spawn(move || {
-            if let Some((far, address)) = connect(&near) {
+            if let Some((far, address)) = connect_to_destination(&near) {
                 start_forwarding(&link, near, far, address);
             }
         });
@@ -45,7 +45,7 @@ struct SlowLink {
 
 impl SlowLink {
     /// Returns the delay of the next message from or to a machine.
-    fn delay(&self, to: IpAddr) -> Duration {
+    fn draw_delay(&self, to: IpAddr) -> Duration {
         let text = std::fs::read_to_string(&self.delays).unwrap_or_default();
         let of =
             |line: &str| line.split_once(' ').filter(|(address, _)| *address == to.to_string())?.1.trim().parse().ok();
@@ -55,7 +55,7 @@ impl SlowLink {
 }
 
 /// Connects to the original destination of a redirected connection.
-fn connect(near: &TcpStream) -> Option<(TcpStream, IpAddr)> {
+fn connect_to_destination(near: &TcpStream) -> Option<(TcpStream, IpAddr)> {
     let meant: SocketAddr = SockRef::from(near).original_dst_v4().ok()?.as_socket()?;
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).ok()?;
     socket.set_mark(MARK).ok()?;
@@ -92,7 +92,7 @@ fn forward_with_delay(link: &SlowLink, mut from: TcpStream, mut to: TcpStream, a
     });
     let mut bytes = vec![0; 65536];
     while let Ok(read @ 1..) = from.read(&mut bytes) {
-        if sender.send((Instant::now() + link.delay(address), bytes[..read].to_vec())).is_err() {
+        if sender.send((Instant::now() + link.draw_delay(address), bytes[..read].to_vec())).is_err() {
             break;
         }
     }

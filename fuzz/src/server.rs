@@ -64,7 +64,7 @@ impl FuzzServer {
         }
         let operation = head.operation;
         let path = head.path.clone();
-        let Ok(request) = head.request("id".into(), &parts.headers, body, Client::default()) else { return };
+        let Ok(request) = head.into_request("id".into(), &parts.headers, body, Client::default()) else { return };
         let core: &Core = self.node.core();
         let status = match block_on(holdfast::request::pipeline::process_request(core, &request)) {
             Ok(answer) => response::success_reply(answer, "id").status,
@@ -81,7 +81,7 @@ impl FuzzServer {
         parts.headers.insert("x-vault-token", self.token.parse().expect("a header"));
         let Ok(head) = router::parse_head(&parts) else { return false };
         debug_assert_eq!(head.operation, Operation::Read);
-        let Ok(request) = head.request("id".into(), &parts.headers, b"", Client::default()) else { return false };
+        let Ok(request) = head.into_request("id".into(), &parts.headers, b"", Client::default()) else { return false };
         block_on(holdfast::request::pipeline::process_request(self.node.core(), &request)).is_ok()
     }
 }

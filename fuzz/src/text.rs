@@ -38,7 +38,7 @@ pub fn fuzz_policy(data: &[u8]) {
         let ask = AclRequest { operation, path: &path, data: &serde_json::Map::new(), wrap_ttl: None };
         assert!(!(denied && acl.check(&ask).allowed), "{operation:?} of {path:?} is allowed and denied");
     }
-    let _ = acl.resultant();
+    let _ = acl.to_resultant_acl_json();
 }
 
 /// Only `root` is folded to the name of the policy that allows everything, and no client can write that policy.

@@ -11,7 +11,7 @@ pub fn fuzz_head(data: &[u8]) {
     let Some((head, body)) = parse_request(data) else { return };
     if let Ok(head) = router::parse_head(&head) {
         assert_eq!(canonicalize(&head.path).as_ref(), Ok(&head.path), "a path that is routed and would be refused");
-        let _ = head.request("id".into(), &http::HeaderMap::new(), &body, Client::default());
+        let _ = head.into_request("id".into(), &http::HeaderMap::new(), &body, Client::default());
     }
 }
 

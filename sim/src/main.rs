@@ -195,17 +195,17 @@ fn main() {
     }
     let code = match command {
         Command::List => list_scenarios(),
-        Command::Run { what, trace, log, cost } => run_one(&what, trace.as_deref(), log, cost),
-        Command::Sweep(arguments) => to_exit_code(sweep_all(arguments)),
+        Command::Run { what, trace, log, cost } => run_scenario(&what, trace.as_deref(), log, cost),
+        Command::Sweep(arguments) => to_exit_code(run_sweep(arguments)),
         Command::Replay { folder, trace } => to_exit_code(replay(&folder, trace)),
         Command::Explain { what, seed, mutant, html } => to_exit_code(explain(&what, seed, mutant, html)),
         Command::Shrink { what, seed, mutant, seeds, jobs, into } => {
-            to_exit_code(load_case(&what, seed, mutant).and_then(|case| shrink_one(&case, seeds, jobs, &into)))
+            to_exit_code(load_case(&what, seed, mutant).and_then(|case| shrink_case(&case, seeds, jobs, &into)))
         }
         Command::New { name, from_logs, from_config, steps } => {
             to_exit_code(draft_scenario(name, from_logs.as_deref(), from_config.as_deref(), steps))
         }
-        Command::Verify { what } => determinism::verify(&[vec!["run".to_string()], run_arguments(&what)].concat()),
+        Command::Verify { what } => determinism::verify(&[vec!["run".to_string()], arguments_for_run(&what)].concat()),
         Command::Schema => {
             println!("{:#}", scenario::json_schema());
             0
@@ -218,7 +218,7 @@ fn default_jobs() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-fn run_arguments(what: &RunArgs) -> Vec<String> {
+fn arguments_for_run(what: &RunArgs) -> Vec<String> {
     let extra = extra_arguments(what.mutant.as_deref(), what.stand_in, what.nodes);
     FailureCase::new(&what.scenario, what.seed, extra).arguments()
 }
@@ -229,8 +229,8 @@ fn extra_arguments(mutant: Option<&str>, stand_in: bool, nodes: Option<usize>) -
     mutant.chain(stand_in.then(|| "--stand-in".to_string())).chain(nodes).collect()
 }
 
-fn run_one(what: &RunArgs, trace: Option<&str>, log: Option<LevelFilter>, cost: bool) -> i32 {
-    let scenario = match scenario::load_or_draw(&what.scenario, what.seed, what.nodes) {
+fn run_scenario(what: &RunArgs, trace: Option<&str>, log: Option<LevelFilter>, cost: bool) -> i32 {
+    let scenario = match scenario::load_or_generate(&what.scenario, what.seed, what.nodes) {
         Ok(scenario) => scenario,
         Err(error) => return report_harness_error(&error.to_string()),
     };
@@ -256,7 +256,7 @@ fn open_trace_output(path: &str) -> std::io::Result<Box<dyn Write + Send>> {
     Ok(Box::new(std::io::BufWriter::new(std::fs::File::create(path)?)))
 }
 
-fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
+fn run_sweep(arguments: SweepArguments) -> Result<i32, String> {
     let SweepArguments {
         scenarios,
         swarm,
@@ -302,7 +302,7 @@ fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
         }
     };
     for name in scenarios.iter().chain(marks.scenarios()) {
-        scenario::load_or_draw(name, seeds.start, nodes).map_err(|error| error.to_string())?;
+        scenario::load_or_generate(name, seeds.start, nodes).map_err(|error| error.to_string())?;
         if let Some(path) = scenario::overriding_file(name) {
             eprintln!("note: {} runs instead of the built-in scenario of that name", path.display());
         }
@@ -384,7 +384,7 @@ fn explain(what: &str, seed: Option<u64>, mutant: Option<String>, html: Option<P
     Ok(0)
 }
 
-fn shrink_one(case: &FailureCase, seeds: u64, jobs: usize, into: &Path) -> Result<i32, String> {
+fn shrink_case(case: &FailureCase, seeds: u64, jobs: usize, into: &Path) -> Result<i32, String> {
     let small = shrink::shrink(case, seeds, jobs, &|text| eprintln!("{text}"))?;
     let failed = |error: std::io::Error| format!("{}: {error}", into.display());
     let folder = tempfile::tempdir().map_err(failed)?;
@@ -420,10 +420,10 @@ fn draft_scenario(
     let name = name.ok_or("the name of the scenario is missing, such as `my-incident`")?;
     let path = match name.ends_with(".toml") {
         true => PathBuf::from(&name),
-        false => scenario::folder().join(format!("{name}.toml")),
+        false => scenario::user_scenario_folder().join(format!("{name}.toml")),
     };
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
-    if path.starts_with(scenario::folder()) && scenario::is_built_in(&stem) {
+    if path.starts_with(scenario::user_scenario_folder()) && scenario::is_built_in(&stem) {
         return Err(format!(
             "a scenario `{stem}` exists in this program, and the draft would replace it: choose another name"
         ));

@@ -401,7 +401,7 @@ impl Client {
     fn backoff(&self, attempt: u32) -> Duration {
         let wait = self.0.config.retry_wait;
         let spread = u64::try_from(wait.as_millis() / 2).unwrap_or(0).max(1);
-        (wait + Duration::from_millis(self.0.runtime.entropy.below(spread))) * attempt
+        (wait + Duration::from_millis(self.0.runtime.entropy.random_below(spread))) * attempt
     }
 }
 

@@ -173,7 +173,7 @@ fn cluster_listen_addresses(config: &Config) -> Vec<String> {
             BindAddress::Unix(_) => None,
         })
         .collect();
-    let mut listen = config.cluster_listen();
+    let mut listen = config.cluster_listen_addresses();
     if let Some(told) = listen.iter().position(|at| *at == config.cluster_addr) {
         listen.swap(0, told);
     }

@@ -147,7 +147,7 @@ async fn answer_challenge(node: &Node, runtime: &Runtime, targets: &[RetryJoin],
     let Some(answer) = node.join_answer() else { return };
     let brought = async {
         let answer = answer.map_err(|error| error.to_string())?;
-        let from = node.challenger();
+        let from = node.challenge_source();
         let target =
             targets.iter().find(|target| target_address(target) == from).ok_or("its target is no longer configured")?;
         let granted = send_challenge_answer(node, runtime, target, &answer).await?;
@@ -155,8 +155,12 @@ async fn answer_challenge(node: &Node, runtime: &Runtime, targets: &[RetryJoin],
     };
     if let Err(error) = brought.await {
         // The challenge may have expired, or belong to another active node, so the next attempt requests a new one.
-        if throttle.allows(&runtime.clock, &format!("answer {}", node.challenger())) {
-            tracing::warn!(at = node.challenger(), error, "joining: could not join, will request a new challenge");
+        if throttle.allows(&runtime.clock, &format!("answer {}", node.challenge_source())) {
+            tracing::warn!(
+                at = node.challenge_source(),
+                error,
+                "joining: could not join, will request a new challenge"
+            );
         }
         node.drop_challenge();
     }
@@ -191,7 +195,7 @@ fn target_address(target: &RetryJoin) -> String {
 /// that this node uses, and the port after the API's, which is the default.
 fn cluster_addresses(node: &Node, target: &RetryJoin) -> Vec<String> {
     let at = &target.leader_api_addr.at;
-    let own = HostPort::parse(&node.raft.transport().advertised(), None);
+    let own = HostPort::parse(&node.raft.transport().advertised_address(), None);
     let ports = [Some(at.port), own.ok().map(|own| own.port), at.port.checked_add(1)];
     let mut addresses: Vec<String> =
         ports.into_iter().flatten().map(|port| HostPort { port, ..at.clone() }.to_string()).collect();
@@ -210,7 +214,7 @@ async fn call_cluster_port(
     // Any server may answer with any other address, so only a limited number of them is followed.
     for _ in 0..ADDRESSES_MAX {
         let Some(address) = addresses.pop() else { break };
-        match node.join_call(&address, kind, encode(message), DEADLINE).await {
+        match node.send_join_message(&address, kind, encode(message), DEADLINE).await {
             Ok(bytes) => match decode(&bytes) {
                 Ok(JoinReply::Elsewhere(active)) if !active.is_empty() && active != address => addresses.push(active),
                 Ok(JoinReply::Elsewhere(_)) | Err(_) => {}

@@ -112,7 +112,7 @@ async fn send_stream(runtime: &Runtime, address: &str, lines: &mut mpsc::Receive
 
 /// Sends several lines in one datagram, up to a size that passes every network.
 async fn send_datagrams(runtime: &Runtime, address: &str, lines: &mut mpsc::Receiver<String>) -> std::io::Result<()> {
-    let socket = timeout(DEADLINE, runtime.net.datagrams(address)).await??;
+    let socket = timeout(DEADLINE, runtime.net.connect_datagram(address)).await??;
     let mut next = lines.recv().await;
     while let Some(mut datagram) = next.take() {
         while let Ok(line) = lines.try_recv() {

@@ -56,7 +56,7 @@ impl Cluster {
             nodes: [const { None }; NODES],
         };
         for node in 0..NODES {
-            cluster.configure(node).map_err(|error| format!("{name}: {error}"))?;
+            cluster.write_config(node).map_err(|error| format!("{name}: {error}"))?;
             cluster.start_node(node)?;
         }
         let shares = json!({ "secret_shares": 1, "secret_threshold": 1 });
@@ -94,7 +94,7 @@ impl Cluster {
                     return Ok(node);
                 }
             }
-            pause().await;
+            sleep_before_poll().await;
         }
         Err(format!("{}: no active node", self.name))
     }
@@ -125,7 +125,7 @@ impl Cluster {
     }
 
     /// Takes over the share and the root token of a primary, as its secondary does.
-    pub fn take_keys_of(&mut self, primary: &Cluster) {
+    pub fn adopt_primary_credentials(&mut self, primary: &Cluster) {
         self.key.clone_from(&primary.key);
         self.token.clone_from(&primary.token);
     }
@@ -150,11 +150,11 @@ impl Cluster {
     }
 
     /// Returns the resident memory of each node in bytes.
-    pub fn memory(&self) -> Vec<u64> {
+    pub fn resident_bytes_per_node(&self) -> Vec<u64> {
         self.nodes.iter().flatten().filter_map(|child| resident_bytes(child.id())).collect()
     }
 
-    fn configure(&self, node: usize) -> std::io::Result<()> {
+    fn write_config(&self, node: usize) -> std::io::Result<()> {
         let (api, cluster) = (self.address(node), self.cluster_address(node));
         let data = self.data_dir(node);
         fs::create_dir_all(&data)?;
@@ -201,7 +201,7 @@ impl Cluster {
             if let Ok((200 | 429 | 472, _)) = self.call(node, "GET", "sys/health", &Value::Null).await {
                 return Ok(());
             }
-            pause().await;
+            sleep_before_poll().await;
         }
         Err(format!("{}: node {node} was not unsealed", self.name))
     }
@@ -216,7 +216,7 @@ impl Cluster {
                     return Ok(());
                 }
             }
-            pause().await;
+            sleep_before_poll().await;
         }
         Err(format!("{}: some nodes are no voters", self.name))
     }
@@ -246,7 +246,7 @@ impl Cluster {
                 Ok((status, answer)) => last = format!("{status} {answer}"),
                 Err(error) => last = error,
             }
-            pause().await;
+            sleep_before_poll().await;
         }
         Err(format!("{}: {method} {path}: {last}", self.name))
     }
@@ -295,7 +295,7 @@ impl Drop for Cluster {
     }
 }
 
-pub async fn pause() {
+pub async fn sleep_before_poll() {
     tokio::time::sleep(Duration::from_millis(50)).await;
 }
 

@@ -32,7 +32,7 @@ pub struct ColdStartResults {
 /// Writes this number of bytes to a cluster, kills all nodes and restarts them.
 pub async fn measure(cluster: &mut Cluster, bytes: u64) -> Result<ColdStartResults, String> {
     let count = bytes / VALUE as u64;
-    let log_peak = fill(cluster, count).await?;
+    let log_peak = write_secrets(cluster, count).await?;
     let data = disk_use(&cluster.data_dir(0));
     for node in 0..NODES {
         cluster.kill(node);
@@ -57,12 +57,12 @@ pub async fn measure(cluster: &mut Cluster, bytes: u64) -> Result<ColdStartResul
         until_read: read - started,
         read_after_unseal: read - unsealed,
         write_after_unseal: unsealed.elapsed(),
-        memory: cluster.memory(),
+        memory: cluster.resident_bytes_per_node(),
     })
 }
 
 /// Writes `count` values. Returns the largest size of a log during that time.
-async fn fill(cluster: &Cluster, count: u64) -> Result<u64, String> {
+async fn write_secrets(cluster: &Cluster, count: u64) -> Result<u64, String> {
     let active = cluster.active_node().await?;
     let (address, token) = (cluster.address(active), Rc::new(cluster.token.clone()));
     let body = Rc::new(json!({ "data": { "value": "x".repeat(VALUE) } }).to_string());

@@ -63,7 +63,7 @@ pub async fn read_to_end(address: SocketAddr, path: &str, token: &str) -> io::Re
 }
 
 /// Does the same as [`read_to_end`], but returns only the length of the body.
-pub async fn drain(address: SocketAddr, path: &str, token: &str) -> io::Result<u64> {
+pub async fn count_body_bytes(address: SocketAddr, path: &str, token: &str) -> io::Result<u64> {
     let mut connection = Connection::open(address).await?;
     let request = format!("GET /v1/{path} HTTP/1.0\r\nHost: localhost\r\nX-Vault-Token: {token}\r\n\r\n");
     connection.stream.write_all(request.as_bytes()).await?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::http::format_request;
 use crate::load::{self, LoadResults, RequestKind};
-use crate::scale::{median_failover_time, send_for_each};
+use crate::scale::{median_failover_time, send_numbered_requests};
 use crate::{Args, run_load_with_retry};
 
 /// Results of the measurement.
@@ -56,7 +56,7 @@ pub async fn measure(ours: &mut Cluster, theirs: Option<&Cluster>, args: &Args) 
     let before = run_load_with_retry(ours, RequestKind::Read, 16, TIME).await?;
     eprintln!("revocation");
     let began = Instant::now();
-    revoke(ours, ours.active_node().await?).await?;
+    revoke_by_prefix(ours, ours.active_node().await?).await?;
     let during = run_load_with_retry(ours, RequestKind::Read, 16, TIME).await?;
     if args.apart {
         ours.pin_to_own_cpu(None)?;
@@ -75,7 +75,7 @@ pub async fn measure(ours: &mut Cluster, theirs: Option<&Cluster>, args: &Args) 
         set_up(theirs, theirs.active_node().await?, database).await?;
         create_leases(theirs, leases).await?;
         let began = Instant::now();
-        revoke(theirs, theirs.active_node().await?).await?;
+        revoke_by_prefix(theirs, theirs.active_node().await?).await?;
         wait_all_revoked(theirs).await?;
         their_revoked_rate = Some(leases as f64 / began.elapsed().as_secs_f64());
     }
@@ -121,7 +121,7 @@ async fn create_leases(cluster: &Cluster, leases: u64) -> Result<(), String> {
     let (mut made, mut failures) = (0, 0);
     while made < leases {
         let part = PART.min(leases - made);
-        match send_for_each(cluster, cluster.active_node().await?, 16, 0..part, &|_| create.clone()).await {
+        match send_numbered_requests(cluster, cluster.active_node().await?, 16, 0..part, &|_| create.clone()).await {
             Ok(()) => made += part,
             Err(error) if failures == FAILURES_MAX => return Err(error),
             Err(error) => {
@@ -135,11 +135,11 @@ async fn create_leases(cluster: &Cluster, leases: u64) -> Result<(), String> {
 
 /// Returns the average resident memory of a node in bytes.
 fn average_memory(cluster: &Cluster) -> f64 {
-    let nodes = cluster.memory();
+    let nodes = cluster.resident_bytes_per_node();
     nodes.iter().sum::<u64>() as f64 / nodes.len().max(1) as f64
 }
 
-async fn revoke(cluster: &Cluster, active: usize) -> Result<(), String> {
+async fn revoke_by_prefix(cluster: &Cluster, active: usize) -> Result<(), String> {
     let path = "sys/leases/revoke-prefix/database/creds/app";
     // OpenBao marks each lease before it answers.
     let (status, answer) = cluster.call_within(PATIENCE, active, "PUT", path, &json!({ "sync": false })).await?;

@@ -240,7 +240,7 @@ async fn compare_servers(args: &Args, directory: &std::path::Path) -> Result<Rep
         clusters.push(Cluster::start("bao", &args.bao, directory, args.port + 10).await?);
     }
     let versions = clusters.iter().map(Cluster::version).collect::<Result<Vec<_>, _>>()?;
-    let idle_memory = clusters.iter().map(Cluster::memory).collect();
+    let idle_memory = clusters.iter().map(Cluster::resident_bytes_per_node).collect();
     let loads = LOADS.into_iter().filter(|(name, ..)| name.contains(&args.load));
     let reads = loads.clone().any(|(_, kind, _)| matches!(kind, RequestKind::Read | RequestKind::ReadAtStandby));
     for cluster in &mut clusters {
@@ -269,6 +269,6 @@ async fn compare_servers(args: &Args, directory: &std::path::Path) -> Result<Rep
             report.gaps[at].push(gap);
         }
     }
-    report.finish();
+    report.sort_results();
     Ok(report)
 }

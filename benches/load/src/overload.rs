@@ -40,7 +40,7 @@ pub async fn measure(cluster: &Cluster, time: Duration) -> Result<Vec<OverloadRe
         eprintln!("{kind:?}");
         let peak = run_load_with_retry(cluster, kind, FEW, Duration::from_secs(5)).await?.rate;
         let active = cluster.active_node().await?;
-        let memory = || cluster.memory().get(active).copied().unwrap_or_default();
+        let memory = || cluster.resident_bytes_per_node().get(active).copied().unwrap_or_default();
         let before = memory();
         let counts = Rc::new(Counts::default());
         let (local, mut tasks) = (LocalSet::new(), JoinSet::new());

@@ -62,7 +62,7 @@ impl Report {
     }
 
     /// Sorts the results.
-    pub fn finish(&mut self) {
+    pub fn sort_results(&mut self) {
         self.syncs.sort();
         self.gaps.iter_mut().for_each(|gaps| gaps.sort());
     }

@@ -49,10 +49,10 @@ pub async fn measure(cluster: &mut Cluster, keys: u64, tokens: u64) -> Result<Sc
     let write =
         |key: u64| format_request("POST", &format!("secret/data/{}", secret_path(key)), &root, r#"{"data":{"a":"b"}}"#);
     eprintln!("{FEW} keys");
-    send_for_each(cluster, active, 64, 0..FEW, &write).await?;
+    send_numbered_requests(cluster, active, 64, 0..FEW, &write).await?;
     let few = load::run(cluster, active, RequestKind::Write, 1, TIME).await?;
     eprintln!("{keys} keys");
-    send_for_each(cluster, active, 64, FEW..keys, &write).await?;
+    send_numbered_requests(cluster, active, 64, FEW..keys, &write).await?;
     let many = load::run(cluster, active, RequestKind::Write, 1, TIME).await?;
 
     eprintln!("listings");
@@ -76,10 +76,10 @@ pub async fn measure(cluster: &mut Cluster, keys: u64, tokens: u64) -> Result<Sc
     let answer = connection.send(&parent).await.map_err(|error| error.to_string())?;
     let answer: Value = serde_json::from_slice(answer.body).map_err(|error| error.to_string())?;
     let parent = answer["auth"]["client_token"].as_str().ok_or("no parent token")?.to_string();
-    let memory = |cluster: &Cluster| cluster.memory().get(active).copied().unwrap_or_default();
+    let memory = |cluster: &Cluster| cluster.resident_bytes_per_node().get(active).copied().unwrap_or_default();
     let (resident, began) = (memory(cluster), Instant::now());
     let create = format_request("POST", "auth/token/create", &parent, r#"{"policies":["default"],"ttl":"24h"}"#);
-    send_for_each(cluster, active, 16, 0..tokens, &|_| create.clone()).await?;
+    send_numbered_requests(cluster, active, 16, 0..tokens, &|_| create.clone()).await?;
     let token_rate = tokens as f64 / began.elapsed().as_secs_f64();
     let bytes_a_token = memory(cluster).saturating_sub(resident) as f64 / tokens.max(1) as f64;
     let gap_with = median_failover_time(cluster).await?;
@@ -119,7 +119,7 @@ pub async fn median_failover_time(cluster: &mut Cluster) -> Result<Duration, Str
 
 /// Sends a request for each number over several connections. Fails at the first answer whose status is neither 200 nor
 /// 204.
-pub async fn send_for_each(
+pub async fn send_numbered_requests(
     cluster: &Cluster,
     node: usize,
     connections: u64,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::audit::median;
-use crate::cluster::{Cluster, NODES, json_string, pause};
+use crate::cluster::{Cluster, NODES, json_string, sleep_before_poll};
 use crate::http::format_request;
 use crate::writers::Writers;
 use crate::{Args, load, scale};
@@ -34,7 +34,7 @@ pub async fn measure(args: &Args, directory: &Path) -> Result<String, String> {
     }
     let (root, body) = (a.token.clone(), load::secret_body());
     let write = |key: u64| format_request("POST", &format!("secret/data/folders/{}/{key}", key / 1000), &root, &body);
-    scale::send_for_each(&a, a.active_node().await?, 64, 0..secrets, &write).await?;
+    scale::send_numbered_requests(&a, a.active_node().await?, 64, 0..secrets, &write).await?;
     let kept = Credentials::create(&a).await?;
     let nodes = [&a, &b].into_iter().flat_map(|site| (0..NODES).map(|node| site.address(node))).collect();
     let writers = Writers::start(nodes, &root, args.rate);
@@ -50,7 +50,7 @@ pub async fn measure(args: &Args, directory: &Path) -> Result<String, String> {
         &json!({ "token": create_activation_token(&a, "b").await? }),
     )
     .await?;
-    b.take_keys_of(&a);
+    b.adopt_primary_credentials(&a);
     wait_caught_up(&b, &a).await?;
     table.add_elapsed(&format!("first copy of {secrets} secrets"), began);
     let streaming = SteadyLoadResults::measure(args, &writers, &a, Some(&b)).await?;
@@ -94,7 +94,7 @@ pub async fn measure(args: &Args, directory: &Path) -> Result<String, String> {
 
     // The secondary has everything that was acknowledged before this time.
     let reported = Instant::now();
-    let safe = reported - Duration::from_secs_f64(lag(&b).await?.ok_or("the secondary reports no lag")?);
+    let safe = reported - Duration::from_secs_f64(replication_lag(&b).await?.ok_or("the secondary reports no lag")?);
     (0..NODES).for_each(|node| a.kill(node));
     let began = Instant::now();
     promote(&b, &kept).await?;
@@ -172,14 +172,14 @@ impl SteadyLoadResults {
         for _ in 0..args.rounds {
             let active = primary.active_node().await?;
             writers.set_target(primary.address(active));
-            let (began, cpu, count) = (Instant::now(), primary.node_cpu_time(active), writers.count());
+            let (began, cpu, count) = (Instant::now(), primary.node_cpu_time(active), writers.acknowledged_count());
             while began.elapsed().as_secs() < args.seconds {
                 if let Some(secondary) = secondary {
-                    largest = largest.max(lag(secondary).await?.unwrap_or(f64::INFINITY));
+                    largest = largest.max(replication_lag(secondary).await?.unwrap_or(f64::INFINITY));
                 }
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
-            let written = (writers.count() - count) as f64;
+            let written = (writers.acknowledged_count() - count) as f64;
             cpus.push(primary.node_cpu_time(active).saturating_sub(cpu).as_secs_f64() * 1e6 / written);
             rates.push(written / began.elapsed().as_secs_f64());
         }
@@ -230,19 +230,19 @@ async fn leader(site: &Cluster) -> Result<usize, String> {
                 return Ok(node);
             }
         }
-        pause().await;
+        sleep_before_poll().await;
     }
     Err(format!("{}: no leader", site.name))
 }
 
-async fn status(site: &Cluster) -> Result<Value, String> {
+async fn replication_status(site: &Cluster) -> Result<Value, String> {
     let mut answer =
         site.retry_until_status(leader(site).await?, "GET", "sys/replication/dr/status", &Value::Null, 200).await?;
     Ok(answer["data"].take())
 }
 
-async fn lag(secondary: &Cluster) -> Result<Option<f64>, String> {
-    Ok(status(secondary).await?["lag_seconds"].as_f64())
+async fn replication_lag(secondary: &Cluster) -> Result<Option<f64>, String> {
+    Ok(replication_status(secondary).await?["lag_seconds"].as_f64())
 }
 
 async fn create_activation_token(primary: &Cluster, id: &str) -> Result<String, String> {
@@ -254,16 +254,16 @@ async fn create_activation_token(primary: &Cluster, id: &str) -> Result<String, 
 
 /// Waits until the secondary has everything that the primary has now, and lags by less than a second.
 async fn wait_caught_up(secondary: &Cluster, primary: &Cluster) -> Result<(), String> {
-    let (began, head) = (Instant::now(), status(primary).await?);
+    let (began, head) = (Instant::now(), replication_status(primary).await?);
     while began.elapsed() < PATIENCE {
-        let own = status(secondary).await?;
+        let own = replication_status(secondary).await?;
         let has_all = own["reign"] == head["reign"] && own["last_remote_wal"].as_u64() >= head["last_wal"].as_u64();
         if has_all && own["lag_seconds"].as_f64().is_some_and(|lag| lag < 1.0) {
             return Ok(());
         }
-        pause().await;
+        sleep_before_poll().await;
     }
-    Err(format!("{} does not catch up: {}", secondary.name, status(secondary).await?))
+    Err(format!("{} does not catch up: {}", secondary.name, replication_status(secondary).await?))
 }
 
 /// Promotes a secondary, and waits until it accepts a write and knows the token and the lease.

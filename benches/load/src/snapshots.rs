@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::http::{drain, format_request};
+use crate::http::{count_body_bytes, format_request};
 use crate::load::{RequestKind, quantile};
 use crate::run_load_with_retry;
-use crate::scale::send_for_each;
+use crate::scale::send_numbered_requests;
 
 /// Results for one server.
 pub struct SnapshotResults {
@@ -35,8 +35,14 @@ pub async fn measure(clusters: &[Cluster], secrets: u64) -> Result<Vec<SnapshotR
         let write = |key: u64| format_request("POST", &format!("plain/{}/{key}", key / 1000), &root, &value);
         for from in (0..secrets).step_by(PART) {
             eprintln!("{}: {from} of {secrets} secrets", cluster.name);
-            send_for_each(cluster, cluster.active_node().await?, 64, from..secrets.min(from + PART as u64), &write)
-                .await?;
+            send_numbered_requests(
+                cluster,
+                cluster.active_node().await?,
+                64,
+                from..secrets.min(from + PART as u64),
+                &write,
+            )
+            .await?;
         }
     }
     let mut figures = Vec::new();
@@ -53,7 +59,7 @@ async fn measure_cluster(cluster: &Cluster) -> Result<SnapshotResults, String> {
     let (mut times, mut bytes, mut memory) = (Vec::new(), 0, 0);
     for _ in 0..SAVES {
         let began = Instant::now();
-        let (saved, added) = measure_memory_growth(cluster, save(cluster)).await?;
+        let (saved, added) = measure_memory_growth(cluster, download_snapshot(cluster)).await?;
         times.push(began.elapsed());
         bytes = saved?;
         if times.len() == 1 {
@@ -64,7 +70,7 @@ async fn measure_cluster(cluster: &Cluster) -> Result<SnapshotResults, String> {
     let writes_end = Cell::new(false);
     let saves = async {
         while !writes_end.get() {
-            save(cluster).await?;
+            download_snapshot(cluster).await?;
         }
         Ok::<(), String>(())
     };
@@ -80,16 +86,16 @@ async fn measure_cluster(cluster: &Cluster) -> Result<SnapshotResults, String> {
 }
 
 /// Requests a snapshot and drops its data. Returns its size.
-async fn save(cluster: &Cluster) -> Result<u64, String> {
+async fn download_snapshot(cluster: &Cluster) -> Result<u64, String> {
     let address = cluster.address(cluster.active_node().await?);
-    let saved = drain(address, "sys/storage/raft/snapshot", &cluster.token).await;
+    let saved = count_body_bytes(address, "sys/storage/raft/snapshot", &cluster.token).await;
     saved.map_err(|error| format!("{}: {error}", cluster.name))
 }
 
 /// Runs `work`. Returns its result, and the largest growth of the active node's resident memory meanwhile.
 async fn measure_memory_growth<T>(cluster: &Cluster, work: impl Future<Output = T>) -> Result<(T, u64), String> {
     let active = cluster.active_node().await?;
-    let memory = || cluster.memory().get(active).copied().unwrap_or_default();
+    let memory = || cluster.resident_bytes_per_node().get(active).copied().unwrap_or_default();
     let (before, most) = (memory(), Cell::new(0));
     let watch = async {
         loop {

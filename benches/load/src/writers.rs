@@ -47,13 +47,13 @@ impl Writers {
     }
 
     /// Returns the number of acknowledged writes.
-    pub fn count(&self) -> usize {
-        self.0.acknowledged().len()
+    pub fn acknowledged_count(&self) -> usize {
+        self.0.lock_acknowledged_writes().len()
     }
 
     /// Returns for each acknowledged write that the cluster lacks when it was acknowledged.
     pub async fn find_missing_writes(&self, cluster: &Cluster) -> Result<Vec<Instant>, String> {
-        let written = self.0.acknowledged().clone();
+        let written = self.0.lock_acknowledged_writes().clone();
         let active = cluster.address(cluster.active_node().await?);
         let listed = read_to_end(active, "secret/metadata/stream/?list=true", &cluster.token).await;
         let listed = listed.map_err(|error| error.to_string())?;
@@ -71,7 +71,7 @@ impl Drop for Writers {
 }
 
 impl WriterState {
-    fn acknowledged(&self) -> MutexGuard<'_, Vec<(String, Instant)>> {
+    fn lock_acknowledged_writes(&self) -> MutexGuard<'_, Vec<(String, Instant)>> {
         self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -98,7 +98,7 @@ async fn run_writer(shared: Arc<WriterState>, client: u32, gap: Duration) {
         };
         match tokio::time::timeout(PATIENCE, attempt).await {
             Ok(Some(connection)) => {
-                shared.acknowledged().push((name, Instant::now()));
+                shared.lock_acknowledged_writes().push((name, Instant::now()));
                 open = Some((target, connection));
             }
             // Fails if another client has chosen the next node already.

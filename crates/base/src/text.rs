@@ -45,7 +45,7 @@ fn decode_utf8(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
         let byte = rest.first().copied().unwrap_or_default();
         let found =
             format!("the byte {byte:#04x} is not UTF-8: the text is in an older encoding, such as Windows-1252 or GBK");
-        DecodeError { line: line_number(&String::from_utf8_lossy(before)), found }
+        DecodeError { line: line_number_after(&String::from_utf8_lossy(before)), found }
     })
 }
 
@@ -55,19 +55,21 @@ fn decode_utf16(bytes: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Result<Cow<'stat
     for c in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
         match c {
             Ok(c) => text.push(c),
-            Err(_) => return Err(DecodeError { line: line_number(&text), found: "it is invalid UTF-16".to_string() }),
+            Err(_) => {
+                return Err(DecodeError { line: line_number_after(&text), found: "it is invalid UTF-16".to_string() });
+            }
         }
     }
     if !rest.is_empty() {
         return Err(DecodeError {
-            line: line_number(&text),
+            line: line_number_after(&text),
             found: "it is UTF-16 with half a character at its end".to_string(),
         });
     }
     Ok(Cow::Owned(text))
 }
 
-fn line_number(before: &str) -> usize {
+fn line_number_after(before: &str) -> usize {
     normalize_line_ends(before).matches('\n').count() + 1
 }
 

@@ -96,7 +96,7 @@ impl BugRunner {
             // A test that needs a quiet machine may pass the next time.
             if kept.get(&name).is_none_or(|rest| !rest.starts_with("0\t")) {
                 let begun = Instant::now();
-                let (code, said) = self.run(std::slice::from_ref(&check), None, Duration::from_secs(60))?;
+                let (code, said) = self.run_checks(std::slice::from_ref(&check), None, Duration::from_secs(60))?;
                 let cost = said.lines().find_map(|line| line.strip_prefix("core_seconds=")?.parse().ok());
                 let cost = cost.unwrap_or_else(|| begun.elapsed().as_secs_f64());
                 if code != 0 {
@@ -139,10 +139,10 @@ impl BugRunner {
             }
             spent += known.cost;
             let scenario = std::slice::from_ref(&known.check);
-            let (code, said) = self.run(scenario, Some(bug), known.cost)?;
+            let (code, said) = self.run_checks(scenario, Some(bug), known.cost)?;
             // 13 and 14 say nothing about the server.
             let has_failed = (10..=12).contains(&code) || code == TIMED_OUT;
-            if has_failed && self.is_caused_by(bug, scenario, known.cost)? {
+            if has_failed && self.is_failure_caused_by(bug, scenario, known.cost)? {
                 let last = said.lines().rfind(|line| line.contains("VIOLATION")).unwrap_or("it hangs");
                 let last = last.split_once("VIOLATION ").map_or(last, |(_, what)| what);
                 return Ok(Verdict::Found(format!("{}: {last}", known.check)));
@@ -165,7 +165,7 @@ impl BugRunner {
                 group.push(next.check.clone());
             }
             let cost = Duration::from_secs_f64(cost);
-            let (code, said) = self.run(&group, Some(bug), cost)?;
+            let (code, said) = self.run_checks(&group, Some(bug), cost)?;
             if code == 0 {
                 continue;
             }
@@ -178,7 +178,7 @@ impl BugRunner {
                     (group, by)
                 }
             };
-            if self.is_caused_by(bug, &checks, cost)? {
+            if self.is_failure_caused_by(bug, &checks, cost)? {
                 return Ok(Some(Verdict::Found(by)));
             }
         }
@@ -187,8 +187,8 @@ impl BugRunner {
 
     /// Returns whether checks that have failed pass without the bug, and fail with it again. A busy machine or a changed
     /// scenario file lets them fail too.
-    fn is_caused_by(&self, bug: &str, checks: &[Check], cost: Duration) -> Result<bool, String> {
-        Ok(self.run(checks, None, cost)?.0 == 0 && self.run(checks, Some(bug), cost)?.0 != 0)
+    fn is_failure_caused_by(&self, bug: &str, checks: &[Check], cost: Duration) -> Result<bool, String> {
+        Ok(self.run_checks(checks, None, cost)?.0 == 0 && self.run_checks(checks, Some(bug), cost)?.0 != 0)
     }
 
     fn test_program(&self, check: &Check) -> Option<&PathBuf> {
@@ -197,7 +197,7 @@ impl BugRunner {
 
     /// Runs one scenario, or unit tests of one program in one process. Returns the exit code and the output. Without a bug
     /// the run takes the processor time `cost`.
-    fn run(&self, checks: &[Check], bug: Option<&str>, cost: Duration) -> Result<(i32, String), String> {
+    fn run_checks(&self, checks: &[Check], bug: Option<&str>, cost: Duration) -> Result<(i32, String), String> {
         let (spins, hangs) = (SPINS + 5 * cost.as_secs(), HANGS + 10 * cost.as_secs());
         let mut command = Command::new("timeout");
         command.args(["-k", "5", &hangs.to_string(), "nice", "prlimit", &format!("--cpu={spins}")]);

@@ -362,14 +362,14 @@ fn early_return_values(output: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn changes(text: &str) -> Vec<(&'static str, String)> {
+    fn found_mutations(text: &str) -> Vec<(&'static str, String)> {
         let found = find_sites("a.rs", text, 1).expect("the text is Rust");
         found.into_iter().map(|site| (site.what, site.original)).collect()
     }
 
     #[test]
     fn finds_conditions_bounds_and_steps() {
-        let found = changes("fn a(n: u8) { if n < 3 && b() { log(n); send(n).await?; } }");
+        let found = found_mutations("fn a(n: u8) { if n < 3 && b() { log(n); send(n).await?; } }");
         let expected = [
             ("returns at once", ""),
             ("condition negated", "n < 3 && b()"),
@@ -388,8 +388,8 @@ mod tests {
     fn leaves_constants_tests_and_logs_alone() {
         let text = "const A: bool = true; const fn b() -> bool { 1 < 2 } #[cfg(test)] mod tests { fn c() { d(); } }
             impl X { fn fmt(&self) { e(); } } static F: [u8; 1 + 1] = [0; 1 + 1];";
-        assert_eq!(changes(text), []);
-        assert_eq!(changes("fn a() -> X { tracing::info(n); x }"), []);
+        assert_eq!(found_mutations(text), []);
+        assert_eq!(found_mutations("fn a() -> X { tracing::info(n); x }"), []);
     }
 
     #[test]

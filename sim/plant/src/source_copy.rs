@@ -46,7 +46,7 @@ pub fn find_all_sites(root: &Path, seed: u64) -> Result<Vec<BugSite>, String> {
         let is_test = file.contains("/tests") || file.ends_with("tests.rs") || file.ends_with("/testing.rs");
         let is_in = |folders: &[&str]| folders.iter().any(|folder| file.starts_with(folder));
         if file.ends_with(".rs") && is_in(PLANTED) && !is_in(UNTOUCHED) && !is_test {
-            found.extend(bug_sites::find_sites(&file, &read(&root.join(&file))?, seed)?);
+            found.extend(bug_sites::find_sites(&file, &read_text_file(&root.join(&file))?, seed)?);
         }
     }
     Ok(found)
@@ -84,7 +84,7 @@ pub fn plant_bugs(root: &Path, copy: &Path, bugs: &[BugSite]) -> Result<Vec<Plan
             planted.push(PlantedBug { name: site.name.clone(), file: file.clone(), bytes: start..new.len() });
         }
         new.extend(&old[copied..]);
-        write(&from, &to, &new).map_err(|error| format!("{}: {error}", to.display()))?;
+        write_if_changed(&from, &to, &new).map_err(|error| format!("{}: {error}", to.display()))?;
     }
     Ok(planted)
 }
@@ -96,7 +96,7 @@ pub struct PlantedBug {
     bytes: std::ops::Range<usize>,
 }
 
-fn write(from: &Path, to: &Path, text: &[u8]) -> std::io::Result<()> {
+fn write_if_changed(from: &Path, to: &Path, text: &[u8]) -> std::io::Result<()> {
     if fs::read(to).is_ok_and(|present| present == text) {
         return Ok(());
     }
@@ -184,6 +184,6 @@ fn list_git_files(root: &Path) -> Result<Vec<String>, String> {
     Ok(names.filter(|name| root.join(name).is_file()).collect())
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read_text_file(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }

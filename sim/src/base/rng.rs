@@ -27,30 +27,30 @@ impl SeededRng {
     }
 
     /// Returns a number in `0..bound`, or 0 for a bound of 0.
-    pub fn below(&self, bound: u64) -> u64 {
-        if bound == 0 { 0 } else { self.0.below(bound) }
+    pub fn number_below(&self, bound: u64) -> u64 {
+        if bound == 0 { 0 } else { self.0.random_below(bound) }
     }
 
     /// Returns an index into a list of length `len`. Panics if `len` is zero.
     pub fn index(&self, len: usize) -> usize {
         assert!(len > 0, "cannot draw from an empty list");
-        self.below(len as u64) as usize
+        self.number_below(len as u64) as usize
     }
 
     /// Returns true in one of `n` cases on average, and never for 0.
     pub fn one_in(&self, n: u64) -> bool {
-        n > 0 && self.below(n) == 0
+        n > 0 && self.number_below(n) == 0
     }
 
     /// Returns true with a probability of `percent` in a hundred.
-    pub fn percent(&self, percent: u64) -> bool {
-        self.below(100) < percent
+    pub fn chance_percent(&self, percent: u64) -> bool {
+        self.number_below(100) < percent
     }
 
     /// Returns a duration in `range` in whole microseconds, or the start if the range is empty.
     pub fn duration(&self, range: &Range<Duration>) -> Duration {
         let spread = range.end.saturating_sub(range.start).as_micros() as u64;
-        range.start + Duration::from_micros(self.below(spread))
+        range.start + Duration::from_micros(self.number_below(spread))
     }
 
     /// Returns a random number of 64 bits.

@@ -183,7 +183,7 @@ impl TraceLog {
 
     /// Returns the node that emitted an event with this kind and `text` since `ns`. Only events that checkers read are
     /// found.
-    pub fn find_emitter_since(&self, ns: u64, kind: &str, text: &str) -> Option<String> {
+    pub fn find_node_with_event_since(&self, ns: u64, kind: &str, text: &str) -> Option<String> {
         let state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
         let mut recent = state.checker_events.iter().rev().take_while(|event| event.ns >= ns);
         recent.find(|event| event.kind == kind && event.text == text).map(|event| event.node.clone())

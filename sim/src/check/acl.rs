@@ -3,7 +3,7 @@
 //! Anderson 1972; the register of Herlihy and Wing 1990, section 3).
 
 use super::Evidence;
-use super::support::token_history::{TokenHistory, may_be_visible};
+use super::support::token_history::{TokenHistory, may_see_write};
 use crate::base::outcome::Violation;
 use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 
@@ -20,7 +20,7 @@ fn check_request(tokens: &TokenHistory<'_>, acts: &[AccessOp], act: &AccessOp) -
         let sets = |act: &&AccessOp| matches!(act.call, AccessCall::SetPolicy { policy: set, .. } if set == policy);
         let writes: Vec<&AccessOp> = acts.iter().filter(sets).collect();
         let opens = |act: &AccessOp| matches!(act.call, AccessCall::SetPolicy { open, .. } if open == wanted);
-        writes.iter().any(|write| opens(write) && may_be_visible(write, &writes, act, is_later_version))
+        writes.iter().any(|write| opens(write) && may_see_write(write, &writes, act, is_later_version))
     };
     match act.outcome {
         AccessOutcome::Done if !holds => {
@@ -58,7 +58,7 @@ mod tests {
         AccessCall::SetPolicy { policy: 0, open, cas }
     }
 
-    fn violations(rest: Vec<AccessOp>) -> Vec<String> {
+    fn find_violations(rest: Vec<AccessOp>) -> Vec<String> {
         let mut all = vec![acknowledged_op(0, set_policy(true, 0), (0, 1)), create_token_op(1, 1, None, 0)];
         all.extend(rest);
         run_check(check, all)
@@ -67,11 +67,11 @@ mod tests {
     #[test]
     fn a_closed_policy_holds_at_once() {
         let close = || acknowledged_op(2, set_policy(false, 1), (10, 12));
-        assert!(violations(vec![close(), acknowledged_op(3, use_token(1), (9, 20))]).is_empty(), "concurrent");
-        assert!(violations(vec![close(), access_op(3, use_token(1), (13, 14), AccessOutcome::Denied)]).is_empty());
-        assert!(violations(vec![close(), acknowledged_op(3, use_token(1), (13, 14))])[0].contains("closed"));
+        assert!(find_violations(vec![close(), acknowledged_op(3, use_token(1), (9, 20))]).is_empty(), "concurrent");
+        assert!(find_violations(vec![close(), access_op(3, use_token(1), (13, 14), AccessOutcome::Denied)]).is_empty());
+        assert!(find_violations(vec![close(), acknowledged_op(3, use_token(1), (13, 14))])[0].contains("closed"));
         assert!(
-            violations(vec![
+            find_violations(vec![
                 close(),
                 acknowledged_op(3, use_token(1), (13, 14)),
                 unanswered_op(4, set_policy(true, 2), 11)
@@ -80,7 +80,7 @@ mod tests {
         );
         // This write names the version before, so it can no longer succeed.
         assert_eq!(
-            violations(vec![
+            find_violations(vec![
                 close(),
                 acknowledged_op(3, use_token(1), (13, 14)),
                 unanswered_op(4, set_policy(true, 1), 5)
@@ -93,22 +93,25 @@ mod tests {
     #[test]
     fn a_denial_needs_a_reason() {
         let denied = || access_op(9, use_token(1), (13, 14), AccessOutcome::Denied);
-        assert!(violations(vec![denied()])[0].contains("token was valid"));
-        assert!(violations(vec![unanswered_op(2, set_policy(false, 1), 10), denied()]).is_empty());
-        assert!(violations(vec![unanswered_op(2, AccessCall::Revoke { token: 1 }, 10), denied()]).is_empty());
-        assert_eq!(violations(vec![acknowledged_op(2, AccessCall::Revoke { token: 2 }, (10, 11)), denied()]).len(), 1);
+        assert!(find_violations(vec![denied()])[0].contains("token was valid"));
+        assert!(find_violations(vec![unanswered_op(2, set_policy(false, 1), 10), denied()]).is_empty());
+        assert!(find_violations(vec![unanswered_op(2, AccessCall::Revoke { token: 1 }, 10), denied()]).is_empty());
+        assert_eq!(
+            find_violations(vec![acknowledged_op(2, AccessCall::Revoke { token: 2 }, (10, 11)), denied()]).len(),
+            1
+        );
         assert!(
-            violations(vec![access_op(9, use_token(1), (99, 101), AccessOutcome::Denied)]).is_empty(),
+            find_violations(vec![access_op(9, use_token(1), (99, 101), AccessOutcome::Denied)]).is_empty(),
             "it may have expired"
         );
         let absent = access_op(9, use_token(1), (13, 14), AccessOutcome::Refused { status: 404 });
-        assert_eq!(violations(vec![absent]).len(), 1);
+        assert_eq!(find_violations(vec![absent]).len(), 1);
     }
 
     #[test]
     fn another_policy_opens_nothing() {
         let other = AccessCall::Use { token: 1, policy: 5 };
-        assert!(violations(vec![acknowledged_op(2, other.clone(), (3, 4))])[0].contains("lacks the policy"));
-        assert!(violations(vec![access_op(2, other, (3, 4), AccessOutcome::Denied)]).is_empty());
+        assert!(find_violations(vec![acknowledged_op(2, other.clone(), (3, 4))])[0].contains("lacks the policy"));
+        assert!(find_violations(vec![access_op(2, other, (3, 4), AccessOutcome::Denied)]).is_empty());
     }
 }

@@ -65,7 +65,7 @@ fn find_wrong_rejection(op: &KvOp, ops: &[&KvOp]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{cas, evidence_from_ops, get, lost_put, put};
+    use super::super::sample::{cas, evidence_from_ops, get, put, unanswered_put};
     use super::*;
 
     fn run_check(ops: Vec<KvOp>) -> Vec<String> {
@@ -80,7 +80,7 @@ mod tests {
             put(0, 1, (0, 10), 1),
             cas(1, 2, 1, (20, 30), KvOutcome::Written { version: 2 }),
             cas(2, 3, 1, (20, 30), REJECTED),
-            lost_put(3, 4, 40),
+            unanswered_put(3, 4, 40),
             get(4, (50, 60), 3, 4),
         ];
         assert_eq!(run_check(ops), Vec::<String>::new());
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn a_gap_without_an_unknown_write_fails() {
         assert!(run_check(vec![put(0, 1, (0, 10), 1), put(1, 2, (20, 30), 3)])[0].contains("have gaps"));
-        assert!(run_check(vec![put(0, 1, (0, 10), 1), lost_put(2, 3, 12), put(1, 2, (20, 30), 3)]).is_empty());
+        assert!(run_check(vec![put(0, 1, (0, 10), 1), unanswered_put(2, 3, 12), put(1, 2, (20, 30), 3)]).is_empty());
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub fn find_orphan_records(snapshot: &[u8]) -> Result<Vec<String>, String> {
     }
     let is_lost =
         |key: &[u8]| owner_key(key).into_iter().chain(second_owner_key(key)).any(|owner| !keys.contains(&owner));
-    let lost = keys.iter().filter(|key| is_lost(key) || is_unfinished_work(key));
+    let lost = keys.iter().filter(|key| is_lost(key) || is_pending_job_key(key));
     Ok(lost.map(|key| format!("{:02x}:{}", key[0], key[1..].escape_ascii())).collect())
 }
 
@@ -78,7 +78,7 @@ fn second_owner_key(key: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The removal of a member does not count: it may wait for nodes that a scenario leaves dead.
-fn is_unfinished_work(key: &[u8]) -> bool {
+fn is_pending_job_key(key: &[u8]) -> bool {
     match key.split_first() {
         Some((&kind, rest)) if kind == Kind::Pending as u8 => !rest.starts_with(REMOVALS),
         Some((&kind, rest)) => kind == Kind::Setting as u8 && rest.starts_with(b"revoke-prefix/"),
@@ -105,7 +105,7 @@ mod tests {
         }
         let mut writer = Writer::begin(&Meta { size: state.len() as u64, ..Meta::default() }, UnixTime(0));
         writer.write_state(&state);
-        let mut archive = writer.take().to_vec();
+        let mut archive = writer.take_output().to_vec();
         let sums = writer.end_state();
         archive.extend_from_slice(&writer.finish(&sums, b""));
         let found = find_orphan_records(&archive).unwrap();
@@ -125,6 +125,6 @@ mod tests {
         assert_eq!(owner_key(&lease::keys::token_index_key(&hash, &mount, "db/creds/1")), Some(lease));
         assert_eq!(second_owner_key(&lease::keys::token_index_key(&hash, &mount, "db/creds/1")), Some(token.clone()));
         assert_eq!(second_owner_key(&token::keys::child(&hash, &[1; 32])), Some(token.clone()));
-        assert!(is_unfinished_work(&token::keys::revocation_marker(&hash)) && !is_unfinished_work(&token));
+        assert!(is_pending_job_key(&token::keys::revocation_marker(&hash)) && !is_pending_job_key(&token));
     }
 }

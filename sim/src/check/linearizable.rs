@@ -50,7 +50,7 @@ fn check_key(ops: &[&KvOp]) -> Vec<Violation> {
             }
         }
         let Some((highest, proof)) = proved else { continue };
-        match (&op.call, version_at(op, &version_of)) {
+        match (&op.call, version_of_op(op, &version_of)) {
             (KvCall::Get, Some(version)) if version < highest => {
                 violations.push(violation(format!("a stale read: {op}, although {proof} had ended")));
             }
@@ -68,7 +68,7 @@ fn check_key(ops: &[&KvOp]) -> Vec<Violation> {
 
 /// Returns the version that `op` created or read. For a write of unknown outcome, it is the version at which a read saw
 /// it.
-fn version_at(op: &KvOp, version_of: &BTreeMap<u64, u64>) -> Option<u64> {
+fn version_of_op(op: &KvOp, version_of: &BTreeMap<u64, u64>) -> Option<u64> {
     op.observed_version().or_else(|| version_of.get(&op.written_serial()?).copied())
 }
 
@@ -95,7 +95,7 @@ fn find_future_reads(ops: &[&KvOp]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{evidence_from_ops, get, get_missing, lost_put, put};
+    use super::super::sample::{evidence_from_ops, get, get_missing, put, unanswered_put};
     use super::*;
 
     fn run_check(ops: Vec<KvOp>) -> Vec<String> {
@@ -108,7 +108,7 @@ mod tests {
             get_missing(0, (0, 10)),
             put(1, 11, (5, 20), 1),
             get(2, (12, 18), 1, 11),
-            lost_put(3, 12, 30),
+            unanswered_put(3, 12, 30),
             get(4, (40, 50), 1, 11),
             get(5, (60, 70), 2, 12),
             put(6, 13, (80, 90), 3),
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_stale_read_fails_without_an_acknowledged_write() {
-        let ops = vec![put(0, 1, (0, 5), 1), lost_put(1, 2, 10), get(2, (20, 30), 2, 2), get(3, (40, 50), 1, 1)];
+        let ops = vec![put(0, 1, (0, 5), 1), unanswered_put(1, 2, 10), get(2, (20, 30), 2, 2), get(3, (40, 50), 1, 1)];
         assert!(run_check(ops)[0].starts_with("a stale read"));
     }
 
@@ -133,7 +133,7 @@ mod tests {
     fn a_write_that_creates_an_old_version_fails() {
         let ops = vec![put(0, 1, (0, 10), 2), put(1, 2, (20, 30), 1)];
         assert!(run_check(ops)[0].starts_with("a write created the old version"));
-        let unknown = vec![put(0, 1, (0, 10), 2), lost_put(1, 2, 20), get(2, (5, 40), 1, 2)];
+        let unknown = vec![put(0, 1, (0, 10), 2), unanswered_put(1, 2, 20), get(2, (5, 40), 1, 2)];
         assert!(run_check(unknown)[0].starts_with("a write created the old version"));
     }
 
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_write_that_creates_two_versions_fails() {
-        let ops = vec![lost_put(0, 1, 0), get(1, (10, 20), 1, 1), get(2, (30, 40), 2, 1)];
+        let ops = vec![unanswered_put(0, 1, 0), get(1, (10, 20), 1, 1), get(2, (30, 40), 2, 1)];
         assert!(run_check(ops)[0].starts_with("one write created two versions"));
     }
 

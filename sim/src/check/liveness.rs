@@ -14,12 +14,12 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{evidence_from_ops, lost_put, put};
+    use super::super::sample::{evidence_from_ops, put, unanswered_put};
     use super::*;
 
     #[test]
     fn a_call_without_an_answer_fails_in_the_final_phase_only() {
-        let mut op = lost_put(0, 1, 0);
+        let mut op = unanswered_put(0, 1, 0);
         assert!(check(&evidence_from_ops(vec![op.clone(), put(1, 2, (0, 1), 1)])).is_empty());
         op.phase = Phase::Final;
         assert_eq!(check(&evidence_from_ops(vec![op])).len(), 1);

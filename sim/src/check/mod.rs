@@ -229,29 +229,29 @@ pub(crate) mod sample {
     use super::*;
     use crate::history::kv::{KvCall, KvOutcome, Phase};
 
-    pub fn op(id: usize, ask: KvCall, span: (u64, u64), outcome: KvOutcome) -> KvOp {
+    pub fn kv_op(id: usize, ask: KvCall, span: (u64, u64), outcome: KvOutcome) -> KvOp {
         let (client, node, key) = (id, 0, "k".to_string());
         KvOp { id, client, node, key, call: ask, phase: Phase::Load, start_ns: span.0, end_ns: span.1, outcome }
     }
 
     pub fn put(id: usize, serial: u64, span: (u64, u64), version: u64) -> KvOp {
-        op(id, KvCall::Put { serial, cas: None }, span, KvOutcome::Written { version })
+        kv_op(id, KvCall::Put { serial, cas: None }, span, KvOutcome::Written { version })
     }
 
     pub fn cas(id: usize, serial: u64, cas: u64, span: (u64, u64), outcome: KvOutcome) -> KvOp {
-        op(id, KvCall::Put { serial, cas: Some(cas) }, span, outcome)
+        kv_op(id, KvCall::Put { serial, cas: Some(cas) }, span, outcome)
     }
 
-    pub fn lost_put(id: usize, serial: u64, start: u64) -> KvOp {
-        op(id, KvCall::Put { serial, cas: None }, (start, u64::MAX), KvOutcome::Unknown { why: "deadline".into() })
+    pub fn unanswered_put(id: usize, serial: u64, start: u64) -> KvOp {
+        kv_op(id, KvCall::Put { serial, cas: None }, (start, u64::MAX), KvOutcome::Unknown { why: "deadline".into() })
     }
 
     pub fn get(id: usize, span: (u64, u64), version: u64, serial: u64) -> KvOp {
-        op(id, KvCall::Get, span, KvOutcome::Read { version, serial })
+        kv_op(id, KvCall::Get, span, KvOutcome::Read { version, serial })
     }
 
     pub fn get_missing(id: usize, span: (u64, u64)) -> KvOp {
-        op(id, KvCall::Get, span, KvOutcome::Missing)
+        kv_op(id, KvCall::Get, span, KvOutcome::Missing)
     }
 
     pub fn evidence_from_ops(ops: Vec<KvOp>) -> Evidence {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::support::token_history::may_be_visible;
+use super::support::token_history::may_see_write;
 use crate::base::outcome::Violation;
 use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 
@@ -30,7 +30,7 @@ fn check_read(acts: &[&AccessOp], act: &AccessOp) -> Option<String> {
         of(|deed| matches!(deed, AccessCall::Enable { .. } | AccessCall::Disable { .. })).collect();
     let is_there = || {
         let mut enabled = switches.iter().filter(|act| matches!(act.call, AccessCall::Enable { .. }));
-        enabled.any(|enable| may_be_visible(enable, &switches, act, |_, _| false))
+        enabled.any(|enable| may_see_write(enable, &switches, act, |_, _| false))
     };
     let stores = || of(|deed| matches!(deed, AccessCall::Store { .. }));
     match (&act.call, &act.outcome) {

@@ -18,7 +18,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 /// Returns the first answer of a round that no order of its calls explains.
 pub fn check_round(round: &ObjectRound, rewind: Option<Rewind>) -> Option<String> {
-    let branches = rewind.map_or_else(|| vec![round.calls.clone()], |rewind| rewind.branches(round));
+    let branches = rewind.map_or_else(|| vec![round.calls.clone()], |rewind| rewind.history_branches(round));
     branches.iter().find_map(|calls| {
         let wrong = find_unexplained_call(calls)?;
         let before = calls.iter().filter(|call| call.order.0 < wrong.order.1 && call.id != wrong.id);
@@ -37,7 +37,9 @@ fn find_unexplained_call(calls: &[ObjectCall]) -> Option<&ObjectCall> {
         let first = known.min_by_key(|call| call.order.1)?;
         furthest = furthest.filter(|call| call.order.1 > first.order.1).or(Some(first));
         for (at, call) in left().filter(|(_, call)| call.order.0 < first.order.1) {
-            for next in state.successors(call).into_iter().filter(|next| call.reply.is_known() || *next != state) {
+            for next in
+                state.possible_next_states(call).into_iter().filter(|next| call.reply.is_known() || *next != state)
+            {
                 let mut placed = placed.clone();
                 placed[at] = true;
                 if seen.insert((placed.clone(), next.clone())) {
@@ -78,7 +80,7 @@ impl Rewind {
 
     /// Returns the histories of a round that must each be explained: the one until the rewind, and the one that the
     /// rewind continues, if the object was in the snapshot and its clients had finished.
-    fn branches(&self, round: &ObjectRound) -> Vec<Vec<ObjectCall>> {
+    fn history_branches(&self, round: &ObjectRound) -> Vec<Vec<ObjectCall>> {
         let Rewind { saved_ns, restored_ns } = *self;
         if round.calls.iter().all(|call| call.start_ns > restored_ns.1) {
             return vec![round.calls.clone()];
@@ -116,14 +118,14 @@ pub(super) mod tests {
 
     fn create(span: (u64, u64)) -> ObjectCall {
         call(span, DONE, |cells| {
-            crate::history::model::require(!cells.has(0), 400)?;
+            crate::history::model::require(!cells.has_value(0), 400)?;
             cells.set(0, 7);
             cells.expire_after(0, Duration::from_secs(100));
             Ok(())
         })
     }
 
-    fn delete_soon(span: (u64, u64)) -> ObjectCall {
+    fn background_delete(span: (u64, u64)) -> ObjectCall {
         call(span, DONE, |cells| {
             cells.schedule_removal(0);
             Ok(())
@@ -131,14 +133,14 @@ pub(super) mod tests {
     }
 
     fn read(at: u64, reply: Reply) -> ObjectCall {
-        call((at, at + 1), reply, |cells| cells.expect_cell_or(0, 404))
+        call((at, at + 1), reply, |cells| cells.expect_cell_or_refusal(0, 404))
     }
 
     fn successful_read(at: u64) -> ObjectCall {
         read(at, Reply::Done { shown: 7 })
     }
 
-    fn as_final(call: ObjectCall) -> ObjectCall {
+    fn final_call(call: ObjectCall) -> ObjectCall {
         ObjectCall { is_final: true, is_after_jobs: true, ..call }
     }
 
@@ -185,9 +187,10 @@ pub(super) mod tests {
 
     #[test]
     fn background_jobs_finish_before_the_finale() {
-        let after = |calls: &[ObjectCall]| is_linearizable(&[&[create((0, 1)), delete_soon((2, 3))], calls].concat());
-        assert!(after(&[successful_read(4), read(6, MISSING), as_final(read(8, MISSING))]));
-        assert!(!after(&[read(4, MISSING), successful_read(6)]) && !after(&[as_final(successful_read(8))]));
+        let after =
+            |calls: &[ObjectCall]| is_linearizable(&[&[create((0, 1)), background_delete((2, 3))], calls].concat());
+        assert!(after(&[successful_read(4), read(6, MISSING), final_call(read(8, MISSING))]));
+        assert!(!after(&[read(4, MISSING), successful_read(6)]) && !after(&[final_call(successful_read(8))]));
     }
 
     #[test]
@@ -195,12 +198,12 @@ pub(super) mod tests {
         let early = |call: ObjectCall| ObjectCall { is_final: true, ..call };
         assert!(is_linearizable(&[
             create((0, 1)),
-            delete_soon((2, 3)),
+            background_delete((2, 3)),
             early(successful_read(4)),
-            as_final(read(6, MISSING))
+            final_call(read(6, MISSING))
         ]));
         assert!(
-            !is_linearizable(&[create((0, 1)), early(read(4, MISSING)), as_final(successful_read(6))]),
+            !is_linearizable(&[create((0, 1)), early(read(4, MISSING)), final_call(successful_read(6))]),
             "one node lost the value"
         );
     }
@@ -213,7 +216,7 @@ pub(super) mod tests {
             |(at, text): (u64, &str)| Event { ns: at * SECOND, node: "world".into(), kind: "world", text: text.into() };
         let events: Vec<Event> = steps.into_iter().chain([(22, "finale")]).map(event).collect();
         let holds = |deleted, last_read| {
-            let calls = vec![create((0, 1)), delete_soon((deleted, deleted + 1)), as_final(last_read)];
+            let calls = vec![create((0, 1)), background_delete((deleted, deleted + 1)), final_call(last_read)];
             check_round(&ObjectRound { name: "a".into(), calls, ready_ns: Some(SECOND) }, Rewind::from_events(&events))
                 .is_none()
         };

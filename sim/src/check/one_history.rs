@@ -11,7 +11,7 @@ use crate::base::sites::Site;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     // The free operator promotes sites that cannot know of each other, and these may begin the same reign.
-    let is_free = super::operator::has_free_operator(evidence);
+    let is_free = super::operator::has_random_operator(evidence);
     let site = |event: &RaftEvent<'_>| is_free.then(|| evidence.sites.site_of_name(&event.event.node));
     let mut shared: BTreeMap<HistoryPosition, BTreeMap<Option<Site>, RaftEvent<'_>>> = BTreeMap::new();
     let mut found = Vec::new();

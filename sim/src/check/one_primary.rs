@@ -15,7 +15,7 @@ const APPLY_WITHIN: u64 = 100_000_000;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     // The free operator promotes sites that cannot know of each other, and these may begin the same reign.
-    let (turns, are_reigns_unique) = (find_mode_changes(evidence), !super::operator::has_free_operator(evidence));
+    let (turns, are_reigns_unique) = (find_mode_changes(evidence), !super::operator::has_random_operator(evidence));
     let mut writers: BTreeMap<u64, &KvOp> = BTreeMap::new();
     let mut found = Vec::new();
     for op in evidence.ops.iter().filter(|op| op.observed_version().is_some()) {
@@ -49,21 +49,21 @@ fn is_demotion_pending(evidence: &Evidence, turn: &ModeChange<'_>, op: &KvOp) ->
     let node = node_name(op.node);
     let earlier = || evidence.events.iter().filter(|event| event.node == node && event.ns < op.start_ns);
     let delayed: u64 =
-        earlier().filter_map(|event| Some(end_of_wait(event)?.saturating_sub(event.ns.max(turn.time_ns())))).sum();
-    turn.change() == "demote"
+        earlier().filter_map(|event| Some(delay_end_ns(event)?.saturating_sub(event.ns.max(turn.time_ns())))).sum();
+    turn.change_name() == "demote"
         && op.start_ns < turn.time_ns() + APPLY_WITHIN + delayed
         && !earlier().any(|event| event.text == turn.event.event.text)
 }
 
 /// Returns the time at which the delay or stall of an event ends, such as `stall Apply 900ms`.
-fn end_of_wait(event: &Event) -> Option<u64> {
+fn delay_end_ns(event: &Event) -> Option<u64> {
     let length = event.text.rsplit(' ').next().filter(|_| event.kind == "wait")?;
     Some(event.ns + length.strip_suffix("ms")?.parse::<u64>().ok()? * 1_000_000)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{get, lost_put, put};
+    use super::super::sample::{get, put, unanswered_put};
     use super::super::support::failovers::sample::{build_evidence, move_to_dr};
     use super::*;
 
@@ -107,6 +107,6 @@ mod tests {
         assert!(run_check(PROMOTED, move_to_dr(get(1, (10, 11), 1, 1)))[0].starts_with("a secondary answered"));
         assert!(run_check(PROMOTED, move_to_dr(put(1, 2, (10, 11), 2)))[0].starts_with("a secondary answered"));
         assert!(run_check(PROMOTED, move_to_dr(get(1, (19, 21), 1, 1))).is_empty(), "it was promoted during the call");
-        assert!(run_check(PROMOTED, move_to_dr(lost_put(1, 2, 10))).is_empty());
+        assert!(run_check(PROMOTED, move_to_dr(unanswered_put(1, 2, 10))).is_empty());
     }
 }

@@ -33,14 +33,14 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{cas, evidence_from_ops, get, lost_put, put};
+    use super::super::sample::{cas, evidence_from_ops, get, put, unanswered_put};
     use super::*;
 
     #[test]
     fn only_attempts_that_were_not_rejected_may_be_read() {
         let read = |put: KvOp| check(&evidence_from_ops(vec![put, get(1, (50, 60), 1, 7)]));
         assert!(read(put(0, 7, (0, 10), 1)).is_empty());
-        assert!(read(lost_put(0, 7, 0)).is_empty());
+        assert!(read(unanswered_put(0, 7, 0)).is_empty());
         assert!(read(put(0, 8, (0, 10), 1))[0].what.contains("no client wrote"));
         let rejected = cas(0, 7, 0, (0, 10), KvOutcome::Rejected { status: 400 });
         assert!(read(rejected)[0].what.contains("rejected write"));

@@ -41,7 +41,7 @@ fn check_failover(fork: &Failover, evidence: &Evidence) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{get, lost_put, put};
+    use super::super::sample::{get, put, unanswered_put};
     use super::super::support::failovers::sample::{failover_evidence, move_to_dr};
     use super::*;
 
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn a_planned_switch_loses_nothing() {
-        assert!(run_check("planned=true lag_ms=0", vec![lost_put(1, 2, 20)]).is_empty());
+        assert!(run_check("planned=true lag_ms=0", vec![unanswered_put(1, 2, 20)]).is_empty());
         assert!(
             run_check("planned=true lag_ms=60000", vec![put(1, 2, (20, 22), 2)])[0].starts_with("a planned switch")
         );

@@ -20,7 +20,7 @@ pub const SEAL: &str = "seal";
 const LOSSES: [&str; 3] = ["wipe", "restore-image", "recover"];
 
 /// A call that a node has served.
-struct Served<'a> {
+struct ServedCall<'a> {
     node: usize,
     start_ns: u64,
     end_ns: u64,
@@ -28,7 +28,7 @@ struct Served<'a> {
 }
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let (served, mut is_committed, mut found) = (served(evidence), false, Vec::new());
+    let (served, mut is_committed, mut found) = (served_calls(evidence), false, Vec::new());
     for (at, event) in evidence.events.iter().enumerate().filter(|(_, event)| event.kind == SEAL) {
         let answer = RaftEvent::from_event(event);
         is_committed |= answer.name == "committed";
@@ -56,28 +56,28 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     found.into_iter().map(|what| Violation::safety("sealed-means-sealed", what)).collect()
 }
 
-fn served(evidence: &Evidence) -> Vec<Served<'_>> {
+fn served_calls(evidence: &Evidence) -> Vec<ServedCall<'_>> {
     let ops = evidence.ops.iter().filter(|op| op.observed_version().is_some());
-    let ops = ops.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
+    let ops = ops.map(|call| ServedCall { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
     let acts = evidence.access_ops.iter().filter(|act| act.is_acknowledged());
-    let acts = acts.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
+    let acts = acts.map(|call| ServedCall { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
     // The completion of a call has its id, but is no request.
     let mut ids = BTreeSet::new();
     let calls = evidence.rounds.iter().flat_map(|round| &round.calls);
     let calls = calls.filter(|call| ids.insert(call.id) && matches!(call.reply, Reply::Done { .. }));
-    let calls = calls.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
+    let calls = calls.map(|call| ServedCall { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
     ops.chain(acts).chain(calls).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{get, lost_put};
+    use super::super::sample::{get, unanswered_put};
     use super::*;
     use crate::base::sites::SiteLayout;
     use crate::history::kv::KvOp;
 
     /// n1 answers the seal at the time 10 without the confirmation of n2. It gets a share at the time 20.
-    fn holds(is_committed: bool, node: usize, op: KvOp) -> bool {
+    fn passes_check(is_committed: bool, node: usize, op: KvOp) -> bool {
         let lines =
             [(9, "committed"), (10, "answer node=n1 unconfirmed=n2"), (15, "share node=n4"), (20, "share node=n1")];
         let event = |(ns, text): (u64, &str)| Event { ns, node: "load".into(), kind: SEAL, text: text.into() };
@@ -88,16 +88,16 @@ mod tests {
 
     #[test]
     fn nothing_is_served_between_the_seal_and_the_next_share() {
-        assert!(!holds(true, 0, get(0, (11, 12), 1, 1)));
-        assert!(!holds(true, 2, get(0, (16, 17), 1, 1)), "the share was for the other site");
-        assert!(holds(true, 0, get(0, (8, 12), 1, 1)) && holds(true, 0, get(0, (19, 21), 1, 1)));
-        assert!(holds(true, 0, lost_put(0, 1, 11)));
-        assert!(holds(true, 3, get(0, (11, 12), 1, 1)), "a seal stays in its cluster");
+        assert!(!passes_check(true, 0, get(0, (11, 12), 1, 1)));
+        assert!(!passes_check(true, 2, get(0, (16, 17), 1, 1)), "the share was for the other site");
+        assert!(passes_check(true, 0, get(0, (8, 12), 1, 1)) && passes_check(true, 0, get(0, (19, 21), 1, 1)));
+        assert!(passes_check(true, 0, unanswered_put(0, 1, 11)));
+        assert!(passes_check(true, 3, get(0, (11, 12), 1, 1)), "a seal stays in its cluster");
     }
 
     #[test]
     fn the_warning_excuses_a_node_only_without_a_commit() {
         let read = || get(0, (11, 12), 1, 1);
-        assert!(holds(false, 1, read()) && !holds(true, 1, read()) && !holds(false, 2, read()));
+        assert!(passes_check(false, 1, read()) && !passes_check(true, 1, read()) && !passes_check(false, 2, read()));
     }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::tls::Tls;
 
 /// Input for a node's files.
-pub struct Installation<'a> {
+pub struct NodeInstallation<'a> {
     /// The `node_id`.
     pub label: &'a str,
     pub address: IpAddr,
@@ -23,12 +23,12 @@ pub struct Installation<'a> {
     pub seal: &'a str,
 }
 
-impl Installation<'_> {
+impl NodeInstallation<'_> {
     /// Returns the names and texts of the files in [`ETC`].
     pub fn files(&self, tls: &Tls) -> [(&'static str, String); 4] {
         let signed = &tls.signed;
         [
-            (CONFIG_FILE, self.configuration()),
+            (CONFIG_FILE, self.config_file_text()),
             ("ca.pem", signed.ca.clone()),
             ("cert.pem", signed.cert.clone()),
             ("key.pem", signed.key.clone()),
@@ -36,8 +36,8 @@ impl Installation<'_> {
     }
 
     /// Returns the configuration file, in the same form as in the guide.
-    fn configuration(&self) -> String {
-        let Installation { label, address, others, root, performance_multiplier, seal, .. } = self;
+    fn config_file_text(&self) -> String {
+        let NodeInstallation { label, address, others, root, performance_multiplier, seal, .. } = self;
         let join = |other: &IpAddr| {
             format!(
                 "  retry_join {{\n    leader_api_addr = \"https://{other}:{API_PORT}\"\n    \
@@ -45,7 +45,7 @@ impl Installation<'_> {
             )
         };
         let joins: String = others.iter().map(join).collect();
-        let audit: String = self.audit.iter().map(|kind| self.audit_device(kind)).collect();
+        let audit: String = self.audit.iter().map(|kind| self.audit_stanza(kind)).collect();
         format!(
             "{audit}storage \"raft\" {{\n  path = \"{root}{DATA}\"\n  node_id = \"{label}\"\n  \
              performance_multiplier = {performance_multiplier}\n{joins}}}\n\
@@ -56,7 +56,7 @@ impl Installation<'_> {
         )
     }
 
-    fn audit_device(&self, kind: &str) -> String {
+    fn audit_stanza(&self, kind: &str) -> String {
         let (kind, options) = match audit_log_path(kind, self.label) {
             // The disks of these runs are small, so warnings about low space would be useless.
             Some(path) => {

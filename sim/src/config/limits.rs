@@ -24,7 +24,7 @@ pub fn draw_limits(seed: u64, node: &str) -> &'static Limits {
         acl_rules: few(usual.acl_rules),
         // The first repetitions are free, and writes to one path must succeed while a few clients compete.
         conflict_retries: few(usual.conflict_retries as usize).max(3) as u32,
-        job_pause: if own.one_in(3) { usual.job_pause } else { Duration::from_millis(100 + own.below(900)) },
+        job_pause: if own.one_in(3) { usual.job_pause } else { Duration::from_millis(100 + own.number_below(900)) },
         // Jobs sleep most of the time, and must keep up with the load although their pages are small.
         job_steps: few(usual.job_steps).max(5),
         intents_page: few(usual.intents_page),
@@ -42,7 +42,7 @@ pub fn draw_limits(seed: u64, node: &str) -> &'static Limits {
         delete_page: few(usual.delete_page as usize) as u32,
         upgrade_page_keys: few(usual.upgrade_page_keys),
         upgrade_page_bytes: bytes(usual.upgrade_page_bytes),
-        key_uses: if own.one_in(3) { usual.key_uses } else { 20 + own.below(500) },
+        key_uses: if own.one_in(3) { usual.key_uses } else { 20 + own.number_below(500) },
         audit_batch_bytes: bytes(usual.audit_batch_bytes),
         deleted_keys: self::draw_count(&shared, usual.deleted_keys as usize) as u32,
         deleted_bytes: self::draw_size(&shared, usual.deleted_bytes),
@@ -77,5 +77,5 @@ fn draw_count(draw: &SeededRng, usual: usize) -> usize {
 
 /// Returns a size from 64 bytes to 8 KiB, or in one of three cases the usual size.
 fn draw_size(draw: &SeededRng, usual: usize) -> usize {
-    if draw.one_in(3) { usual } else { 64 << draw.below(8) }
+    if draw.one_in(3) { usual } else { 64 << draw.number_below(8) }
 }

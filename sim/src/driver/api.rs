@@ -40,12 +40,12 @@ impl Driver {
     /// look is at most one short pause after `end`.
     pub(super) async fn wait_before_poll(&self, end: tokio::time::Instant) {
         let pause = throttle::idle_time(&self.cluster).map_or(PAUSE, |_| 10 * PAUSE);
-        tokio::time::sleep_until((tokio::time::Instant::now() + pause).min(self.prolonged(end) + PAUSE)).await;
+        tokio::time::sleep_until((tokio::time::Instant::now() + pause).min(self.extended_deadline(end) + PAUSE)).await;
     }
 
     /// Returns the deadline of the present step, which is later than `end` if the step has met unusually many stalls.
-    pub(super) fn prolonged(&self, end: tokio::time::Instant) -> tokio::time::Instant {
-        end + self.cluster.delays().map(|delays| delays.stalls_beyond_timeout(self.step_began)).unwrap_or_default()
+    pub(super) fn extended_deadline(&self, end: tokio::time::Instant) -> tokio::time::Instant {
+        end + self.cluster.delays().map(|delays| delays.excess_stall_time(self.step_began)).unwrap_or_default()
     }
 
     /// Calls a node with the root token. Returns `None` if it does not answer in time.
@@ -202,9 +202,9 @@ impl Driver {
         };
         let (mut search, end) = (std::pin::pin!(search), tokio::time::Instant::now() + within);
         loop {
-            match tokio::time::timeout_at(self.prolonged(end), &mut search).await {
+            match tokio::time::timeout_at(self.extended_deadline(end), &mut search).await {
                 Ok(node) => return Ok(node),
-                Err(_) if tokio::time::Instant::now() < self.prolonged(end) => {}
+                Err(_) if tokio::time::Instant::now() < self.extended_deadline(end) => {}
                 Err(_) => return Err(format!("no node was active within {within:?}")),
             }
         }

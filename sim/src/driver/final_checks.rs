@@ -28,7 +28,7 @@ impl Driver {
             self.unseal(node, SERVE_WITHIN).await.map_err(failed)?;
         }
         self.wait_active(ACTIVE_WITHIN).await.map_err(failed)?;
-        self.wait_all_serve(SERVE_WITHIN).await.map_err(failed)?;
+        self.wait_until_all_nodes_serve(SERVE_WITHIN).await.map_err(failed)?;
         self.wait_voters(self.cluster.primary(), SERVE_WITHIN).await.map_err(failed)?;
         self.wait_correct_statuses(SERVE_WITHIN).await.map_err(failed)?;
         self.damage_budget.clear_damage();
@@ -49,20 +49,20 @@ impl Driver {
         }
         // The load on secrets deletes nothing.
         if self.access.is_some() || self.lease_workload.is_some() || self.objects.is_some() {
-            self.expect_no_leftovers().await?;
+            self.expect_no_orphan_records().await?;
         }
         if self.operator.secondary.is_some() {
             self.expect_caught_up(SERVE_WITHIN).await?;
             self.expect_secondary(self.cluster.primary().other(), SERVE_WITHIN).await?;
         }
-        self.report_exits();
+        self.report_unexpected_exits();
         Ok(())
     }
 
     /// Heals links and disks, continues suspended processes and starts nodes that are down. Restarts nodes whose disk
     /// failed, because only a new process uses such a disk again.
     async fn heal_all(&mut self) -> StepResult {
-        self.report_exits();
+        self.report_unexpected_exits();
         self.cluster.apply_change(ClusterChange::HealLinks).await?;
         if self.scenario.kms.is_some() {
             self.cluster.apply_change(ClusterChange::Kms { number: None, mood: KmsFaultMode::Well }).await?;
@@ -105,7 +105,7 @@ impl Driver {
     }
 
     /// Waits until every node answers reads and writes.
-    pub(super) async fn wait_all_serve(&self, within: Duration) -> Result<(), String> {
+    pub(super) async fn wait_until_all_nodes_serve(&self, within: Duration) -> Result<(), String> {
         let end = tokio::time::Instant::now() + within;
         for node in self.members() {
             loop {

@@ -68,7 +68,7 @@ impl DriverReport {
         std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn put(&self, seen: RunHistory) {
+    fn set_history(&self, seen: RunHistory) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = seen;
     }
 }
@@ -148,7 +148,7 @@ impl Driver {
         let rounds = self.objects.as_ref().map(ObjectWorkload::rounds).unwrap_or_default();
         let InitKeys { shares, invalid_shares: void, token } = self.keys;
         let secrets = [shares, void, vec![token, secret_marker(self.cluster.seed())], self.operator.secrets].concat();
-        report.put(RunHistory {
+        report.set_history(RunHistory {
             violations: self.violations,
             ops: self.kv.history().ops(),
             access_ops: acts,
@@ -179,7 +179,7 @@ impl Driver {
         let failed = |what: String| Violation::liveness("serves-again", format!("set-up: {what}"));
         self.bootstrap_site(Site::Main).await.map_err(failed)?;
         self.mount_kv().await.map_err(failed)?;
-        self.wait_all_serve(Duration::from_secs(20)).await.map_err(failed)?;
+        self.wait_until_all_nodes_serve(Duration::from_secs(20)).await.map_err(failed)?;
         self.wait_voters(Site::Main, Duration::from_secs(20)).await.map_err(failed)?;
         for site in self.scenario.sites.all().skip(1) {
             self.bootstrap_site(site).await.map_err(failed)?;
@@ -249,13 +249,13 @@ impl Driver {
             self.cluster.trace_event(format_args!("step line={} {}", step.line, step.summary));
             self.step_began = self.cluster.trace().now();
             Box::pin(self.run_step(step)).await?;
-            self.report_exits();
+            self.report_unexpected_exits();
         }
         Ok(())
     }
 
     /// Reports processes that ended by themselves although their disk had no fault.
-    fn report_exits(&mut self) {
+    fn report_unexpected_exits(&mut self) {
         for node in 0..self.cluster.size() {
             let ProcessStatus::Exited(said) = self.cluster.status(node) else { continue };
             if self.excused.insert(node) {

@@ -17,7 +17,7 @@ const HOLD_POLL: Duration = Duration::from_millis(5);
 
 impl Driver {
     /// Runs `steps` while a second operator runs `rival_steps`. It knows what this one knows now.
-    pub(super) async fn race(&mut self, steps: &[Step], rival_steps: &[Step]) -> StepResult {
+    pub(super) async fn run_racing_steps(&mut self, steps: &[Step], rival_steps: &[Step]) -> StepResult {
         let mut rival = Driver {
             draw: self.draw.clone(),
             keys: self.keys.clone(),
@@ -34,22 +34,22 @@ impl Driver {
         done.map(drop)
     }
 
-    pub(super) async fn hold(&mut self, action: &HoldAction, bind: Option<&str>) -> StepResult {
+    pub(super) async fn run_hold_action(&mut self, action: &HoldAction, bind: Option<&str>) -> StepResult {
         let delays = self.cluster.delays().cloned();
         let delays = delays.ok_or_else(|| Violation::harness("only simulated nodes can hold a task"))?;
         match *action {
             HoldAction::Begin { point, ref who, count } => {
                 let nodes = self.select_nodes(who, bind).await?;
-                delays.holds().add(point, nodes.into_iter().map(node_name).collect(), count);
+                delays.task_holds().add(point, nodes.into_iter().map(node_name).collect(), count);
             }
             // A server that does not come to the point in time is not wrong. The marks show whether the race happens.
             HoldAction::Await { point, within } => {
                 let end = tokio::time::Instant::now() + within;
-                while !delays.holds().is_full(point) && tokio::time::Instant::now() < end {
+                while !delays.task_holds().has_all_tasks_arrived(point) && tokio::time::Instant::now() < end {
                     tokio::time::sleep(HOLD_POLL).await;
                 }
             }
-            HoldAction::Release(point) => delays.holds().release(Some(point)),
+            HoldAction::Release(point) => delays.task_holds().release(Some(point)),
         }
         Ok(())
     }
@@ -60,7 +60,7 @@ impl Driver {
         let path = format!("/v1/{path}");
         for node in self.select_nodes(who, bind).await? {
             let token = match path.starts_with(&format!("{DR}/secondary/")) {
-                true => self.operation_token(self.scenario.sites.site_of(node)).await?,
+                true => self.generate_operation_token(self.scenario.sites.site_of(node)).await?,
                 false => self.keys_of(node)[0].token.clone(),
             };
             let answer = self.call_within(CALL_DEADLINE, &token, node, method.clone(), &path, body.as_ref()).await;

@@ -27,9 +27,9 @@ pub(super) enum RekeyOutcome {
     /// New shares, which become valid once they are verified.
     New(Vec<String>),
     /// The present shares are invalid: the new ones have become valid.
-    Void,
+    OldSharesInvalid,
     /// The attempt was lost with its active node.
-    Gone,
+    AttemptLost,
 }
 
 impl Driver {
@@ -41,10 +41,10 @@ impl Driver {
                     self.keys.invalid_shares = shares;
                     return Ok(());
                 }
-                RekeyOutcome::Void => {
+                RekeyOutcome::OldSharesInvalid => {
                     return Err(Violation::safety("one-set-of-shares", "the valid shares were refused"));
                 }
-                RekeyOutcome::Gone => tokio::time::sleep(PAUSE).await,
+                RekeyOutcome::AttemptLost => tokio::time::sleep(PAUSE).await,
             }
         }
         Err(Violation::liveness("serves-again", "no new shares could be created"))
@@ -53,11 +53,11 @@ impl Driver {
     async fn try_rekey(&self, shares: &[String]) -> Result<RekeyOutcome, Violation> {
         let active = self.wait_active(Duration::from_secs(30)).await;
         let active = active.map_err(|what| Violation::liveness("serves-again", what))?;
-        Ok(self.try_rekey_at(active, self.rekey_form(active).await, shares).await)
+        Ok(self.try_rekey_at(active, self.rekey_path(active).await, shares).await)
     }
 
     /// Returns the path below which this run replaces the cluster's shares.
-    async fn rekey_form(&self, active: usize) -> &'static str {
+    async fn rekey_path(&self, active: usize) -> &'static str {
         let has_kms = match self.has_kms() {
             Some(has_kms) => has_kms,
             None => self.seal_status(active).await["recovery_seal"] == json!(true),
@@ -75,8 +75,8 @@ impl Driver {
         let last = json_body(self.submit_shares(active, &format!("{form}/update"), shares, &begun["nonce"]).await);
         match last["complete"] == json!(true) {
             true => RekeyOutcome::New(json_strings(&last["keys"])),
-            false if last["errors"].to_string().contains("invalid key") => RekeyOutcome::Void,
-            false => RekeyOutcome::Gone,
+            false if last["errors"].to_string().contains("invalid key") => RekeyOutcome::OldSharesInvalid,
+            false => RekeyOutcome::AttemptLost,
         }
     }
 
@@ -89,8 +89,8 @@ impl Driver {
                         (self.keys.shares, self.keys.invalid_shares) = (shares.clone(), void);
                         return Ok(());
                     }
-                    RekeyOutcome::Void => break,
-                    RekeyOutcome::Gone => tokio::time::sleep(PAUSE).await,
+                    RekeyOutcome::OldSharesInvalid => break,
+                    RekeyOutcome::AttemptLost => tokio::time::sleep(PAUSE).await,
                 }
             }
         }
@@ -106,11 +106,11 @@ impl Driver {
             // It is unknown which shares are valid now: only valid shares can start another rekey.
             match self.try_rekey(&self.keys.shares).await? {
                 RekeyOutcome::New(shares) => self.keys.invalid_shares = shares,
-                RekeyOutcome::Void => {
+                RekeyOutcome::OldSharesInvalid => {
                     self.keys.swap_shares();
                     return Ok(());
                 }
-                RekeyOutcome::Gone => tokio::time::sleep(PAUSE).await,
+                RekeyOutcome::AttemptLost => tokio::time::sleep(PAUSE).await,
             }
         }
         Err(Violation::liveness("serves-again", "the new shares could not be verified"))
@@ -118,7 +118,7 @@ impl Driver {
 
     async fn verify_new_shares(&mut self, dying: Vec<usize>) -> bool {
         let Some(active) = self.active_node().await else { return false };
-        let path = &format!("{}/verify", self.rekey_form(active).await);
+        let path = &format!("{}/verify", self.rekey_path(active).await);
         let nonce = json_body(self.call(active, Method::GET, path, None).await)["nonce"].clone();
         let (moment, hands) = (self.draw.duration(&DYING), self.cluster.clone());
         let kill = async {
@@ -151,7 +151,7 @@ impl Driver {
     }
 
     /// Checks that a sealed node is unsealed by the valid shares, and not by the invalid ones.
-    pub(super) async fn expect_shares(&self, node: usize, within: Duration) -> StepResult {
+    pub(super) async fn expect_only_valid_shares_unseal(&self, node: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         let late = |what: &str| Violation::liveness("serves-again", format!("n{} {what} within {within:?}", node + 1));
         // A node that has not caught up keeps the shares that it gets, and drops them once it has.
@@ -170,13 +170,15 @@ impl Driver {
                         .await
                         .is_some();
                 }
-                _ if tokio::time::Instant::now() > self.prolonged(end) => return Err(late("did not check its shares")),
+                _ if tokio::time::Instant::now() > self.extended_deadline(end) => {
+                    return Err(late("did not check its shares"));
+                }
                 _ => tokio::time::sleep(PAUSE).await,
             }
         }
         self.unseal(node, within).await.map_err(|what| Violation::liveness("serves-again", what))?;
         while !self.is_unsealed(node).await {
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 return Err(late("was not unsealed by the valid shares"));
             }
             tokio::time::sleep(PAUSE).await;

@@ -49,7 +49,7 @@ impl Driver {
         match *action {
             _ if self.operator.is_free => Err(Violation::harness("no step for two sites may follow `operate-freely`")),
             SiteAction::OperateFreely { least, most } => {
-                self.run_free_operator(least + self.draw.below(most - least + 1)).await
+                self.run_random_operator(least + self.draw.number_below(most - least + 1)).await
             }
             SiteAction::Replicate => self.set_up_replication().await,
             SiteAction::Demote(site) => self.demote(site).await,
@@ -74,7 +74,7 @@ impl Driver {
         }
         let root = self.keys.token.clone();
         self.change_mode(Site::Main, "primary/enable", &root, json!({}), "primary").await?;
-        let token = self.activation_token().await?;
+        let token = self.create_activation_token().await?;
         let own = self.operator.own_keys.get(&Site::Dr).cloned().unwrap_or_default().token;
         self.change_mode(Site::Dr, "secondary/enable", &own, json!({ "token": token }), "secondary").await?;
         self.operator.is_replicated = true;
@@ -94,7 +94,7 @@ impl Driver {
             let what = "an unplanned promotion loses leases, whose accounts then stay: leave out [leases]";
             return Err(Violation::harness(what));
         }
-        let token = self.operation_token(site).await?;
+        let token = self.generate_operation_token(site).await?;
         let lag = self.site_status(site).await?["lag_seconds"].as_f64();
         let lag = lag.map_or("-".to_string(), |seconds| format!("{:.0}", seconds * 1e3));
         self.cluster.trace_event(format_args!("{PROMOTION} site={site} planned={is_planned} lag_ms={lag}"));
@@ -107,7 +107,7 @@ impl Driver {
 
     /// Checks that a secondary is not promoted without `force` while its primary serves.
     async fn expect_no_promotion(&mut self, site: Site) -> StepResult {
-        let body = json!({ "dr_operation_token": self.operation_token(site).await? });
+        let body = json!({ "dr_operation_token": self.generate_operation_token(site).await? });
         let answer = self.post(site, "secondary/promote", "", &body).await?;
         let is_refused = answer.as_ref().is_some_and(|it| it.status == 400 && it.body.to_string().contains("force"));
         if is_refused && self.site_status(site).await?["mode"] == "secondary" {
@@ -123,10 +123,10 @@ impl Driver {
                 "{site} has the clients, so it cannot follow: promote the other site"
             )));
         }
-        let (token, end) = (self.activation_token().await?, tokio::time::Instant::now() + PATIENCE);
+        let (token, end) = (self.create_activation_token().await?, tokio::time::Instant::now() + PATIENCE);
         loop {
             // A call whose answer was lost has ended its operation token.
-            let body = json!({ "dr_operation_token": self.operation_token(site).await?, "token": token });
+            let body = json!({ "dr_operation_token": self.generate_operation_token(site).await?, "token": token });
             let answer = self.post(site, "secondary/update-primary", "", &body).await?;
             if is_success(answer.as_ref()) {
                 return Ok(());
@@ -144,11 +144,11 @@ impl Driver {
             &json!({ "id": id }),
         )
         .await?;
-        self.expect_cut_off().await
+        self.expect_replication_stopped().await
     }
 
     /// Asks the primary for a token with which the other site can follow it.
-    async fn activation_token(&mut self) -> Result<String, Violation> {
+    async fn create_activation_token(&mut self) -> Result<String, Violation> {
         let (primary, end) = (self.cluster.primary(), tokio::time::Instant::now() + PATIENCE);
         loop {
             // A token whose answer was lost has used up its name.
@@ -165,7 +165,7 @@ impl Driver {
     }
 
     /// Makes a DR operation token on a secondary, from the primary's shares.
-    pub(super) async fn operation_token(&mut self, site: Site) -> Result<String, Violation> {
+    pub(super) async fn generate_operation_token(&mut self, site: Site) -> Result<String, Violation> {
         let end = tokio::time::Instant::now() + PATIENCE;
         let [attempt, update] = ["attempt", "update"].map(|it| format!("{DR}/secondary/generate-operation-token/{it}"));
         loop {

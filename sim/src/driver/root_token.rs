@@ -29,9 +29,9 @@ impl Driver {
     pub(super) async fn generate_root(&mut self) -> StepResult {
         let end = tokio::time::Instant::now() + PATIENCE;
         while tokio::time::Instant::now() < end {
-            if let Some(token) = self.attempt_root().await? {
+            if let Some(token) = self.try_generate_root().await? {
                 self.operator.secrets.push(token.clone());
-                return self.expect_root(&token).await;
+                return self.expect_root_token_accepted(&token).await;
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -39,7 +39,7 @@ impl Driver {
     }
 
     /// Makes one attempt. All shares beyond the last but one arrive at once, and only one of them may complete it.
-    async fn attempt_root(&self) -> Result<Option<String>, Violation> {
+    async fn try_generate_root(&self) -> Result<Option<String>, Violation> {
         let active = self.wait_active(PATIENCE).await.map_err(|what| Violation::liveness("serves-again", what))?;
         let (attempt, update) = FORMS[self.draw.index(FORMS.len())];
         let _ = self.call(active, Method::DELETE, attempt, None).await;
@@ -60,7 +60,7 @@ impl Driver {
     }
 
     /// A node that cannot answer is no error: the scenario may have a fault.
-    async fn expect_root(&self, token: &str) -> StepResult {
+    async fn expect_root_token_accepted(&self, token: &str) -> StepResult {
         for node in self.live_nodes_at(self.cluster.primary()) {
             let answer = self.call_as(token, node, Method::GET, "/v1/auth/token/lookup-self", None).await;
             if let Some(answer) = answer.filter(|it| it.status < 500 && it.body["data"]["policies"] != json!(["root"]))

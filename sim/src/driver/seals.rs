@@ -38,7 +38,7 @@ impl Driver {
             }
             SealAction::Lift(who) => {
                 for node in self.select_nodes(who, bind).await? {
-                    self.lift_manual_seal(node).await?;
+                    self.enter_recovery_keys(node).await?;
                 }
             }
             SealAction::Migrate(who) => {
@@ -50,7 +50,7 @@ impl Driver {
             }
             SealAction::ExpectSeal { who, seal, within } => {
                 for node in self.select_nodes(who, bind).await? {
-                    self.expect_seal(node, *seal, *within).await?;
+                    self.expect_seal_config(node, *seal, *within).await?;
                 }
             }
         }
@@ -61,11 +61,11 @@ impl Driver {
     pub(super) fn has_kms(&self) -> Option<bool> {
         let [main, dr] = [self.scenario.kms, self.scenario.dr_kms].map(|kms| kms.is_some_and(SealConfig::is_auto));
         let sites_differ = self.scenario.sites.is_multi_site() && main != dr;
-        (!sites_differ && !configures_seals(&self.scenario.steps)).then_some(main)
+        (!sites_differ && !has_seal_config_step(&self.scenario.steps)).then_some(main)
     }
 
     /// Enters recovery keys until they have ended a deliberate seal. After that, the KMS unseals the node.
-    pub(super) async fn lift_manual_seal(&self, node: usize) -> StepResult {
+    pub(super) async fn enter_recovery_keys(&self, node: usize) -> StepResult {
         let end = tokio::time::Instant::now() + PATIENCE;
         let mut last = None;
         while tokio::time::Instant::now() < end {
@@ -105,7 +105,7 @@ impl Driver {
     }
 
     /// Waits until the node is unsealed by the seals in its configuration.
-    pub(super) async fn expect_seal(&self, node: usize, seal: SealConfig, within: Duration) -> StepResult {
+    pub(super) async fn expect_seal_config(&self, node: usize, seal: SealConfig, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         loop {
             let status = self.seal_status(node).await;
@@ -117,7 +117,7 @@ impl Driver {
             if is_so && (!seal.is_auto() || backends["fully_wrapped"] == json!(true)) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 let what =
                     format!("n{} did not use the seal {seal:?} within {within:?}: {status} {backends}", node + 1);
                 return Err(Violation::liveness("seal-changes", what));
@@ -132,10 +132,10 @@ impl Driver {
     }
 }
 
-fn configures_seals(steps: &[Step]) -> bool {
+fn has_seal_config_step(steps: &[Step]) -> bool {
     steps.iter().any(|step| match &step.action {
-        Action::Flow(FlowAction::Repeat { steps, .. }) => configures_seals(steps),
-        Action::Race(RaceAction::Race { steps, rival }) => configures_seals(steps) || configures_seals(rival),
+        Action::Flow(FlowAction::Repeat { steps, .. }) => has_seal_config_step(steps),
+        Action::Race(RaceAction::Race { steps, rival }) => has_seal_config_step(steps) || has_seal_config_step(rival),
         action => matches!(action, Action::Seal(SealAction::Configure { .. })),
     })
 }

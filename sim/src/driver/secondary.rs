@@ -31,7 +31,7 @@ impl Driver {
         }
         for node in &nodes {
             while let Some(what) = self.describe_lag(*node, head).await {
-                wait_or_time_out(self.prolonged(end), || {
+                wait_or_time_out(self.extended_deadline(end), || {
                     format!("n{} was not in step with {head:?} within {within:?}: {what}", node + 1)
                 })
                 .await?;
@@ -93,7 +93,7 @@ impl Driver {
         for node in self.live_nodes_at(site) {
             while let Some(health) = Some(self.health_status(node).await).filter(|health| *health != Some(SECONDARY)) {
                 let what = || format!("n{} was no secondary within {within:?}: sys/health says {health:?}", node + 1);
-                wait_or_time_out(self.prolonged(end), what).await?;
+                wait_or_time_out(self.extended_deadline(end), what).await?;
             }
         }
         Ok(())
@@ -116,7 +116,7 @@ impl Driver {
                         return Err(Violation::safety("one-primary", what));
                     }
                     _ => {
-                        wait_or_time_out(self.prolonged(end), || {
+                        wait_or_time_out(self.extended_deadline(end), || {
                             format!("n{} was no secondary within {within:?}: {answer:?}", node + 1)
                         })
                         .await?
@@ -128,9 +128,9 @@ impl Driver {
     }
 
     /// Checks that the other site gets no entry that the primary applies from now on.
-    pub(super) async fn expect_cut_off(&self) -> StepResult {
+    pub(super) async fn expect_replication_stopped(&self) -> StepResult {
         let (primary, head) = (self.cluster.primary(), self.primary_position().await?);
-        self.expect_progress(self.leader_at(primary).await?, WRITE_WITHIN).await?;
+        self.expect_write_accepted(self.leader_at(primary).await?, WRITE_WITHIN).await?;
         tokio::time::sleep(WATCHED).await;
         let copied = self.site_position(primary.other());
         if copied > Some(head) {

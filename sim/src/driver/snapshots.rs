@@ -35,7 +35,7 @@ impl Driver {
         self.snapshots.insert(name.to_string(), saved);
         let later = json!({ "data": { "v": 1 } });
         while self.call(node, Method::POST, LATER, Some(later.clone())).await.is_none_or(|said| said.status != 200) {
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 return Err(liveness_violation("a write after a snapshot failed".into()));
             }
             tokio::time::sleep(PAUSE).await;
@@ -47,7 +47,7 @@ impl Driver {
         loop {
             match self.call_snapshot_api(node, Method::GET, Bytes::new()).await {
                 Some((200, bytes)) => return Ok(bytes),
-                said if tokio::time::Instant::now() > self.prolonged(end) => {
+                said if tokio::time::Instant::now() > self.extended_deadline(end) => {
                     let status = said.map(|said| said.0);
                     return Err(liveness_violation(format!("n{} did not save a snapshot: {status:?}", node + 1)));
                 }
@@ -57,14 +57,14 @@ impl Driver {
     }
 
     /// Waits until the background jobs have deleted all records of deleted mounts, tokens and leases.
-    pub(super) async fn expect_no_leftovers(&self) -> StepResult {
+    pub(super) async fn expect_no_orphan_records(&self) -> StepResult {
         let end = tokio::time::Instant::now() + WITHIN;
         loop {
             let snapshot = self.download_snapshot(self.members()[0], end).await?;
             let found = leftovers::find_orphan_records(&snapshot)
                 .map_err(|error| liveness_violation(format!("a saved snapshot: {error}")))?;
             let Some(first) = found.first() else { return Ok(()) };
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 let what = format!("{} records of deleted things are left after {WITHIN:?}: {first}", found.len());
                 return Err(Violation::safety("leftovers", what));
             }
@@ -99,7 +99,7 @@ impl Driver {
         }
         let end = tokio::time::Instant::now() + WITHIN;
         while said != Some(204) {
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 return Err(liveness_violation(format!("the snapshot was not restored within {WITHIN:?}: {said:?}")));
             }
             tokio::time::sleep(PAUSE).await;
@@ -119,7 +119,7 @@ impl Driver {
                         let what = format!("n{} still has data written after the snapshot", node + 1);
                         return Err(Violation::safety("restored", what));
                     }
-                    _ if tokio::time::Instant::now() > self.prolonged(end) => {
+                    _ if tokio::time::Instant::now() > self.extended_deadline(end) => {
                         return Err(liveness_violation(format!(
                             "n{} did not serve after a restore: {said:?}",
                             node + 1
@@ -143,7 +143,7 @@ impl Driver {
         let made = loop {
             match self.call(node, Method::PUT, "/v1/sys/init", Some(one.clone())).await {
                 Some(answer) if answer.status == 200 => break answer.body,
-                said if tokio::time::Instant::now() > self.prolonged(end) => {
+                said if tokio::time::Instant::now() > self.extended_deadline(end) => {
                     return Err(liveness_violation(format!("the new cluster could not be initialised: {said:?}")));
                 }
                 _ => tokio::time::sleep(PAUSE).await,
@@ -157,7 +157,7 @@ impl Driver {
             if said == Some(204) {
                 break;
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 return Err(liveness_violation(format!("the new cluster did not restore the snapshot: {said:?}")));
             }
             tokio::time::sleep(PAUSE).await;
@@ -193,7 +193,7 @@ impl Driver {
             if seen.len() > count {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 return Err(liveness_violation(format!(
                     "only the snapshots {seen:?} were taken within {within:?}: {said:?}"
                 )));
@@ -214,7 +214,7 @@ impl Driver {
             if refused && deleted == Some(204) && saved == Some(200) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 let what = format!(
                     "n{} has little space and answers a write, a deletion and a snapshot with {write:?}, {deleted:?}, {saved:?}",
                     node + 1

@@ -49,7 +49,7 @@ impl Driver {
             FlowAction::Wait(span) => tokio::time::sleep(self.draw.duration(span)).await,
             FlowAction::Choose(who) => drop(self.select_nodes(who, bind).await?),
             FlowAction::Repeat { times, steps } => {
-                let times = times.start + self.draw.below(times.end - times.start);
+                let times = times.start + self.draw.number_below(times.end - times.start);
                 for _ in 0..times {
                     self.run_steps(steps).await?;
                 }
@@ -60,8 +60,8 @@ impl Driver {
 
     async fn run_race_step(&mut self, action: &RaceAction, bind: Option<&str>) -> StepResult {
         match action {
-            RaceAction::Race { steps, rival } => self.race(steps, rival).await?,
-            RaceAction::Hold(action) => self.hold(action, bind).await?,
+            RaceAction::Race { steps, rival } => self.run_racing_steps(steps, rival).await?,
+            RaceAction::Hold(action) => self.run_hold_action(action, bind).await?,
             RaceAction::Call(call) => self.send_call(call, bind).await?,
         }
         Ok(())
@@ -225,14 +225,15 @@ impl Driver {
             LeaseAction::CrashAt { event, within } => {
                 let (start, end) = (self.cluster.trace().now(), tokio::time::Instant::now() + *within);
                 loop {
-                    let said = self.cluster.trace().find_emitter_since(start.as_nanos() as u64 + 1, "outside", event);
+                    let said =
+                        self.cluster.trace().find_node_with_event_since(start.as_nanos() as u64 + 1, "outside", event);
                     let node = (0..self.cluster.size()).find(|node| said.as_ref() == Some(&node_name(*node)));
                     if let Some(node) = node {
                         self.cluster.apply_change(ClusterChange::Crash(vec![node])).await?;
                         bind.map(|name| self.bound.insert(name.to_string(), vec![node]));
                         return Ok(());
                     }
-                    if tokio::time::Instant::now() > self.prolonged(end) {
+                    if tokio::time::Instant::now() > self.extended_deadline(end) {
                         return Err(failed(format!("no node reached `{event}` within {within:?}")));
                     }
                     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -330,7 +331,7 @@ impl Driver {
             }
             ExpectAction::Progress { who, within } => {
                 for node in self.select_nodes(who, bind).await? {
-                    self.expect_progress(node, *within).await?;
+                    self.expect_write_accepted(node, *within).await?;
                 }
             }
             ExpectAction::ExpectReads { who, span, within } => {
@@ -348,12 +349,12 @@ impl Driver {
             }
             ExpectAction::ExpectShares { who, within } => {
                 for node in self.select_nodes(who, bind).await? {
-                    self.expect_shares(node, *within).await?;
+                    self.expect_only_valid_shares_unseal(node, *within).await?;
                 }
             }
             ExpectAction::ExpectRefusal { who, within } => {
                 for node in self.select_nodes(who, bind).await? {
-                    self.expect_refusal(node, *within).await?;
+                    self.expect_refusal_to_join(node, *within).await?;
                 }
             }
             ExpectAction::ExpectRemoved { who, within } => {
@@ -407,7 +408,7 @@ impl Driver {
     }
 
     /// Checks that `node` accepts a new write in time.
-    pub(super) async fn expect_progress(&self, node: usize, within: Duration) -> StepResult {
+    pub(super) async fn expect_write_accepted(&self, node: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         loop {
             let ask = KvCall::Put { serial: self.kv.next_serial(), cas: None };
@@ -415,7 +416,7 @@ impl Driver {
             if matches!(op.outcome, KvOutcome::Written { .. }) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 let what = format!("n{} accepted no write within {within:?}; the last one: {op}", node + 1);
                 return Err(Violation::liveness("serves-again", what));
             }
@@ -441,7 +442,7 @@ impl Driver {
             if answer.as_ref().is_some_and(|answer| answer.status < 300 || answer.body.to_string().contains("in use")) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 let what = format!("the cluster did not upgrade its version within {within:?}: {answer:?}");
                 return Err(Violation::liveness("serves-again", what));
             }
@@ -492,7 +493,7 @@ impl Driver {
             if servers.is_some_and(|servers| servers.len() == count) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 let what = format!("the cluster did not have {count} members within {within:?}: {answer:?}");
                 return Err(Violation::liveness("dead-are-removed", what));
             }
@@ -520,7 +521,7 @@ impl Driver {
             if answer.as_ref().is_some_and(|answer| answer.body["sealed"] == json!(true)) {
                 break;
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 let what = format!("n{} was not sealed within {within:?}: {answer:?}", node + 1);
                 return Err(Violation::safety("sealed-means-sealed", what));
             }
@@ -530,14 +531,14 @@ impl Driver {
         served.map_err(|what| Violation::safety("sealed-means-sealed", format!("sealed {what}")))
     }
 
-    async fn expect_refusal(&self, node: usize, within: Duration) -> StepResult {
+    async fn expect_refusal_to_join(&self, node: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         let name = node_name(node);
         loop {
             if self.cluster.refuses_to_join(node) || matches!(self.cluster.status(node), ProcessStatus::Exited(_)) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 return Err(Violation::safety("honest-recovery", format!("{name} takes part on a damaged disk")));
             }
             tokio::time::sleep(PAUSE).await;
@@ -556,7 +557,7 @@ impl Driver {
             if answer.as_ref().is_some_and(said) {
                 break;
             }
-            if tokio::time::Instant::now() > self.prolonged(end) {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
                 let what = format!("n{} did not report its removal within {within:?}: {answer:?}", node + 1);
                 return Err(violation(what));
             }

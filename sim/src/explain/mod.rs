@@ -172,7 +172,7 @@ impl TimelineBuilder {
             "step" | "finale" => {
                 let text =
                     rest.strip_prefix("line=").map_or("everything heals".to_string(), |rest| format!("line {rest}"));
-                self.next_step(line.at, Some(text));
+                self.begin_next_step(line.at, Some(text));
             }
             "crash" | "power-cut" => {
                 for node in &nodes {
@@ -327,7 +327,7 @@ impl TimelineBuilder {
         self.open.get(&(node.to_string(), "role")).is_some_and(|span| span.kind == role)
     }
 
-    fn next_step(&mut self, at: u64, text: Option<String>) {
+    fn begin_next_step(&mut self, at: u64, text: Option<String>) {
         if let Some(step) = self.step.take() {
             self.timeline.spans.push(Span { to: at, ..step });
         }
@@ -348,7 +348,7 @@ impl TimelineBuilder {
 
     fn finish(mut self) -> Timeline {
         let end = self.timeline.end;
-        self.next_step(end, None);
+        self.begin_next_step(end, None);
         for (lane, sort) in self.open.keys().cloned().collect::<Vec<_>>() {
             self.close_span(&lane, sort, end);
         }

@@ -58,7 +58,7 @@ impl FailureCase {
         let value_of = |flag: &str| self.extra_args.iter().skip_while(|word| *word != flag).nth(1).map(String::as_str);
         program::check_mutant(value_of("--mutant"))?;
         let nodes = value_of("--nodes").and_then(|nodes| nodes.parse().ok());
-        scenario::load_or_draw(&self.scenario, self.seed, nodes).map(drop).map_err(|ScenarioError(error)| error)
+        scenario::load_or_generate(&self.scenario, self.seed, nodes).map(drop).map_err(|ScenarioError(error)| error)
     }
 
     /// Returns the arguments for `run`.

@@ -122,7 +122,7 @@ fn draw_bit_flip(files: Vec<(PathBuf, Vec<u8>)>, part: &str, draw: &SeededRng) -
     }
     let (path, written) = files.swap_remove(draw.index(files.len()));
     let offset = written[draw.index(written.len())];
-    let mask = (0..=draw.below(3)).fold(0, |mask, _| mask | 1 << draw.below(8));
+    let mask = (0..=draw.number_below(3)).fold(0, |mask, _| mask | 1 << draw.number_below(8));
     Ok((path, offset, mask))
 }
 

@@ -14,7 +14,7 @@ use holdfast::raft::settings::Timing;
 use holdfast::runtime::delay::{DelayPoint, DelaySource};
 
 use super::gate::IoGate;
-use super::holds::Holds;
+use super::holds::TaskHolds;
 use crate::base::rng::SeededRng;
 use crate::base::server_log;
 use crate::base::trace::TraceLog;
@@ -35,7 +35,7 @@ struct DelaysInner {
     /// One of this number of reads misses its cache; 0 is none.
     misses: u64,
     state: Mutex<DelayState>,
-    holds: Holds,
+    holds: TaskHolds,
 }
 
 #[derive(Default)]
@@ -115,7 +115,7 @@ impl Delays {
     }
 
     /// Returns the tasks that the scenario holds on purpose.
-    pub fn holds(&self) -> &Holds {
+    pub fn task_holds(&self) -> &TaskHolds {
         &self.0.holds
     }
 
@@ -145,7 +145,7 @@ impl Delays {
 
     /// Returns the time by which the stalls since `began` exceed the allowance. It is at most twice the allowance: stalls
     /// may follow each other without end, and a cluster that never recovers must still miss its deadline.
-    pub fn stalls_beyond_timeout(&self, began: Duration) -> Duration {
+    pub fn excess_stall_time(&self, began: Duration) -> Duration {
         let stalled: Duration = self.state().stalled.iter().map(|it| it.end.saturating_sub(it.start.max(began))).sum();
         stalled.saturating_sub(self.extra_timeout()).min(2 * self.extra_timeout())
     }
@@ -178,12 +178,12 @@ impl Delays {
             return Some(time);
         }
         draw.one_in(habit.one_in).then(|| {
-            let longest = match draw.below(32) {
+            let longest = match draw.number_below(32) {
                 0 => LONGEST_DELAY_MS,
                 1..8 => 30,
                 _ => 3,
             };
-            Duration::from_millis(1 + draw.below(longest))
+            Duration::from_millis(1 + draw.number_below(longest))
         })
     }
 
@@ -204,7 +204,7 @@ impl Delays {
             DelayLevel::Stalls => (draw.one_in(2), draw.one_in(3)),
             DelayLevel::Races => (true, draw.one_in(2)),
         };
-        let one_in = if is_delayed { often << (2 * draw.below(2)) } else { 0 };
+        let one_in = if is_delayed { often << (2 * draw.number_below(2)) } else { 0 };
         WaitProfile {
             one_in,
             next_stall: stalls.then(|| self.0.trace.now() + draw.duration(&(Duration::ZERO..BETWEEN_STALLS.end))),
@@ -245,7 +245,7 @@ impl DelaySource for Delays {
 
     fn hold(&self, point: &'static str) -> Option<BoxFuture<'static, ()>> {
         let node = server_log::current_host()?;
-        let (release, gate) = (self.0.holds.catch(point, &node)?, self.0.gates.get(&*node)?.clone());
+        let (release, gate) = (self.0.holds.try_hold_task(point, &node)?, self.0.gates.get(&*node)?.clone());
         self.0.trace.event(&node, "wait", format_args!("held {point}"));
         Some(Box::pin(async move {
             release.wait_until_open().await;
@@ -281,11 +281,11 @@ mod tests {
         let (delays, at) = (delays(1, DelayLevel::Races), Duration::from_secs);
         assert_eq!(delays.extra_timeout(), at(6));
         [at(0)..at(3), at(1)..at(4), at(5)..at(7)].into_iter().for_each(|stall| delays.state().add_stall(stall));
-        assert_eq!(delays.stalls_beyond_timeout(at(0)), at(0), "stalls at the same time count once");
+        assert_eq!(delays.excess_stall_time(at(0)), at(0), "stalls at the same time count once");
         delays.state().add_stall(at(9)..at(12));
-        assert_eq!([delays.stalls_beyond_timeout(at(0)), delays.stalls_beyond_timeout(at(2))], [at(3), at(1)]);
+        assert_eq!([delays.excess_stall_time(at(0)), delays.excess_stall_time(at(2))], [at(3), at(1)]);
         delays.state().add_stall(at(12)..at(99));
-        assert_eq!(delays.stalls_beyond_timeout(at(0)), at(12));
+        assert_eq!(delays.excess_stall_time(at(0)), at(12));
     }
 
     #[test]

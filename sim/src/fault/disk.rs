@@ -145,14 +145,19 @@ enum IoKind {
 
 impl FaultLayer {
     /// Runs `call` with the latency and the faults of this moment.
-    async fn run<T>(&self, call: IoKind, what: &str, run: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    async fn run_with_faults<T>(
+        &self,
+        call: IoKind,
+        what: &str,
+        run: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
         delay(DelayPoint::Disk).await;
         self.gate.wait_until_open().await;
         let faults = self.faults.current();
         let latency = if call == IoKind::Sync { &faults.sync_latency } else { &faults.latency };
         let latency = self.draw.duration(latency);
         // Timers have a resolution of one millisecond: for a shorter latency, either none or one is drawn.
-        if latency.as_micros() >= 1000 || self.draw.below(1000) < latency.as_micros() as u64 {
+        if latency.as_micros() >= 1000 || self.draw.number_below(1000) < latency.as_micros() as u64 {
             tokio::time::sleep(latency).await;
         }
         if call == IoKind::Sync {
@@ -193,7 +198,7 @@ impl DiskSource for FaultDisk {
         let (inner, layer) = self.disk_for(&path);
         Box::pin(async move {
             let call = if open.create { IoKind::Write } else { IoKind::Read };
-            let file = layer.run(call, "open", inner.open(&path, open)).await?;
+            let file = layer.run_with_faults(call, "open", inner.open(&path, open)).await?;
             let name = path.to_string_lossy().into_owned();
             Ok(Box::new(FaultFile { inner: file, name: name.into(), layer }) as Box<dyn FileSource>)
         })
@@ -203,7 +208,7 @@ impl DiskSource for FaultDisk {
         let (inner, layer) = self.disk_for(&from);
         Box::pin(async move {
             layer.trace.event("disk", format_args!("rename {} {}", from.display(), to.display()));
-            layer.run(IoKind::Free, "rename", inner.rename(&from, &to)).await
+            layer.run_with_faults(IoKind::Free, "rename", inner.rename(&from, &to)).await
         })
     }
 
@@ -211,29 +216,31 @@ impl DiskSource for FaultDisk {
         let (inner, layer) = self.disk_for(&path);
         Box::pin(async move {
             layer.trace.event("disk", format_args!("remove {}", path.display()));
-            layer.run(IoKind::Free, "remove", inner.remove(&path)).await
+            layer.run_with_faults(IoKind::Free, "remove", inner.remove(&path)).await
         })
     }
 
     fn remove_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer) = self.disk_for(&path);
-        Box::pin(async move { layer.run(IoKind::Free, "remove_all", inner.remove_all(&path)).await })
+        Box::pin(async move { layer.run_with_faults(IoKind::Free, "remove_all", inner.remove_all(&path)).await })
     }
 
     fn create_dir_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer) = self.disk_for(&path);
-        Box::pin(async move { layer.run(IoKind::Write, "create_dir_all", inner.create_dir_all(&path)).await })
+        Box::pin(
+            async move { layer.run_with_faults(IoKind::Write, "create_dir_all", inner.create_dir_all(&path)).await },
+        )
     }
 
     fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
         let (inner, layer) = self.disk_for(&path);
-        Box::pin(async move { layer.run(IoKind::Read, "list", inner.list(&path)).await })
+        Box::pin(async move { layer.run_with_faults(IoKind::Read, "list", inner.list(&path)).await })
     }
 
     fn sync_dir(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer) = self.disk_for(&path);
         Box::pin(async move {
-            layer.run(IoKind::Sync, "sync_dir", inner.sync_dir(&path)).await?;
+            layer.run_with_faults(IoKind::Sync, "sync_dir", inner.sync_dir(&path)).await?;
             layer.trace.event("disk", format_args!("sync_dir {}", path.display()));
             Ok(())
         })
@@ -242,7 +249,7 @@ impl DiskSource for FaultDisk {
     fn free_space(&self, path: PathBuf) -> BoxFuture<'static, io::Result<u64>> {
         let (inner, layer) = self.disk_for(&path);
         Box::pin(async move {
-            let free = layer.run(IoKind::Read, "free_space", inner.free_space(&path)).await?;
+            let free = layer.run_with_faults(IoKind::Read, "free_space", inner.free_space(&path)).await?;
             Ok(match layer.faults.current() {
                 ActiveFaults { full: true, .. } => 0,
                 // Between the space that writes need and the space that deletions need.
@@ -262,7 +269,7 @@ struct FaultFile {
 impl FileSource for FaultFile {
     fn read_at(&self, offset: u64, len: usize) -> BoxFuture<'static, io::Result<Bytes>> {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
-        Box::pin(async move { layer.run(IoKind::Read, "read", inner.read_at(offset, len)).await })
+        Box::pin(async move { layer.run_with_faults(IoKind::Read, "read", inner.read_at(offset, len)).await })
     }
 
     fn write_at(&self, offset: u64, bytes: Bytes) -> BoxFuture<'static, io::Result<()>> {
@@ -274,14 +281,14 @@ impl FileSource for FaultFile {
             let end = offset + bytes.len() as u64;
             // On a full disk, a write into space that the file already has succeeds.
             let call = if inner.size().await? < end { IoKind::Write } else { IoKind::Free };
-            layer.run(call, "write", inner.write_at(offset, bytes)).await
+            layer.run_with_faults(call, "write", inner.write_at(offset, bytes)).await
         })
     }
 
     fn sync(&self) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer, name) = (self.inner.clone(), self.layer.clone(), Arc::clone(&self.name));
         Box::pin(async move {
-            layer.run(IoKind::Sync, "sync", inner.sync()).await?;
+            layer.run_with_faults(IoKind::Sync, "sync", inner.sync()).await?;
             layer.trace.event("disk", format_args!("sync {name}"));
             Ok(())
         })
@@ -289,17 +296,17 @@ impl FileSource for FaultFile {
 
     fn len(&self) -> BoxFuture<'static, io::Result<u64>> {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
-        Box::pin(async move { layer.run(IoKind::Read, "len", inner.size()).await })
+        Box::pin(async move { layer.run_with_faults(IoKind::Read, "len", inner.size()).await })
     }
 
     fn set_len(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
-        Box::pin(async move { layer.run(IoKind::Write, "set_len", inner.set_len(len)).await })
+        Box::pin(async move { layer.run_with_faults(IoKind::Write, "set_len", inner.set_len(len)).await })
     }
 
     fn preallocate(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
-        Box::pin(async move { layer.run(IoKind::Write, "preallocate", inner.preallocate(len)).await })
+        Box::pin(async move { layer.run_with_faults(IoKind::Write, "preallocate", inner.preallocate(len)).await })
     }
 }
 

@@ -6,10 +6,10 @@ use super::gate::IoGate;
 
 /// The holds of all nodes.
 #[derive(Default)]
-pub struct Holds(Mutex<Vec<Hold>>);
+pub struct TaskHolds(Mutex<Vec<TaskHold>>);
 
 /// The effect of one step `hold`.
-struct Hold {
+struct TaskHold {
     point: &'static str,
     /// Names of the nodes whose tasks are held.
     nodes: Vec<String>,
@@ -19,16 +19,16 @@ struct Hold {
     release: IoGate,
 }
 
-impl Holds {
+impl TaskHolds {
     /// Holds the next `count` tasks of these nodes that reach the point.
     pub fn add(&self, point: &'static str, nodes: Vec<String>, count: usize) {
         let release = IoGate::default();
         release.close();
-        self.lock().push(Hold { point, nodes, free_places: count, release });
+        self.lock().push(TaskHold { point, nodes, free_places: count, release });
     }
 
     /// Returns whether all tasks that are to be held at this point have reached it.
-    pub fn is_full(&self, point: &str) -> bool {
+    pub fn has_all_tasks_arrived(&self, point: &str) -> bool {
         self.lock().iter().all(|hold| hold.point != point || hold.free_places == 0)
     }
 
@@ -41,7 +41,7 @@ impl Holds {
     }
 
     /// Returns the gate at which a task of this node must wait, if it is held at the point.
-    pub(super) fn catch(&self, point: &str, node: &str) -> Option<IoGate> {
+    pub(super) fn try_hold_task(&self, point: &str, node: &str) -> Option<IoGate> {
         let mut holds = self.lock();
         let mut at_point = holds.iter_mut().filter(|hold| hold.point == point && hold.free_places > 0);
         let hold = at_point.find(|hold| hold.nodes.iter().any(|name| name == node))?;
@@ -49,7 +49,7 @@ impl Holds {
         Some(hold.release.clone())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Hold>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<TaskHold>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -60,16 +60,17 @@ mod tests {
 
     #[test]
     fn a_hold_stops_the_next_tasks_until_its_release() {
-        let holds = Holds::default();
+        let holds = TaskHolds::default();
         holds.add("commit", vec!["n1".into()], 1);
         holds.add("apply", vec!["n1".into()], 2);
-        assert!(holds.catch("commit", "n2").is_none() && holds.catch("seal", "n1").is_none());
-        let (commit, apply) = (holds.catch("commit", "n1").unwrap(), holds.catch("apply", "n1").unwrap());
-        assert!(holds.is_full("commit") && !holds.is_full("apply"));
-        assert!(holds.catch("commit", "n1").is_none(), "only one task was to be held");
+        assert!(holds.try_hold_task("commit", "n2").is_none() && holds.try_hold_task("seal", "n1").is_none());
+        let (commit, apply) =
+            (holds.try_hold_task("commit", "n1").unwrap(), holds.try_hold_task("apply", "n1").unwrap());
+        assert!(holds.has_all_tasks_arrived("commit") && !holds.has_all_tasks_arrived("apply"));
+        assert!(holds.try_hold_task("commit", "n1").is_none(), "only one task was to be held");
         holds.release(Some("commit"));
         assert!(!commit.is_closed() && apply.is_closed());
         holds.release(None);
-        assert!(!apply.is_closed() && holds.catch("apply", "n1").is_none());
+        assert!(!apply.is_closed() && holds.try_hold_task("apply", "n1").is_none());
     }
 }

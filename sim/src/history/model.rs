@@ -44,7 +44,7 @@ impl fmt::Debug for CallModel {
 
 impl ObjectState {
     /// Returns the states that `call` may leave. There is none if its reply is impossible in this state.
-    pub fn successors(&self, call: &ObjectCall) -> Vec<ObjectState> {
+    pub fn possible_next_states(&self, call: &ObjectCall) -> Vec<ObjectState> {
         let (mut states, mut choices, mut most) = (Vec::new(), 0, 0u32);
         while choices < (1u64 << most) {
             let mut cells = Cells { state: self.clone(), call, choices, chosen: 0, is_wrong: false };
@@ -68,7 +68,7 @@ impl ObjectState {
 pub struct Cells<'a> {
     state: ObjectState,
     call: &'a ObjectCall,
-    /// The results of [`Cells::choose_either`], one bit each.
+    /// The results of [`Cells::branch_both_ways`], one bit each.
     choices: u64,
     chosen: u32,
     is_wrong: bool,
@@ -76,7 +76,7 @@ pub struct Cells<'a> {
 
 impl Cells<'_> {
     /// Lets the server choose: the model runs with both results.
-    pub fn choose_either(&mut self) -> bool {
+    pub fn branch_both_ways(&mut self) -> bool {
         self.chosen += 1;
         (self.choices >> (self.chosen - 1)) & 1 == 1
     }
@@ -86,16 +86,16 @@ impl Cells<'_> {
         self.maybe_run_removal(cell, self.is_removal_pending(cell));
         let Cell { value, expiry, .. } = self.state.0[cell];
         let may_be_over = expiry.is_some_and(|(earliest, _)| self.call.end_ns.saturating_add(SKEW_NS) >= earliest);
-        if self.is_expired(cell) || may_be_over && self.choose_either() { 0 } else { value }
+        if self.is_expired(cell) || may_be_over && self.branch_both_ways() { 0 } else { value }
     }
 
-    pub fn has(&mut self, cell: usize) -> bool {
+    pub fn has_value(&mut self, cell: usize) -> bool {
         self.get(cell) != 0
     }
 
     /// Returns whether the value is stored. An expired value is stored until a background job removes it.
     pub fn is_stored(&mut self, cell: usize) -> bool {
-        let is_expired = !self.has(cell);
+        let is_expired = !self.has_value(cell);
         self.maybe_run_removal(cell, is_expired);
         self.last_value(cell) != 0
     }
@@ -143,7 +143,7 @@ impl Cells<'_> {
     }
 
     /// Requires that the answer has the value of the cell, or is a refusal with `status` if there is no value.
-    pub fn expect_cell_or(&mut self, cell: usize, status: u16) -> ExpectedReply {
+    pub fn expect_cell_or_refusal(&mut self, cell: usize, status: u16) -> ExpectedReply {
         let value = self.get(cell);
         require(value != 0, status)?;
         self.expect_value(value)
@@ -151,7 +151,7 @@ impl Cells<'_> {
 
     /// Requires that the call is refused with `status` if the cell has no value.
     pub fn require_cell(&mut self, cell: usize, status: u16) -> ExpectedReply {
-        require(self.has(cell), status)
+        require(self.has_value(cell), status)
     }
 
     fn is_expired(&self, cell: usize) -> bool {
@@ -160,7 +160,7 @@ impl Cells<'_> {
 
     fn maybe_run_removal(&mut self, cell: usize, is_due: bool) {
         let has_run = self.call.is_after_jobs && (self.is_removal_pending(cell) || self.is_expired(cell));
-        if is_due && self.last_value(cell) != 0 && (has_run || self.choose_either()) {
+        if is_due && self.last_value(cell) != 0 && (has_run || self.branch_both_ways()) {
             self.set(cell, 0);
         }
     }

@@ -60,7 +60,7 @@ async fn run_phases(world: World, history: &KvHistory) -> StepResult {
     let load = KvWorkload::new(&world, &keys.token, history);
     let clients = load.start(3);
     let draw = world.rng_for("faults");
-    for _ in 0..6 + draw.below(8) {
+    for _ in 0..6 + draw.number_below(8) {
         sleep_randomly(&draw, 1500).await;
         inject_fault(&world, &draw, &keys).await?;
     }
@@ -148,7 +148,7 @@ async fn unseal(world: &World, node: usize, keys: &InitKeys, within: Duration) -
 async fn inject_fault(world: &World, draw: &SeededRng, keys: &InitKeys) -> StepResult {
     let (a, b) = (draw.index(NODES), draw.index(NODES));
     let mut others = (0..NODES).filter(|node| *node != a);
-    match draw.below(6) {
+    match draw.number_below(6) {
         0 | 1 => {
             let mut down = vec![a];
             down.extend((a != b && draw.one_in(3)).then_some(b));
@@ -186,7 +186,7 @@ async fn cut_links(world: &World, draw: &SeededRng, links: &[(usize, usize)]) {
 }
 
 async fn sleep_randomly(draw: &SeededRng, upto_ms: u64) {
-    tokio::time::sleep(Duration::from_millis(1 + draw.below(upto_ms))).await;
+    tokio::time::sleep(Duration::from_millis(1 + draw.number_below(upto_ms))).await;
 }
 
 /// Repeats `look` until it returns something.

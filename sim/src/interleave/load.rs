@@ -48,9 +48,9 @@ impl KvWorkload {
         let draw = self.world.rng_for(&format!("client {client}"));
         let mut seen = [0; KEYS];
         while !self.stop.load(Ordering::Relaxed) {
-            tokio::time::sleep(Duration::from_millis(draw.below(60))).await;
+            tokio::time::sleep(Duration::from_millis(draw.number_below(60))).await;
             let (key, node) = (draw.index(KEYS), draw.index(NODES));
-            let ask = match draw.below(100) {
+            let ask = match draw.number_below(100) {
                 0..40 => KvCall::Get,
                 sort => self.next_put((sort < 60).then_some(seen[key])),
             };

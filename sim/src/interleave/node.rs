@@ -123,7 +123,7 @@ async fn join_at(node: &Node, address: &str) {
 async fn send_join_message(node: &Node, address: &str, kind: MessageKind, message: Bytes) -> Option<JoinReply> {
     let mut address = address.to_string();
     for _ in 0..2 {
-        let bytes = node.join_call(&address, kind, message.clone(), Duration::from_secs(3)).await.ok()?;
+        let bytes = node.send_join_message(&address, kind, message.clone(), Duration::from_secs(3)).await.ok()?;
         match join::decode(&bytes).ok()? {
             JoinReply::Elsewhere(active) => address = active,
             reply => return Some(reply),

@@ -53,7 +53,7 @@ impl World {
         let nodes = (0..NODES).map(|index| {
             let name = format!("n{}", index + 1);
             let id = Handle::current().create_node().name(&name).ip([10, 0, 0, index as u8 + 1].into()).build().id();
-            let skew_ns = draw.below(400_000_000) as i64 - 200_000_000;
+            let skew_ns = draw.number_below(400_000_000) as i64 - 200_000_000;
             Node { name, id, disk: MemDisk::new(), skew_ns, starts: AtomicU64::new(0), core: Mutex::new(None) }
         });
         World(Arc::new(WorldInner { seed, trace: trace.clone(), nodes: nodes.collect() }))
@@ -97,8 +97,8 @@ impl World {
             label: node.name.clone(),
             address: address(index),
             others: (0..NODES).filter(|other| *other != index).map(address).collect(),
-            segment_bytes: 1 << (15 + sizes.below(5)),
-            checkpoint_log_bytes: 1 << (13 + sizes.below(6)),
+            segment_bytes: 1 << (15 + sizes.number_below(5)),
+            checkpoint_log_bytes: 1 << (13 + sizes.number_below(6)),
         };
         let raft_seed = self.rng_for(&format!("raft {} {start}", node.name)).next_u64();
         match raft_rt::with_seed(raft_seed, node::start(spec, self.runtime(node, start))).await {
@@ -129,7 +129,7 @@ impl World {
         match power {
             true => {
                 let draw = self.rng_for(&format!("power {} {}", node.name, node.starts.load(Ordering::Relaxed)));
-                node.disk.power_cut(&mut |bound| draw.below(bound));
+                node.disk.power_cut(&mut |bound| draw.number_below(bound));
             }
             false => node.disk.crash(),
         }
@@ -181,9 +181,9 @@ impl OffloadSource for InlineOffload {
             job();
             let slow = if pool == Pool::Sync { 8 } else { 64 };
             match draw.one_in(slow) {
-                true => tokio::time::sleep(Duration::from_micros(1 + draw.below(4000))).await,
+                true => tokio::time::sleep(Duration::from_micros(1 + draw.number_below(4000))).await,
                 false => {
-                    for _ in 0..=draw.below(3) {
+                    for _ in 0..=draw.number_below(3) {
                         tokio::task::yield_now().await;
                     }
                 }

@@ -34,7 +34,7 @@ fn load_with_nodes(name: &str, nodes: Option<usize>) -> Result<Scenario, Scenari
 
 /// Does the same as [`load`], and also accepts [`swarm`], which draws a scenario from the seed. `nodes` replaces the
 /// scenario's number of nodes.
-pub fn load_or_draw(name: &str, seed: u64, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
+pub fn load_or_generate(name: &str, seed: u64, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
     if name == swarm::SWARM {
         parse_with_nodes(name, &swarm::draw_scenario(seed), nodes)
     } else {
@@ -67,7 +67,7 @@ pub fn list_all() -> Vec<PathBuf> {
 }
 
 /// Returns the folder of the user's own scenarios, which need not exist.
-pub fn folder() -> PathBuf {
+pub fn user_scenario_folder() -> PathBuf {
     PathBuf::from("scenarios")
 }
 
@@ -107,7 +107,7 @@ fn built_in_files() -> impl Iterator<Item = ScenarioFile> {
 /// Returns all scenarios in the order of their names. A file replaces the built-in scenario of the same name.
 fn list_files() -> Vec<ScenarioFile> {
     let mut files = Vec::new();
-    collect_toml_files(&folder(), &mut files);
+    collect_toml_files(&user_scenario_folder(), &mut files);
     files.sort();
     let mut sources: Vec<ScenarioFile> = files.into_iter().map(|path| ScenarioFile { path, built_in: None }).collect();
     let replaced: BTreeSet<String> = sources.iter().map(ScenarioFile::name).collect();

@@ -12,7 +12,9 @@ pub mod write;
 
 use std::time::Duration;
 
-pub use files::{folder, is_built_in, list_all, load, load_or_draw, overriding_file, planted_bug_names, read_text};
+pub use files::{
+    is_built_in, list_all, load, load_or_generate, overriding_file, planted_bug_names, read_text, user_scenario_folder,
+};
 pub use json_schema::json_schema;
 pub use parser::{parse, parse_with_nodes};
 pub use ranges::parse_duration;

@@ -116,8 +116,8 @@ impl ScenarioGenerator {
         put("nodes", toml_integer(self.nodes));
         put("limit", "30m".into());
         put("latency_max", format!("{}ms", [1, 4, 4, 10, 40][draw.index(5)]).into());
-        if draw.percent(60) {
-            put("log_kept", toml_integer(4096 << draw.below(5)));
+        if draw.chance_percent(60) {
+            put("log_kept", toml_integer(4096 << draw.number_below(5)));
         }
         if self.kms {
             put("kms", ["first", "first", "both"][draw.index(3)].into());
@@ -126,24 +126,24 @@ impl ScenarioGenerator {
             put("audit", Value::Array(self.audit.iter().map(|kind| Value::from(*kind)).collect()));
         }
         put("load", self.draw_kv_load());
-        if draw.percent(40) {
+        if draw.chance_percent(40) {
             put("access", self.draw_access_load());
         }
         if self.leases {
             put("leases", self.draw_lease_load());
         }
         let enabled: Vec<Fault> =
-            FAULTS.iter().copied().filter(|fault| self.is_possible(*fault) && draw.percent(40)).collect();
+            FAULTS.iter().copied().filter(|fault| self.is_possible(*fault) && draw.chance_percent(40)).collect();
         let enabled = if enabled.is_empty() { vec![Fault::Crash] } else { enabled };
-        for _ in 0..=draw.below(4) {
-            self.add_episode(&enabled);
+        for _ in 0..=draw.number_below(4) {
+            self.add_faults_and_repairs(&enabled);
         }
         // Leases cannot be revoked if the cluster loses its data.
         if !self.leases && draw.one_in(5) {
             self.add_snapshot_restore();
         }
-        if draw.percent(40) {
-            let objects = Table::from_iter([("clients".to_string(), toml_integer(1 + draw.below(4)))]);
+        if draw.chance_percent(40) {
+            let objects = Table::from_iter([("clients".to_string(), toml_integer(1 + draw.number_below(4)))]);
             scenario.insert("objects".into(), objects.into());
         }
         scenario.insert("step".into(), Value::Array(std::mem::take(&mut self.steps)));
@@ -153,11 +153,11 @@ impl ScenarioGenerator {
     fn draw_kv_load(&self) -> Value {
         let draw = &self.draw;
         let mut load = Table::new();
-        load.insert("clients".into(), toml_integer(1 + draw.below(6)));
-        load.insert("keys".into(), toml_integer(1 + draw.below(6)));
-        load.insert("read_percent".into(), toml_integer(10 + draw.below(60)));
-        load.insert("cas_percent".into(), toml_integer(draw.below(30)));
-        load.insert("pause_max".into(), format!("{}ms", 20 + draw.below(180)).into());
+        load.insert("clients".into(), toml_integer(1 + draw.number_below(6)));
+        load.insert("keys".into(), toml_integer(1 + draw.number_below(6)));
+        load.insert("read_percent".into(), toml_integer(10 + draw.number_below(60)));
+        load.insert("cas_percent".into(), toml_integer(draw.number_below(30)));
+        load.insert("pause_max".into(), format!("{}ms", 20 + draw.number_below(180)).into());
         load.insert("deadline".into(), format!("{}ms", [300, 2000, 6000, 6000][draw.index(4)]).into());
         load.into()
     }
@@ -172,12 +172,12 @@ impl ScenarioGenerator {
         ];
         let weights = acts[draw.index(acts.len())].iter().map(|(act, weight)| (act.to_string(), toml_integer(*weight)));
         let mut access = Table::new();
-        access.insert("clients".into(), toml_integer(1 + draw.below(5)));
-        access.insert("policies".into(), toml_integer(1 + draw.below(4)));
-        access.insert("mounts".into(), toml_integer(1 + draw.below(2)));
+        access.insert("clients".into(), toml_integer(1 + draw.number_below(5)));
+        access.insert("policies".into(), toml_integer(1 + draw.number_below(4)));
+        access.insert("mounts".into(), toml_integer(1 + draw.number_below(2)));
         access.insert("uses".into(), ["0", "0", "1..6"][draw.index(3)].into());
         access.insert("ttl".into(), ["60s", "5s..20s", "1s..4s"][draw.index(3)].into());
-        access.insert("pause_max".into(), format!("{}ms", 20 + draw.below(100)).into());
+        access.insert("pause_max".into(), format!("{}ms", 20 + draw.number_below(100)).into());
         access.insert("acts".into(), Value::Table(weights.collect()));
         access.into()
     }
@@ -185,11 +185,11 @@ impl ScenarioGenerator {
     fn draw_lease_load(&self) -> Value {
         let draw = &self.draw;
         let mut leases = Table::new();
-        leases.insert("clients".into(), toml_integer(1 + draw.below(4)));
+        leases.insert("clients".into(), toml_integer(1 + draw.number_below(4)));
         leases.insert("ttl".into(), ["10s..40s", "5s..10s", "10m"][draw.index(3)].into());
-        leases.insert("pause_max".into(), format!("{}ms", 100 + draw.below(900)).into());
-        leases.insert("renew_percent".into(), toml_integer(draw.below(40)));
-        leases.insert("revoke_percent".into(), toml_integer(draw.below(20)));
+        leases.insert("pause_max".into(), format!("{}ms", 100 + draw.number_below(900)).into());
+        leases.insert("renew_percent".into(), toml_integer(draw.number_below(40)));
+        leases.insert("revoke_percent".into(), toml_integer(draw.number_below(20)));
         leases.into()
     }
 
@@ -213,10 +213,10 @@ impl ScenarioGenerator {
     }
 
     /// Adds some faults to a healthy cluster, then repairs everything and requires that the cluster serves.
-    fn add_episode(&mut self, enabled: &[Fault]) {
+    fn add_faults_and_repairs(&mut self, enabled: &[Fault]) {
         self.add_wait(2000);
         let mut broken = PendingRepairs::default();
-        for number in 0..=self.draw.below(4) {
+        for number in 0..=self.draw.number_below(4) {
             let fault = enabled[self.draw.index(enabled.len())];
             self.add_fault(fault, number == 0, &mut broken);
             self.add_wait(4000);
@@ -272,7 +272,7 @@ impl ScenarioGenerator {
         }
         let who = match is_first {
             true => ["leader", "leader", "any"][self.draw.index(3)].to_string(),
-            false if broken.victims.is_empty() => format!("n{}", 1 + self.draw.below(self.nodes)),
+            false if broken.victims.is_empty() => format!("n{}", 1 + self.draw.number_below(self.nodes)),
             false => format!("other:{}", broken.victims.join(",")),
         };
         self.names += 1;
@@ -337,8 +337,8 @@ impl ScenarioGenerator {
     fn add_kms_fault(&mut self) {
         let moods = ["kms-down", "kms-slow", "kms-throttles", "kms-flaps", "kms-refuses", "kms-key-disabled"];
         let mut fault = build_step(moods[self.draw.index(moods.len())], &[]);
-        if self.draw.percent(30) {
-            fault.insert("number".into(), toml_integer(1 + self.draw.below(2)));
+        if self.draw.chance_percent(30) {
+            fault.insert("number".into(), toml_integer(1 + self.draw.number_below(2)));
         }
         self.steps.push(fault.into());
     }
@@ -347,7 +347,7 @@ impl ScenarioGenerator {
     fn add_snapshot_restore(&mut self) {
         self.add_step("stop-load", &[]);
         self.add_step("save-snapshot", &[("who", "any"), ("as", "saved")]);
-        match self.draw.percent(50) && self.nodes > 2 {
+        match self.draw.chance_percent(50) && self.nodes > 2 {
             true => self.add_step(
                 "restore-snapshot",
                 &[("image", "saved"), ("who", ["leader", "follower"][self.draw.index(2)])],
@@ -358,7 +358,7 @@ impl ScenarioGenerator {
     }
 
     fn add_wait(&mut self, most_ms: u64) {
-        let span = format!("0ms..{}ms", 1 + self.draw.below(most_ms));
+        let span = format!("0ms..{}ms", 1 + self.draw.number_below(most_ms));
         self.add_step("wait", &[("for", &span)]);
     }
 

@@ -151,7 +151,7 @@ static METHOD_ENDPOINTS: &[Endpoint] = &[Endpoint {
         Field::new("name", FieldKind::Text, "Name of the account."),
         Field::new("password", FieldKind::Text, "Its password."),
     ],
-    verbs: &[update("Returns a token.", Serve { run: log_in, exists: None }).open()],
+    verbs: &[update("Returns a token.", Serve { run: log_in, exists: None }).without_authentication()],
 }];
 
 /// Policy of the tokens that logins get.

@@ -90,7 +90,7 @@ impl Accounts {
             ServiceFaultMode::Down => CallOutcome::Lost,
             ServiceFaultMode::Shaky => {
                 tokio::time::sleep(ms(10, 3000)).await;
-                match self.0.draw.below(10) {
+                match self.0.draw.number_below(10) {
                     0 | 1 => CallOutcome::Lost,
                     2 | 3 => CallOutcome::Unanswered,
                     4 => CallOutcome::Late(ms(5_000, 90_000)),

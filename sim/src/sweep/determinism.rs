@@ -8,7 +8,7 @@ use crate::base::outcome::ViolationClass;
 /// Runs `arguments` (a `run` command line) in two child processes at the same time, and stops at the first line that
 /// differs. Returns the exit code.
 pub fn verify(arguments: &[String]) -> i32 {
-    let children = (spawn(arguments), spawn(arguments));
+    let children = (spawn_traced_run(arguments), spawn_traced_run(arguments));
     let (Ok((mut left, left_out)), Ok((mut right, right_out))) = children else {
         eprintln!("error: cannot start the simulator again");
         return ViolationClass::Harness as i32;
@@ -43,7 +43,7 @@ pub fn verify(arguments: &[String]) -> i32 {
     codes.0
 }
 
-fn spawn(arguments: &[String]) -> std::io::Result<(Child, BufReader<ChildStdout>)> {
+fn spawn_traced_run(arguments: &[String]) -> std::io::Result<(Child, BufReader<ChildStdout>)> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(arguments).args(["--trace", "-"]).stdout(Stdio::piped()).stdin(Stdio::null());
     let mut child = command.spawn()?;

@@ -46,7 +46,7 @@ impl MarkCoverage {
     }
 
     pub(super) fn record_reached(&self, reached: &BTreeSet<String>) {
-        self.missing().retain(|mark| !reached.contains(mark));
+        self.missing_marks().retain(|mark| !reached.contains(mark));
     }
 
     /// Returns further runs for each required mark, as long as it is missing. Any change of the server may change the
@@ -60,26 +60,26 @@ impl MarkCoverage {
             std::iter::once(*listed).chain(1..=SEEDS).map(move |seed| (mark, scenario, seed))
         });
         all.filter(move |(mark, scenario, seed)| {
-            self.missing().contains(*mark) && !is_done(scenario, *seed) && tried.insert((*scenario, *seed))
+            self.missing_marks().contains(*mark) && !is_done(scenario, *seed) && tried.insert((*scenario, *seed))
         })
         .map(|(_, scenario, seed)| (scenario.clone(), seed))
     }
 
     /// Returns the line of the summary, if marks are missing.
     pub(super) fn summary(&self) -> Option<String> {
-        let missing = Vec::from_iter(self.missing().iter().cloned());
+        let missing = Vec::from_iter(self.missing_marks().iter().cloned());
         (!missing.is_empty()).then(|| format!("marks never reached: {}", missing.join(" ")))
     }
 
     /// Returns an error for each required mark that is missing.
     pub(super) fn errors(&self) -> Vec<String> {
-        let missing = self.missing();
+        let missing = self.missing_marks();
         let lost = self.required.iter().filter(|(mark, _)| missing.contains(*mark));
         lost.map(|(mark, (scenario, _))| format!("{SEEDS} seeds of {scenario} did not reach the mark `{mark}`"))
             .collect()
     }
 
-    fn missing(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    fn missing_marks(&self) -> MutexGuard<'_, BTreeSet<String>> {
         self.missing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

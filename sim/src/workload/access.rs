@@ -164,7 +164,7 @@ impl AccessWorkload {
     ) -> Result<(), String> {
         let mut said = None;
         for _ in 0..100 {
-            said = self.root_call(http, node, Method::POST, path, Some(body.clone())).await;
+            said = self.call_as_root(http, node, Method::POST, path, Some(body.clone())).await;
             if said.as_ref().is_some_and(|answer| answer.status < 300) {
                 return Ok(());
             }
@@ -178,7 +178,7 @@ impl AccessWorkload {
         if act.is_acknowledged() { Ok(()) } else { Err(format!("a call on a healthy cluster failed: {act}")) }
     }
 
-    async fn root_call(
+    async fn call_as_root(
         &self,
         http: &HttpClient,
         node: usize,
@@ -214,19 +214,19 @@ impl AccessWorkload {
 
     /// Draws a client's next call. Returns `None` if the call needs a token or another object that does not exist yet.
     async fn draw_call(&self, draw: &SeededRng, http: &HttpClient, node: usize) -> Option<AccessCall> {
-        let mut at = draw.below(self.config.acts.iter().map(|(_, weight)| weight).sum());
+        let mut at = draw.number_below(self.config.acts.iter().map(|(_, weight)| weight).sum());
         let (kind, _) = self.config.acts.iter().find(|(_, weight)| {
             let found = at < *weight;
             at = at.saturating_sub(*weight);
             found
         })?;
         let seconds = Duration::from_secs(draw.duration(&self.config.ttl).as_secs().max(1));
-        let mount = draw.below(self.config.mounts as u64) as usize;
+        let mount = draw.number_below(self.config.mounts as u64) as usize;
         Some(match kind {
             AccessCallKind::Create => {
-                let uses = self.config.uses.start + draw.below(self.config.uses.end - self.config.uses.start);
+                let uses = self.config.uses.start + draw.number_below(self.config.uses.end - self.config.uses.start);
                 // A token with limited uses does not create tokens.
-                let from_stem = draw.percent(50) || self.config.uses.end > 1;
+                let from_stem = draw.chance_percent(50) || self.config.uses.end > 1;
                 let parent = if from_stem { STEM } else { self.draw_token(draw).unwrap_or(STEM) };
                 let inherited = self.pool().tokens.get(&parent).and_then(|(_, terms)| terms.policy);
                 let policy = inherited.unwrap_or_else(|| draw.index(self.config.policies));
@@ -239,14 +239,18 @@ impl AccessWorkload {
                 let token = self.draw_token(draw)?;
                 let own = self.pool().tokens.get(&token).and_then(|(_, terms)| terms.policy);
                 let other = draw.index(self.config.policies);
-                let policy = if draw.percent(75) { own.unwrap_or(other) } else { other };
+                let policy = if draw.chance_percent(75) { own.unwrap_or(other) } else { other };
                 AccessCall::Use { token, policy }
             }
             AccessCallKind::SetPolicy => {
                 let policy = draw.index(self.config.policies);
                 let path = format!("sys/policies/acl/{}", access_requests::policy_name(policy));
-                let answer = self.root_call(http, node, Method::GET, &path, None).await?;
-                AccessCall::SetPolicy { policy, open: draw.percent(50), cas: answer.body["data"]["version"].as_u64()? }
+                let answer = self.call_as_root(http, node, Method::GET, &path, None).await?;
+                AccessCall::SetPolicy {
+                    policy,
+                    open: draw.chance_percent(50),
+                    cas: answer.body["data"]["version"].as_u64()?,
+                }
             }
             AccessCallKind::Wrap => {
                 let mut pool = self.pool();
@@ -257,7 +261,7 @@ impl AccessWorkload {
                 AccessCall::Unwrap { wrap: self.draw_from_pool(draw, |pool| pool.wraps.keys().copied().collect())? }
             }
             AccessCallKind::Issue => {
-                let uses = self.config.uses.start + draw.below(self.config.uses.end - self.config.uses.start);
+                let uses = self.config.uses.start + draw.number_below(self.config.uses.end - self.config.uses.start);
                 let mut pool = self.pool();
                 pool.next_secret += 1;
                 AccessCall::Issue { secret: pool.next_secret, uses }
@@ -302,7 +306,7 @@ impl AccessWorkload {
         let all = from(&self.pool());
         // Clients also use old tokens, to find tokens that are still valid after their end.
         let newest =
-            if draw.percent(OLD_PERCENT) { &all } else { &all[all.len().saturating_sub(self.config.newest)..] };
+            if draw.chance_percent(OLD_PERCENT) { &all } else { &all[all.len().saturating_sub(self.config.newest)..] };
         (!newest.is_empty()).then(|| newest[draw.index(newest.len())])
     }
 
@@ -389,7 +393,7 @@ impl AccessWorkload {
         };
         for policy in 0..self.config.policies {
             let path = format!("sys/policies/acl/{}", access_requests::policy_name(policy));
-            let answer = self.root_call(http, nodes[0], Method::GET, &path, None).await;
+            let answer = self.call_as_root(http, nodes[0], Method::GET, &path, None).await;
             let cas = answer.and_then(|answer| answer.body["data"]["version"].as_u64()).unwrap_or(0);
             must(
                 self.call(http, DRIVER, nodes[0], AccessCall::SetPolicy { policy, open: true, cas }, Phase::Final)
@@ -429,7 +433,7 @@ impl AccessWorkload {
         let mut left = 0;
         for _ in 0..1200 {
             let path = "auth/token/accessors?list=true";
-            let answer = self.root_call(http, node, Method::GET, path, None).await;
+            let answer = self.call_as_root(http, node, Method::GET, path, None).await;
             left = answer.and_then(|answer| Some(answer.body["data"]["keys"].as_array()?.len())).unwrap_or(0);
             if left == 1 {
                 return Ok(());

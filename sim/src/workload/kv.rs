@@ -86,7 +86,7 @@ impl KvWorkload {
             }
             let key = draw.index(self.config.keys);
             let node = self.draw_node(&draw);
-            let sort = draw.below(100);
+            let sort = draw.number_below(100);
             let ask = if sort < self.config.read_percent {
                 KvCall::Get
             } else {

@@ -188,18 +188,18 @@ impl LeaseWorkload {
                 continue;
             }
             let node = self.cluster.draw_node(self.cluster.primary(), &draw);
-            let chosen = draw.below(100);
+            let chosen = draw.number_below(100);
             if chosen < self.config.renew_percent {
-                self.renew(&draw, &http, node).await;
+                self.renew_random_lease(&draw, &http, node).await;
             } else if chosen < self.config.renew_percent + self.config.revoke_percent {
-                self.revoke(&draw, &http, node).await;
+                self.revoke_random_lease(&draw, &http, node).await;
             } else {
                 let tokens = self.state().tokens.len();
-                let token = if tokens > 0 && draw.percent(50) { Some(draw.index(tokens)) } else { None };
+                let token = if tokens > 0 && draw.chance_percent(50) { Some(draw.index(tokens)) } else { None };
                 let made = self
                     .request_account(&http, node, PATHS[draw.index(PATHS.len())], token, self.config.deadline)
                     .await;
-                if made.is_ok() && draw.percent(LOGIN_PERCENT) {
+                if made.is_ok() && draw.chance_percent(LOGIN_PERCENT) {
                     self.log_in(&http, node).await;
                 }
             }
@@ -248,7 +248,7 @@ impl LeaseWorkload {
         (!living.is_empty()).then(|| living[draw.index(living.len())])
     }
 
-    async fn renew(&self, draw: &SeededRng, http: &HttpClient, node: usize) {
+    async fn renew_random_lease(&self, draw: &SeededRng, http: &HttpClient, node: usize) {
         let Some(at) = self.draw_lease(draw) else { return };
         let body = json!({ "lease_id": self.state().issued[at].lease });
         // Notes the call before its result is known.
@@ -274,13 +274,13 @@ impl LeaseWorkload {
         }
     }
 
-    async fn revoke(&self, draw: &SeededRng, http: &HttpClient, node: usize) {
+    async fn revoke_random_lease(&self, draw: &SeededRng, http: &HttpClient, node: usize) {
         let Some(at) = self.draw_lease(draw) else { return };
         let now = self.now_ns();
         let (path, body) = {
             let mut known = self.state();
             // Sometimes revokes the token that requested the lease, which revokes all leases of that token.
-            let token = known.issued[at].token.filter(|_| draw.percent(50));
+            let token = known.issued[at].token.filter(|_| draw.chance_percent(50));
             let is_meant = |index: usize, lent: &IssuedLease| index == at || token.is_some() && lent.token == token;
             for (index, lent) in known.issued.iter_mut().enumerate() {
                 if is_meant(index, lent) {
@@ -292,7 +292,10 @@ impl LeaseWorkload {
                     known.tokens[token].revoked_ns.get_or_insert(now);
                     ("auth/token/revoke", json!({ "token": known.tokens[token].id }))
                 }
-                None => ("sys/leases/revoke", json!({ "lease_id": known.issued[at].lease, "sync": draw.percent(50) })),
+                None => (
+                    "sys/leases/revoke",
+                    json!({ "lease_id": known.issued[at].lease, "sync": draw.chance_percent(50) }),
+                ),
             }
         };
         self.call(http, node, Method::POST, path, &self.root, Some(&body), self.config.deadline).await;

@@ -13,7 +13,7 @@ use holdfast::server::{Node, Tuning};
 
 use super::node::SharedSealConfig;
 use super::toy_server;
-use crate::config::installation::{CONFIG_FILE, ETC, Installation};
+use crate::config::installation::{CONFIG_FILE, ETC, NodeInstallation};
 use crate::config::tls::Tls;
 
 /// Settings of a node's process.
@@ -79,7 +79,7 @@ async fn install_files(spec: &ProcessSpec, tls: &Tls) -> std::io::Result<()> {
     let collector = format!("collector:{COLLECTOR_PORT}");
     let ProcessSpec { label, address, others, audit, seals, .. } = spec;
     let seal = &seals.to_hcl();
-    let node = Installation {
+    let node = NodeInstallation {
         label,
         address: *address,
         others,

@@ -64,7 +64,7 @@ impl AddressTable {
     }
 
     /// Sets the present cuts. A refusal does not pass a cut.
-    pub fn set_cuts(&self, cut: BTreeSet<(String, String)>) {
+    pub fn set_cut_links(&self, cut: BTreeSet<(String, String)>) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).cut = cut;
     }
 

@@ -72,7 +72,7 @@ impl Node {
     pub fn new(index: usize, draw: &SeededRng) -> std::io::Result<Node> {
         let second = Duration::from_secs(1);
         let skew = ClockSkew::default();
-        skew.set_ns(draw.below(400_000_000) as i64 - 200_000_000);
+        skew.set_ns(draw.number_below(400_000_000) as i64 - 200_000_000);
         Ok(Node {
             name: format!("n{}", index + 1),
             index,
@@ -91,7 +91,7 @@ impl Node {
         })
     }
 
-    pub fn break_disk(&self, fault: &DiskFault) {
+    pub fn inject_disk_fault(&self, fault: &DiskFault) {
         match fault {
             DiskFault::SlowSync(span) => self.faults.change(|faults| faults.sync_latency = span.clone()),
             DiskFault::StuckSync => self.faults.hang_syncs(),
@@ -148,7 +148,7 @@ impl Node {
     }
 
     /// Counts a start of the process. Returns its number, from 1.
-    pub(super) fn next_start(&self) -> u64 {
+    pub(super) fn count_start(&self) -> u64 {
         self.starts.fetch_add(1, Ordering::Relaxed) + 1
     }
 

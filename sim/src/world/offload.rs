@@ -34,7 +34,7 @@ impl OffloadSource for SimOffload {
                 // A real thread never answers in the same poll. The number of other tasks that run before its answer is
                 // drawn.
                 None => {
-                    for _ in 0..=draw.below(2) {
+                    for _ in 0..=draw.number_below(2) {
                         tokio::task::yield_now().await;
                     }
                 }
@@ -52,5 +52,5 @@ fn draw_job_duration(draw: &SeededRng, pool: Pool) -> Option<Duration> {
         Pool::Sync | Pool::Audit => (16, 4),
         Pool::Compute => (2, 10),
     };
-    draw.one_in(one_in).then(|| Duration::from_millis(1 + draw.below(upto_ms)))
+    draw.one_in(one_in).then(|| Duration::from_millis(1 + draw.number_below(upto_ms)))
 }

@@ -216,11 +216,11 @@ impl World {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let name = self.register(name, address);
+        let name = self.register_host(name, address);
         self.sim.host(name.to_string(), move || run_on_host(Arc::clone(&name), software()));
     }
 
-    fn register(&mut self, name: &str, address: IpAddr) -> Arc<str> {
+    fn register_host(&mut self, name: &str, address: IpAddr) -> Arc<str> {
         self.cluster.0.names.assign(name, address);
         let name = Arc::from(name);
         self.hosts.push(Arc::clone(&name));
@@ -260,7 +260,7 @@ impl World {
 
     /// Runs until `load` has ended. Returns a liveness violation if the time limit passes first.
     pub fn run(&mut self, load: impl Future<Output = ()> + Send + 'static) -> Result<(), Violation> {
-        let name = self.register(LOAD, IpAddr::from([10, 0, 0, 200]));
+        let name = self.register_host(LOAD, IpAddr::from([10, 0, 0, 200]));
         self.sim.client(LOAD, run_on_host(name, load));
         let limit = self.cluster.0.settings.limit;
         loop {
@@ -292,7 +292,7 @@ impl World {
                 }
                 WorldCommand::PowerCut(nodes) => self.power_cut(&nodes),
                 WorldCommand::Start(node) => self.start(node),
-                WorldCommand::Links => self.set_links(),
+                WorldCommand::Links => self.apply_link_faults(),
                 WorldCommand::Kms(stanza) => self.add_kms(stanza),
             }
             let _ = done.send(());
@@ -331,9 +331,9 @@ impl World {
                 self.cluster.0.settings.seed,
                 &format!("power-cut {} {}", node.name, node.start_count()),
             );
-            node.disk.power_cut(&mut |bound| draw.below(bound));
+            node.disk.power_cut(&mut |bound| draw.number_below(bound));
         }
-        self.set_links();
+        self.apply_link_faults();
     }
 
     fn start(&mut self, index: usize) {
@@ -344,11 +344,11 @@ impl World {
     }
 
     /// Applies the present faults to all links.
-    fn set_links(&mut self) {
+    fn apply_link_faults(&mut self) {
         let ClusterInner { names, faults, nodes, settings, .. } = &*self.cluster.0;
         let LinkFaults { cut, latency_max, loss_millionths } =
             faults.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        names.set_cuts(cut.iter().map(|(a, b)| (nodes[*a].name.clone(), nodes[*b].name.clone())).collect());
+        names.set_cut_links(cut.iter().map(|(a, b)| (nodes[*a].name.clone(), nodes[*b].name.clone())).collect());
         for node in nodes {
             self.hosts.iter().for_each(|other| self.sim.repair(node.name.as_str(), &**other));
         }
@@ -388,7 +388,7 @@ impl SimCluster {
     }
 
     /// Changes the behaviour of one KMS or of all.
-    fn set_kms(&self, number: Option<u8>, mood: KmsFaultMode) {
+    fn set_kms_fault_mode(&self, number: Option<u8>, mood: KmsFaultMode) {
         for (name, kms) in KMS.into_iter().zip(&self.0.kms) {
             if number.is_none_or(|number| kms.number() == number) {
                 kms.set_fault_mode(mood);
@@ -541,7 +541,7 @@ impl Cluster for SimCluster {
                 ClusterChange::Degrade { nodes, loss_millionths, latency_max } => {
                     self.degrade_links(&nodes, loss_millionths, latency_max).await;
                 }
-                ClusterChange::Disk(node, fault) => nodes[node].break_disk(&fault),
+                ClusterChange::Disk(node, fault) => nodes[node].inject_disk_fault(&fault),
                 ClusterChange::HealDisk(node) => nodes[node].faults.heal(),
                 ClusterChange::Audit(node, AuditFault::None) => nodes[node].heal_audit(),
                 ClusterChange::Audit(node, AuditFault::FullDisk) => {
@@ -569,7 +569,7 @@ impl Cluster for SimCluster {
                 ClusterChange::Recover(node) => {
                     damage::write_peers_file(&nodes[node].storage()).await.map_err(failed)?
                 }
-                ClusterChange::Kms { number, mood } => self.set_kms(number, mood),
+                ClusterChange::Kms { number, mood } => self.set_kms_fault_mode(number, mood),
                 ClusterChange::Configure(node, stanza) => {
                     self.queue_command(WorldCommand::Kms(stanza)).await;
                     nodes[node].seals.set(stanza);
@@ -603,7 +603,7 @@ async fn run_on_host(name: Arc<str>, software: impl Future<Output = ()> + Send +
 /// Runs one process of `node` from its start until it is killed.
 async fn run_process(hands: SimCluster, node: Arc<Node>) {
     let before = node.real_dir();
-    let start = node.next_start();
+    let start = node.count_start();
     // RocksDB stays open in the simulator's process after its node was killed, and keeps its lock. So the next process
     // gets a copy of the files.
     damage::copy_tree(&before, &node.real_dir()).expect("RocksDB's files can be copied");
@@ -613,7 +613,7 @@ async fn run_process(hands: SimCluster, node: Arc<Node>) {
     let trace = runtime.trace.clone();
     trace.event("node", format_args!("start {start}"));
     let sizes = SeededRng::new(seed, "sizes");
-    let (segment_bytes, checkpoint_log_bytes) = (1 << (15 + sizes.below(5)), 1 << (13 + sizes.below(6)));
+    let (segment_bytes, checkpoint_log_bytes) = (1 << (15 + sizes.number_below(5)), 1 << (13 + sizes.number_below(6)));
     let own_site = hands.sites().nodes(hands.sites().site_of(node.index));
     let spec = host::ProcessSpec {
         label: node.name.clone(),

@@ -264,7 +264,7 @@ impl RenewalSchedule {
     fn new(now: Duration, ttl: Duration, is_renewable: bool, entropy: &Entropy) -> RenewalSchedule {
         let last = now + ttl * 9 / 10;
         let spread = u64::try_from((ttl / 20).as_millis()).unwrap_or(0);
-        let early = Duration::from_millis(entropy.below(spread.max(1)));
+        let early = Duration::from_millis(entropy.random_below(spread.max(1)));
         let next = if is_renewable { now + ttl * 2 / 3 - early } else { last };
         RenewalSchedule { next: (!ttl.is_zero()).then_some(next), last, is_renewable }
     }
@@ -323,7 +323,7 @@ fn is_final(error: &ClientError) -> bool {
 fn backoff(method: &Method, failures: u32, entropy: &Entropy) -> Duration {
     let pause = method.min_backoff.saturating_mul(1 << failures.min(20)).min(method.max_backoff);
     let spread = u64::try_from((pause / 4).as_millis()).unwrap_or(0);
-    pause.saturating_sub(Duration::from_millis(entropy.below(spread.max(1))))
+    pause.saturating_sub(Duration::from_millis(entropy.random_below(spread.max(1))))
 }
 
 /// Waits for the pause. Returns false if the agent is stopped meanwhile.

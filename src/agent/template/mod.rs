@@ -451,7 +451,7 @@ impl Renderer {
     fn apply_refresh(&mut self, query: &Query, step: Result<RefreshResult, FetchError>) -> TaskResult {
         let now = self.now();
         // A random part of the time makes many agents that were started together spread their requests.
-        let early = 1.0 - self.shared.runtime.entropy.below(50) as f64 / 1000.0;
+        let early = 1.0 - self.shared.runtime.entropy.random_below(50) as f64 / 1000.0;
         let Some(entry) = self.entries.get_mut(query) else { return Ok(()) };
         match step {
             Ok(RefreshResult::Renewed(next, after)) => {
@@ -517,7 +517,7 @@ async fn renew(
 /// failed in the same outage do not retry at the same time.
 fn backoff(shared: &AgentContext, failures: u32) -> Duration {
     let pause = BACKOFF[0].saturating_mul(2_u32.saturating_pow(failures)).min(BACKOFF[1]);
-    pause.mul_f64(1.0 - shared.runtime.entropy.below(250) as f64 / 1000.0)
+    pause.mul_f64(1.0 - shared.runtime.entropy.random_below(250) as f64 / 1000.0)
 }
 
 /// Waits for the end of the current command. Never returns if there is none.

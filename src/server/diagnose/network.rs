@@ -23,7 +23,7 @@ pub(super) async fn check_ports(runtime: &Runtime, config: &Config, report: &mut
         }
     }
     if config.storage.kind == StorageKind::Raft {
-        addresses.extend(config.cluster_listen());
+        addresses.extend(config.cluster_listen_addresses());
     }
     for address in addresses {
         match runtime.net.listen(&address.to_string()).await {

@@ -60,7 +60,7 @@ pub struct MockAws {
     state: Arc<Mutex<State>>,
 }
 
-struct Asked {
+struct ReceivedRequest {
     method: String,
     path: String,
     query: String,
@@ -110,7 +110,7 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>, authority: &TestCa) -> Opt
     reply(&mut stream, &asked, state)
 }
 
-fn read(stream: &mut impl Read) -> Option<Asked> {
+fn read(stream: &mut impl Read) -> Option<ReceivedRequest> {
     let mut reader = BufReader::new(stream);
     let mut lines = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
     let first = lines.next()?;
@@ -122,10 +122,10 @@ fn read(stream: &mut impl Read) -> Option<Asked> {
     let mut words = first.split(' ');
     let (method, target) = (words.next()?.to_string(), words.next()?);
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    Some(Asked { method, path: path.into(), query: query.into(), headers, body })
+    Some(ReceivedRequest { method, path: path.into(), query: query.into(), headers, body })
 }
 
-fn reply(stream: &mut impl Write, asked: &Asked, state: &Mutex<State>) -> Option<()> {
+fn reply(stream: &mut impl Write, asked: &ReceivedRequest, state: &Mutex<State>) -> Option<()> {
     let (status, body) = answer(asked, &mut state.lock().expect("no panic"));
     let head = format!(
         "HTTP/1.1 {status} x\r\nContent-Length: {}\r\nETag: \"tag\"\r\nx-aws-ec2-metadata-token-ttl-seconds: 21600\r\n\
@@ -136,7 +136,7 @@ fn reply(stream: &mut impl Write, asked: &Asked, state: &Mutex<State>) -> Option
     stream.flush().ok()
 }
 
-impl Asked {
+impl ReceivedRequest {
     fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
@@ -150,7 +150,7 @@ impl Asked {
     }
 }
 
-fn answer(asked: &Asked, state: &mut State) -> Answer {
+fn answer(asked: &ReceivedRequest, state: &mut State) -> Answer {
     let host = asked.header("host");
     if !host.starts_with("127.0.0.1") && !host.starts_with("localhost") {
         state.hosts.insert(host.to_string());
@@ -187,7 +187,7 @@ pub fn partition(region: &str) -> &'static str {
 }
 
 /// Answers the requests that get credentials for a token.
-fn without_signature(asked: &Asked, state: &State) -> Option<Answer> {
+fn without_signature(asked: &ReceivedRequest, state: &State) -> Option<Answer> {
     let credentials = |key: &str, expiry: &str| {
         let (secret, token) = (secret_of(key), format!("token-of-{key}"));
         json!({ "Code": "Success", "AccessKeyId": key, "SecretAccessKey": secret, "Token": token, "Expiration": expiry })
@@ -241,7 +241,7 @@ fn refusal(status: u16, code: &str) -> Answer {
 }
 
 /// Checks Signature Version 4 without AWS's crates. Keys that start with `ASIA` need their session token.
-fn verified(asked: &Asked) -> Option<Signed> {
+fn verified(asked: &ReceivedRequest) -> Option<Signed> {
     let part = |name: &str| asked.header("authorization").split([' ', ',']).find_map(|part| part.strip_prefix(name));
     let (key, scope) = part("Credential=")?.split_once('/')?;
     let names = part("SignedHeaders=")?;
@@ -264,7 +264,7 @@ fn verified(asked: &Asked) -> Option<Signed> {
 }
 
 /// Each region has one key; only us-east-1 knows it as `alias/virginia`. The ciphertext is not encrypted.
-fn kms(asked: &Asked, signed: &Signed, state: &mut State) -> Answer {
+fn kms(asked: &ReceivedRequest, signed: &Signed, state: &mut State) -> Answer {
     let call: Value = serde_json::from_slice(&asked.body).unwrap_or_default();
     let arn = format!("arn:{}:kms:{}:1:key/1", partition(&signed.region), signed.region);
     let refused = |name: &str| (400, json!({ "__type": name }).to_string());
@@ -291,7 +291,7 @@ fn kms(asked: &Asked, signed: &Signed, state: &mut State) -> Answer {
 }
 
 /// Every bucket exists. The bucket `locked` has Object Lock with a default retention.
-fn s3(asked: &Asked, state: &mut State) -> Answer {
+fn s3(asked: &ReceivedRequest, state: &mut State) -> Answer {
     let path = percent_encoding::percent_decode_str(&asked.path[1..]).decode_utf8_lossy();
     let (host, path) = (asked.header("host"), &*path);
     let (bucket, name) = match host.split_once('.') {

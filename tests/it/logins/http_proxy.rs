@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 pub struct Proxy {
     pub url: String,
-    asked: Arc<Mutex<Vec<String>>>,
+    requested_hosts: Arc<Mutex<Vec<String>>>,
 }
 
 impl Proxy {
@@ -14,7 +14,7 @@ impl Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
         let asked = Arc::new(Mutex::new(Vec::new()));
-        let proxy = Proxy { url, asked: Arc::clone(&asked) };
+        let proxy = Proxy { url, requested_hosts: Arc::clone(&asked) };
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let asked = Arc::clone(&asked);
@@ -26,7 +26,7 @@ impl Proxy {
 
     /// Returns how many connections to this host clients have asked for.
     pub fn connections_to(&self, host: &str) -> usize {
-        self.asked.lock().expect("no panic").iter().filter(|asked| asked.as_str() == host).count()
+        self.requested_hosts.lock().expect("no panic").iter().filter(|asked| asked.as_str() == host).count()
     }
 }
 

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use super::accessor;
 use super::http_proxy::Proxy;
-use super::mock_services::{Asked, serve};
+use super::mock_services::{ReceivedRequest, serve};
 use crate::support::LocalNode;
 
 const CLIENT: &str = "my-app";
@@ -113,7 +113,7 @@ impl Service {
 }
 
 impl Provider {
-    fn answer(&self, asked: &Asked, begun: &Query, key: &EncodingKey) -> Option<(u16, Value)> {
+    fn answer(&self, asked: &ReceivedRequest, begun: &Query, key: &EncodingKey) -> Option<(u16, Value)> {
         let at = format!("http://{}", asked.header("host"));
         let issuer = format!("{at}{}", self.issuer);
         let (method, path) = asked.line.split_once(' ')?;
@@ -152,7 +152,7 @@ impl Provider {
     }
 
     /// Exchanges a code for tokens, if the client proves who it is and that it has begun the login.
-    fn exchange(&self, asked: &Asked, begun: &Query, issuer: &str, key: &EncodingKey) -> (u16, Value) {
+    fn exchange(&self, asked: &ReceivedRequest, begun: &Query, issuer: &str, key: &EncodingKey) -> (u16, Value) {
         if asked.header("content-type") != "application/x-www-form-urlencoded" {
             return (400, json!({ "error": "invalid_request" }));
         }
@@ -182,7 +182,7 @@ impl Provider {
     }
 
     /// Returns the id and the secret of the client as the provider reads them.
-    fn client(&self, asked: &Asked, form: &Query) -> Option<(String, String)> {
+    fn client(&self, asked: &ReceivedRequest, form: &Query) -> Option<(String, String)> {
         let Some(pair) = asked.header("authorization").strip_prefix("Basic ") else {
             return Some((form.get("client_id")?.clone(), form.get("client_secret")?.clone()));
         };

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde_json::{Value, json};
 
-pub struct Asked {
+pub struct ReceivedRequest {
     /// Method and path.
     pub line: String,
     /// The headers in lower case.
@@ -20,7 +20,7 @@ pub struct Asked {
     pub body: String,
 }
 
-impl Asked {
+impl ReceivedRequest {
     /// Returns the value of a header; empty if it is missing.
     pub fn header(&self, name: &str) -> &str {
         let mut pairs = self.sent.lines().filter_map(|line| line.split_once(':'));
@@ -29,7 +29,7 @@ impl Asked {
 }
 
 /// Starts an HTTP service that answers with this function. Returns its address.
-pub fn serve(answer: impl Fn(&Asked) -> (u16, String) + Send + 'static) -> String {
+pub fn serve(answer: impl Fn(&ReceivedRequest) -> (u16, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = format!("http://{}", listener.local_addr().expect("an address"));
     std::thread::spawn(move || {
@@ -44,7 +44,7 @@ pub fn serve(answer: impl Fn(&Asked) -> (u16, String) + Send + 'static) -> Strin
     address
 }
 
-fn read(stream: &TcpStream) -> Option<Asked> {
+fn read(stream: &TcpStream) -> Option<ReceivedRequest> {
     let mut reader = BufReader::new(stream);
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
@@ -54,7 +54,7 @@ fn read(stream: &TcpStream) -> Option<Asked> {
     let mut body = vec![0; length.unwrap_or(0)];
     reader.read_exact(&mut body).ok()?;
     let line = head.split(" HTTP/1.1").next()?.to_string();
-    Some(Asked { line, head: head.to_lowercase(), sent: head, body: String::from_utf8(body).ok()? })
+    Some(ReceivedRequest { line, head: head.to_lowercase(), sent: head, body: String::from_utf8(body).ok()? })
 }
 
 /// A Kubernetes API server that reviews tokens:
@@ -170,7 +170,7 @@ impl Issuer {
 /// developers.google.com/identity/protocols/oauth2/service-account and
 /// developers.google.com/workspace/admin/directory/reference/rest/v1/groups/list. Ann is in two groups, and one of
 /// these is in a third.
-fn workspace(asked: &Asked) -> Option<Value> {
+fn workspace(asked: &ReceivedRequest) -> Option<Value> {
     let text = asked.line.replace("%40", "@").replace("%2E", ".");
     if text == "POST /account-token" {
         let assertion = asked.body.replace("%2E", ".").replace("%2D", "-").replace("%5F", "_");

@@ -85,19 +85,20 @@ fn count_members(content: &[u8], parent: Tag, depth: usize, members: &mut usize)
 pub mod testing {
     use x509_cert::der::{Encode, Length};
 
-    pub fn element(tag: u8, content: &[u8]) -> Vec<u8> {
+    pub fn encode_element(tag: u8, content: &[u8]) -> Vec<u8> {
         [&[tag][..], &Length::try_from(content.len()).expect("a length").to_der().expect("a length"), content].concat()
     }
 
     /// Returns common names in falling order, which is the slowest order for the parser.
-    pub fn attributes(count: usize) -> Vec<u8> {
-        let attribute = |number| [element(6, &[0x55, 4, 3]), element(12, format!("{number:05}").as_bytes())].concat();
-        (0..count).rev().flat_map(|number| element(0x30, &attribute(number))).collect()
+    pub fn encode_descending_names(count: usize) -> Vec<u8> {
+        let attribute =
+            |number| [encode_element(6, &[0x55, 4, 3]), encode_element(12, format!("{number:05}").as_bytes())].concat();
+        (0..count).rev().flat_map(|number| encode_element(0x30, &attribute(number))).collect()
     }
 
     /// Returns a name that is one set.
-    pub fn name(count: usize) -> Vec<u8> {
-        element(0x30, &element(0x31, &attributes(count)))
+    pub fn encode_single_set_name(count: usize) -> Vec<u8> {
+        encode_element(0x30, &encode_element(0x31, &encode_descending_names(count)))
     }
 }
 
@@ -110,15 +111,15 @@ mod tests {
 
     #[test]
     fn large_sets_are_refused_wherever_they_are() {
-        assert_eq!(decode::<Name>(&name(200)).unwrap().0[0].0.len(), 200);
-        assert_eq!(decode::<Name>(&name(300)), Err(DerError::LargeSets));
-        let after_junk = [element(4, &[0xff; 9]), name(300)].concat();
+        assert_eq!(decode::<Name>(&encode_single_set_name(200)).unwrap().0[0].0.len(), 200);
+        assert_eq!(decode::<Name>(&encode_single_set_name(300)), Err(DerError::LargeSets));
+        let after_junk = [encode_element(4, &[0xff; 9]), encode_single_set_name(300)].concat();
         for (place, bytes) in [
-            ("extension", element(4, &name(300))),
-            ("implicit tag", element(0xa0, &attributes(300))),
-            ("primitive tag", element(0x80, &attributes(300))),
-            ("several sets", element(0x30, &name(100).repeat(3))),
-            ("after junk", element(0x30, &after_junk)),
+            ("extension", encode_element(4, &encode_single_set_name(300))),
+            ("implicit tag", encode_element(0xa0, &encode_descending_names(300))),
+            ("primitive tag", encode_element(0x80, &encode_descending_names(300))),
+            ("several sets", encode_element(0x30, &encode_single_set_name(100).repeat(3))),
+            ("after junk", encode_element(0x30, &after_junk)),
         ] {
             assert_eq!(check(&bytes), Err(DerError::LargeSets), "{place}");
             assert_eq!(decode_crl(&bytes), Err(DerError::LargeSets), "{place}");
@@ -127,15 +128,15 @@ mod tests {
 
     #[test]
     fn long_sequences_are_allowed() {
-        let subtrees = element(0x30, &element(0x82, b"example.com")).repeat(5000);
-        assert_eq!(check(&element(0xa0, &subtrees)), Ok(()));
-        assert_eq!(check(&element(0x30, &attributes(5000))), Ok(()));
+        let subtrees = encode_element(0x30, &encode_element(0x82, b"example.com")).repeat(5000);
+        assert_eq!(check(&encode_element(0xa0, &subtrees)), Ok(()));
+        assert_eq!(check(&encode_element(0x30, &encode_descending_names(5000))), Ok(()));
     }
 
     #[test]
     fn size_and_depth_are_limited() {
-        assert_eq!(check(&element(4, &vec![0; limits::DER_BYTES])), Err(DerError::TooLong));
-        let nested = (0..=limits::DER_DEPTH).fold(Vec::new(), |inner, _| element(0x30, &inner));
+        assert_eq!(check(&encode_element(4, &vec![0; limits::DER_BYTES])), Err(DerError::TooLong));
+        let nested = (0..=limits::DER_DEPTH).fold(Vec::new(), |inner, _| encode_element(0x30, &inner));
         assert_eq!(check(&nested), Err(DerError::TooDeep));
     }
 }

@@ -23,9 +23,9 @@ pub type ExistsCheck = for<'a> fn(Call<'a>) -> BoxFuture<'a, Result<bool>>;
 
 impl OperationHandler<Serve> {
     /// Policies distinguish here between `create`, if `exists` does not find the object, and `update`.
-    pub const fn creates_unless(mut self, exists: ExistsCheck) -> OperationHandler<Serve> {
+    pub const fn with_exists_check(mut self, exists: ExistsCheck) -> OperationHandler<Serve> {
         self.serve.exists = Some(exists);
-        self.creates()
+        self.distinguishes_create()
     }
 }
 
@@ -76,9 +76,9 @@ pub fn split_params(mut call: Call<'_>) -> (Call<'_>, Vec<&str>) {
 /// [`Error::Unsupported`] if the path does not support the operation, and the errors of the function.
 pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> {
     let request = call.request;
-    let served = endpoint.verb(request.operation).ok_or(Error::Unsupported)?;
+    let served = endpoint.find_handler(request.operation).ok_or(Error::Unsupported)?;
     // A row with a list also matches its path with a slash. A rule for the path without the slash would miss this write.
-    if request.operation.writes() && endpoint.contract().ignores_slash(call.path) {
+    if request.operation.writes() && endpoint.contract().ignores_trailing_slash(call.path) {
         return Err(Error::invalid("cannot write to a path ending in '/'"));
     }
     let params = endpoint.params(call.path).ok_or_else(Error::unsupported_path)?;
@@ -86,8 +86,8 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
     let admitted = contract.filter_request(request)?;
     let call = Call { request: &admitted, txn: &mut *call.txn, params, ..call };
     Ok(match contract.run_with_field_check(&admitted, (served.serve.run)(call)).await? {
-        Effect::Answer(response) => endpoint.warn(request, response).into(),
-        Effect::Lease(response, lease) => Effect::Lease(endpoint.warn(request, response), lease),
+        Effect::Answer(response) => endpoint.with_field_warnings(request, response).into(),
+        Effect::Lease(response, lease) => Effect::Lease(endpoint.with_field_warnings(request, response), lease),
         effect => effect,
     })
 }
@@ -98,7 +98,9 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
 /// # Errors
 /// The errors of the endpoint's function.
 pub async fn exists(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Option<bool>> {
-    let Some(exists) = endpoint.verb(Operation::Update).and_then(|served| served.serve.exists) else { return Ok(None) };
+    let Some(exists) = endpoint.find_handler(Operation::Update).and_then(|served| served.serve.exists) else {
+        return Ok(None);
+    };
     let params = endpoint.params(call.path).ok_or_else(Error::unsupported_path)?;
     exists(Call { params, ..call }).await.map(Some)
 }
@@ -117,3 +119,10 @@ pub async fn handle<'a>(backend: &'a dyn Backend, call: Call<'a>) -> Result<Effe
 // Programs written for 0.1.0 use these names.
 #[doc(hidden)]
 pub use self::ExistsCheck as Exists;
+
+#[doc(hidden)]
+impl OperationHandler<Serve> {
+    pub const fn creates_unless(self, exists: ExistsCheck) -> OperationHandler<Serve> {
+        self.with_exists_check(exists)
+    }
+}

@@ -65,12 +65,18 @@ pub fn parse_page_params(request: &Request) -> Result<(String, usize)> {
 pub async fn serve_list(call: Call<'_>, root: &str, folder: &str) -> Result<Response> {
     let (after, asked) = parse_page_params(call.request)?;
     let limit = if call.request.requested_wrap_ttl().is_some() { asked } else { asked.min(call.limits.list_page) };
-    let names = list(call.txn, root, folder, &after, limit).await?;
+    let names = list_names(call.txn, root, folder, &after, limit).await?;
     Ok(Response { more: names.len() == limit && limit < asked, ..Response::keys(names) })
 }
 
 /// Returns the names below `root` + `folder`, or status 404 if there are none.
-pub async fn list(txn: &mut dyn MountTxn, root: &str, folder: &str, after: &str, limit: usize) -> Result<Vec<String>> {
+pub async fn list_names(
+    txn: &mut dyn MountTxn,
+    root: &str,
+    folder: &str,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<String>> {
     let slash = if folder.is_empty() || folder.ends_with('/') { "" } else { "/" };
     let names = txn.list(&format!("{root}{folder}{slash}"), after, limit).await?;
     if names.is_empty() { Err(Error::Absent) } else { Ok(names) }

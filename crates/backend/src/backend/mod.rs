@@ -317,7 +317,7 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns all endpoints without their functions.
     fn rows(&self) -> Vec<EndpointInfo> {
-        self.endpoints().iter().map(Endpoint::row).collect()
+        self.endpoints().iter().map(Endpoint::to_info).collect()
     }
 
     /// Answers the question of an [`Effect::Ask`]. It must not change anything, because the same question may be

@@ -72,7 +72,7 @@ impl<B: Backend> TestMount<B> {
         let request =
             Request { id: self.request_id.clone(), client: self.client.clone(), ..request(operation, path, data) };
         let backend = &self.backend;
-        let call = call(&mut self.data, &request, path, self.now, self.cubbyhole.as_ref(), &self.cache);
+        let call = build_call(&mut self.data, &request, path, self.now, self.cubbyhole.as_ref(), &self.cache);
         let call = Call { told: self.external_reply.as_ref(), ..call };
         let result = endpoint::handle(backend, call).now_or_never().expect("nothing to wait for");
         if result.is_err() {
@@ -116,7 +116,7 @@ impl<B: Backend> TestMount<B> {
     /// Ends the lease with this secret.
     pub fn end_lease(&mut self, secret: &Value) -> Result<()> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
-        let call = call(&mut self.data, &request, "", self.now, None, &self.cache);
+        let call = build_call(&mut self.data, &request, "", self.now, None, &self.cache);
         self.backend.ended(secret, call).now_or_never().expect("nothing to wait for")
     }
 
@@ -126,7 +126,7 @@ impl<B: Backend> TestMount<B> {
             client: self.client.clone(),
             ..request(Operation::Update, "auth/token/renew-self", Value::Object(Map::new()))
         };
-        let call = call(&mut self.data, &request, "", self.now, None, &self.cache);
+        let call = build_call(&mut self.data, &request, "", self.now, None, &self.cache);
         let call = Call { told: self.external_reply.as_ref(), ..call };
         self.backend.renew_login(call, remembered).now_or_never().expect("nothing to wait for")
     }
@@ -146,7 +146,7 @@ impl<B: Backend> TestMount<B> {
 
     pub fn exists(&mut self, path: &str) -> Option<bool> {
         let request = request(Operation::Update, path, Value::Object(Map::new()));
-        let call = call(&mut self.data, &request, path, self.now, self.cubbyhole.as_ref(), &self.cache);
+        let call = build_call(&mut self.data, &request, path, self.now, self.cubbyhole.as_ref(), &self.cache);
         let endpoint = self.backend.find(path)?;
         endpoint::exists(endpoint, call).now_or_never().expect("nothing to wait for").unwrap()
     }
@@ -154,14 +154,14 @@ impl<B: Backend> TestMount<B> {
     /// Runs one step of the periodic work.
     pub fn tick(&mut self) -> Result<bool> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
-        let call = call(&mut self.data, &request, "", self.now, None, &self.cache);
+        let call = build_call(&mut self.data, &request, "", self.now, None, &self.cache);
         self.backend.tick(call).now_or_never().expect("nothing to wait for")
     }
 
     /// Returns the changes in other services that are due now.
     pub fn due_intents(&mut self) -> Result<Vec<ExternalIntent>> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
-        let call = call(&mut self.data, &request, "", self.now, None, &self.cache);
+        let call = build_call(&mut self.data, &request, "", self.now, None, &self.cache);
         self.backend.due(call).now_or_never().expect("nothing to wait for")
     }
 
@@ -195,7 +195,7 @@ impl<B: Backend> TestMount<B> {
 pub fn write_to_endpoint(endpoint: &'static Endpoint, path: &str, data: Value) -> Result<Effect> {
     let (mut txn, request) = (MemTxn::default(), request(Operation::Update, path, data));
     let kept = MountCache::default();
-    let call = call(&mut txn, &request, path, UnixTime(1_700_000_000_000_000_000), None, &kept);
+    let call = build_call(&mut txn, &request, path, UnixTime(1_700_000_000_000_000_000), None, &kept);
     endpoint::run(endpoint, call).now_or_never().expect("nothing to wait for")
 }
 
@@ -214,7 +214,7 @@ pub fn request(operation: Operation, path: &str, data: Value) -> Request {
     }
 }
 
-fn call<'a>(
+fn build_call<'a>(
     txn: &'a mut MemTxn,
     request: &'a Request,
     path: &'a str,

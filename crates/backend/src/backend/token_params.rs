@@ -107,16 +107,16 @@ pub use with_token_fields;
 
 impl TokenParams {
     /// Returns the limits for the renewal of a token with these settings.
-    pub fn renewal(&self) -> RenewalLimits {
+    pub fn renewal_limits(&self) -> RenewalLimits {
         RenewalLimits { ttl: self.ttl, max_ttl: self.max_ttl, period: self.period, ..RenewalLimits::default() }
     }
 
-    /// Like [`TokenParams::take`], but also accepts the names without `token_`. They are from before 2020, and many
+    /// Like [`TokenParams::apply_fields`], but also accepts the names without `token_`. They are from before 2020, and many
     /// guides still use them. If a request has both names, the newer one counts.
     ///
     /// # Errors
-    /// See [`TokenParams::take`].
-    pub fn take_by_either_name(&mut self, request: &Request, older: &[&str]) -> Result<()> {
+    /// See [`TokenParams::apply_fields`].
+    pub fn apply_fields_with_legacy_names(&mut self, request: &Request, older: &[&str]) -> Result<()> {
         let mut request = request.with_only_fields(&[&FIELDS.map(|field| field.name)[..], older].concat());
         for name in older {
             let newer = format!("token_{name}");
@@ -129,14 +129,14 @@ impl TokenParams {
                 request.data.entry(newer).or_insert(value);
             }
         }
-        self.take(&request)
+        self.apply_fields(&request)
     }
 
     /// Changes the settings that the request contains.
     ///
     /// # Errors
     /// If a field is malformed, or if the settings contradict each other.
-    pub fn take(&mut self, request: &Request) -> Result<()> {
+    pub fn apply_fields(&mut self, request: &Request) -> Result<()> {
         if let Some(given) = request.cidrs("token_bound_cidrs")? {
             self.bound_cidrs = given;
         }
@@ -196,7 +196,7 @@ impl TokenParams {
     }
 
     /// Adds the fields to the answer for a role or user.
-    pub fn show(&self, data: &mut Map<String, Value>) {
+    pub fn add_to_json(&self, data: &mut Map<String, Value>) {
         data.insert("token_bound_cidrs".into(), json!(cidr::to_strings(&self.bound_cidrs)));
         for (name, duration) in [
             ("token_explicit_max_ttl", self.explicit_max_ttl),
@@ -223,6 +223,26 @@ impl TokenParams {
     }
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl TokenParams {
+    pub fn renewal(&self) -> RenewalLimits {
+        self.renewal_limits()
+    }
+
+    pub fn take_by_either_name(&mut self, request: &Request, older: &[&str]) -> Result<()> {
+        self.apply_fields_with_legacy_names(request, older)
+    }
+
+    pub fn take(&mut self, request: &Request) -> Result<()> {
+        self.apply_fields(request)
+    }
+
+    pub fn show(&self, data: &mut Map<String, Value>) {
+        self.add_to_json(data)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -231,8 +251,9 @@ mod tests {
 
     #[test]
     fn alias_metadata_has_the_limits_of_other_metadata() {
-        let take =
-            |metadata: Value| TokenParams::default().take(&request(Update, "", json!({ "alias_metadata": metadata })));
+        let take = |metadata: Value| {
+            TokenParams::default().apply_fields(&request(Update, "", json!({ "alias_metadata": metadata })))
+        };
         assert_eq!(take(json!({ "team": "a".repeat(512) })), Ok(()));
         let many: Map<String, Value> = (0..65).map(|number| (number.to_string(), json!("a"))).collect();
         for unfit in [json!({ "team": "a".repeat(513) }), json!({ "a".repeat(129): "a" }), Value::Object(many)] {

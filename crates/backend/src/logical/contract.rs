@@ -23,7 +23,7 @@ pub struct EndpointContract {
 
 impl EndpointContract {
     /// Returns whether `path`, which matches the row, ends with a slash that the function does not see.
-    pub fn ignores_slash(self, path: &str) -> bool {
+    pub fn ignores_trailing_slash(self, path: &str) -> bool {
         path.ends_with('/') && !self.path.ends_with("...}")
     }
 
@@ -66,13 +66,13 @@ impl EndpointContract {
                     }
                 }
                 Some(field) => check_size(field, value)?,
-                None => has_others |= !self.declares(name),
+                None => has_others |= !self.declares_field(name),
             }
         }
         if !has_others {
             return Ok(Cow::Borrowed(request));
         }
-        let declared = request.data.iter().filter(|(name, _)| self.declares(name));
+        let declared = request.data.iter().filter(|(name, _)| self.declares_field(name));
         Ok(Cow::Owned(request.with_data(declared.map(|(name, value)| (name.clone(), value.clone())).collect())))
     }
 
@@ -96,7 +96,7 @@ impl EndpointContract {
         self.fields.iter().find(|field| field.name == name)
     }
 
-    fn declares(self, name: &str) -> bool {
+    fn declares_field(self, name: &str) -> bool {
         self.field(name).or_else(|| self.field("*")).is_some() || SELECTORS.contains(&name)
     }
 }
@@ -106,15 +106,15 @@ thread_local! {
     static WATCHED: Cell<Option<(usize, EndpointContract)>> = const { Cell::new(None) };
 }
 
-/// Begins the log line of [`report_undeclared`]. Tests search for it.
+/// Begins the log line of [`report_undeclared_field`]. Tests search for it.
 pub const UNDECLARED: &str = "a function asked for a field that its row does not declare";
 
 /// Logs an error, and fails a unit test, if `request` is watched and its row lacks the field.
-pub(super) fn report_undeclared(request: &Request, field: &str) {
+pub(super) fn report_undeclared_field(request: &Request, field: &str) {
     if cfg!(debug_assertions)
         && let Some((address, row)) = WATCHED.get()
         && address == std::ptr::from_ref(request).addr()
-        && !row.declares(field)
+        && !row.declares_field(field)
     {
         tracing::error!(row = row.path, field, "{UNDECLARED}: the field counts as missing");
         if cfg!(test) {

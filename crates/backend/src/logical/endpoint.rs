@@ -61,13 +61,13 @@ impl<F: Copy> OperationHandler<F> {
     }
 
     /// Sets the fields of the answer's `data`. The name `*` stands for any field.
-    pub const fn answers(mut self, answer: &'static [Field]) -> OperationHandler<F> {
+    pub const fn with_response_fields(mut self, answer: &'static [Field]) -> OperationHandler<F> {
         self.verb.answer = answer;
         self
     }
 
     /// Allows all callers, with or without a token.
-    pub const fn open(mut self) -> OperationHandler<F> {
+    pub const fn without_authentication(mut self) -> OperationHandler<F> {
         self.verb.access = AccessRule::Open;
         self
     }
@@ -86,7 +86,7 @@ impl<F: Copy> OperationHandler<F> {
     }
 
     /// Makes policies distinguish `create` and `update` on this path.
-    pub const fn creates(mut self) -> OperationHandler<F> {
+    pub const fn distinguishes_create(mut self) -> OperationHandler<F> {
         self.verb.creates = true;
         self
     }
@@ -98,19 +98,19 @@ impl<F: Copy> OperationHandler<F> {
     }
 
     /// Makes the answer's data also appear at the top level.
-    pub const fn flat(mut self) -> OperationHandler<F> {
+    pub const fn with_top_level_data(mut self) -> OperationHandler<F> {
         self.verb.shape = ResponseFormat::Flat;
         self
     }
 
     /// Returns the data without the envelope.
-    pub const fn bare(mut self) -> OperationHandler<F> {
+    pub const fn without_envelope(mut self) -> OperationHandler<F> {
         self.verb.shape = ResponseFormat::Bare;
         self
     }
 
     /// Returns a file with this media type.
-    pub const fn file(mut self, media: &'static str) -> OperationHandler<F> {
+    pub const fn with_file_response(mut self, media: &'static str) -> OperationHandler<F> {
         self.verb.shape = ResponseFormat::File(media);
         self
     }
@@ -159,7 +159,7 @@ impl<F: Copy> OperationHandler<F> {
     }
 
     /// Accepts a stream of any length as the request's body.
-    pub const fn streams_in(mut self) -> OperationHandler<F> {
+    pub const fn with_streamed_body(mut self) -> OperationHandler<F> {
         self.verb.streams_in = true;
         self
     }
@@ -183,13 +183,13 @@ impl<F: Copy> OperationHandler<F> {
     }
 
     /// Sets how the operation is audited; the default is [`AuditMode::Strict`].
-    pub const fn audited(mut self, audit: AuditMode) -> OperationHandler<F> {
+    pub const fn with_audit_mode(mut self, audit: AuditMode) -> OperationHandler<F> {
         self.verb.audit = audit;
         self
     }
 
     /// Sets the metrics that count the operation's duration.
-    pub const fn timed(mut self, figures: &'static [Metric]) -> OperationHandler<F> {
+    pub const fn with_duration_metrics(mut self, figures: &'static [Metric]) -> OperationHandler<F> {
         self.verb.figures = figures;
         self
     }
@@ -197,26 +197,26 @@ impl<F: Copy> OperationHandler<F> {
 
 impl EndpointInfo {
     /// Returns the operation, or `None` if the path does not support it. A create is an update.
-    pub fn verb(&self, operation: Operation) -> Option<&'static OperationSpec> {
+    pub fn find_operation(&self, operation: Operation) -> Option<&'static OperationSpec> {
         let asked = if operation == Operation::Create { Operation::Update } else { operation };
         self.verbs.iter().copied().find(|verb| verb.operation == asked)
     }
 
     /// Returns whether `path` matches this row.
-    pub fn fits(&self, path: &str) -> bool {
-        pattern::match_params(self.path, self.verb(Operation::List).is_some(), path).is_some()
+    pub fn matches_path(&self, path: &str) -> bool {
+        pattern::match_params(self.path, self.find_operation(Operation::List).is_some(), path).is_some()
     }
 }
 
 impl<F> Endpoint<F> {
     /// Returns the row for the help and the OpenAPI document.
-    pub fn row(&'static self) -> EndpointInfo {
+    pub fn to_info(&'static self) -> EndpointInfo {
         let verbs = self.verbs.iter().map(|served| &served.verb).collect();
         EndpointInfo { path: self.path, about: self.about, fields: self.fields, verbs }
     }
 
     /// Returns the operation, or `None` if the path does not support it. A create is an update.
-    pub fn verb(&'static self, operation: Operation) -> Option<&'static OperationHandler<F>> {
+    pub fn find_handler(&'static self, operation: Operation) -> Option<&'static OperationHandler<F>> {
         let asked = if operation == Operation::Create { Operation::Update } else { operation };
         self.verbs.iter().find(|served| served.operation == asked)
     }
@@ -240,7 +240,7 @@ impl<F> Endpoint<F> {
     }
 
     /// Adds the warnings about the request's fields.
-    pub fn warn(&self, request: &Request, response: Response) -> Response {
+    pub fn with_field_warnings(&self, request: &Request, response: Response) -> Response {
         super::route::add_field_warnings(self.path, self.fields, request, response)
     }
 }
@@ -286,6 +286,71 @@ impl<F: Copy> OperationHandler<F> {
 
     pub const fn or_nothing(self) -> OperationHandler<F> {
         self.may_be_empty()
+    }
+}
+
+#[doc(hidden)]
+impl<F: Copy> OperationHandler<F> {
+    pub const fn answers(self, answer: &'static [Field]) -> OperationHandler<F> {
+        self.with_response_fields(answer)
+    }
+
+    pub const fn open(self) -> OperationHandler<F> {
+        self.without_authentication()
+    }
+
+    pub const fn creates(self) -> OperationHandler<F> {
+        self.distinguishes_create()
+    }
+
+    pub const fn flat(self) -> OperationHandler<F> {
+        self.with_top_level_data()
+    }
+
+    pub const fn bare(self) -> OperationHandler<F> {
+        self.without_envelope()
+    }
+
+    pub const fn file(self, media: &'static str) -> OperationHandler<F> {
+        self.with_file_response(media)
+    }
+
+    pub const fn streams_in(self) -> OperationHandler<F> {
+        self.with_streamed_body()
+    }
+
+    pub const fn audited(self, audit: AuditMode) -> OperationHandler<F> {
+        self.with_audit_mode(audit)
+    }
+
+    pub const fn timed(self, figures: &'static [Metric]) -> OperationHandler<F> {
+        self.with_duration_metrics(figures)
+    }
+}
+
+#[doc(hidden)]
+impl EndpointInfo {
+    pub fn verb(&self, operation: Operation) -> Option<&'static OperationSpec> {
+        self.find_operation(operation)
+    }
+
+    pub fn fits(&self, path: &str) -> bool {
+        self.matches_path(path)
+    }
+}
+
+#[doc(hidden)]
+impl<F> Endpoint<F> {
+    pub fn row(&'static self) -> EndpointInfo {
+        self.to_info()
+    }
+
+    pub fn verb(&'static self, operation: Operation) -> Option<&'static OperationHandler<F>> {
+        self.find_handler(operation)
+    }
+
+    pub fn warn(&self, request: &Request, response: Response) -> Response {
+        self.with_field_warnings(request, response)
     }
 }
 

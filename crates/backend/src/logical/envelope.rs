@@ -13,11 +13,11 @@ pub fn render(response: &Response, request_id: &str) -> Vec<u8> {
     if response.flat
         && let Some(data) = &response.data
     {
-        write_flat(&mut out, data);
+        write_top_level_data(&mut out, data);
     }
-    write_before_data(&mut out, request_id, response);
+    write_leading_fields(&mut out, request_id, response);
     write_json(&mut out, &response.data);
-    write_after_data(&mut out, response);
+    write_trailing_fields(&mut out, response);
     out.push(b'}');
     if !response.absent {
         out.push(b'\n');
@@ -30,12 +30,12 @@ pub fn render(response: &Response, request_id: &str) -> Vec<u8> {
 pub fn render_list_parts(response: &Response, request_id: &str) -> (Vec<u8>, Vec<u8>) {
     const END: &[u8] = b"]}";
     let mut front = vec![b'{'];
-    write_before_data(&mut front, request_id, response);
+    write_leading_fields(&mut front, request_id, response);
     write_json(&mut front, &response.data);
     debug_assert!(front.ends_with(END), "the data contains more than a list");
     front.truncate(front.len() - END.len());
     let mut back = END.to_vec();
-    write_after_data(&mut back, response);
+    write_trailing_fields(&mut back, response);
     back.extend_from_slice(b"}\n");
     (front, back)
 }
@@ -51,7 +51,7 @@ pub fn write_json<T: serde::Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
 
 /// Writes the data at the top level, for the answers that are older than the envelope. If the data and the envelope
 /// have a field of the same name, the envelope's is kept.
-fn write_flat(out: &mut Vec<u8>, data: &Map<String, Value>) {
+fn write_top_level_data(out: &mut Vec<u8>, data: &Map<String, Value>) {
     for (key, value) in data {
         if !ENVELOPE.contains(&key.as_str()) {
             write_json(out, key);
@@ -63,7 +63,7 @@ fn write_flat(out: &mut Vec<u8>, data: &Map<String, Value>) {
 }
 
 /// Writes the fields before the data.
-fn write_before_data(out: &mut Vec<u8>, request_id: &str, response: &Response) {
+fn write_leading_fields(out: &mut Vec<u8>, request_id: &str, response: &Response) {
     out.extend_from_slice(b"\"request_id\":");
     write_json(out, request_id);
     let (id, renewable, duration) = match &response.lease {
@@ -80,7 +80,7 @@ fn write_before_data(out: &mut Vec<u8>, request_id: &str, response: &Response) {
 }
 
 /// Writes the fields after the data.
-fn write_after_data(out: &mut Vec<u8>, response: &Response) {
+fn write_trailing_fields(out: &mut Vec<u8>, response: &Response) {
     out.extend_from_slice(b",\"wrap_info\":");
     match &response.wrap_info {
         Some(info) => write_json(out, &wrap_info_to_json(info)),

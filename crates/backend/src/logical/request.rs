@@ -118,7 +118,7 @@ impl Request {
 
     /// Returns a field as the client sent it. The row of the endpoint must declare the field.
     pub fn field(&self, name: &str) -> Option<&Value> {
-        super::contract::report_undeclared(self, name);
+        super::contract::report_undeclared_field(self, name);
         self.data.get(name)
     }
 

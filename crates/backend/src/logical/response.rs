@@ -145,7 +145,7 @@ impl Response {
 
     /// Makes the data also appear at the top level.
     #[must_use]
-    pub fn flat(mut self) -> Response {
+    pub fn with_top_level_data(mut self) -> Response {
         self.flat = true;
         self
     }

@@ -95,7 +95,7 @@ pub enum WrappingUse {
 pub enum ResponseFormat {
     /// The data is in the envelope.
     Envelope,
-    /// Like [`ResponseFormat::Envelope`], but the data also appears at the top level ([`Response::flat`]).
+    /// Like [`ResponseFormat::Envelope`], but the data also appears at the top level ([`Response::with_top_level_data`]).
     Flat,
     /// The data without the envelope.
     Bare,

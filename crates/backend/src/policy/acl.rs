@@ -119,7 +119,7 @@ impl Acl {
         let is_relevant =
             |pattern: &Pattern| pattern.may_match_ignoring_case(&lowered) && pattern.can_match_below(&prefix);
         for (pattern, rule) in self.patterns.iter().filter(|(pattern, _)| is_relevant(pattern)) {
-            for pattern in pattern.in_lower_case(segments) {
+            for pattern in pattern.lowercase_variants(segments) {
                 patterns.entry(pattern).or_default().merge(rule.capabilities, rule.parameters.as_deref());
             }
         }
@@ -171,7 +171,7 @@ impl Acl {
 
     /// Returns the answer of `sys/internal/ui/resultant-acl`: capabilities by exact path, and by prefix without its
     /// star or pattern with `+`.
-    pub fn resultant(&self) -> Value {
+    pub fn to_resultant_acl_json(&self) -> Value {
         if self.root {
             return serde_json::json!({ "root": true });
         }
@@ -206,7 +206,7 @@ impl Acl {
         match (found, of_bare) {
             // Otherwise a list of `a/b/` would avoid a `deny` on `a/+` that restricts `a/*`.
             (Some((pattern, _)), Some((other, rule)))
-                if rule.capabilities.has(Capability::Deny) && other.priority(pattern).is_gt() =>
+                if rule.capabilities.has(Capability::Deny) && other.compare_priority(pattern).is_gt() =>
             {
                 Some(rule)
             }
@@ -217,7 +217,7 @@ impl Acl {
 
 fn sort_by_priority(patterns: BTreeMap<Pattern, Rule>) -> Vec<(Pattern, Rule)> {
     let mut patterns: Vec<(Pattern, Rule)> = patterns.into_iter().collect();
-    patterns.sort_by(|(a, _), (b, _)| b.priority(a));
+    patterns.sort_by(|(a, _), (b, _)| b.compare_priority(a));
     patterns
 }
 
@@ -241,7 +241,7 @@ fn expand_rule_paths(
     // As a wildcard, such a name lowers the priority of the rule. So the rule also denies the name as plain text.
     let plain = |name: &str| value(name).map(|value| value.replace(['*', '+'], "x"));
     if denies && let Some(shape) = template::fill(&rule.path, policy.in_templates, &plain) {
-        paths.push((path.clone(), Pattern::parse_with_shape(&path, &lowercase_policy_name(&shape.path))));
+        paths.push((path.clone(), Pattern::parse_with_wildcard_mask(&path, &lowercase_policy_name(&shape.path))));
     }
     paths
 }
@@ -270,5 +270,12 @@ impl Acl {
 
     pub fn reaches(&self, mount: &str) -> bool {
         self.allows_any_below(mount)
+    }
+}
+
+#[doc(hidden)]
+impl Acl {
+    pub fn resultant(&self) -> Value {
+        self.to_resultant_acl_json()
     }
 }

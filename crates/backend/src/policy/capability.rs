@@ -60,7 +60,7 @@ impl Capabilities {
     }
 
     /// Returns the capabilities of the old form `policy = "WORD"`.
-    pub fn legacy(word: &str) -> Option<Capabilities> {
+    pub fn from_legacy_policy(word: &str) -> Option<Capabilities> {
         use Capability::{Create, Delete, Deny, List, Read, Sudo, Update};
         match word {
             "deny" => Some(Capabilities::of(&[Deny])),
@@ -74,23 +74,23 @@ impl Capabilities {
     /// Adds a capability. `deny` removes all others, also those that are added later.
     pub fn add(&mut self, capability: Capability) {
         if capability == Capability::Deny {
-            self.0 = bit(Capability::Deny);
+            self.0 = capability_bit(Capability::Deny);
         } else if !self.has(Capability::Deny) {
-            self.0 |= bit(capability);
+            self.0 |= capability_bit(capability);
         }
     }
 
     /// Adds all capabilities of another set. See [`Capabilities::add`].
     pub fn merge(&mut self, other: Capabilities) {
         if self.has(Capability::Deny) || other.has(Capability::Deny) {
-            self.0 = bit(Capability::Deny);
+            self.0 = capability_bit(Capability::Deny);
         } else {
             self.0 |= other.0;
         }
     }
 
     pub fn has(self, capability: Capability) -> bool {
-        self.0 & bit(capability) != 0
+        self.0 & capability_bit(capability) != 0
     }
 
     /// Returns the sorted names; `deny` for an empty set.
@@ -102,7 +102,7 @@ impl Capabilities {
     }
 }
 
-fn bit(capability: Capability) -> u16 {
+fn capability_bit(capability: Capability) -> u16 {
     1 << capability as u16
 }
 
@@ -120,6 +120,14 @@ const ALL: [(&str, Capability); 11] = [
     ("sudo", Capability::Sudo),
     ("update", Capability::Update),
 ];
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Capabilities {
+    pub fn legacy(word: &str) -> Option<Capabilities> {
+        Self::from_legacy_policy(word)
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -77,7 +77,7 @@ fn parse_rule(block: &Block<'_>) -> Result<PathRule, ParseError> {
         return Err(fail(format!("key {:?} on line {} is not supported yet", item.key(), item.line)));
     }
     check_keys(body, KEYS).map_err(fail)?;
-    if let Some(item) = body.repeated().next() {
+    if let Some(item) = body.duplicate_attributes().next() {
         return Err(fail(format!("key {:?} is given again on line {}", item.key(), item.line)));
     }
     let path = block.label.strip_prefix('/').unwrap_or(block.label);
@@ -96,7 +96,7 @@ fn parse_capabilities(block: &Block<'_>) -> Result<Capabilities, String> {
     if let Some(item) = block.body.get("policy") {
         let word = item.value.value.text().ok_or_else(|| wrong_type_message(item, "a string"))?;
         if !word.is_empty() {
-            granted = Capabilities::legacy(&word)
+            granted = Capabilities::from_legacy_policy(&word)
                 .ok_or_else(|| format!("path {:?}: invalid policy {word:?}", block.label))?;
         }
     }

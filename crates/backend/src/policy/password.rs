@@ -100,7 +100,7 @@ impl PasswordPolicy {
         // Use one stream of random bytes for all tries, because each read from the operating system is a system call.
         let stream = entropy.fork();
         (0..attempts).find_map(|_| {
-            let drawn = (0..self.length).map(|_| self.charset[stream.below(self.charset.len() as u64) as usize]);
+            let drawn = (0..self.length).map(|_| self.charset[stream.random_below(self.charset.len() as u64) as usize]);
             let password: Vec<char> = drawn.collect();
             self.rules.iter().all(|rule| rule.is_met(&password)).then(|| password.into_iter().collect())
         })

@@ -27,12 +27,12 @@ impl Pattern {
     /// Parses a pattern; `None` if the text is an exact path. A `*` that is not last and a `+` that is not a whole
     /// segment are ordinary characters.
     pub fn parse(text: &str) -> Option<Pattern> {
-        Pattern::parse_with_shape(text, text)
+        Pattern::parse_with_wildcard_mask(text, text)
     }
 
     /// Like [`Pattern::parse`], but `+` and `*` are wildcards only where `shape` has them too. `shape` has as many
     /// segments as `text`.
-    pub(super) fn parse_with_shape(text: &str, shape: &str) -> Option<Pattern> {
+    pub(super) fn parse_with_wildcard_mask(text: &str, shape: &str) -> Option<Pattern> {
         let (shape, glob) = shape.strip_suffix('*').map_or((shape, false), |shape| (shape, true));
         let body = text.strip_suffix('*').filter(|_| glob).unwrap_or(text);
         let wildcards: Box<[usize]> =
@@ -47,7 +47,7 @@ impl Pattern {
 
     /// Returns the pattern with these segments in lower case. The two results differ only if a capital sigma stands
     /// before the `*`: its small letter depends on whether the name ends there.
-    pub(super) fn in_lower_case(&self, segments: &[usize]) -> [Pattern; 2] {
+    pub(super) fn lowercase_variants(&self, segments: &[usize]) -> [Pattern; 2] {
         let ends = lowercase_segments(&self.body, segments);
         let continued = lowercase_segments(&format!("{}a", self.body), segments);
         let continued = continued.strip_suffix('a').filter(|_| self.glob).unwrap_or(&ends);
@@ -108,7 +108,7 @@ impl Pattern {
     /// documentation ("priority matching"). A pattern has lower priority if its first `+` or `*` comes earlier; else if
     /// it ends with `*` and the other does not; else if it has more `+` segments; else if it is shorter; else if it is
     /// smaller in byte order.
-    pub fn priority(&self, other: &Pattern) -> Ordering {
+    pub fn compare_priority(&self, other: &Pattern) -> Ordering {
         let by_length = match mutant("deny-lost-to-longer-glob") {
             true => self.body.len().cmp(&other.body.len()),
             false => Ordering::Equal,
@@ -127,6 +127,13 @@ impl Pattern {
 impl Pattern {
     pub fn reaches(&self, prefix: &str) -> bool {
         self.can_match_below(prefix)
+    }
+}
+
+#[doc(hidden)]
+impl Pattern {
+    pub fn priority(&self, other: &Pattern) -> Ordering {
+        self.compare_priority(other)
     }
 }
 
@@ -171,8 +178,8 @@ mod tests {
             ("+/+/c", "+/b/+"),
         ] {
             let (lower, higher) = (Pattern::parse(lower).unwrap(), Pattern::parse(higher).unwrap());
-            assert_eq!(lower.priority(&higher), Ordering::Less, "{lower:?} {higher:?}");
-            assert_eq!(higher.priority(&lower), Ordering::Greater);
+            assert_eq!(lower.compare_priority(&higher), Ordering::Less, "{lower:?} {higher:?}");
+            assert_eq!(higher.compare_priority(&lower), Ordering::Greater);
         }
     }
 }

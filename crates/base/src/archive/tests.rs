@@ -19,7 +19,7 @@ fn archive(state: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for piece in state.chunks(1000) {
         writer.write_state(piece);
-        bytes.extend_from_slice(&writer.take());
+        bytes.extend_from_slice(&writer.take_output());
     }
     let sums = writer.end_state();
     bytes.extend_from_slice(&writer.finish(&sums, b"sealed"));

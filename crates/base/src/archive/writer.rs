@@ -52,7 +52,7 @@ impl Writer {
 
     /// Ends the state. Returns the checksums, for the caller to seal.
     pub fn end_state(&mut self) -> String {
-        self.pad(self.state_length);
+        self.write_padding(self.state_length);
         let state = std::mem::take(&mut self.state).finalize().into();
         format_checksums(&[(META.into(), self.meta_sum), (STATE.into(), state)])
     }
@@ -70,7 +70,7 @@ impl Writer {
     }
 
     /// Returns the bytes written since the last call, without the block that is still growing. May be empty.
-    pub fn take(&mut self) -> Bytes {
+    pub fn take_output(&mut self) -> Bytes {
         let growing = self.out.split_off(self.block);
         self.block = 0;
         std::mem::replace(&mut self.out, growing).into()
@@ -79,7 +79,7 @@ impl Writer {
     fn write_file(&mut self, name: &str, bytes: &[u8]) {
         self.write_header(name, bytes.len() as u64);
         self.write_bytes(bytes);
-        self.pad(bytes.len() as u64);
+        self.write_padding(bytes.len() as u64);
     }
 
     fn write_header(&mut self, name: &str, length: u64) {
@@ -93,7 +93,7 @@ impl Writer {
         self.write_bytes(head.as_bytes());
     }
 
-    fn pad(&mut self, length: u64) {
+    fn write_padding(&mut self, length: u64) {
         let over = (length % BLOCK as u64) as usize;
         if over > 0 {
             self.write_bytes(&[0; BLOCK][over..]);
@@ -149,5 +149,12 @@ const STORED_MAX: usize = u16::MAX as usize;
 impl Writer {
     pub fn state(&mut self, bytes: &[u8]) {
         self.write_state(bytes)
+    }
+}
+
+#[doc(hidden)]
+impl Writer {
+    pub fn take(&mut self) -> Bytes {
+        self.take_output()
     }
 }

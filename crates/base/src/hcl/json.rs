@@ -52,10 +52,10 @@ fn parse_object(scanner: &mut Scanner<'_>, depth: usize) -> Result<Body, SyntaxE
     loop {
         skip_space(scanner);
         let line = scanner.line();
-        expect(scanner, '"')?;
+        expect_char(scanner, '"')?;
         let key = scanner.scan_string()?;
         skip_space(scanner);
-        expect(scanner, ':')?;
+        expect_char(scanner, ':')?;
         skip_space(scanner);
         let value = parse_value(scanner, depth + 1)?;
         body.items.push(Item { keys: vec![key], value, line });
@@ -63,7 +63,7 @@ fn parse_object(scanner: &mut Scanner<'_>, depth: usize) -> Result<Body, SyntaxE
         if scanner.consume('}') {
             return Ok(body);
         }
-        expect(scanner, ',')?;
+        expect_char(scanner, ',')?;
     }
 }
 
@@ -81,11 +81,11 @@ fn parse_list(scanner: &mut Scanner<'_>, depth: usize) -> Result<Vec<Node>, Synt
         if scanner.consume(']') {
             return Ok(nodes);
         }
-        expect(scanner, ',')?;
+        expect_char(scanner, ',')?;
     }
 }
 
-fn expect(scanner: &mut Scanner<'_>, c: char) -> Result<(), SyntaxError> {
+fn expect_char(scanner: &mut Scanner<'_>, c: char) -> Result<(), SyntaxError> {
     if scanner.consume(c) {
         Ok(())
     } else {

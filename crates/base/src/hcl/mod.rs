@@ -91,7 +91,7 @@ impl Body {
     }
 
     /// Returns the attributes whose key was given before.
-    pub fn repeated(&self) -> impl Iterator<Item = &Item> {
+    pub fn duplicate_attributes(&self) -> impl Iterator<Item = &Item> {
         self.items.iter().enumerate().filter_map(|(i, item)| {
             let again = !item.is_block() && self.items[..i].iter().any(|earlier| earlier.keys == item.keys);
             again.then_some(item)
@@ -219,5 +219,12 @@ mod tests;
 impl Node {
     pub fn each(&self) -> &[Node] {
         self.elements()
+    }
+}
+
+#[doc(hidden)]
+impl Body {
+    pub fn repeated(&self) -> impl Iterator<Item = &Item> {
+        self.duplicate_attributes()
     }
 }

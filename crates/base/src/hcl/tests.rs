@@ -93,7 +93,7 @@ fn depth_is_limited() {
 
 #[test]
 fn finds_an_attribute_given_twice() {
-    let lines = |text| parse(text).unwrap().repeated().map(|item| item.line).collect::<Vec<_>>();
+    let lines = |text| parse(text).unwrap().duplicate_attributes().map(|item| item.line).collect::<Vec<_>>();
     assert_eq!(lines("a = 1\nb = 2\na = 3"), [3]);
     assert!(lines("a {}\na {}\nb = 1").is_empty());
 }

@@ -14,7 +14,7 @@
 //! Nothing else is needed. Older records are read as if the new fields were empty. A record whose new fields are
 //! empty is written in the older format, so that nodes of the older version can read it while a cluster is upgraded
 //! node by node. A transaction with a record in a newer format is refused until the cluster's version allows it
-//! (`Txn::needs_version`).
+//! (`Txn::required_cluster_version`).
 //!
 //! Any other change (another type, a removed field) needs [`Record::older`].
 
@@ -44,7 +44,7 @@ pub trait Record: Serialize + DeserializeOwned {
     /// Reads the bytes of an older format. Returns `None` if they are malformed. Fields that were added later are
     /// empty.
     fn older(format: u8, bytes: &[u8]) -> Option<Self> {
-        decode_exact(&[bytes, &vec![0; empty_bytes_after::<Self>(format)]].concat())
+        decode_exact(&[bytes, &vec![0; added_fields_size::<Self>(format)]].concat())
     }
 }
 
@@ -64,7 +64,7 @@ const fn newest_format<T: Record>() -> u8 {
 }
 
 /// Returns the size of all fields that were added after `format`, in bytes, while they are empty.
-fn empty_bytes_after<T: Record>(format: u8) -> usize {
+fn added_fields_size<T: Record>(format: u8) -> usize {
     T::ADDED.iter().skip(usize::from(format.saturating_sub(1))).map(|added| added.empty_bytes).sum()
 }
 
@@ -72,7 +72,7 @@ fn empty_bytes_after<T: Record>(format: u8) -> usize {
 pub fn encode<T: Record>(record: &T) -> Bytes {
     let format = record.format();
     let mut bytes = postcard::to_extend(record, vec![format]).expect("a record always encodes");
-    let kept = bytes.len().saturating_sub(empty_bytes_after::<T>(format));
+    let kept = bytes.len().saturating_sub(added_fields_size::<T>(format));
     assert!(bytes[kept..].iter().all(|byte| *byte == 0), "format {format} does not hold all of the {}", T::NAME);
     bytes.truncate(kept);
     bytes.into()

@@ -37,7 +37,7 @@ pub fn append_text(out: &mut Vec<u8>, key: &[u8]) {
     }
     out.push(b'/');
     for byte in rest {
-        if is_plain(*byte) {
+        if is_unescaped_byte(*byte) {
             out.push(*byte);
         } else {
             out.push(b'%');
@@ -53,7 +53,7 @@ pub fn length(key: &[u8]) -> usize {
         Some((namespace, uuid, path)) => (DATA.len() + 2 * uuid.len() + 1 + 2 * namespace.len(), path),
         None => (kind_name(*kind).len(), rest),
     };
-    let escaped = rest.iter().filter(|byte| !is_plain(**byte)).count();
+    let escaped = rest.iter().filter(|byte| !is_unescaped_byte(**byte)).count();
     head + usize::from(!rest.is_empty()) + rest.len() + 2 * escaped
 }
 
@@ -109,7 +109,7 @@ fn hex_digits(byte: u8) -> [u8; 2] {
     [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]
 }
 
-fn is_plain(byte: u8) -> bool {
+fn is_unescaped_byte(byte: u8) -> bool {
     matches!(byte, b' '..=b'~') && byte != b'%'
 }
 

@@ -278,7 +278,7 @@ impl Disk {
 
     /// Returns the same disk for the files of audit logs: there, a blocked file does not delay work on other files.
     #[must_use]
-    pub fn for_logs(&self) -> Disk {
+    pub fn for_audit_logs(&self) -> Disk {
         self.0.for_logs().unwrap_or_else(|| self.clone())
     }
 

@@ -59,7 +59,7 @@ impl Entropy {
     }
 
     /// Returns a random number in `0..bound`, each with the same probability. `bound` must not be zero.
-    pub fn below(&self, bound: u64) -> u64 {
+    pub fn random_below(&self, bound: u64) -> u64 {
         assert!(bound > 0, "a random number below zero");
         let zone = u64::MAX - u64::MAX % bound;
         loop {
@@ -90,7 +90,7 @@ impl Entropy {
     /// Returns `length` random characters from `A-Za-z0-9`, each with the same probability.
     pub fn base62(&self, length: usize) -> String {
         const ALPHABET: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-        (0..length).map(|_| char::from(ALPHABET[self.below(62) as usize])).collect()
+        (0..length).map(|_| char::from(ALPHABET[self.random_below(62) as usize])).collect()
     }
 }
 
@@ -105,5 +105,12 @@ impl std::fmt::Debug for Entropy {
 impl Entropy {
     pub fn stream(&self) -> Entropy {
         self.fork()
+    }
+}
+
+#[doc(hidden)]
+impl Entropy {
+    pub fn below(&self, bound: u64) -> u64 {
+        self.random_below(bound)
     }
 }

@@ -19,7 +19,7 @@ pub fn activate_mutant(name: &str) {
 #[cfg(feature = "mutants")]
 pub fn mutant(name: &'static str) -> bool {
     if REACHED.lock().unwrap_or_else(std::sync::PoisonError::into_inner).insert(name) {
-        report_reached(name);
+        print_reached_once(name);
     }
     #[cfg(feature = "testing")]
     if PLANTED_HERE.get() == Some(name) {
@@ -31,7 +31,7 @@ pub fn mutant(name: &'static str) -> bool {
 /// Prints the name of a place that this process reaches for the first time, if the variable `HOLDFAST_TEST_REACHED` is
 /// set.
 #[cfg(feature = "mutants")]
-fn report_reached(name: &str) {
+fn print_reached_once(name: &str) {
     static WANTED: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
     if *WANTED.get_or_init(|| std::env::var_os("HOLDFAST_TEST_REACHED").is_some()) {
         eprintln!("reached the place {name}");

@@ -178,12 +178,12 @@ impl Network {
     }
 
     /// Returns a socket that sends datagrams to `host:port`.
-    pub async fn datagrams(&self, address: &str) -> io::Result<DatagramSocket> {
+    pub async fn connect_datagram(&self, address: &str) -> io::Result<DatagramSocket> {
         self.0.datagrams(address.to_string()).await
     }
 
     /// Returns a socket that sends datagrams to a unix socket.
-    pub async fn datagrams_unix(&self, path: &Path) -> io::Result<DatagramSocket> {
+    pub async fn connect_unix_datagram(&self, path: &Path) -> io::Result<DatagramSocket> {
         self.0.datagrams_unix(path).await
     }
 

@@ -82,7 +82,7 @@ impl Offload {
     /// # Panics
     /// Panics if `work` panicked.
     pub async fn compute<T: Send + 'static>(&self, bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
-        match Offload::is_short(bytes) {
+        match Offload::is_small_input(bytes) {
             true => work(),
             false => self.run(Pool::Compute, work).await,
         }
@@ -90,7 +90,7 @@ impl Offload {
 
     /// Runs a computation on the calling thread. If it is long, other threads take over the other tasks of this
     /// thread. Unlike the work of [`Offload::compute`], it may borrow.
-    pub fn in_place(&self, is_long: bool, work: impl FnOnce()) {
+    pub fn run_on_this_thread(&self, is_long: bool, work: impl FnOnce()) {
         let mut work = Some(work);
         let mut run = || {
             if let Some(work) = work.take() {
@@ -101,7 +101,7 @@ impl Offload {
     }
 
     /// Returns whether this number of bytes can be read or written as JSON in less than a millisecond.
-    pub fn is_short(bytes: usize) -> bool {
+    pub fn is_small_input(bytes: usize) -> bool {
         bytes <= 64 << 10
     }
 
@@ -141,6 +141,18 @@ impl Offload {
 impl std::fmt::Debug for Offload {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Offload")
+    }
+}
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Offload {
+    pub fn in_place(&self, is_long: bool, work: impl FnOnce()) {
+        self.run_on_this_thread(is_long, work)
+    }
+
+    pub fn is_short(bytes: usize) -> bool {
+        Self::is_small_input(bytes)
     }
 }
 

@@ -101,7 +101,7 @@ mod tests {
             metrics.set_exporters(vec![exporter]);
             metrics.add(Metric::RaftApply, 3);
             metrics.set_flag(Metric::Unsealed, true);
-            metrics.observe_for(Metric::Route, &["read", "secret/"], Duration::from_micros(1500));
+            metrics.observe_with_labels(Metric::Route, &["read", "secret/"], Duration::from_micros(1500));
             metrics.observe_commit(Duration::from_millis(2));
             std::iter::from_fn(|| lines.try_recv().ok()).collect::<Vec<_>>()
         };

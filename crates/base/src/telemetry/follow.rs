@@ -72,7 +72,7 @@ impl SubscriberBuffer {
         self.more.notify_one();
     }
 
-    fn take(&self) -> PendingLines {
+    fn take_lines(&self) -> PendingLines {
         std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -81,7 +81,7 @@ impl LogSubscription {
     /// Waits for lines, and returns all since the last call.
     pub async fn next(&mut self) -> Bytes {
         loop {
-            let PendingLines { mut text, lost } = self.buffer.take();
+            let PendingLines { mut text, lost } = self.buffer.take_lines();
             if lost > 0 {
                 text.push_str(&format_lost_notice(lost, self.buffer.format));
             }

@@ -178,7 +178,7 @@ const LOG_NAMES: &[(&str, &str)] = &[
 const TOOL_CRATES: [&str; 3] = ["holdfast_chaos", "holdfast_load", "holdfast_sim"];
 
 /// Returns the name of a target in the log, as a start and a rest that follows it directly.
-fn log_name(target: &str) -> (&str, &str) {
+fn split_log_name(target: &str) -> (&str, &str) {
     let is_of_server = |name: &str| name == "holdfast" || name.starts_with("holdfast_") && !TOOL_CRATES.contains(&name);
     let Some((_, module)) = target.split_once("::").filter(|(name, _)| is_of_server(name)) else { return (target, "") };
     let renamed = LOG_NAMES.iter().find_map(|(path, name)| {
@@ -189,8 +189,8 @@ fn log_name(target: &str) -> (&str, &str) {
 }
 
 /// Returns the part to which a target belongs.
-fn part_of_target(target: &str) -> &str {
-    let (start, _) = log_name(target);
+fn subsystem_of_target(target: &str) -> &str {
+    let (start, _) = split_log_name(target);
     start.split("::").next().unwrap_or(start)
 }
 
@@ -234,10 +234,10 @@ pub struct LogLayer {
 impl LogLayer {
     /// Returns whether the server's own log contains the event.
     fn is_logged(&self, metadata: &Metadata<'_>) -> bool {
-        is_enabled_at(self.levels.level_for(part_of_target(metadata.target())), metadata)
+        is_enabled_at(self.levels.level_for(subsystem_of_target(metadata.target())), metadata)
     }
 
-    fn is_wanted(&self, metadata: &Metadata<'_>) -> bool {
+    fn is_logged_or_streamed(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event()
             && (self.is_logged(metadata)
                 || !self.followers.buffers_matching(|level| is_streamed_at(level, metadata)).is_empty())
@@ -272,11 +272,11 @@ fn crate_name<'a>(metadata: &Metadata<'a>) -> &'a str {
 
 impl<S: Subscriber> Layer<S> for LogLayer {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        if self.is_wanted(metadata) { Interest::always() } else { Interest::never() }
+        if self.is_logged_or_streamed(metadata) { Interest::always() } else { Interest::never() }
     }
 
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        self.is_wanted(metadata)
+        self.is_logged_or_streamed(metadata)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
@@ -306,16 +306,16 @@ struct EventFields {
 
 impl Visit for EventFields {
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.put(field, value.to_string());
+        self.add_field(field, value.to_string());
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.put(field, format!("{value:?}"));
+        self.add_field(field, format!("{value:?}"));
     }
 }
 
 impl EventFields {
-    fn put(&mut self, field: &Field, value: String) {
+    fn add_field(&mut self, field: &Field, value: String) {
         let value = redact_tokens(value);
         match field.name() {
             "message" => self.message = value,
@@ -327,12 +327,12 @@ impl EventFields {
 fn format_line(format: LogFormat, now: UnixTime, metadata: &Metadata<'_>, fields: &EventFields) -> String {
     let module = module_name(metadata.target());
     match format {
-        LogFormat::Standard => standard_line(now, metadata.level(), &module, fields),
-        LogFormat::Json => json_line(now, metadata.level(), &module, fields),
+        LogFormat::Standard => format_standard_line(now, metadata.level(), &module, fields),
+        LogFormat::Json => format_json_line(now, metadata.level(), &module, fields),
     }
 }
 
-fn standard_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &EventFields) -> String {
+fn format_standard_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &EventFields) -> String {
     let mut line = format!("{} {:<7} {module}: ", format_time(now, "%Y-%m-%dT%H:%M:%S%.3fZ"), format!("[{level}]"));
     write_escaped(&mut line, &fields.message);
     for (index, (name, value)) in fields.others.iter().enumerate() {
@@ -350,7 +350,7 @@ fn standard_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &E
     line
 }
 
-fn json_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &EventFields) -> String {
+fn format_json_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &EventFields) -> String {
     let text = |text: &str| serde_json::Value::from(text).to_string();
     let mut line = format!(
         "{{\"@level\":\"{}\",\"@message\":{},\"@module\":{},\"@timestamp\":\"{}\"",
@@ -368,7 +368,7 @@ fn json_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &Event
 
 /// Converts `holdfast::core::seal` to `core.seal`.
 fn module_name(target: &str) -> String {
-    let (start, rest) = log_name(target);
+    let (start, rest) = split_log_name(target);
     [start, rest].concat().replace("::", ".")
 }
 

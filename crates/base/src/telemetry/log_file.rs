@@ -210,19 +210,19 @@ impl LogFile {
 
     /// Renames `holdfast.log` to `holdfast-1774260930123000000.log`, and removes the oldest files above the limit.
     async fn rotate(&mut self) -> io::Result<File> {
-        let (stem, extension) = self.name_parts();
+        let (stem, extension) = self.stem_and_extension();
         let stamp = self.clock.now().0.max(0);
         let archive = self.path.with_file_name(format!("{stem}-{stamp:019}{extension}"));
         self.disk.rename(&self.path, &archive).await?;
         let file = self.open().await?;
         // If old files cannot be removed, logging continues.
-        let _ = self.prune().await;
+        let _ = self.remove_oldest_files().await;
         Ok(file)
     }
 
-    async fn prune(&self) -> io::Result<()> {
+    async fn remove_oldest_files(&self) -> io::Result<()> {
         let Some(keep) = self.max_files else { return Ok(()) };
-        let (stem, extension) = self.name_parts();
+        let (stem, extension) = self.stem_and_extension();
         let directory = self.path.parent().filter(|d| !d.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let is_archive = |name: &str| {
             let middle = name.strip_prefix(&format!("{stem}-")).and_then(|rest| rest.strip_suffix(&extension));
@@ -242,7 +242,7 @@ impl LogFile {
         Ok(())
     }
 
-    fn name_parts(&self) -> (String, String) {
+    fn stem_and_extension(&self) -> (String, String) {
         let text = |part: Option<&std::ffi::OsStr>| part.map(|part| part.to_string_lossy().into_owned());
         let extension = text(self.path.extension()).map(|extension| format!(".{extension}")).unwrap_or_default();
         (text(self.path.file_stem()).unwrap_or_else(|| "holdfast".to_string()), extension)

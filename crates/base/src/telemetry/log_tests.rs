@@ -59,7 +59,7 @@ fn moved_modules_keep_their_part_and_name() {
         ("holdfast::requests", "requests", "requests"),
         ("request::client", "request", "request.client"),
     ] {
-        assert_eq!((part_of_target(target), module_name(target).as_str()), (its_part, name), "{target}");
+        assert_eq!((subsystem_of_target(target), module_name(target).as_str()), (its_part, name), "{target}");
     }
 }
 
@@ -74,7 +74,7 @@ fn only_crates_of_the_server_lose_their_name() {
         ("openraft::core", "openraft", "openraft.core"),
         ("holdfast", "holdfast", "holdfast"),
     ] {
-        assert_eq!((part_of_target(target), module_name(target).as_str()), (its_part, name), "{target}");
+        assert_eq!((subsystem_of_target(target), module_name(target).as_str()), (its_part, name), "{target}");
     }
 }
 

@@ -140,11 +140,11 @@ impl Metrics {
 
     /// Increases a counter.
     pub fn add(&self, figure: Metric, by: u64) {
-        self.add_for(figure, &[], by);
+        self.add_with_labels(figure, &[], by);
     }
 
     /// Like [`Metrics::add`], for these values of the metric's labels.
-    pub fn add_for(&self, figure: Metric, labels: &[&str], by: u64) {
+    pub fn add_with_labels(&self, figure: Metric, labels: &[&str], by: u64) {
         self.update_value(figure, labels, |value| match value {
             MetricValue::Counter(count) => drop(count.fetch_add(by, Ordering::Relaxed)),
             _ => debug_assert!(false, "{figure:?} is no counter"),
@@ -154,11 +154,11 @@ impl Metrics {
 
     /// Sets a gauge, which keeps the value until the next call.
     pub fn set(&self, figure: Metric, value: f64) {
-        self.set_for(figure, &[], value);
+        self.set_with_labels(figure, &[], value);
     }
 
     /// Like [`Metrics::set`], for these values of the metric's labels.
-    pub fn set_for(&self, figure: Metric, labels: &[&str], value: f64) {
+    pub fn set_with_labels(&self, figure: Metric, labels: &[&str], value: f64) {
         self.update_value(figure, labels, |stored| match stored {
             MetricValue::Gauge(bits) => bits.store(value.to_bits(), Ordering::Relaxed),
             _ => debug_assert!(false, "{figure:?} is no gauge"),
@@ -167,7 +167,7 @@ impl Metrics {
     }
 
     /// Replaces all series of a gauge at once.
-    pub fn set_all(&self, figure: Metric, series: impl IntoIterator<Item = (Vec<String>, f64)>) {
+    pub fn replace_series(&self, figure: Metric, series: impl IntoIterator<Item = (Vec<String>, f64)>) {
         let MetricStorage::Many(known) = &self.0.metrics[figure as usize] else {
             return debug_assert!(false, "{figure:?} has no labels");
         };
@@ -209,11 +209,11 @@ impl Metrics {
 
     /// Adds a duration to a summary or histogram.
     pub fn observe(&self, figure: Metric, duration: Duration) {
-        self.observe_for(figure, &[], duration);
+        self.observe_with_labels(figure, &[], duration);
     }
 
     /// Like [`Metrics::observe`], for these values of the metric's labels.
-    pub fn observe_for(&self, figure: Metric, labels: &[&str], duration: Duration) {
+    pub fn observe_with_labels(&self, figure: Metric, labels: &[&str], duration: Duration) {
         self.update_value(figure, labels, |value| match value {
             MetricValue::Summary(window) => {
                 let now = self.0.clock.boot();
@@ -391,7 +391,7 @@ pub struct InFlight {
 
 impl InFlight {
     /// Records the duration of the completed request.
-    pub fn done(self) {
+    pub fn record_duration(self) {
         self.metrics.observe_request(self.began.elapsed());
     }
 }
@@ -446,5 +446,31 @@ impl Metrics {
 
     pub fn last_contact(&self, duration: Duration) {
         self.observe_last_contact(duration)
+    }
+}
+
+#[doc(hidden)]
+impl Metrics {
+    pub fn add_for(&self, figure: Metric, labels: &[&str], by: u64) {
+        self.add_with_labels(figure, labels, by)
+    }
+
+    pub fn set_for(&self, figure: Metric, labels: &[&str], value: f64) {
+        self.set_with_labels(figure, labels, value)
+    }
+
+    pub fn set_all(&self, figure: Metric, series: impl IntoIterator<Item = (Vec<String>, f64)>) {
+        self.replace_series(figure, series)
+    }
+
+    pub fn observe_for(&self, figure: Metric, labels: &[&str], duration: Duration) {
+        self.observe_with_labels(figure, labels, duration)
+    }
+}
+
+#[doc(hidden)]
+impl InFlight {
+    pub fn done(self) {
+        self.record_duration()
     }
 }

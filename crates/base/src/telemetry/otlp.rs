@@ -84,7 +84,7 @@ impl Tracer {
 pub fn render_traces(resource: &Resource, spans: &[Span], entropy: &Entropy) -> Value {
     let spans: Vec<Value> = spans.iter().flat_map(|span| span_json(span, entropy)).collect();
     json!({ "resourceSpans": [{
-        "resource": { "attributes": attributes(resource) },
+        "resource": { "attributes": attributes_json(resource) },
         "scopeSpans": [{ "scope": { "name": "holdfast" }, "spans": spans }],
     }] })
 }
@@ -101,7 +101,7 @@ fn span_json(span: &Span, entropy: &Entropy) -> Vec<Value> {
         "kind": 2,
         "startTimeUnixNano": at(Duration::ZERO),
         "endTimeUnixNano": at(span.times.total()),
-        "attributes": attributes(&span.attributes),
+        "attributes": attributes_json(&span.attributes),
         "status": match &span.failure {
             Some(reason) => json!({ "code": 2, "message": reason }),
             None => json!({}),
@@ -132,7 +132,7 @@ impl Metrics {
         for figure in ALL {
             self.for_each_series(*figure, |(name, labels), shown| {
                 let (kind, data, mut point) = data_point(*figure, &shown);
-                point["attributes"] = attributes(labels);
+                point["attributes"] = attributes_json(labels);
                 point["startTimeUnixNano"] = since.as_str().into();
                 point["timeUnixNano"] = now.as_str().into();
                 // Series with the same name belong to one metric.
@@ -152,7 +152,7 @@ impl Metrics {
             });
         }
         json!({ "resourceMetrics": [{
-            "resource": { "attributes": attributes(resource) },
+            "resource": { "attributes": attributes_json(resource) },
             "scopeMetrics": [{ "scope": { "name": "holdfast" }, "metrics": metrics }],
         }] })
     }
@@ -187,7 +187,7 @@ fn data_point(figure: Metric, shown: &MetricReading) -> (&'static str, Value, Va
     }
 }
 
-fn attributes<K: AsRef<str>, V: AsRef<str>>(labels: &[(K, V)]) -> Value {
+fn attributes_json<K: AsRef<str>, V: AsRef<str>>(labels: &[(K, V)]) -> Value {
     let attribute = |(key, value): &(K, V)| json!({ "key": key.as_ref(), "value": { "stringValue": value.as_ref() } });
     labels.iter().map(attribute).collect()
 }

@@ -65,25 +65,33 @@ fn encode_profile(stacks: &Stacks, began: UnixTime, duration: Duration) -> Proto
     texts.extend(names);
     let number = |name: &String| texts[first..].binary_search(&name.as_str()).map_or(0, |at| (first + at) as u64);
     let period = 1_000_000_000 / u64::from(FREQUENCY);
-    let (samples, cpu) =
-        (ProtoMessage::default().number(1, 1).number(2, 2), ProtoMessage::default().number(1, 3).number(2, 4));
+    let (samples, cpu) = (
+        ProtoMessage::default().with_number_field(1, 1).with_number_field(2, 2),
+        ProtoMessage::default().with_number_field(1, 3).with_number_field(2, 4),
+    );
 
-    let mut profile = ProtoMessage::default().message(1, &samples).message(1, &cpu);
+    let mut profile = ProtoMessage::default().with_message_field(1, &samples).with_message_field(1, &cpu);
     for (stack, count) in stacks {
-        let sample = stack.iter().fold(ProtoMessage::default(), |sample, name| sample.number(1, number(name)));
-        profile = profile.message(2, &sample.number(2, *count).number(2, count * period));
+        let sample =
+            stack.iter().fold(ProtoMessage::default(), |sample, name| sample.with_number_field(1, number(name)));
+        profile =
+            profile.with_message_field(2, &sample.with_number_field(2, *count).with_number_field(2, count * period));
     }
     for id in first as u64..texts.len() as u64 {
-        let line = ProtoMessage::default().number(1, id);
-        profile = profile.message(4, &ProtoMessage::default().number(1, id).message(4, &line));
-        profile = profile.message(5, &ProtoMessage::default().number(1, id).number(2, id).number(3, id));
+        let line = ProtoMessage::default().with_number_field(1, id);
+        profile = profile
+            .with_message_field(4, &ProtoMessage::default().with_number_field(1, id).with_message_field(4, &line));
+        profile = profile.with_message_field(
+            5,
+            &ProtoMessage::default().with_number_field(1, id).with_number_field(2, id).with_number_field(3, id),
+        );
     }
-    let profile = texts.iter().fold(profile, |profile, text| profile.bytes(6, text.as_bytes()));
+    let profile = texts.iter().fold(profile, |profile, text| profile.with_bytes_field(6, text.as_bytes()));
     profile
-        .number(9, u64::try_from(began.0).unwrap_or(0))
-        .number(10, u64::try_from(duration.as_nanos()).unwrap_or(0))
-        .message(11, &cpu)
-        .number(12, period)
+        .with_number_field(9, u64::try_from(began.0).unwrap_or(0))
+        .with_number_field(10, u64::try_from(duration.as_nanos()).unwrap_or(0))
+        .with_message_field(11, &cpu)
+        .with_number_field(12, period)
 }
 
 /// A message of protocol buffers (protobuf.dev/programming-guides/encoding).
@@ -91,7 +99,7 @@ fn encode_profile(stacks: &Stacks, began: UnixTime, duration: Duration) -> Proto
 struct ProtoMessage(Vec<u8>);
 
 impl ProtoMessage {
-    fn varint(mut self, mut value: u64) -> ProtoMessage {
+    fn with_varint(mut self, mut value: u64) -> ProtoMessage {
         while value > 0x7f {
             self.0.push(((value & 0x7f) as u8) | 0x80);
             value >>= 7;
@@ -100,18 +108,18 @@ impl ProtoMessage {
         self
     }
 
-    fn number(self, field: u64, value: u64) -> ProtoMessage {
-        self.varint(field << 3).varint(value)
+    fn with_number_field(self, field: u64, value: u64) -> ProtoMessage {
+        self.with_varint(field << 3).with_varint(value)
     }
 
-    fn bytes(self, field: u64, bytes: &[u8]) -> ProtoMessage {
-        let mut message = self.varint((field << 3) | 2).varint(bytes.len() as u64);
+    fn with_bytes_field(self, field: u64, bytes: &[u8]) -> ProtoMessage {
+        let mut message = self.with_varint((field << 3) | 2).with_varint(bytes.len() as u64);
         message.0.extend_from_slice(bytes);
         message
     }
 
-    fn message(self, field: u64, other: &ProtoMessage) -> ProtoMessage {
-        self.bytes(field, &other.0)
+    fn with_message_field(self, field: u64, other: &ProtoMessage) -> ProtoMessage {
+        self.with_bytes_field(field, &other.0)
     }
 }
 

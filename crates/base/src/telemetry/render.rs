@@ -42,13 +42,13 @@ type HeaderFormatter = fn(&str, Metric) -> String;
 
 impl Metrics {
     pub fn render_prometheus(&self) -> String {
-        self.render_text(prometheus_head)
+        self.render_text(format_prometheus_header)
     }
 
     /// Prints the metrics in the format OpenMetrics, with the same series as Prometheus' text format, so that no
     /// series is lost when a scraper changes the format.
     pub fn render_openmetrics(&self) -> String {
-        self.render_text(openmetrics_head) + "# EOF\n"
+        self.render_text(format_openmetrics_header) + "# EOF\n"
     }
 
     /// Prints some gauges for Prometheus, without their labels: these have the name of the cluster.
@@ -57,7 +57,7 @@ impl Metrics {
         for gauge in gauges {
             self.for_each_series(*gauge, |(name, _), shown| {
                 let name = table::prometheus_name(name);
-                out.push_str(&prometheus_head(&name, *gauge));
+                out.push_str(&format_prometheus_header(&name, *gauge));
                 write_series(&mut out, &name, &[], &shown);
             });
         }
@@ -135,15 +135,15 @@ impl Metrics {
     }
 }
 
-fn prometheus_head(name: &str, figure: Metric) -> String {
-    format!("# HELP {name} {}\n# TYPE {name} {}\n", figure.spec().help, type_text(figure))
+fn format_prometheus_header(name: &str, figure: Metric) -> String {
+    format!("# HELP {name} {}\n# TYPE {name} {}\n", figure.spec().help, metric_type_name(figure))
 }
 
 /// Returns the head of a metric in OpenMetrics. There the series of a counter must end with `_total`. Vault's
 /// counters do not, and alerts and dashboards use their names. So they keep their names and get the type `unknown`,
 /// which needs no ending. Prometheus can calculate the rate of both.
-fn openmetrics_head(name: &str, figure: Metric) -> String {
-    let (family, kind) = match (type_text(figure), name.strip_suffix("_total")) {
+fn format_openmetrics_header(name: &str, figure: Metric) -> String {
+    let (family, kind) = match (metric_type_name(figure), name.strip_suffix("_total")) {
         ("counter", Some(family)) => (family, "counter"),
         ("counter", None) => (name, "unknown"),
         (kind, _) => (name, kind),
@@ -152,14 +152,14 @@ fn openmetrics_head(name: &str, figure: Metric) -> String {
 }
 
 fn write_series(out: &mut String, name: &str, labels: &[Label<'_>], shown: &MetricReading) {
-    let plain = labels_text(labels, None);
+    let plain = format_labels(labels, None);
     match shown {
         MetricReading::Counter(count) => drop(writeln!(out, "{name}{plain} {count}")),
         MetricReading::Gauge(value) => drop(writeln!(out, "{name}{plain} {value}")),
         MetricReading::Summary(seen) if seen.total_count == 0 => {}
         MetricReading::Summary(seen) => {
             for (index, quantile) in QUANTILES.iter().enumerate() {
-                let labels = labels_text(labels, Some(("quantile", quantile)));
+                let labels = format_labels(labels, Some(("quantile", quantile)));
                 let value = seen.quantiles.map_or(f64::NAN, |values| values[index]);
                 let _ = writeln!(out, "{name}{labels} {value}");
             }
@@ -167,9 +167,9 @@ fn write_series(out: &mut String, name: &str, labels: &[Label<'_>], shown: &Metr
         }
         MetricReading::Histogram(cumulative, count, sum) => {
             for (bound, below) in BOUNDS.iter().zip(cumulative) {
-                let _ = writeln!(out, "{name}_bucket{} {below}", labels_text(labels, Some(("le", bound))));
+                let _ = writeln!(out, "{name}_bucket{} {below}", format_labels(labels, Some(("le", bound))));
             }
-            let _ = writeln!(out, "{name}_bucket{} {count}", labels_text(labels, Some(("le", &"+Inf"))));
+            let _ = writeln!(out, "{name}_bucket{} {count}", format_labels(labels, Some(("le", &"+Inf"))));
             let _ = writeln!(out, "{name}_sum{plain} {sum}\n{name}_count{plain} {count}");
         }
     }
@@ -178,7 +178,7 @@ fn write_series(out: &mut String, name: &str, labels: &[Label<'_>], shown: &Metr
 type Label<'a> = (&'static str, std::borrow::Cow<'a, str>);
 
 /// Labels in Prometheus' format, with one more if given; empty without any.
-fn labels_text(labels: &[Label<'_>], more: Option<(&str, &dyn Display)>) -> String {
+fn format_labels(labels: &[Label<'_>], more: Option<(&str, &dyn Display)>) -> String {
     let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
     let mut parts: Vec<String> = labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
     parts.extend(more.map(|(name, value)| format!("{name}=\"{value}\"")));
@@ -189,7 +189,7 @@ fn labels_json((_, labels): &SeriesName<'_>) -> Value {
     labels.iter().map(|(name, value)| (name.to_string(), json!(value))).collect()
 }
 
-fn type_text(figure: Metric) -> &'static str {
+fn metric_type_name(figure: Metric) -> &'static str {
     match figure.spec().kind {
         MetricKind::Counter | MetricKind::Total => "counter",
         MetricKind::Gauge => "gauge",
@@ -361,7 +361,7 @@ mod tests {
         let second = metrics.request_started();
         assert_eq!(metrics.read_series(Metric::InFlightRequests), [(vec![], MetricReading::Gauge(2.0))]);
         drop(first);
-        second.done();
+        second.record_duration();
         assert_eq!(metrics.read_series(Metric::InFlightRequests), [(vec![], MetricReading::Gauge(0.0))]);
         let [(_, MetricReading::Summary(seen))] = &metrics.read_series(Metric::HandleRequest)[..] else { panic!() };
         assert_eq!(seen.count, 1);

@@ -82,7 +82,7 @@ impl RequestTimes {
     }
 
     /// Returns the step that took longest.
-    pub fn longest(&self) -> RequestStep {
+    pub fn longest_step(&self) -> RequestStep {
         let parts = PARTS.iter().map(|(part, _)| *part);
         parts.max_by_key(|part| self.spent[*part as usize]).unwrap_or(RequestStep::Engine)
     }
@@ -120,6 +120,13 @@ impl RequestTimes {
     }
 }
 
+#[doc(hidden)]
+impl RequestTimes {
+    pub fn longest(&self) -> RequestStep {
+        self.longest_step()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -135,7 +142,7 @@ mod tests {
         }
         // A clock that jumps back removes no time.
         times.record_step(RequestStep::Queue, at(90));
-        assert_eq!((times.total(), times.longest().name()), (at(58), "audit"));
+        assert_eq!((times.total(), times.longest_step().name()), (at(58), "audit"));
         assert_eq!((times.step_total(RequestStep::Audit), times.step_total(RequestStep::Queue)), (at(50), at(0)));
         let steps: Vec<_> = times.steps().map(|(part, from, to)| (part.name(), from, to)).collect();
         assert_eq!(steps[..3], [("policy", at(0), at(1)), ("audit", at(1), at(51)), ("raft", at(51), at(58))]);

@@ -1,8 +1,8 @@
 //! The list of all metrics: name, kind, help and labels. The names are those of Vault's telemetry. In Prometheus'
 //! format dots and dashes become underscores.
 //!
-//! To add a metric, add a line here and call [`Metrics`](super::Metrics): `add`, `set` or `observe`, or `add_for`,
-//! `set_for` or `observe_for` with a value for each label. The labels `cluster` and `namespace` are added automatically. A
+//! To add a metric, add a line here and call [`Metrics`](super::Metrics): `add`, `set` or `observe`, or `add_with_labels`,
+//! `set_with_labels` or `observe_with_labels` with a value for each label. The labels `cluster` and `namespace` are added automatically. A
 //! label in braces becomes a part of the name: `vault.route.{operation}.{mount_point}` is `vault.route.read.secret-`.
 
 /// The kind of a metric, which determines how its values change.

@@ -41,7 +41,7 @@ impl Interval {
         self.squares += ms * ms;
         self.min = self.min.min(ms);
         self.max = self.max.max(ms);
-        self.buckets[bucket(ms)] += 1;
+        self.buckets[bucket_index(ms)] += 1;
     }
 }
 
@@ -121,7 +121,7 @@ impl SlidingWindow {
         for index in 0..BUCKETS {
             below += u64::from(self.last.buckets[index]) + u64::from(self.current.buckets[index]);
             if below >= rank {
-                return upper_edge(index);
+                return bucket_upper_bound(index);
             }
         }
         f64::INFINITY
@@ -137,12 +137,12 @@ impl SlidingWindow {
     }
 }
 
-fn bucket(ms: f64) -> usize {
+fn bucket_index(ms: f64) -> usize {
     let doublings = (ms * 1000.0).max(1.0).log2();
     ((doublings * PER_DOUBLING).ceil() as usize).min(BUCKETS - 1)
 }
 
-fn upper_edge(bucket: usize) -> f64 {
+fn bucket_upper_bound(bucket: usize) -> f64 {
     (bucket as f64 / PER_DOUBLING).exp2() / 1000.0
 }
 

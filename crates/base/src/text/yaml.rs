@@ -103,7 +103,7 @@ fn format_string(text: &str) -> String {
         return text.to_string();
     }
     // Single quotes are used if the text needs quotes only because of its punctuation.
-    if !is_ambiguous(text) && text.chars().all(is_printable) {
+    if !reads_as_non_string(text) && text.chars().all(is_printable) {
         return format!("'{}'", text.replace('\'', "''"));
     }
     // A JSON string is also a YAML string, except for characters that YAML does not allow without an escape.
@@ -120,7 +120,7 @@ fn is_printable(c: char) -> bool {
 }
 
 /// Returns whether a YAML 1.1 reader takes the text without quotes for another value than a string.
-fn is_ambiguous(text: &str) -> bool {
+fn reads_as_non_string(text: &str) -> bool {
     const WORDS: [&str; 14] =
         ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "~", "<<", "=", ".inf", ".nan"];
     let lower = text.to_ascii_lowercase();
@@ -130,7 +130,7 @@ fn is_ambiguous(text: &str) -> bool {
 
 /// Returns whether a YAML 1.1 reader takes the text without quotes for exactly this string.
 fn is_plain_scalar(text: &str) -> bool {
-    !is_ambiguous(text)
+    !reads_as_non_string(text)
         && text.trim() == text
         && !text.starts_with([
             '-', '?', ':', ',', '[', ']', '{', '}', '#', '&', '*', '!', '|', '>', '\'', '"', '%', '@', '`',

@@ -2,7 +2,7 @@
 
 use super::error::ConfigError;
 use super::options::Options;
-use super::section::{Notes, Section};
+use super::section::{ConfigWarnings, Section};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditStanza {
@@ -40,9 +40,9 @@ impl AuditKind {
     }
 }
 
-pub(super) fn read(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<AuditStanza>, ConfigError> {
+pub(super) fn read(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Vec<AuditStanza>, ConfigError> {
     let mut devices: Vec<AuditStanza> = Vec::new();
-    for (labels, section) in top.device_blocks("audit", KEYS)? {
+    for (labels, section) in top.labelled_device_blocks("audit", KEYS)? {
         let mut labels = labels.into_iter();
         let kind = match section.text("type")?.or(labels.next()) {
             None => return Err(section.block_error("the type is missing: audit \"file\" \"NAME\" { ... }")),

@@ -32,14 +32,14 @@ fn check_sockets(config: &Config) -> Result<(), ConfigError> {
             let has_cluster_port = is_raft && listener.serves != ServedPaths::OnlyMetrics;
             for one in std::iter::once(address).chain(has_cluster_port.then_some(cluster_address)) {
                 if seen.contains(&one) && one.port != 0 {
-                    return fail(&format!("two listeners use the address {one}"));
+                    return refuse_config(&format!("two listeners use the address {one}"));
                 }
                 seen.push(one);
             }
         }
     }
-    if is_raft && config.cluster_listen().is_empty() {
-        return fail("storage \"raft\" needs a listener \"tcp\": the cluster port belongs to it");
+    if is_raft && config.cluster_listen_addresses().is_empty() {
+        return refuse_config("storage \"raft\" needs a listener \"tcp\": the cluster port belongs to it");
     }
     Ok(())
 }
@@ -58,7 +58,7 @@ fn check_advertised_address(config: &mut Config) -> Result<(), ConfigError> {
         let message =
             format!("{key} {address} is not an address that other machines can use: set {key} (or {variable})");
         if !is_alone {
-            return fail(&message);
+            return refuse_config(&message);
         }
         // A single node needs the address only for redirects.
         *address = super::reachable_address(address);
@@ -68,7 +68,7 @@ fn check_advertised_address(config: &mut Config) -> Result<(), ConfigError> {
     if config.storage.kind != StorageKind::Raft {
         return Ok(());
     }
-    let listen = config.cluster_listen();
+    let listen = config.cluster_listen_addresses();
     if !cluster.is_loopback() && listen.iter().all(HostPort::is_loopback) {
         let warning = format!(
             "cluster_addr is {cluster}, but the cluster port listens at {} only: other machines reach it through a proxy or not \
@@ -80,7 +80,7 @@ fn check_advertised_address(config: &mut Config) -> Result<(), ConfigError> {
     let remote =
         config.storage.retry_join.iter().map(|join| &join.leader_api_addr).find(|target| !target.at.is_loopback());
     match remote {
-        Some(target) if cluster.is_loopback() => fail(&format!(
+        Some(target) if cluster.is_loopback() => refuse_config(&format!(
             "cluster_addr {cluster} is a loopback address, but retry_join names {target}: set cluster_addr (or \
              VAULT_CLUSTER_ADDR) to an address that the other nodes can reach"
         )),
@@ -104,12 +104,12 @@ fn check_advertised_address(config: &mut Config) -> Result<(), ConfigError> {
 fn check_node_id(config: &Config) -> Result<(), ConfigError> {
     match config.storage.node_id.as_deref() {
         Some(id) if id.len() > 128 || id.chars().any(|c| c.is_control() || c.is_whitespace()) => {
-            fail(&format!("node_id {id:?} must not be longer than 128 bytes or contain white space"))
+            refuse_config(&format!("node_id {id:?} must not be longer than 128 bytes or contain white space"))
         }
         _ => Ok(()),
     }
 }
 
-fn fail(message: &str) -> Result<(), ConfigError> {
+fn refuse_config(message: &str) -> Result<(), ConfigError> {
     Err(ConfigError::Whole(message.to_string()))
 }

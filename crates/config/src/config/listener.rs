@@ -7,7 +7,7 @@ use super::address::HostPort;
 use super::error::ConfigError;
 use super::response_headers;
 pub use super::response_headers::StatusPattern;
-use super::section::{Notes, Section};
+use super::section::{ConfigWarnings, Section};
 use crate::cidr::Cidr;
 use crate::runtime::net::SocketFile;
 
@@ -195,7 +195,7 @@ pub(super) fn read(
     label: &str,
     section: Section<'_>,
     default_duration: Option<Duration>,
-    notes: &mut Notes,
+    notes: &mut ConfigWarnings,
 ) -> Result<Listener, ConfigError> {
     let bind = match label.to_ascii_lowercase().as_str() {
         "tcp" => read_tcp(&section)?,
@@ -205,7 +205,7 @@ pub(super) fn read(
     let tls = if matches!(bind, BindAddress::Tcp { .. }) {
         read_tls(&section, notes)?
     } else {
-        skip_tls(&section).map(Ok)?
+        ignore_tls_disable_flag(&section).map(Ok)?
     };
     let tls = tls.map_err(|missing| section.block_error(missing));
     let mut listener = Listener::plain(bind);
@@ -235,7 +235,7 @@ pub(super) fn read(
             listener.hidden.extend(fields);
         }
     }
-    read_access(&section, &mut listener, notes)?;
+    read_access_settings(&section, &mut listener, notes)?;
     listener.forwarded_for = read_forwarded_for(&section)?;
     listener.proxy_protocol = read_proxy_protocol(&section)?;
     listener.response_headers = response_headers::read(&section, notes)?;
@@ -279,13 +279,16 @@ fn read_unix(section: &Section<'_>) -> Result<BindAddress, ConfigError> {
     Ok(BindAddress::Unix(SocketFile { mode: mode.unwrap_or(0o600), user, group, ..SocketFile::private(path) }))
 }
 
-fn skip_tls(section: &Section<'_>) -> Result<Option<Tls>, ConfigError> {
+fn ignore_tls_disable_flag(section: &Section<'_>) -> Result<Option<Tls>, ConfigError> {
     section.flag("tls_disable")?;
     Ok(None)
 }
 
 /// Reads the TLS settings. The inner error names a missing setting.
-fn read_tls(section: &Section<'_>, notes: &mut Notes) -> Result<Result<Option<Tls>, &'static str>, ConfigError> {
+fn read_tls(
+    section: &Section<'_>,
+    notes: &mut ConfigWarnings,
+) -> Result<Result<Option<Tls>, &'static str>, ConfigError> {
     let disabled = section.flag("tls_disable")?.unwrap_or(false);
     let (certificate, key) = (section.path("tls_cert_file")?, section.path("tls_key_file")?);
     let version = |key| {
@@ -318,7 +321,7 @@ fn read_tls(section: &Section<'_>, notes: &mut Notes) -> Result<Result<Option<Tl
 
 /// Returns the supported suites of a list. Old lists are copied for years, so unknown or unsafe suites cause a warning
 /// and are left out. If none remains, all safe suites are allowed.
-fn read_cipher_suites(section: &Section<'_>, notes: &mut Notes) -> Result<Vec<String>, ConfigError> {
+fn read_cipher_suites(section: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Vec<String>, ConfigError> {
     let mut suites = Vec::new();
     let mut unknown = Vec::new();
     for name in section.list("tls_cipher_suites")? {
@@ -352,7 +355,11 @@ fn read_client_auth(section: &Section<'_>) -> Result<ClientAuth, ConfigError> {
     }
 }
 
-fn read_access(section: &Section<'_>, listener: &mut Listener, notes: &mut Notes) -> Result<(), ConfigError> {
+fn read_access_settings(
+    section: &Section<'_>,
+    listener: &mut Listener,
+    notes: &mut ConfigWarnings,
+) -> Result<(), ConfigError> {
     let flag = |section: &Section<'_>, key| Ok::<_, ConfigError>(section.flag(key)?.unwrap_or(false));
     for telemetry in section.blocks("telemetry")? {
         listener.unauthenticated_metrics_access = flag(&telemetry, "unauthenticated_metrics_access")?;

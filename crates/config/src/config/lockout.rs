@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::error::ConfigError;
-use super::section::{Environment, Notes, Section};
+use super::section::{ConfigWarnings, Environment, Section};
 
 /// The settings of one stanza. Fields that are `None` are taken from the next stanza.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,7 +26,11 @@ pub type Lockouts = BTreeMap<String, Lockout>;
 /// Methods that can have a stanza.
 const METHODS: [&str; 4] = ["all", "approle", "ldap", "userpass"];
 
-pub(super) fn read(top: &Section<'_>, env: &Environment<'_>, notes: &mut Notes) -> Result<Lockouts, ConfigError> {
+pub(super) fn read(
+    top: &Section<'_>,
+    env: &Environment<'_>,
+    notes: &mut ConfigWarnings,
+) -> Result<Lockouts, ConfigError> {
     let mut all = Lockouts::new();
     for (label, section) in top.labelled_blocks("user_lockout")? {
         let method = label.to_lowercase();

@@ -38,7 +38,7 @@ pub use telemetry::Telemetry;
 use crate::hcl::{Body, Value};
 use crate::runtime::Disk;
 use crate::runtime::net::Interface;
-use section::{Environment, Notes, Section, Source};
+use section::{ConfigWarnings, Environment, Section, Source};
 
 /// The server's checked configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -333,7 +333,7 @@ impl Config {
     }
 
     /// Returns the addresses for the cluster port, one for each TCP listener with the API.
-    pub fn cluster_listen(&self) -> Vec<HostPort> {
+    pub fn cluster_listen_addresses(&self) -> Vec<HostPort> {
         let cluster = |listener: &Listener| match &listener.bind {
             BindAddress::Tcp { cluster_address, .. } => Some(cluster_address.clone()),
             BindAddress::Unix(_) => None,
@@ -361,7 +361,7 @@ fn parse_source(file: String, text: &str) -> Result<Source, ConfigError> {
 
 fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError> {
     let top = Section::top_level(sources);
-    let mut notes = Notes::default();
+    let mut notes = ConfigWarnings::default();
     let storage = storage::read(&top, env, &mut notes)?;
     let listeners = read_listeners(&top, &mut notes)?;
     let seals = seal::read(&top, env, &mut notes)?;
@@ -434,13 +434,13 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
     Ok(config)
 }
 
-fn read_listeners(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<Listener>, ConfigError> {
+fn read_listeners(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Vec<Listener>, ConfigError> {
     let default_duration = top.duration("default_max_request_duration")?;
     let mut listeners = Vec::new();
     for (label, section) in top.labelled_blocks("listener")? {
         listeners.push(listener::read(label, section, default_duration, notes)?);
     }
-    restrict_unauthenticated(top, &mut listeners, notes)?;
+    restrict_unauthenticated_access(top, &mut listeners, notes)?;
     if listeners.is_empty() {
         return Err(ConfigError::Whole("no listener stanza: add listener \"tcp\" { address = \"...\" }".to_string()));
     }
@@ -448,10 +448,10 @@ fn read_listeners(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<Listener>,
 }
 
 /// Reads `enable_unauthenticated_access`. If it is set, all listeners refuse the endpoints that it does not name.
-fn restrict_unauthenticated(
+fn restrict_unauthenticated_access(
     top: &Section<'_>,
     listeners: &mut [Listener],
-    notes: &mut Notes,
+    notes: &mut ConfigWarnings,
 ) -> Result<(), ConfigError> {
     const KEY: &str = "enable_unauthenticated_access";
     const NAMES: [&str; 3] = ["rekey", "generate-root", "generate-operation-token"];
@@ -568,3 +568,10 @@ mod tests;
 // Programs written for 0.1.0 use these names.
 #[doc(hidden)]
 pub use self::{BindAddress as Bind, ServedPaths as Serves, load_with_interfaces as load_on};
+
+#[doc(hidden)]
+impl Config {
+    pub fn cluster_listen(&self) -> Vec<HostPort> {
+        self.cluster_listen_addresses()
+    }
+}

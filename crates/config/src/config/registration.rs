@@ -1,7 +1,7 @@
 //! `service_registration "kubernetes" { ... }`: the node registers its role, so that clients can find the active node.
 
 use super::error::ConfigError;
-use super::section::{Environment, Notes, Section};
+use super::section::{ConfigWarnings, Environment, Section};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceRegistration {
@@ -17,7 +17,7 @@ pub enum ServiceRegistration {
 pub(super) fn read(
     top: &Section<'_>,
     env: &Environment<'_>,
-    notes: &mut Notes,
+    notes: &mut ConfigWarnings,
 ) -> Result<Option<ServiceRegistration>, ConfigError> {
     let Some((label, section)) = Section::last_block(top.labelled_blocks("service_registration")?)? else {
         return Ok(None);

@@ -1,7 +1,7 @@
 //! `custom_response_headers` of a listener: headers for all answers, for a class of statuses, or for one status.
 
 use super::error::ConfigError;
-use super::section::{Notes, Section};
+use super::section::{ConfigWarnings, Section};
 use crate::hcl::Value;
 
 /// The statuses to which a header applies. Later variants are more specific and override earlier ones.
@@ -36,7 +36,7 @@ impl StatusPattern {
 
 pub(super) fn read(
     listener: &Section<'_>,
-    notes: &mut Notes,
+    notes: &mut ConfigWarnings,
 ) -> Result<Vec<(StatusPattern, String, String)>, ConfigError> {
     let mut read = Vec::new();
     for block in listener.blocks("custom_response_headers")? {

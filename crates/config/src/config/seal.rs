@@ -2,7 +2,7 @@
 
 use super::error::ConfigError;
 use super::options::{Options, Origin};
-use super::section::{Environment, Notes, Section};
+use super::section::{ConfigWarnings, Environment, Section};
 
 /// A seal. Without any stanza the seal is Shamir's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,7 +145,7 @@ const COMMON: &[&str] = &[
 pub(super) fn read(
     top: &Section<'_>,
     env: &Environment<'_>,
-    notes: &mut Notes,
+    notes: &mut ConfigWarnings,
 ) -> Result<Vec<SealStanza>, ConfigError> {
     let mut stanzas = top.labelled_blocks("seal")?;
     // The older name.
@@ -185,7 +185,7 @@ fn read_stanza(
     label: &str,
     section: Section<'_>,
     from_environment: Option<SealKind>,
-    notes: &mut Notes,
+    notes: &mut ConfigWarnings,
 ) -> Result<SealStanza, ConfigError> {
     let disabled = section.flag("disabled")?.unwrap_or(false);
     let kind = match from_environment.filter(|_| !disabled) {

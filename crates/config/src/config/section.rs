@@ -19,7 +19,7 @@ pub(super) struct Source {
 
 /// Remarks for the operator that do not prevent the start.
 #[derive(Default)]
-pub(super) struct Notes {
+pub(super) struct ConfigWarnings {
     /// Known keys without an effect.
     pub ignored_keys: Vec<String>,
     pub warnings: Vec<String>,
@@ -161,16 +161,16 @@ impl<'a> Section<'a> {
 
     /// Returns the blocks without a label.
     pub fn blocks(&self, key: &'static str) -> Result<Vec<Section<'a>>> {
-        self.sections(key, Body::blocks, "a block")
+        self.read_sections(key, Body::blocks, "a block")
             .map(|sections| sections.into_iter().map(|(_, section)| section).collect())
     }
 
     /// Returns the blocks with a label, and their labels.
     pub fn labelled_blocks(&self, key: &'static str) -> Result<Vec<(&'a str, Section<'a>)>> {
-        self.sections(key, Body::labelled_blocks, &format!("{key} \"TYPE\" {{ ... }}"))
+        self.read_sections(key, Body::labelled_blocks, &format!("{key} \"TYPE\" {{ ... }}"))
     }
 
-    fn sections(
+    fn read_sections(
         &self,
         key: &'static str,
         read: impl Fn(&'a Body, &str) -> std::result::Result<Vec<Block<'a>>, &'a Item>,
@@ -254,14 +254,14 @@ impl<'a> Section<'a> {
 
     /// Returns the blocks with up to two labels, which JSON writes as nested objects. `own` are the keys of the block
     /// itself: an object with one of them is the block, even if it has fewer labels.
-    pub fn device_blocks(&self, key: &'static str, own: &[&str]) -> Result<Vec<(Vec<String>, Section<'a>)>> {
+    pub fn labelled_device_blocks(&self, key: &'static str, own: &[&str]) -> Result<Vec<(Vec<String>, Section<'a>)>> {
         self.read_keys.borrow_mut().insert(key);
         let mut devices = Vec::new();
         for (file, body) in &self.parts {
             for item in body.items.iter().filter(|item| item.key() == key) {
                 let labels = item.keys[1..].to_vec();
                 let found = LocatedItem { file, item };
-                push_devices(&mut devices, labels, &item.value, item.line, file, own)
+                collect_device_blocks(&mut devices, labels, &item.value, item.line, file, own)
                     .ok_or_else(|| self.item_error(found, &format!("expected {key} \"TYPE\" \"NAME\" {{ ... }}")))?;
             }
         }
@@ -348,7 +348,7 @@ impl<'a> Section<'a> {
     ///
     /// # Errors
     /// If an unknown key looks like a known one.
-    pub fn finish(self, notes: &mut Notes) -> Result<()> {
+    pub fn finish(self, notes: &mut ConfigWarnings) -> Result<()> {
         for (file, body) in &self.parts {
             for item in body
                 .items
@@ -365,7 +365,7 @@ impl<'a> Section<'a> {
                 };
                 notes.warnings.push(self.error_at(file, item.line, message).to_string());
             }
-            for item in body.repeated() {
+            for item in body.duplicate_attributes() {
                 let error = self.item_error(LocatedItem { file, item }, "is given twice; the last value is used");
                 notes.warnings.push(error.to_string());
             }
@@ -434,7 +434,7 @@ fn holds_blocks(node: &Node) -> bool {
 }
 
 /// Adds the blocks in an object to `devices`. Returns `None` if a value is not an object.
-fn push_devices<'a>(
+fn collect_device_blocks<'a>(
     devices: &mut Vec<(Vec<String>, Section<'a>)>,
     labels: Vec<String>,
     node: &'a Node,
@@ -452,7 +452,7 @@ fn push_devices<'a>(
         }
         for item in &body.items {
             let labels = labels.iter().chain(&item.keys).cloned().collect();
-            push_devices(devices, labels, &item.value, item.line, file, own)?;
+            collect_device_blocks(devices, labels, &item.value, item.line, file, own)?;
         }
     }
     Some(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::address::Url;
 use super::error::ConfigError;
-use super::section::{Environment, Notes, Section};
+use super::section::{ConfigWarnings, Environment, Section};
 
 /// The storage of the state. All kinds use Raft: `file` and `inmem` are clusters of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,7 +108,11 @@ impl Storage {
     }
 }
 
-pub(super) fn read(top: &Section<'_>, env: &Environment<'_>, notes: &mut Notes) -> Result<Storage, ConfigError> {
+pub(super) fn read(
+    top: &Section<'_>,
+    env: &Environment<'_>,
+    notes: &mut ConfigWarnings,
+) -> Result<Storage, ConfigError> {
     let mut stanzas = top.labelled_blocks("storage")?;
     stanzas.extend(top.labelled_blocks("backend")?);
     let Some((label, section)) = Section::last_block(stanzas)? else {
@@ -140,7 +144,7 @@ fn read_raft(
     storage: &mut Storage,
     section: &Section<'_>,
     env: &Environment<'_>,
-    notes: &mut Notes,
+    notes: &mut ConfigWarnings,
 ) -> Result<(), ConfigError> {
     storage.max_entry_size = DEFAULT_ENTRY_SIZE;
     storage.node_id = section.text("node_id")?;
@@ -185,7 +189,7 @@ fn read_raft(
         if is_search {
             searches.push(join.key_error("auto_join", "is not supported yet: name the nodes by leader_api_addr"));
         }
-        match read_join(&join)? {
+        match read_retry_join(&join)? {
             Some(named) => storage.retry_join.push(named),
             None if is_search => {}
             None => return Err(join.block_error("\"leader_api_addr\" is missing")),
@@ -200,7 +204,7 @@ fn read_raft(
 }
 
 /// Returns `None` for a block that names no node.
-fn read_join(section: &Section<'_>) -> Result<Option<RetryJoin>, ConfigError> {
+fn read_retry_join(section: &Section<'_>) -> Result<Option<RetryJoin>, ConfigError> {
     section.ignore_keys(&["auto_join_scheme", "auto_join_port"]);
     let leader_api_addr = section.url("leader_api_addr")?;
     let pem = |inline: &'static str, file: &'static str| match (section.text(inline)?, section.path(file)?) {

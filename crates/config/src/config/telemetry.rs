@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::address::HostPort;
 use super::error::ConfigError;
 use super::options::Options;
-use super::section::{Notes, Section};
+use super::section::{ConfigWarnings, Section};
 
 /// The available metrics, and the servers that receive them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl Default for Telemetry {
     }
 }
 
-pub(super) fn read(top: &Section<'_>, notes: &mut Notes) -> Result<Telemetry, ConfigError> {
+pub(super) fn read(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Telemetry, ConfigError> {
     let stanzas = top.blocks("telemetry")?.into_iter().map(|section| ((), section)).collect();
     let default = Telemetry::default();
     let Some(((), section)) = Section::last_block(stanzas)? else { return Ok(default) };
@@ -185,7 +185,7 @@ fn read_period(
 }
 
 /// Reads the rules `+PREFIX` and `-PREFIX`. Any other value causes a warning and has no effect.
-fn read_prefix_filter(section: &Section<'_>, notes: &mut Notes) -> Result<Vec<(bool, String)>, ConfigError> {
+fn read_prefix_filter(section: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Vec<(bool, String)>, ConfigError> {
     let mut filter = Vec::new();
     for rule in section.list("prefix_filter")? {
         match (rule.strip_prefix('+'), rule.strip_prefix('-')) {

@@ -21,7 +21,7 @@ pub(super) fn expand(text: &str, interfaces: &[Interface]) -> Result<String, Str
     while let Some((before, template)) = rest.split_once("{{") {
         let (template, after) =
             template.split_once("}}").ok_or_else(|| format!("a template without }}}} in {text:?}"))?;
-        let found = evaluate(template, interfaces)?;
+        let found = evaluate_action(template, interfaces)?;
         let mut words = found.split_whitespace();
         let (Some(found), None) = (words.next(), words.next()) else {
             let hint = if found.starts_with("[{") { ": end it with | attr \"address\"" } else { "" };
@@ -59,7 +59,7 @@ const FUNCTIONS: &[Function] = &[
     Function::caller_defined("join", 3, 3),
 ];
 
-fn evaluate(action: &str, interfaces: &[Interface]) -> Result<String, String> {
+fn evaluate_action(action: &str, interfaces: &[Interface]) -> Result<String, String> {
     let read = |action: &str| Template::parse_short(&format!("{{{{{action}}}}}"), FUNCTIONS);
     // A pattern such as "eth\d" is not a valid Go string, but earlier releases accepted it.
     let escaped = action.replace('\\', r"\\");

@@ -85,7 +85,7 @@ fn shortest_digits(number: f64) -> (String, i32) {
 }
 
 /// Formats a number; with an exponent if the number is small, or at least 10 to the power of `large`.
-fn format_general(number: f64, large: i32) -> String {
+fn format_general_float(number: f64, large: i32) -> String {
     if !number.is_finite() {
         return if number.is_nan() {
             "NaN"
@@ -114,7 +114,7 @@ fn format_exponent(number: f64, digits: &str, exponent: i32) -> String {
 
 /// Formats a number as actions and YAML do.
 pub fn format_float(number: f64) -> String {
-    format_general(number, LARGE)
+    format_general_float(number, LARGE)
 }
 
 /// Formats a number as Go's JSON does.
@@ -166,7 +166,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// Reads a number such as `[2]`, if there is one.
-    fn parse_index<'b>(&mut self, text: &'b str) -> &'b str {
+    fn consume_argument_index<'b>(&mut self, text: &'b str) -> &'b str {
         let number = text.strip_prefix('[').and_then(|rest| rest.split_once(']'));
         match number.and_then(|(number, rest)| Some((number.parse::<usize>().ok()?.checked_sub(1)?, rest))) {
             Some((at, rest)) => {
@@ -229,7 +229,7 @@ fn parse_format_spec<'a>(text: &'a str, arguments: &mut Arguments<'_>) -> Result
         rest = &rest[1..];
     }
     let mut number = |rest: &'a str| -> Result<(Option<usize>, &'a str), Failure> {
-        let rest = arguments.parse_index(rest);
+        let rest = arguments.consume_argument_index(rest);
         let (found, rest) = match rest.strip_prefix('*') {
             Some(after) => match arguments.next() {
                 Some(Value::Int(width)) => (usize::try_from(*width).ok(), after),
@@ -251,7 +251,7 @@ fn parse_format_spec<'a>(text: &'a str, arguments: &mut Arguments<'_>) -> Result
         let (precision, after) = number(after)?;
         (form.precision, rest) = (Some(precision.unwrap_or(0)), after);
     }
-    Ok((form, arguments.parse_index(rest)))
+    Ok((form, arguments.consume_argument_index(rest)))
 }
 
 fn write_padded(form: &FormatSpec, text: &[u8], value: &Value, out: &mut Vec<u8>) {
@@ -353,7 +353,7 @@ fn format_verb(form: &FormatSpec, verb: char, value: &Value) -> Vec<u8> {
                 None => number.abs(),
             };
             let large = form.precision.map_or(LARGE, |digits| i32::try_from(digits.max(1)).unwrap_or(i32::MAX));
-            let text = format_general(rounded, large);
+            let text = format_general_float(rounded, large);
             signed(*number < 0.0, if verb == 'G' { text.to_uppercase() } else { text })
         }
         _ => {

@@ -144,7 +144,7 @@ impl<'a> Interpreter<'a> {
     }
 
     /// Adds the line to an error, unless an inner command has done so.
-    fn add_line<T>(&self, line: u32, result: Result<T, Failure>) -> Result<T, Failure> {
+    fn add_line_to_error<T>(&self, line: u32, result: Result<T, Failure>) -> Result<T, Failure> {
         result.map_err(|failure| match failure {
             Failure::Reason(reason) => Failure::Stop(RenderError::Failed(self.syntax.error(line, reason))),
             stop @ Failure::Stop(_) => stop,
@@ -171,7 +171,7 @@ impl<'a> Interpreter<'a> {
                     let value = self.eval_pipeline(pipeline, dot)?;
                     if pipeline.variables.is_empty() {
                         let written = print::format_output(&value).and_then(|bytes| self.write(&bytes));
-                        self.add_line(pipeline.line, written)?;
+                        self.add_line_to_error(pipeline.line, written)?;
                     }
                     Flow::Next
                 }
@@ -186,7 +186,7 @@ impl<'a> Interpreter<'a> {
                         None => Value::Nil,
                     };
                     let result = self.run_template(name, data);
-                    self.add_line(*line, result)?;
+                    self.add_line_to_error(*line, result)?;
                     Flow::Next
                 }
                 Node::Break => Flow::Break,
@@ -228,14 +228,14 @@ impl<'a> Interpreter<'a> {
         let value = self.eval_pipeline(over, dot)?;
         // An assignment has set the variable to the whole value. Set it to each element below.
         let elements = self.range_elements(value);
-        let elements = self.add_line(over.line, elements)?;
+        let elements = self.add_line_to_error(over.line, elements)?;
         if elements.is_empty() {
             self.variables.truncate(known);
             return self.run_nodes(otherwise, dot);
         }
         for (key, element) in elements {
             let step = self.spend_step();
-            self.add_line(over.line, step)?;
+            self.add_line_to_error(over.line, step)?;
             self.variables.truncate(known);
             match over.variables.as_slice() {
                 [] => {}
@@ -277,9 +277,9 @@ impl<'a> Interpreter<'a> {
         let mut value = None;
         for command in &pipeline.commands {
             let step = self.spend_step();
-            self.add_line(command.line, step)?;
+            self.add_line_to_error(command.line, step)?;
             let result = self.eval_command(command, dot, value.take());
-            value = Some(self.add_line(command.line, result)?);
+            value = Some(self.add_line_to_error(command.line, result)?);
         }
         let value = value.unwrap_or(Value::Nil);
         // A `range` sets its variables for each element instead.

@@ -125,7 +125,7 @@ impl<'a> Scanner<'a> {
         Err(self.syntax.error(self.line, reason))
     }
 
-    fn skip(&mut self, bytes: usize) -> &'a str {
+    fn consume_bytes(&mut self, bytes: usize) -> &'a str {
         let (skipped, rest) = self.rest.split_at(bytes);
         self.line += count_newlines(skipped);
         self.rest = rest;
@@ -145,7 +145,7 @@ impl<'a> Scanner<'a> {
         let Some(rest) = behind.strip_prefix(self.syntax.right.as_str()) else {
             return self.error(format!("a comment must end directly before {}", self.syntax.right));
         };
-        self.skip(self.rest.len() - rest.len());
+        self.consume_bytes(self.rest.len() - rest.len());
         Ok(Some(trims))
     }
 
@@ -156,14 +156,14 @@ impl<'a> Scanner<'a> {
         loop {
             let spaces = self.rest.len() - self.rest.trim_start_matches(SPACES).len();
             let spaced = spaces > 0;
-            self.skip(spaces);
+            self.consume_bytes(spaces);
             let trims = spaced && self.rest.strip_prefix('-').is_some_and(|rest| rest.starts_with(&self.syntax.right));
             if trims || self.rest.starts_with(&self.syntax.right) {
                 if open > 0 {
                     return self.error("a parenthesis is not closed");
                 }
                 self.push(TokenKind::Close, spaced);
-                self.skip(self.syntax.right.len() + usize::from(trims));
+                self.consume_bytes(self.syntax.right.len() + usize::from(trims));
                 return Ok(trims);
             }
             let Some(first) = self.rest.chars().next() else {
@@ -219,7 +219,7 @@ impl<'a> Scanner<'a> {
             };
             let named = matches!(kind, TokenKind::Word(_) | TokenKind::Field(_) | TokenKind::Variable(_));
             self.push(kind, spaced);
-            self.skip(length);
+            self.consume_bytes(length);
             self.check_name_end(named)?;
         }
     }
@@ -243,7 +243,7 @@ impl<'a> Scanner<'a> {
         if quote == '`' {
             let Some(end) = inner.find('`') else { return self.error("a string is not closed") };
             let text = inner[..end].replace('\r', "");
-            self.skip(end + 2);
+            self.consume_bytes(end + 2);
             return Ok(text.into());
         }
         let (mut bytes, mut length, mut chars) = (Vec::new(), 1, inner.chars());
@@ -279,7 +279,7 @@ impl<'a> Scanner<'a> {
             }
             length += begin - chars.as_str().len();
         }
-        self.skip(length);
+        self.consume_bytes(length);
         match quote {
             '\'' if count != 1 => self.error("single quotes contain one character; use double quotes for a string"),
             '\'' => Ok(Value::Int(code)),

@@ -160,22 +160,22 @@ impl Value {
     /// Returns the size of the value in bytes and elements, counting shared parts each time. Returns `None` if it is
     /// larger than `most`, or nested too deeply.
     pub fn size_up_to(&self, most: usize) -> Option<usize> {
-        fn measure(value: &Value, depth: usize, left: usize) -> Option<usize> {
+        fn subtract_size(value: &Value, depth: usize, left: usize) -> Option<usize> {
             let left = left.checked_sub(1)?;
             match value {
                 Value::Text(text) | Value::Number(text) => left.checked_sub(text.len()),
                 Value::Bytes(bytes) => left.checked_sub(bytes.len()),
                 Value::List(values) if depth > 0 => {
-                    values.iter().try_fold(left, |left, value| measure(value, depth - 1, left))
+                    values.iter().try_fold(left, |left, value| subtract_size(value, depth - 1, left))
                 }
                 Value::Map(map) if depth > 0 => map
                     .iter()
-                    .try_fold(left, |left, (key, value)| measure(value, depth - 1, left.checked_sub(key.len())?)),
+                    .try_fold(left, |left, (key, value)| subtract_size(value, depth - 1, left.checked_sub(key.len())?)),
                 Value::List(_) | Value::Map(_) => None,
                 _ => Some(left),
             }
         }
-        measure(self, DEPTH_MAX, most).map(|left| most - left)
+        subtract_size(self, DEPTH_MAX, most).map(|left| most - left)
     }
 }
 

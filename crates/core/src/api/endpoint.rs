@@ -22,11 +22,11 @@ pub(crate) use crate::logical::endpoint::{delete, list, patch, read, update};
 use crate::logical::route::{AccessRule, Params};
 
 /// One of the server's own paths, with the functions that serve it.
-pub(crate) type Endpoint = endpoint::Endpoint<Serve>;
+pub(crate) type Endpoint = endpoint::Endpoint<HandlerFunctions>;
 
 /// The functions that serve an operation. [`serve`] creates this value.
 #[derive(Clone, Copy)]
-pub(crate) struct Serve {
+pub(crate) struct HandlerFunctions {
     /// Serves a request after its token and policies were checked.
     pub checked: Option<AuthorizedHandler>,
     /// Serves a request without a check of its token.
@@ -108,7 +108,7 @@ impl<'a> EndpointContext<'a> {
     }
 }
 
-/// Creates the [`Serve`] of an operation from the names of its functions.
+/// Creates the [`HandlerFunctions`] of an operation from the names of its functions.
 ///
 /// - `serve!(rotate)`: `rotate(core, context)` serves authorized callers.
 /// - `serve!(revoke, true)`: `revoke(core, context, true)` serves authorized callers.
@@ -117,13 +117,13 @@ impl<'a> EndpointContext<'a> {
 /// - `serve!(cancel; unsure cancel_own)`: `cancel_own(core, request)` returns `None` if the request needs a token.
 macro_rules! serve {
     ($checked:path $(, $more:expr)*) => {
-        $crate::api::endpoint::Serve {
+        $crate::api::endpoint::HandlerFunctions {
             checked: Some(|core, context| Box::pin($checked(core, context $(, $more)*))),
             open: None,
         }
     };
     (openly $open:path $(, $more:expr)*) => {
-        $crate::api::endpoint::Serve {
+        $crate::api::endpoint::HandlerFunctions {
             checked: None,
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::Always,
@@ -132,7 +132,7 @@ macro_rules! serve {
         }
     };
     ($checked:path $(, $more:expr)*; unsure $open:path) => {
-        $crate::api::endpoint::Serve {
+        $crate::api::endpoint::HandlerFunctions {
             checked: Some(|core, context| Box::pin($checked(core, context $(, $more)*))),
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::HandlerDecides,
@@ -141,7 +141,7 @@ macro_rules! serve {
         }
     };
     ($checked:path; $door:ident $open:path) => {
-        $crate::api::endpoint::Serve {
+        $crate::api::endpoint::HandlerFunctions {
             checked: Some(|core, context| Box::pin($checked(core, context))),
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::$door,
@@ -156,7 +156,7 @@ pub(crate) use serve;
 ///
 /// # Errors
 /// If the path has no endpoint, its endpoint has no such operation, or the function fails.
-pub(crate) async fn call(
+pub(crate) async fn call_builtin(
     core: &Core,
     found: BuiltinEndpoint,
     unsealed: &UnsealedKeys,
@@ -170,7 +170,7 @@ pub(crate) async fn call(
         return Err(Error::invalid("cannot write to a path ending in '/'"));
     }
     let endpoint = found.endpoint().ok_or_else(Error::unsupported_path)?;
-    let served = endpoint.verb(operation).ok_or_else(|| match found {
+    let served = endpoint.find_handler(operation).ok_or_else(|| match found {
         // Vault has no path that ends with a slash here, as lists do.
         BuiltinEndpoint::Token(_) if operation == Operation::List => Error::unsupported_path(),
         _ => Error::Unsupported,
@@ -183,8 +183,8 @@ pub(crate) async fn call(
         EndpointContext { unsealed, txn, authorized, request: &admitted, params, now, external_answer, question: None };
     let response = endpoint.contract().run_with_field_check(&admitted, serve(core, &mut context)).await?;
     Ok(match context.question {
-        Some((mount, question)) => NextStep::Ask(mount, question),
-        None => NextStep::Respond(endpoint.warn(request, response)),
+        Some((mount, question)) => NextStep::QueryExternal(mount, question),
+        None => NextStep::Respond(endpoint.with_field_warnings(request, response)),
     })
 }
 
@@ -194,12 +194,12 @@ pub(crate) fn needs_no_token(endpoint: &Endpoint) -> bool {
 }
 
 /// Makes operations work without a token, with answers that have no envelope.
-pub(crate) const fn make_open_and_bare<const N: usize>(
-    mut verbs: [OperationHandler<Serve>; N],
-) -> [OperationHandler<Serve>; N] {
+pub(crate) const fn without_token_or_envelope<const N: usize>(
+    mut verbs: [OperationHandler<HandlerFunctions>; N],
+) -> [OperationHandler<HandlerFunctions>; N] {
     let mut at = 0;
     while at < N {
-        verbs[at] = verbs[at].open().bare();
+        verbs[at] = verbs[at].without_authentication().without_envelope();
         at += 1;
     }
     verbs

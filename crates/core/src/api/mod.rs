@@ -63,6 +63,6 @@ impl BuiltinEndpoint {
 
     /// Returns the properties of an operation on the endpoint, if the endpoint has this operation.
     pub fn operation_spec(self, operation: Operation) -> Option<&'static OperationSpec> {
-        self.endpoint()?.verb(operation).map(|served| &served.verb)
+        self.endpoint()?.find_handler(operation).map(|served| &served.verb)
     }
 }

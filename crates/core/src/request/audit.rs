@@ -462,7 +462,7 @@ impl Core {
     }
 
     /// Revokes tokens and a lease that were just created.
-    async fn revoke_issued(&self, accessors: &[String], lease: Option<&str>) -> Result<()> {
+    async fn revoke_issued_credentials(&self, accessors: &[String], lease: Option<&str>) -> Result<()> {
         for _ in 0..self.runtime.limits.conflict_retries {
             let unsealed = self.node.require_unsealed().await?;
             let (mut txn, salt) = (self.state.begin(&unsealed), &unsealed.secrets.salt);
@@ -503,7 +503,8 @@ impl Core {
                 // A renewed lease stays valid: its client had it before.
                 let lease = response.lease.as_ref().filter(|_| !renews);
                 if (!accessors.is_empty() || lease.is_some())
-                    && let Err(error) = self.revoke_issued(&accessors, lease.map(|lease| lease.id.as_str())).await
+                    && let Err(error) =
+                        self.revoke_issued_credentials(&accessors, lease.map(|lease| lease.id.as_str())).await
                 {
                     tracing::error!(
                         request_id = request.id,

@@ -94,9 +94,9 @@ pub(crate) struct AccessRequest<'a> {
     /// The request's operation; a write is a create or an update.
     pub operation: Operation,
     /// Properties of the operation on the endpoint.
-    pub verb: Option<&'static OperationSpec>,
+    pub operation_spec: Option<&'static OperationSpec>,
     pub wrapping: WrappingUse,
-    pub routed: Option<&'a RouteMatch>,
+    pub route_match: Option<&'a RouteMatch>,
     /// Row of the path, if it has one.
     pub contract: Option<EndpointContract>,
     /// Positions of the path's segments whose case the endpoint ignores.
@@ -310,7 +310,15 @@ impl AccessControl {
         caller: Option<Caller>,
         asked: AccessRequest<'_>,
     ) -> Result<AuthorizedRequest> {
-        let AccessRequest { request, operation, verb, wrapping, routed, contract, caseless } = asked;
+        let AccessRequest {
+            request,
+            operation,
+            operation_spec: verb,
+            wrapping,
+            route_match: routed,
+            contract,
+            caseless,
+        } = asked;
         let caller = caller.ok_or_else(|| match wrapping {
             WrappingUse::Unwraps => wrap::unwrap_error(request),
             // Clients recognise these words and log in again.
@@ -323,7 +331,7 @@ impl AccessControl {
         };
         let (rules, path) = acl.ignoring_case(&request.path, caseless);
         let ask = AclRequest { operation, path: &path, data: &request.data, wrap_ttl: request.wrap_ttl };
-        let ignores_slash = contract.is_some_and(|contract| contract.ignores_slash(&path))
+        let ignores_slash = contract.is_some_and(|contract| contract.ignores_trailing_slash(&path))
             || routed.is_some_and(|routed| ignores_trailing_slash(&routed.mount));
         let verdict = if ignores_slash { verdict_without_slash(&rules, &ask) } else { rules.check(&ask) };
         if legacy_to_current_path(&request.path).is_some_and(|path| acl.denies(&path)) {

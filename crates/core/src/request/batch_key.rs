@@ -40,7 +40,7 @@ pub(crate) fn new_cache() -> BatchKeyView {
 }
 
 /// Replaces the key in the transaction. That ends all batch tokens.
-pub(crate) fn replace(txn: &mut BarrierTxn, entropy: &Entropy) {
+pub(crate) fn replace_key(txn: &mut BarrierTxn, entropy: &Entropy) {
     settings::put(txn, NAME, &BatchKey(entropy.bytes()));
 }
 

@@ -35,9 +35,9 @@ pub(crate) enum NextStep {
     /// Commit the transaction and send the response.
     Respond(Response),
     /// Let this mount's backend ask another service, and start the request again with the answer.
-    Ask(Arc<Mount>, Value),
+    QueryExternal(Arc<Mount>, Value),
     /// Commit the transaction with the intent, and carry out the external change.
-    Act(ExternalIntent),
+    ChangeExternal(ExternalIntent),
 }
 
 impl Core {

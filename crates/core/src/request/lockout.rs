@@ -48,7 +48,7 @@ struct LockoutState {
     /// Failures of names that do not exist. They protect nothing, so new ones replace old ones.
     unknown_users: WeightedCache<(String, String), Failures>,
     /// Boot time at which ended failures were last removed.
-    tidied: Duration,
+    tidied_at: Duration,
     /// Number of lockouts and unlocks.
     changes: u64,
     /// Value of `changes` when the names were last stored.
@@ -74,8 +74,8 @@ impl LockoutState {
 
     /// Returns whether a failure of this name can be counted.
     fn has_room(&mut self, key: &(String, String), now: Duration) -> bool {
-        if now >= self.tidied + TIDY_EVERY {
-            self.tidied = now;
+        if now >= self.tidied_at + TIDY_EVERY {
+            self.tidied_at = now;
             self.users.values_mut().for_each(|users| users.retain(|_, failures| now < failures.ends));
             self.users.retain(|_, users| !users.is_empty());
         }
@@ -121,7 +121,7 @@ impl Default for Lockouts {
         Lockouts(Mutex::new(LockoutState {
             users: BTreeMap::new(),
             unknown_users: WeightedCache::new(limits::LOCKOUT_NAMES),
-            tidied: Duration::ZERO,
+            tidied_at: Duration::ZERO,
             changes: 0,
             written: 0,
             written_at: None,
@@ -220,7 +220,7 @@ impl Lockouts {
     }
 
     /// Loads the lockouts that the previous active node has stored and that have not ended. Called once a term.
-    fn load_stored(&self, written: Option<StoredLockouts>, term: u64, now: UnixTime, boot: Duration) {
+    fn load_stored_lockouts(&self, written: Option<StoredLockouts>, term: u64, now: UnixTime, boot: Duration) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.term = term;
         let Some(StoredLockouts { at, names }) = written else { return };
@@ -295,7 +295,7 @@ impl ClientLimits {
         let is_taken_over = self.lockouts.0.lock().unwrap_or_else(PoisonError::into_inner).term == term;
         if !is_taken_over {
             let written = settings::get(&mut self.state.begin(unsealed), SETTING).await?;
-            self.lockouts.load_stored(written, term, now, boot);
+            self.lockouts.load_stored_lockouts(written, term, now, boot);
         }
         if let Some((written, changes)) = self.lockouts.unstored_lockouts(now, boot) {
             let mut txn = self.state.begin_in_term(unsealed, term);
@@ -384,10 +384,10 @@ mod tests {
         // The next node has another boot time, and becomes active 30 seconds later.
         let next = Lockouts::default();
         next.record_failure("m", "ann", &rules, seconds(900));
-        next.load_stored(Some(written.clone()), 2, now.plus(seconds(30)), seconds(1000));
+        next.load_stored_lockouts(Some(written.clone()), 2, now.plus(seconds(30)), seconds(1000));
         assert!(next.is_locked("m", "ann", seconds(1059)) && !next.is_locked("m", "ann", seconds(1060)));
         let late = Lockouts::default();
-        late.load_stored(Some(written), 2, now.plus(seconds(90)), seconds(1000));
+        late.load_stored_lockouts(Some(written), 2, now.plus(seconds(90)), seconds(1000));
         assert!(late.locked_names(seconds(1000)).is_empty());
     }
 

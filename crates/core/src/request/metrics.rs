@@ -33,12 +33,12 @@ impl Core {
     ) {
         let took = self.runtime.clock.boot().saturating_sub(began);
         let metrics = &self.metrics;
-        metrics.observe_for(Metric::Route, &[operation_name(request.operation), &mount.path], took);
+        metrics.observe_with_labels(Metric::Route, &[operation_name(request.operation), &mount.path], took);
         verb.iter().flat_map(|verb| verb.figures).for_each(|figure| metrics.observe(*figure, took));
         let Some(response) = response else { return };
         if let Some(lease) = &response.lease {
             metrics.observe(Metric::LeaseRegister, took);
-            metrics.add_for(Metric::LeaseCreation, &[&mount.kind, &mount.path, ttl_label(lease.duration)], 1);
+            metrics.add_with_labels(Metric::LeaseCreation, &[&mount.kind, &mount.path, ttl_label(lease.duration)], 1);
         }
         let Some(auth) = &response.auth else { return };
         if verb.is_some_and(|verb| verb.renews) {
@@ -52,7 +52,7 @@ impl Core {
             metrics.observe(figure, took);
         }
         let labels = [&*mount.kind, &mount.path, ttl_label(auth.lease_duration), auth.token_type];
-        metrics.add_for(Metric::TokenCreation, &labels, 1);
+        metrics.add_with_labels(Metric::TokenCreation, &labels, 1);
     }
 }
 

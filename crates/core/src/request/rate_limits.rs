@@ -183,10 +183,10 @@ pub(crate) fn is_same_role(one: &str, other: &str) -> bool {
 }
 
 /// Remaining requests, by the revision of the rule and the address of the client.
-pub(crate) struct RateCounters(Mutex<WeightedCache<(u64, Arc<str>), Window>>);
+pub(crate) struct RateCounters(Mutex<WeightedCache<(u64, Arc<str>), RateWindow>>);
 
 #[derive(Clone, Copy)]
-struct Window {
+struct RateWindow {
     /// End of the interval (boot time).
     ends: Duration,
     left: u64,
@@ -230,7 +230,7 @@ impl RateCounters {
         let limit = (rule.rate.ceil() as u64).max(1);
         let key = (revision, Arc::clone(client));
         let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let fresh = Window { ends: now + rule.interval, left: limit, blocked: Duration::ZERO };
+        let fresh = RateWindow { ends: now + rule.interval, left: limit, blocked: Duration::ZERO };
         let mut window =
             windows.get(&key).copied().filter(|window| now < window.ends.max(window.blocked)).unwrap_or(fresh);
         let allowed = window.left > 0 && window.blocked <= now;
@@ -305,7 +305,7 @@ impl ClientLimits {
     }
 
     /// Does the same as [`ClientLimits::count_request`] for a request whose fields are unknown or name no role.
-    pub(crate) async fn count_without_fields(
+    pub(crate) async fn count_unparsed_request(
         &self,
         unsealed: &UnsealedKeys,
         request: &Request,

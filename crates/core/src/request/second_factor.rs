@@ -301,7 +301,7 @@ pub(crate) struct Enforcement {
 }
 
 impl Enforcement {
-    pub(crate) fn list_fields_mut(&mut self) -> [(&'static str, &mut Vec<String>); 5] {
+    pub(crate) fn named_lists_mut(&mut self) -> [(&'static str, &mut Vec<String>); 5] {
         [
             ("mfa_method_ids", &mut self.mfa_method_ids),
             ("auth_method_accessors", &mut self.auth_method_accessors),
@@ -313,7 +313,7 @@ impl Enforcement {
 
     pub(crate) fn build_json(&mut self, name: &str) -> Value {
         let mut shown = json!({ "id": self.id, "name": name, "namespace_id": "root", "namespace_path": "" });
-        for (field, list) in self.list_fields_mut() {
+        for (field, list) in self.named_lists_mut() {
             shown[field] = json!(list);
         }
         shown

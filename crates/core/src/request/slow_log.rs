@@ -49,7 +49,7 @@ impl Core {
                 sync_ms = sync.as_millis(),
                 "a request took {} ms, most of it for {}",
                 times.total().as_millis(),
-                times.longest().name(),
+                times.longest_step().name(),
             );
         }
         if let Some(tracer) = self.metrics.tracer() {

@@ -45,14 +45,14 @@ impl Core {
         };
         list.advance_cursor(&take_names(&mut first));
         let (parts, rest) = mpsc::channel(1);
-        tokio::spawn(list.send(front, back, parts));
+        tokio::spawn(list.send_pages(front, back, parts));
         let raw = RawBody { content_type: "application/json", body: Bytes::new(), status: 200 };
         Ok(Response { raw: Some(raw), rest: Some(rest), ..Response::default() })
     }
 }
 
 impl ListStream {
-    async fn send(mut self, mut text: Vec<u8>, back: Vec<u8>, parts: mpsc::Sender<Bytes>) {
+    async fn send_pages(mut self, mut text: Vec<u8>, back: Vec<u8>, parts: mpsc::Sender<Bytes>) {
         let mut more = true;
         while more {
             if parts.send(text.into()).await.is_err() {

@@ -19,7 +19,7 @@ use crate::limits::http as limits;
 #[derive(Clone, Debug)]
 pub struct BodyBudget {
     classes: Arc<SizeClasses>,
-    /// The limits of [`BodyBudget::anonymous`].
+    /// The limits of [`BodyBudget::anonymous_budget`].
     anonymous: Arc<SizeClasses>,
     heads: Arc<Semaphore>,
     wait: Duration,
@@ -66,13 +66,13 @@ impl BodyBudget {
 
     /// Returns the separate budget for logins and other requests without a valid token. Such a request keeps its share
     /// while it waits for a thread or a directory, so strangers could otherwise stop the writes of all clients.
-    pub(super) fn anonymous(&self) -> BodyBudget {
+    pub(super) fn anonymous_budget(&self) -> BodyBudget {
         BodyBudget { classes: Arc::clone(&self.anonymous), ..self.clone() }
     }
 
     /// Waits for a share of `bytes`, for a body that has no share yet.
     async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refusal> {
-        self.acquire_permits(self.semaphore_for(bytes), self.clamp(bytes)).await
+        self.acquire_permits(self.semaphore_for(bytes), self.clamp_to_limit(bytes)).await
     }
 
     /// Waits for a share for the values of a body, which will take `bytes` when they are parsed. The share is released
@@ -118,7 +118,7 @@ impl BodyBudget {
     /// Increases the share of a body, but never waits: two bodies that hold a share and wait for more would be a
     /// deadlock.
     fn try_grow(&self, share: &mut OwnedSemaphorePermit, bytes: usize) -> bool {
-        let (held, wanted) = (u32::try_from(share.num_permits()).unwrap_or(u32::MAX), self.clamp(bytes));
+        let (held, wanted) = (u32::try_from(share.num_permits()).unwrap_or(u32::MAX), self.clamp_to_limit(bytes));
         if wanted <= held {
             return true;
         }
@@ -127,7 +127,7 @@ impl BodyBudget {
         let held = if Arc::ptr_eq(lane, share.semaphore()) { held } else { 0 };
         // Doubles the share, so that a body of many small frames asks rarely; if that is too much, takes the exact
         // size.
-        for ask in [wanted.max(self.clamp(held as usize * 2)), wanted] {
+        for ask in [wanted.max(self.clamp_to_limit(held as usize * 2)), wanted] {
             if let Ok(more) = Arc::clone(lane).try_acquire_many_owned(ask - held) {
                 match held {
                     0 => *share = more,
@@ -139,7 +139,7 @@ impl BodyBudget {
         false
     }
 
-    fn clamp(&self, bytes: usize) -> u32 {
+    fn clamp_to_limit(&self, bytes: usize) -> u32 {
         u32::try_from(bytes).unwrap_or(u32::MAX).min(self.classes.large_total)
     }
 }
@@ -182,7 +182,7 @@ where
         return Ok(BufferedBody::default());
     }
     let mut body = pin!(body);
-    let result = collect(&mut body, limit, budget).await;
+    let result = read_frames(&mut body, limit, budget).await;
     if matches!(result, Err(Refusal::Core(Error::TooLarge | Error::Unavailable(_)))) {
         discard(body).await;
     }
@@ -198,7 +198,7 @@ pub async fn discard<B: Body>(mut body: Pin<&mut B>) {
     }
 }
 
-async fn collect<B>(body: &mut Pin<&mut B>, limit: usize, budget: &BodyBudget) -> Result<BufferedBody, Refusal>
+async fn read_frames<B>(body: &mut Pin<&mut B>, limit: usize, budget: &BodyBudget) -> Result<BufferedBody, Refusal>
 where
     B: Body<Data = Bytes>,
 {
@@ -303,12 +303,12 @@ impl Drop for UnreadBody {
 /// A deadline for each part of a body, so that slow clients do not block others.
 struct ReadDeadline {
     until: tokio::time::Instant,
-    wanted: usize,
+    extend_at_len: usize,
 }
 
 impl ReadDeadline {
     fn new() -> ReadDeadline {
-        ReadDeadline { until: tokio::time::Instant::now() + limits::BODY_PIECE_TIME, wanted: limits::BODY_PIECE }
+        ReadDeadline { until: tokio::time::Instant::now() + limits::BODY_PIECE_TIME, extend_at_len: limits::BODY_PIECE }
     }
 
     async fn next_frame<B: Body<Data = Bytes>>(
@@ -316,8 +316,8 @@ impl ReadDeadline {
         body: &mut Pin<&mut B>,
         len: usize,
     ) -> Result<Option<Result<hyper::body::Frame<Bytes>, B::Error>>, Refusal> {
-        if len >= self.wanted {
-            *self = ReadDeadline { wanted: len + limits::BODY_PIECE, ..ReadDeadline::new() };
+        if len >= self.extend_at_len {
+            *self = ReadDeadline { extend_at_len: len + limits::BODY_PIECE, ..ReadDeadline::new() };
         }
         tokio::time::timeout_at(self.until, body.frame()).await.map_err(|_| Refusal::SlowBody)
     }

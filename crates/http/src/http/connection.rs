@@ -123,7 +123,7 @@ fn serve_http1(
             .header_read_timeout(limits.idle_time)
             .max_buf_size(limits.head_bytes)
             .serve_connection(TokioIo::new(stream), service_fn(request_handler(app, client, limits, &activity)));
-        drive(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
+        run_connection(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
     })
 }
 
@@ -144,7 +144,7 @@ fn serve_http2(
             .max_header_list_size(u32::try_from(limits.head_bytes.min(limits::HEAD_BYTES_HTTP2)).unwrap_or(u32::MAX))
             .keep_alive_interval(limits.idle_time)
             .serve_connection(TokioIo::new(stream), service_fn(request_handler(app, client, limits, &activity)));
-        drive(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
+        run_connection(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
     })
 }
 
@@ -199,7 +199,7 @@ fn request_handler(
 }
 
 /// Runs a connection to its end. It is asked to end when the server stops or the connection has been idle for too long.
-async fn drive<C: Future>(
+async fn run_connection<C: Future>(
     mut connection: Pin<&mut C>,
     end: impl Fn(Pin<&mut C>),
     stop: oneshot::Receiver<()>,

@@ -69,8 +69,8 @@ pub fn error_reply(error: &Error, request_id: &str) -> Reply {
         Error::NoRoute(message) => errors_reply(404, &[message]),
         Error::Unsupported => errors_reply(405, &[join_errors(std::iter::once("unsupported operation"))]),
         Error::TooLarge | Error::EntryTooLarge => errors_reply(413, &[&error.to_string()]),
-        Error::TooMany { message, headers } => with_headers(errors_reply(429, &[message]), headers),
-        Error::With { error, headers } => with_headers(error_reply(error, request_id), headers),
+        Error::TooMany { message, headers } => add_headers(errors_reply(429, &[message]), headers),
+        Error::With { error, headers } => add_headers(error_reply(error, request_id), headers),
         Error::Sealed => errors_reply(503, &["Vault is sealed"]),
         Error::Unavailable(message) => retry_later_reply(message),
         Error::Standby => retry_later_reply("there is currently no active node"),
@@ -86,7 +86,7 @@ pub fn error_reply(error: &Error, request_id: &str) -> Reply {
     }
 }
 
-fn with_headers(reply: Reply, headers: &[(&'static str, String)]) -> Reply {
+fn add_headers(reply: Reply, headers: &[(&'static str, String)]) -> Reply {
     headers.iter().fold(reply, |reply, (name, value)| reply.with_header(name, value))
 }
 

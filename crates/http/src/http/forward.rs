@@ -100,7 +100,7 @@ impl ForwardedRequest {
     /// # Errors
     /// If the format version is unknown or the bytes are incomplete.
     pub fn decode(bytes: &[u8]) -> Result<Request, Error> {
-        let mut forwarded: ForwardedRequest = decode(bytes)?;
+        let mut forwarded: ForwardedRequest = decode_versioned(bytes)?;
         if let Some(certificates) = forwarded.headers.remove(CERTIFICATES) {
             let decoded =
                 certificates.split(',').map(|one| STANDARD.decode(one)).collect::<std::result::Result<_, _>>();
@@ -131,7 +131,7 @@ impl ForwardedRequest {
 /// # Errors
 /// If the format version is unknown or the bytes are incomplete.
 pub fn decode_reply(bytes: &[u8]) -> Result<Option<ForwardedReply>, Error> {
-    decode(bytes).map_err(|_| Error::Unknown("the active node's answer could not be read".to_string()))
+    decode_versioned(bytes).map_err(|_| Error::Unknown("the active node's answer could not be read".to_string()))
 }
 
 /// Serves a forwarded request on the active node and returns the bytes for [`decode_reply`]. The request runs to its end even
@@ -168,7 +168,7 @@ fn encode_reply(answer: &Option<ForwardedReply>) -> Vec<u8> {
     postcard::to_extend(answer, vec![VERSION]).unwrap_or_default()
 }
 
-fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+fn decode_versioned<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     match bytes.split_first() {
         Some((&VERSION, rest)) => {
             postcard::from_bytes(rest).map_err(|_| Error::Internal("malformed forwarded request".to_string()))

@@ -210,7 +210,7 @@ pub use self::{health_reply as reply, is_health_path as is_health, reply_for_pat
 mod tests {
     use super::*;
 
-    fn active() -> HealthStatus {
+    fn active_health() -> HealthStatus {
         HealthStatus {
             initialized: true,
             replication_performance_mode: "disabled".into(),
@@ -222,40 +222,40 @@ mod tests {
         }
     }
 
-    fn status(facts: &HealthStatus, query: &str) -> u16 {
+    fn status_code(facts: &HealthStatus, query: &str) -> u16 {
         let query = super::super::fields::decode_pairs(query).unwrap();
         health_reply(facts, &query, UnixTime(0)).status
     }
 
     #[test]
     fn every_state_has_its_code_and_its_parameter() {
-        let standby = HealthStatus { standby: true, ..active() };
+        let standby = HealthStatus { standby: true, ..active_health() };
         let table: [(HealthStatus, u16, &str); 8] = [
-            (active(), 200, "activecode"),
+            (active_health(), 200, "activecode"),
             (standby.clone(), 429, "standbycode"),
             (HealthStatus { performance_standby: true, ..standby.clone() }, 473, "performancestandbycode"),
             (HealthStatus { ha_unhealthy: true, ..standby.clone() }, 474, "haunhealthycode"),
-            (HealthStatus { dr_secondary: true, ..active() }, 472, "drsecondarycode"),
+            (HealthStatus { dr_secondary: true, ..active_health() }, 472, "drsecondarycode"),
             (HealthStatus { sealed: true, ..standby.clone() }, 503, "sealedcode"),
-            (HealthStatus { removed: true, sealed: true, ..active() }, 530, "removedcode"),
-            (HealthStatus { initialized: false, sealed: true, ..active() }, 501, "uninitcode"),
+            (HealthStatus { removed: true, sealed: true, ..active_health() }, 530, "removedcode"),
+            (HealthStatus { initialized: false, sealed: true, ..active_health() }, 501, "uninitcode"),
         ];
         for (facts, default, parameter) in &table {
-            assert_eq!(status(facts, ""), *default, "{parameter}");
+            assert_eq!(status_code(facts, ""), *default, "{parameter}");
             for (other, code, _) in &table {
-                let expected = if parameter_of(other, &table) == *parameter { 299 } else { *code };
-                assert_eq!(status(other, &format!("{parameter}=299")), expected);
+                let expected = if status_parameter(other, &table) == *parameter { 299 } else { *code };
+                assert_eq!(status_code(other, &format!("{parameter}=299")), expected);
             }
         }
-        assert_eq!(status(&standby, "standbyok=true"), 200);
-        assert_eq!(status(&standby, "standbyok"), 200);
-        assert_eq!(status(&standby, "standbyok=false"), 429);
-        assert_eq!(status(&standby, "standbyok=true&activecode=201"), 201);
-        assert_eq!(status(&table[2].0, "standbyok=true"), 473);
-        assert_eq!(status(&table[2].0, "perfstandbyok=true"), 200);
-        assert_eq!(status(&table[3].0, "standbyok=true"), 474);
+        assert_eq!(status_code(&standby, "standbyok=true"), 200);
+        assert_eq!(status_code(&standby, "standbyok"), 200);
+        assert_eq!(status_code(&standby, "standbyok=false"), 429);
+        assert_eq!(status_code(&standby, "standbyok=true&activecode=201"), 201);
+        assert_eq!(status_code(&table[2].0, "standbyok=true"), 473);
+        assert_eq!(status_code(&table[2].0, "perfstandbyok=true"), 200);
+        assert_eq!(status_code(&table[3].0, "standbyok=true"), 474);
         for bad in ["activecode=abc", "sealedcode=99", "standbyok=maybe", "activecode=100000"] {
-            assert_eq!(status(&active(), bad), 400, "{bad}");
+            assert_eq!(status_code(&active_health(), bad), 400, "{bad}");
         }
     }
 
@@ -265,17 +265,17 @@ mod tests {
             ["live", "ready", "write"]
                 .map(|what| reply_for_path(&format!("sys/health/{what}"), facts, &[], UnixTime(0)).status)
         };
-        assert_eq!(asked(&active()), [200; 3]);
-        let standby = HealthStatus { standby: true, ..active() };
+        assert_eq!(asked(&active_health()), [200; 3]);
+        let standby = HealthStatus { standby: true, ..active_health() };
         assert_eq!(asked(&standby), [200; 3]);
         assert_eq!(asked(&HealthStatus { ha_unhealthy: true, ..standby }), [200, 503, 503]);
-        assert_eq!(asked(&HealthStatus { sealed: true, ..active() }), [200, 503, 503]);
-        assert_eq!(asked(&HealthStatus { unwritable: Some("full".into()), ..active() }), [200, 200, 503]);
+        assert_eq!(asked(&HealthStatus { sealed: true, ..active_health() }), [200, 503, 503]);
+        assert_eq!(asked(&HealthStatus { unwritable: Some("full".into()), ..active_health() }), [200, 200, 503]);
         let fault = Some("EIO".to_string());
-        assert_eq!(asked(&HealthStatus { fault, sealed: true, reason: "EIO".into(), ..active() }), [503; 3]);
+        assert_eq!(asked(&HealthStatus { fault, sealed: true, reason: "EIO".into(), ..active_health() }), [503; 3]);
     }
 
-    fn parameter_of<'a>(facts: &HealthStatus, table: &[(HealthStatus, u16, &'a str)]) -> &'a str {
+    fn status_parameter<'a>(facts: &HealthStatus, table: &[(HealthStatus, u16, &'a str)]) -> &'a str {
         table.iter().find(|(known, _, _)| known == facts).map_or("", |(_, _, parameter)| parameter)
     }
 
@@ -284,9 +284,10 @@ mod tests {
         let text = |facts: &HealthStatus| {
             String::from_utf8(health_reply(facts, &[], UnixTime(1_795_560_966_000_000_000)).body.to_vec()).unwrap()
         };
-        insta::assert_snapshot!(text(&active()).trim_end(), @r#"{"initialized":true,"sealed":false,"standby":false,"performance_standby":false,"replication_performance_mode":"disabled","replication_dr_mode":"disabled","server_time_utc":1795560966,"version":"1.19.0+hf.0.1.0","cluster_name":"c","cluster_id":"i","enterprise":false,"echo_duration_ms":0,"clock_skew_ms":0,"replication_primary_canary_age_ms":0}"#);
-        let sealed = HealthStatus { sealed: true, cluster_name: String::new(), cluster_id: String::new(), ..active() };
+        insta::assert_snapshot!(text(&active_health()).trim_end(), @r#"{"initialized":true,"sealed":false,"standby":false,"performance_standby":false,"replication_performance_mode":"disabled","replication_dr_mode":"disabled","server_time_utc":1795560966,"version":"1.19.0+hf.0.1.0","cluster_name":"c","cluster_id":"i","enterprise":false,"echo_duration_ms":0,"clock_skew_ms":0,"replication_primary_canary_age_ms":0}"#);
+        let sealed =
+            HealthStatus { sealed: true, cluster_name: String::new(), cluster_id: String::new(), ..active_health() };
         insta::assert_snapshot!(text(&sealed).trim_end(), @r#"{"initialized":true,"sealed":true,"standby":true,"performance_standby":false,"replication_performance_mode":"unknown","replication_dr_mode":"unknown","server_time_utc":1795560966,"version":"1.19.0+hf.0.1.0","enterprise":false,"echo_duration_ms":0,"clock_skew_ms":0,"replication_primary_canary_age_ms":0}"#);
-        assert_eq!(text(&active()).matches('\n').count(), 1);
+        assert_eq!(text(&active_health()).matches('\n').count(), 1);
     }
 }

@@ -135,7 +135,7 @@ struct RunningListener {
     proxy: Option<ProxyProtocol>,
     access: ListenerAccess,
     limits: Limits,
-    free: Arc<Semaphore>,
+    connection_permits: Arc<Semaphore>,
 }
 
 impl Server {
@@ -163,7 +163,7 @@ impl Server {
         let budget = BodyBudget::new(limits::SMALL_BODIES_AT_ONCE, limits::LARGE_BODIES_AT_ONCE, limits::BODY_WAIT);
         let mut bound = Vec::new();
         for options in listeners {
-            bound.push(bind(runtime, bound.len(), options, &handler, &metrics, &budget).await?);
+            bound.push(bind_listener(runtime, bound.len(), options, &handler, &metrics, &budget).await?);
         }
         Ok(Server {
             listeners: bound.iter().map(|(_, shared)| Arc::clone(shared)).collect(),
@@ -258,11 +258,11 @@ impl Server {
 /// noticed only when clients refuse it.
 fn record_certificate_expiry(metrics: &Metrics, address: &Address, tls: &Tls) {
     if let Some(end) = tls.expires_at() {
-        metrics.set_for(Metric::CertificateEnd, &[&address.to_string()], end as f64);
+        metrics.set_with_labels(Metric::CertificateEnd, &[&address.to_string()], end as f64);
     }
 }
 
-async fn bind(
+async fn bind_listener(
     runtime: &Runtime,
     number: usize,
     options: ListenerOptions,
@@ -318,7 +318,7 @@ async fn bind(
             head_time: options.head_time.min(options.idle_time),
             head_bytes: limits::HEAD_BYTES,
         },
-        free: Arc::new(Semaphore::new(options.max_connections)),
+        connection_permits: Arc::new(Semaphore::new(options.max_connections)),
     };
     Ok((listener, Arc::new(running)))
 }
@@ -361,7 +361,7 @@ async fn acquire_connection_permit(
     connections: &Connections,
 ) -> io::Result<OwnedSemaphorePermit> {
     loop {
-        if let Ok(place) = Arc::clone(&running.free).try_acquire_owned() {
+        if let Ok(place) = Arc::clone(&running.connection_permits).try_acquire_owned() {
             return Ok(place);
         }
         let service = &running.app.service;
@@ -370,7 +370,7 @@ async fn acquire_connection_permit(
             tracing::warn!(target: "http", %listener, "too many connections: closing idle ones");
         }
         connections.close_idle(running.number);
-        let place = Arc::clone(&running.free).acquire_owned();
+        let place = Arc::clone(&running.connection_permits).acquire_owned();
         if let Ok(place) = tokio::time::timeout(limits::ROOM_PAUSE, place).await {
             return place.map_err(io::Error::other);
         }

@@ -22,13 +22,13 @@ use crate::runtime::{Entropy, Offload};
 
 /// Returns the request in its answer, or misbehaves if the path says so.
 #[derive(Default)]
-struct Echo {
+struct EchoHandler {
     finished: Arc<AtomicUsize>,
     standby: AtomicBool,
     forwarded: Arc<Mutex<Vec<Request>>>,
 }
 
-impl Handler for Echo {
+impl Handler for EchoHandler {
     fn handle(&self, request: Request) -> BoxFuture<'static, crate::logical::Result<Response>> {
         let (finished, standby) = (Arc::clone(&self.finished), self.standby.load(Ordering::Relaxed));
         Box::pin(async move {
@@ -94,21 +94,21 @@ struct Fixture {
     runtime: Runtime,
     directory: tempfile::TempDir,
     server: Server,
-    handler: Arc<Echo>,
+    handler: Arc<EchoHandler>,
     metrics: Metrics,
 }
 
 impl Fixture {
     async fn start(change: impl FnOnce(&mut ListenerOptions)) -> Fixture {
         let (runtime, directory) = (Runtime::real(), tempfile::tempdir().unwrap());
-        let handler = Arc::new(Echo::default());
+        let handler = Arc::new(EchoHandler::default());
         let metrics = Metrics::new(runtime.clock.clone());
         let mut options = ListenerOptions::new(Address::Tcp("127.0.0.1:0".into()));
         change(&mut options);
         if let Some(tls) = &mut options.tls {
             tls.cert_file = directory.path().join("cert.pem");
             tls.key_file = directory.path().join("key.pem");
-            write_pair(&runtime, directory.path(), 1).await;
+            write_cert_and_key(&runtime, directory.path(), 1).await;
         }
         let unix = ListenerOptions::new(Address::Unix(SocketFile::private(directory.path().join("sock"))));
         let started = Server::start(&runtime, vec![options, unix], handler.clone(), metrics.clone());
@@ -122,7 +122,7 @@ impl Fixture {
     }
 
     async fn send(&self, request: http::Request<Full<Bytes>>) -> (u16, http::HeaderMap, String) {
-        send_on(self.connect().await, request).await
+        send_on_stream(self.connect().await, request).await
     }
 
     async fn get(&self, path: &str) -> (u16, http::HeaderMap, String) {
@@ -130,33 +130,33 @@ impl Fixture {
     }
 }
 
-async fn write_pair(runtime: &Runtime, directory: &std::path::Path, seed: u64) -> self_signed::SelfSignedCerts {
+async fn write_cert_and_key(runtime: &Runtime, directory: &std::path::Path, seed: u64) -> self_signed::SelfSignedCerts {
     let made = self_signed(&Entropy::seeded_u64(seed), &["localhost".to_string()]).unwrap();
     runtime.disk.replace(&directory.join("cert.pem"), made.cert.clone().into()).await.unwrap();
     runtime.disk.replace(&directory.join("key.pem"), made.key.clone().into()).await.unwrap();
     made
 }
 
-async fn send_on(stream: impl Io, request: http::Request<Full<Bytes>>) -> (u16, http::HeaderMap, String) {
+async fn send_on_stream(stream: impl Io, request: http::Request<Full<Bytes>>) -> (u16, http::HeaderMap, String) {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
-    read(sender.send_request(request).await.unwrap()).await
+    read_response(sender.send_request(request).await.unwrap()).await
 }
 
-async fn read(response: http::Response<hyper::body::Incoming>) -> (u16, http::HeaderMap, String) {
+async fn read_response(response: http::Response<hyper::body::Incoming>) -> (u16, http::HeaderMap, String) {
     let (parts, body) = response.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     (parts.status.as_u16(), parts.headers, String::from_utf8(body.to_vec()).unwrap())
 }
 
-fn post(path: &str, body: impl Into<Bytes>) -> http::Request<Full<Bytes>> {
+fn post_request(path: &str, body: impl Into<Bytes>) -> http::Request<Full<Bytes>> {
     http::Request::post(path).body(Full::new(body.into())).unwrap()
 }
 
 #[tokio::test]
 async fn a_request_is_served_over_a_socket() {
     let world = Fixture::start(|_| {}).await;
-    let mut request = post("/v1/secret/data/a%20b", "{\"n\":1.10}");
+    let mut request = post_request("/v1/secret/data/a%20b", "{\"n\":1.10}");
     request.headers_mut().insert("x-vault-token", "t".parse().unwrap());
     let (status, headers, body) = world.send(request).await;
     let body: Value = serde_json::from_str(&body).unwrap();
@@ -175,11 +175,11 @@ async fn a_request_is_served_over_a_socket() {
     let head = http::Request::head("/v1/sys/health").body(Full::default()).unwrap();
     let (status, _, body) = world.send(head).await;
     assert_eq!((status, body.as_str()), (200, ""));
-    assert_eq!(world.send(post("/v1/sys/health", "")).await.0, 405);
+    assert_eq!(world.send(post_request("/v1/sys/health", "")).await.0, 405);
     assert_eq!(world.get("/ui/").await.0, 404);
 
     let unix = world.runtime.net.connect_unix(&world.directory.path().join("sock")).await.unwrap();
-    let (status, _, body) = send_on(unix, http::Request::get("/v1/x").body(Full::default()).unwrap()).await;
+    let (status, _, body) = send_on_stream(unix, http::Request::get("/v1/x").body(Full::default()).unwrap()).await;
     assert_eq!(status, 200);
     assert!(body.contains("\"client\":\"\""), "{body}");
 }
@@ -187,10 +187,10 @@ async fn a_request_is_served_over_a_socket() {
 #[tokio::test]
 async fn bad_input_gets_a_clear_answer() {
     let world = Fixture::start(|options| options.max_request_size = 1024 * 1024).await;
-    let (status, _, body) = world.send(post("/v1/a", vec![b'a'; 3 * 1024 * 1024])).await;
+    let (status, _, body) = world.send(post_request("/v1/a", vec![b'a'; 3 * 1024 * 1024])).await;
     assert_eq!((status, body.trim()), (413, "{\"errors\":[\"request body too large\"]}"));
     let deep = format!("{}1{}", "{\"a\":".repeat(10_000), "}".repeat(10_000));
-    let (status, _, body) = world.send(post("/v1/a", deep)).await;
+    let (status, _, body) = world.send(post_request("/v1/a", deep)).await;
     assert_eq!(status, 400, "{body}");
     assert!(body.contains("nested more than"), "{body}");
     let token = http::Request::get("/v1/a").header("x-vault-token", "a".repeat(1_000_000));
@@ -280,7 +280,7 @@ async fn the_load_balancer_reports_the_clients_address() {
     let world = Fixture::start(|options| options.proxy = Some(proxy)).await;
     let mut stream = world.connect().await;
     stream.write_all(b"PROXY TCP4 192.0.2.1 192.0.2.2 1000 443\r\n").await.unwrap();
-    let (_, _, body) = send_on(stream, http::Request::get("/v1/a").body(Full::default()).unwrap()).await;
+    let (_, _, body) = send_on_stream(stream, http::Request::get("/v1/a").body(Full::default()).unwrap()).await;
     assert!(body.contains("\"client\":\"192.0.2.1\""), "{body}");
     let (_, _, body) = world.get("/v1/a").await;
     assert!(body.contains("\"client\":\"127.0.0.1\""), "{body}");
@@ -292,7 +292,7 @@ async fn sixty_four_bodies_of_the_largest_size() {
     let body = Bytes::from(format!("{{\"a\":\"{}\"}}", "a".repeat(2 * 1024 * 1024 - 100)));
     let answers = (0..64).map(|_| {
         let (world, body) = (Arc::clone(&world), body.clone());
-        tokio::spawn(async move { world.send(post("/v1/slow", body)).await.0 })
+        tokio::spawn(async move { world.send(post_request("/v1/slow", body)).await.0 })
     });
     let answers = futures_util::future::join_all(answers).await;
     assert!(answers.into_iter().all(|status| status.unwrap() == 204));
@@ -302,14 +302,14 @@ async fn sixty_four_bodies_of_the_largest_size() {
 async fn a_standby_forwards_or_redirects() {
     let world = Fixture::start(|_| {}).await;
     world.handler.standby.store(true, Ordering::Relaxed);
-    let mut request = post("/v1/a/b?x=1", "{\"k\":\"v\"}");
+    let mut request = post_request("/v1/a/b?x=1", "{\"k\":\"v\"}");
     assert_eq!(world.send(request.clone()).await.2, "{\"from\":\"active\"}\n");
     let forwarded = world.handler.forwarded.lock().unwrap().pop().unwrap();
     assert_eq!((forwarded.path.as_str(), &*forwarded.client.address), ("a/b", "127.0.0.1"));
     assert_eq!(Value::Object(forwarded.data), json!({"k": "v"}));
     // The other node: if it is active, it answers; otherwise it reports that it did nothing.
     let (handler, metrics): (Arc<dyn Handler>, _) = (world.handler.clone(), &world.metrics);
-    let (bytes, offload) = (Bytes::from(ForwardedRequest::from(forwarded_copy()).encode()), Offload::inline());
+    let (bytes, offload) = (Bytes::from(ForwardedRequest::from(sample_read_request()).encode()), Offload::inline());
     assert_eq!(forward::decode_reply(&forward::serve(&handler, metrics, &offload, bytes.clone()).await).unwrap(), None);
     world.handler.standby.store(false, Ordering::Relaxed);
     let answer =
@@ -321,7 +321,7 @@ async fn a_standby_forwards_or_redirects() {
     assert_eq!((status, headers["location"].to_str().unwrap()), (307, "https://active:8200/v1/a/b?x=1"));
 }
 
-fn forwarded_copy() -> Request {
+fn sample_read_request() -> Request {
     Request {
         id: "id".into(),
         operation: Operation::Read,
@@ -418,12 +418,12 @@ async fn a_waiting_login_holds_no_memory_of_other_clients() {
     let world = Fixture::start(|_| {}).await;
     // Parsed, two such bodies exceed the limit.
     let body = format!("{{\"a\":[{}]}}", vec!["[]"; 80_000].join(","));
-    let login = tokio::spawn(send_on(world.connect().await, post("/v1/endless-login", body.clone())));
+    let login = tokio::spawn(send_on_stream(world.connect().await, post_request("/v1/endless-login", body.clone())));
     while world.handler.finished.load(Ordering::Relaxed) == 0 {
         assert!(!login.is_finished(), "the login was refused");
         tokio::task::yield_now().await;
     }
-    assert_eq!(world.send(post("/v1/secret/data/a", body)).await.0, 200);
+    assert_eq!(world.send(post_request("/v1/secret/data/a", body)).await.0, 200);
 }
 
 #[tokio::test]
@@ -460,7 +460,7 @@ async fn long_heads_are_limited_in_total_and_for_each_stream() {
 async fn a_shutdown_waits_for_running_requests() {
     let world = Fixture::start(|_| {}).await;
     let (slow, idle) = (world.connect().await, world.connect().await);
-    let answer = tokio::spawn(send_on(slow, http::Request::get("/v1/slow").body(Full::default()).unwrap()));
+    let answer = tokio::spawn(send_on_stream(slow, http::Request::get("/v1/slow").body(Full::default()).unwrap()));
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(world.server.open_connections(), 2);
     let began = tokio::time::Instant::now();
@@ -505,7 +505,7 @@ async fn tls_with_both_versions_of_http_and_a_reload() {
         Fixture::start(|options| options.tls = Some(listener::Tls::new("cert.pem".into(), "key.pem".into()))).await;
     let old = self_signed(&Entropy::seeded_u64(1), &["localhost".to_string()]).unwrap().ca;
     let get = || http::Request::get("https://localhost/v1/a").body(Full::<Bytes>::default()).unwrap();
-    let (status, headers, _) = send_on(connect_tls(&world, &old, &[]).await.unwrap(), get()).await;
+    let (status, headers, _) = send_on_stream(connect_tls(&world, &old, &[]).await.unwrap(), get()).await;
     assert_eq!((status, headers.contains_key("strict-transport-security")), (200, true));
     let told = world.metrics.render_prometheus();
     assert!(told.contains("vault_http_certificate_end{listener=\"127.0.0.1:0\"} "), "{told}");
@@ -521,7 +521,7 @@ async fn tls_with_both_versions_of_http_and_a_reload() {
     world.runtime.disk.replace(&world.directory.path().join("cert.pem"), "x".into()).await.unwrap();
     assert!(world.server.reload_tls().await.unwrap_err().to_string().contains("cert.pem"));
     assert!(connect_tls(&world, &old, &[]).await.is_ok());
-    let new = write_pair(&world.runtime, world.directory.path(), 2).await.ca;
+    let new = write_cert_and_key(&world.runtime, world.directory.path(), 2).await.ca;
     world.server.reload_tls().await.unwrap();
     assert!(connect_tls(&world, &new, &[]).await.is_ok());
     assert!(connect_tls(&world, &old, &[]).await.is_err());
@@ -551,7 +551,7 @@ async fn http2_needs_alpn_and_can_be_switched_off() {
 async fn errors_of_a_start_name_the_listener() {
     let runtime = Runtime::real();
     let metrics = Metrics::new(runtime.clock.clone());
-    let start = |options| Server::start(&runtime, vec![options], Arc::new(Echo::default()), metrics.clone());
+    let start = |options| Server::start(&runtime, vec![options], Arc::new(EchoHandler::default()), metrics.clone());
     let address = Address::Tcp("127.0.0.1:0".into());
     let tls = Some(listener::Tls::new("/nowhere/cert.pem".into(), "/nowhere/key.pem".into()));
     let error = start(ListenerOptions { tls, ..ListenerOptions::new(address.clone()) }).await.err().unwrap();

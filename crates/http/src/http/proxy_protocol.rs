@@ -28,10 +28,10 @@ pub async fn accept(mut stream: Stream, peer: Peer, options: &ProxyProtocol) -> 
     }
     let mut read = BytesMut::new();
     let header = loop {
-        match parse(&read)? {
+        match parse_header(&read)? {
             ParseResult::Header { len, client } => break Some((len, client)),
             ParseResult::NoHeader => break None,
-            ParseResult::More => {
+            ParseResult::Incomplete => {
                 if stream.read_buf(&mut read).await? == 0 {
                     break None;
                 }
@@ -59,19 +59,19 @@ enum ParseResult {
     /// The bytes are not a PROXY protocol header.
     NoHeader,
     /// Too few bytes to decide.
-    More,
+    Incomplete,
 }
 
-fn parse(bytes: &[u8]) -> io::Result<ParseResult> {
+fn parse_header(bytes: &[u8]) -> io::Result<ParseResult> {
     let begins = |signature: &[u8]| {
         let common = bytes.len().min(signature.len());
         bytes[..common] == signature[..common]
     };
     if begins(V2) && !bytes.is_empty() {
-        return if bytes.len() < V2.len() + 4 { Ok(ParseResult::More) } else { parse_v2(bytes) };
+        return if bytes.len() < V2.len() + 4 { Ok(ParseResult::Incomplete) } else { parse_v2(bytes) };
     }
     if begins(V1) {
-        return if bytes.len() < V1.len() { Ok(ParseResult::More) } else { parse_v1(bytes) };
+        return if bytes.len() < V1.len() { Ok(ParseResult::Incomplete) } else { parse_v1(bytes) };
     }
     Ok(ParseResult::NoHeader)
 }
@@ -80,7 +80,7 @@ fn parse(bytes: &[u8]) -> io::Result<ParseResult> {
 fn parse_v1(bytes: &[u8]) -> io::Result<ParseResult> {
     let Some(end) = bytes.iter().take(V1_MAX).position(|byte| *byte == b'\n') else {
         return if bytes.len() < V1_MAX {
-            Ok(ParseResult::More)
+            Ok(ParseResult::Incomplete)
         } else {
             Err(invalid_header("the PROXY header has no end"))
         };
@@ -111,7 +111,7 @@ fn parse_v2(bytes: &[u8]) -> io::Result<ParseResult> {
     if len > V2_MAX {
         return Err(invalid_header("the PROXY header is too long"));
     }
-    let Some(mut rest) = bytes.get(16..len) else { return Ok(ParseResult::More) };
+    let Some(mut rest) = bytes.get(16..len) else { return Ok(ParseResult::Incomplete) };
     let is_local = kind & 0xf == 0;
     let client = match family >> 4 {
         1 if !is_local && rest.len() >= 12 => {
@@ -235,7 +235,7 @@ mod tests {
         #[test]
         fn no_bytes_panic(tail in prop::collection::vec(any::<u8>(), 0..150), signature in 0..3_usize) {
             let bytes = [[b"", V1, V2][signature], &tail].concat();
-            let _ = parse(&bytes);
+            let _ = parse_header(&bytes);
         }
     }
 }

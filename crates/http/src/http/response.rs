@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn flat_shows_the_data_twice() {
-        let response = Response::data(json!({"keys": ["a"], "data": 1})).flat();
+        let response = Response::data(json!({"keys": ["a"], "data": 1})).with_top_level_data();
         insta::assert_snapshot!(format_reply(response), @r#"200 "{"keys":["a"],"request_id":"11111111-2222-4333-8444-555555555555","lease_id":"","renewable":false,"lease_duration":0,"data":{"data":1,"keys":["a"]},"wrap_info":null,"warnings":null,"auth":null,"mount_type":""}\n""#);
     }
 

@@ -71,7 +71,13 @@ impl RequestHead {
     ///
     /// # Errors
     /// If the body is not a JSON object.
-    pub fn request(self, id: String, headers: &HeaderMap, body: &[u8], client: Client) -> Result<Request, Refusal> {
+    pub fn into_request(
+        self,
+        id: String,
+        headers: &HeaderMap,
+        body: &[u8],
+        client: Client,
+    ) -> Result<Request, Refusal> {
         Ok(Request { data: self.parse_fields(headers, body)?, ..self.request_without_fields(id, headers, client) })
     }
 
@@ -255,13 +261,20 @@ const SECRET: [&str; 4] = ["x-vault-token", "authorization", "proxy-authorizatio
 #[doc(hidden)]
 pub use self::{RequestHead as Head, parse_head as head};
 
+#[doc(hidden)]
+impl RequestHead {
+    pub fn request(self, id: String, headers: &HeaderMap, body: &[u8], client: Client) -> Result<Request, Refusal> {
+        self.into_request(id, headers, body, client)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
 
-    fn parts(method: &str, uri: &str, headers: &[(&str, &str)]) -> Parts {
+    fn request_parts(method: &str, uri: &str, headers: &[(&str, &str)]) -> Parts {
         let mut request = http::Request::builder().method(method).uri(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -269,13 +282,13 @@ mod tests {
         request.body(()).unwrap().into_parts().0
     }
 
-    fn route(method: &str, uri: &str, headers: &[(&str, &str)], body: &str) -> Result<Request, Refusal> {
-        let parts = parts(method, uri, headers);
-        parse_head(&parts)?.request("id".into(), &parts.headers, body.as_bytes(), Client::default())
+    fn parse_request(method: &str, uri: &str, headers: &[(&str, &str)], body: &str) -> Result<Request, Refusal> {
+        let parts = request_parts(method, uri, headers);
+        parse_head(&parts)?.into_request("id".into(), &parts.headers, body.as_bytes(), Client::default())
     }
 
     fn describe_request(method: &str, uri: &str, body: &str) -> String {
-        match route(method, uri, &[("content-type", MERGE_PATCH)], body) {
+        match parse_request(method, uri, &[("content-type", MERGE_PATCH)], body) {
             Ok(r) => format!("{:?} {} {}", r.operation, r.path, Value::Object(r.data)),
             Err(refusal) => format!("{:?}", refusal),
         }
@@ -310,7 +323,7 @@ mod tests {
             ("/v1/a//../b", "/v1/a/../b"),
             ("/v1/%2F//a", "/v1/%2F/a"),
         ] {
-            let refusal = route("GET", uri, &[], "").unwrap_err();
+            let refusal = parse_request("GET", uri, &[], "").unwrap_err();
             assert_eq!(refusal, Refusal::Moved(better.into()), "{uri}");
         }
         assert_eq!(describe_request("GET", "//v2//a", ""), "NoSuchPath");
@@ -333,17 +346,18 @@ mod tests {
             );
         }
         assert_eq!(describe_request("GET", &format!("/v1/{}", "a".repeat(9000)), ""), "TooLong(\"path\")");
-        let patch = route("PATCH", "/v1/a", &[("content-type", "application/json")], "{}");
+        let patch = parse_request("PATCH", "/v1/a", &[("content-type", "application/json")], "{}");
         assert_eq!(patch.unwrap_err(), Refusal::MediaType("application/json".into()));
         assert!(
-            route("PATCH", "/v1/a", &[("content-type", "application/merge-patch+json; charset=utf-8")], "{}").is_ok()
+            parse_request("PATCH", "/v1/a", &[("content-type", "application/merge-patch+json; charset=utf-8")], "{}")
+                .is_ok()
         );
     }
 
     #[test]
     fn tokens_come_from_two_headers_and_are_bounded() {
         let token = |headers: &[(&str, &str)]| {
-            let token = route("GET", "/v1/a", headers, "")?.token;
+            let token = parse_request("GET", "/v1/a", headers, "")?.token;
             Ok(token.map(|token| token.danger_expose_text().to_string()))
         };
         assert_eq!(token(&[]), Ok(None));
@@ -362,7 +376,7 @@ mod tests {
         let basic = |value: &str| ("Authorization", format!("Basic {}", STANDARD.encode(value)));
         let data = |uri: &str, (name, value): (&str, String)| {
             let headers = [(name, value.as_str()), ("Content-Type", "application/x-www-form-urlencoded")];
-            route("POST", uri, &headers, "code=c&client_id=x").map(|request| Value::Object(request.data))
+            parse_request("POST", uri, &headers, "code=c&client_id=x").map(|request| Value::Object(request.data))
         };
         let place = "/v1/identity/oidc/provider/default/token";
         let both = serde_json::json!({"code": "c", "client_id": "a", "client_secret": "b:c d"});
@@ -375,7 +389,7 @@ mod tests {
 
     #[test]
     fn the_other_headers() {
-        let request = |headers: &[(&str, &str)]| route("GET", "/v1/a", headers, "");
+        let request = |headers: &[(&str, &str)]| parse_request("GET", "/v1/a", headers, "");
         let wrap = |value| request(&[("X-Vault-Wrap-TTL", value)]).map(|request| request.wrap_ttl);
         assert_eq!(wrap("60s"), Ok(Some(Duration::from_secs(60))));
         assert_eq!(wrap("0"), Ok(None));
@@ -399,14 +413,14 @@ mod tests {
     proptest! {
         #[test]
         fn plain_paths_pass_unchanged(path in "[a-zA-Z0-9_~-]{1,8}(/[a-zA-Z0-9_+*~-]{1,8}){0,4}/?") {
-            let request = route("GET", &format!("/v1/{path}"), &[], "").unwrap();
+            let request = parse_request("GET", &format!("/v1/{path}"), &[], "").unwrap();
             prop_assert_eq!(request.path, path);
         }
 
         #[test]
         fn no_path_leads_to_a_parent(path in "[./%2eE5cf+a]{1,20}") {
             if let Ok(uri) = format!("/v1/{path}").parse::<http::Uri>() {
-                let mut parts = parts("GET", "/v1/x", &[]);
+                let mut parts = request_parts("GET", "/v1/x", &[]);
                 parts.uri = uri;
                 if let Ok(head) = parse_head(&parts) {
                     prop_assert!(!head.path.split('/').any(|part| part == ".." || part == "."));

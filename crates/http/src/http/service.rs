@@ -127,7 +127,7 @@ impl Service {
         let status = http::StatusCode::from_u16(answer.reply.status);
         let status = status.unwrap_or(http::StatusCode::INTERNAL_SERVER_ERROR);
         let class = ["", "1xx", "2xx", "3xx", "4xx", "5xx"].get(usize::from(status.as_u16() / 100)).copied();
-        self.metrics.add_for(Metric::ResponseStatus, &[status.as_str(), class.unwrap_or("")], 1);
+        self.metrics.add_with_labels(Metric::ResponseStatus, &[status.as_str(), class.unwrap_or("")], 1);
         counted.yield_to_others().await;
         self.headers.apply(answer)
     }
@@ -231,7 +231,7 @@ impl Service {
                 return Err(error.into());
             }
         };
-        let mut anonymous = limit.is_some().then(|| self.budget.anonymous());
+        let mut anonymous = limit.is_some().then(|| self.budget.anonymous_budget());
         // A body above the listener's limit gets the same error for all callers.
         let fits_listener = size.lower() <= self.max_request_size as u64;
         let limit = limit.filter(|limit| fits_listener && limit.bytes < self.max_request_size);
@@ -241,7 +241,7 @@ impl Service {
             Err(Refusal::Core(Error::TooLarge)) => return Err(self.handler.refuse(request, refusal).await.into()),
             held => held?,
         };
-        let parsed = match Offload::is_short(held.bytes.len()) {
+        let parsed = match Offload::is_small_input(held.bytes.len()) {
             true => fields::parsed_size(&held.bytes),
             false => {
                 let (offload, bytes) = (self.offload.for_client(&request.client.address), held.bytes.clone());
@@ -250,7 +250,7 @@ impl Service {
         };
         // A short text may have many values.
         if !may_be_large && parsed > limits::PARSED_FREE {
-            anonymous = self.handler.admit(request, true).await?.map(|_| self.budget.anonymous());
+            anonymous = self.handler.admit(request, true).await?.map(|_| self.budget.anonymous_budget());
         }
         anonymous.as_ref().unwrap_or(&self.budget).reserve_parsed(&mut held, parsed).await?;
         Ok(held)
@@ -270,7 +270,7 @@ impl Service {
         let pieces = super::body::stream_body(body, &parts.headers);
         // The body contains no fields.
         let data = fields::from_pairs(head.query.clone());
-        let mut request = head.request(id.to_string(), &parts.headers, b"", client)?;
+        let mut request = head.into_request(id.to_string(), &parts.headers, b"", client)?;
         request.data = data;
         request.upload = Some(Upload::new(pieces));
         let held = Arc::new(BufferedBody::default().with_permit(place));
@@ -330,7 +330,7 @@ impl Service {
         body: &Arc<BufferedBody>,
         client: &Client,
     ) -> Result<Map<String, Value>, Refusal> {
-        if Offload::is_short(body.bytes.len()) {
+        if Offload::is_small_input(body.bytes.len()) {
             return head.parse_fields(headers, &body.bytes);
         }
         let (head, headers, body) = (head.clone(), headers.clone(), Arc::clone(body));
@@ -429,7 +429,7 @@ pub async fn run_handler(
     let served = Detached::new(async move {
         let under_way = counted.request_started();
         let outcome = handler.handle(request).await;
-        under_way.done();
+        under_way.record_duration();
         drop(held);
         outcome
     });

@@ -54,7 +54,7 @@ impl Tls {
     /// # Errors
     /// If a file is unusable; the error names it.
     pub async fn load(options: listener::Tls, http2: bool, disk: Disk, clock: Clock) -> Result<Tls, TlsError> {
-        let material = build(&options, http2, &disk, &clock).await?;
+        let material = load_server_config(&options, http2, &disk, &clock).await?;
         Ok(Tls { options, http2, disk, clock, current: RwLock::new(material) })
     }
 
@@ -63,7 +63,7 @@ impl Tls {
     /// # Errors
     /// If a file is unusable; the error names it.
     pub async fn stage(&self) -> Result<StagedTls, TlsError> {
-        build(&self.options, self.http2, &self.disk, &self.clock).await.map(StagedTls)
+        load_server_config(&self.options, self.http2, &self.disk, &self.clock).await.map(StagedTls)
     }
 
     /// Uses the new files for new connections. Sessions of the old ones cannot be resumed, because their session store
@@ -83,7 +83,12 @@ impl Tls {
     }
 }
 
-async fn build(options: &listener::Tls, http2: bool, disk: &Disk, clock: &Clock) -> Result<LoadedTls, TlsError> {
+async fn load_server_config(
+    options: &listener::Tls,
+    http2: bool,
+    disk: &Disk,
+    clock: &Clock,
+) -> Result<LoadedTls, TlsError> {
     let chain = load_certificates(disk, "tls_cert_file", &options.cert_file).await?;
     let end = chain.iter().filter_map(certificate_expiry).min();
     let key = load_private_key(disk, &options.key_file).await?;
@@ -257,7 +262,7 @@ impl ClientCertVerifier for AnyClientCert {
     }
 }
 
-async fn read(disk: &Disk, key: &'static str, path: &Path) -> Result<bytes::Bytes, TlsError> {
+async fn read_file(disk: &Disk, key: &'static str, path: &Path) -> Result<bytes::Bytes, TlsError> {
     disk.read(path).await.map_err(|error| TlsError::File { key, path: path.to_path_buf(), error })
 }
 
@@ -266,7 +271,7 @@ async fn load_certificates(
     key: &'static str,
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let bytes = read(disk, key, path).await?;
+    let bytes = read_file(disk, key, path).await?;
     let content = |reason: String| TlsError::Content { key, path: path.to_path_buf(), reason };
     let chain: Vec<_> = CertificateDer::pem_slice_iter(&bytes)
         .collect::<Result<_, _>>()
@@ -278,7 +283,7 @@ async fn load_certificates(
 }
 
 async fn load_private_key(disk: &Disk, path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let bytes = read(disk, "tls_key_file", path).await?;
+    let bytes = read_file(disk, "tls_key_file", path).await?;
     PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| TlsError::Content {
         key: "tls_key_file",
         path: path.to_path_buf(),

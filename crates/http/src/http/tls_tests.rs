@@ -4,14 +4,14 @@ use super::*;
 use crate::http::self_signed;
 use crate::runtime::{Entropy, Runtime};
 
-struct Files {
+struct TlsFiles {
     directory: tempfile::TempDir,
     runtime: Runtime,
 }
 
-impl Files {
-    fn new() -> Files {
-        Files { directory: tempfile::tempdir().unwrap(), runtime: Runtime::real() }
+impl TlsFiles {
+    fn new() -> TlsFiles {
+        TlsFiles { directory: tempfile::tempdir().unwrap(), runtime: Runtime::real() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -22,7 +22,7 @@ impl Files {
         self.runtime.disk.replace(&self.path(name), text.to_string().into()).await.unwrap();
     }
 
-    async fn write_pair(&self, seed: u64) -> self_signed::SelfSignedCerts {
+    async fn write_cert_and_key(&self, seed: u64) -> self_signed::SelfSignedCerts {
         let made = self_signed::self_signed(&Entropy::seeded_u64(seed), &["localhost".to_string()]).unwrap();
         self.write("cert.pem", &made.cert).await;
         self.write("key.pem", &made.key).await;
@@ -39,31 +39,31 @@ impl Files {
         loaded.map_err(|error| error.to_string())
     }
 
-    async fn error(&self, options: listener::Tls) -> String {
+    async fn load_error(&self, options: listener::Tls) -> String {
         self.load(options).await.err().expect("an error")
     }
 }
 
 #[tokio::test]
 async fn errors_name_the_file_or_the_key() {
-    let files = Files::new();
-    assert!(files.error(files.options()).await.starts_with("tls_cert_file /"));
-    files.write_pair(1).await;
+    let files = TlsFiles::new();
+    assert!(files.load_error(files.options()).await.starts_with("tls_cert_file /"));
+    files.write_cert_and_key(1).await;
     assert!(files.load(files.options()).await.is_ok());
 
     files.write("cert.pem", "nothing").await;
-    assert!(files.error(files.options()).await.contains("cert.pem: it contains no certificate"));
-    files.write_pair(1).await;
+    assert!(files.load_error(files.options()).await.contains("cert.pem: it contains no certificate"));
+    files.write_cert_and_key(1).await;
     files.write("key.pem", "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n").await;
-    assert!(files.error(files.options()).await.contains("key.pem: the private key is encrypted"));
+    assert!(files.load_error(files.options()).await.contains("key.pem: the private key is encrypted"));
     let other = self_signed::self_signed(&Entropy::seeded_u64(2), &["localhost".to_string()]).unwrap();
     files.write("key.pem", &other.key).await;
-    let error = files.error(files.options()).await;
+    let error = files.load_error(files.options()).await;
     assert!(error.starts_with("tls_key_file") && error.contains("key.pem"), "{error}");
 
-    files.write_pair(1).await;
+    files.write_cert_and_key(1).await;
     let require = |name: &str| listener::Tls { client_auth: ClientAuth::Required(files.path(name)), ..files.options() };
-    assert!(files.error(require("none.pem")).await.starts_with("tls_client_ca_file /"));
+    assert!(files.load_error(require("none.pem")).await.starts_with("tls_client_ca_file /"));
     assert!(files.load(require("ca.pem")).await.is_ok());
 }
 
@@ -91,18 +91,18 @@ async fn only_the_configured_versions_and_suites_are_used() {
 
 #[tokio::test]
 async fn a_reload_is_all_or_nothing() {
-    let files = Files::new();
-    files.write_pair(1).await;
+    let files = TlsFiles::new();
+    files.write_cert_and_key(1).await;
     let options = listener::Tls { client_auth: ClientAuth::Optional(Some(files.path("ca.pem"))), ..files.options() };
     let tls = files.load(options).await.unwrap();
     let first = tls.current();
     assert_eq!(tls.expires_at(), Some(4_733_510_400), "2120-01-01");
     // The new pair is valid, but the client CA is not, so nothing changes.
-    files.write_pair(2).await;
+    files.write_cert_and_key(2).await;
     files.write("ca.pem", "nothing").await;
     assert!(tls.stage().await.is_err());
     assert!(Arc::ptr_eq(&first, &tls.current()));
-    files.write_pair(2).await;
+    files.write_cert_and_key(2).await;
     let staged = tls.stage().await.unwrap();
     assert!(Arc::ptr_eq(&first, &tls.current()));
     tls.activate(staged);

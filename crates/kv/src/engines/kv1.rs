@@ -105,9 +105,9 @@ pub(super) const fn object_operations(
 ) -> [OperationHandler<Serve>; 4] {
     [
         read("Returns the object.", show).any_node(),
-        update("Stores the request body as the object.", write).creates_unless(exists),
+        update("Stores the request body as the object.", write).with_exists_check(exists),
         delete("Deletes the object.", forget),
-        list("Lists objects and folders.", names).answers(&[fields::KEYS]).any_node(),
+        list("Lists objects and folders.", names).with_response_fields(&[fields::KEYS]).any_node(),
     ]
 }
 

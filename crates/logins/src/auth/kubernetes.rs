@@ -121,14 +121,14 @@ static ENDPOINTS: &[Endpoint] = &[
             Field::new("role", FieldKind::Text, "The name of the role.").required(),
             Field::new("jwt", FieldKind::Text, "The token of the pod's service account.").required().secret(),
         ],
-        verbs: &[update("Returns a token.", serve!(log_in)).open()],
+        verbs: &[update("Returns a token.", serve!(log_in)).without_authentication()],
     },
     Endpoint {
         path: "config",
         about: "The Kubernetes cluster whose pods log in.",
         fields: CONFIG_FIELDS,
         verbs: &[
-            read("Returns the configuration.", serve!(read_config)).answers(CONFIG_SHOWN),
+            read("Returns the configuration.", serve!(read_config)).with_response_fields(CONFIG_SHOWN),
             update("Replaces the configuration.", serve!(write_config)),
         ],
     },
@@ -201,7 +201,7 @@ impl Backend for Kubernetes {
     ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(async move {
             let role: Role = roles::load_for_renewal(call.txn, remembered, "role").await?;
-            Ok(role.token.renewal())
+            Ok(role.token.renewal_limits())
         })
     }
 }
@@ -315,7 +315,7 @@ fn apply_role_fields(role: &mut Role, request: &Request) -> Result<()> {
             return Err(Error::invalid(format!("can not mix \"*\" with values in {field:?}")));
         }
     }
-    role.token.take_by_either_name(request, &OLDER)
+    role.token.apply_fields_with_legacy_names(request, &OLDER)
 }
 
 async fn log_in(call: Call<'_>) -> Result<Effect> {

@@ -48,15 +48,17 @@ pub(super) const fn list_endpoint<R: Role>(path: &'static str) -> Endpoint {
         path,
         about: "All roles.",
         fields: &[fields::AFTER, fields::LIMIT],
-        verbs: const { &[endpoint::list("Lists the names of the roles.", serve!(list::<R>)).answers(&[fields::KEYS])] },
+        verbs: const {
+            &[endpoint::list("Lists the names of the roles.", serve!(list::<R>)).with_response_fields(&[fields::KEYS])]
+        },
     }
 }
 
 /// The operations of the endpoint of one role; a read returns the fields in `shown`.
 pub(super) const fn role_operations<R: Role>(shown: &'static [Field]) -> [OperationHandler<Serve>; 3] {
     [
-        endpoint::read("Returns the role.", serve!(read::<R>, 0)).answers(shown),
-        update("Creates a role, or changes the given fields.", serve!(write::<R>, 0)).creates_unless(exists::<R>),
+        endpoint::read("Returns the role.", serve!(read::<R>, 0)).with_response_fields(shown),
+        update("Creates a role, or changes the given fields.", serve!(write::<R>, 0)).with_exists_check(exists::<R>),
         endpoint::delete("Deletes the role. Tokens of earlier logins stay valid.", serve!(delete::<R>, 0)),
     ]
 }
@@ -85,7 +87,7 @@ pub(super) async fn delete<R: Role>(call: Call<'_>, name: &str) -> Result<Respon
 pub(super) fn role_to_json<R: Role>(mut role: R) -> Map<String, Value> {
     let mut data = Map::new();
     role.add_to_json(&mut data);
-    role.token_params().show(&mut data);
+    role.token_params().add_to_json(&mut data);
     data
 }
 

@@ -30,7 +30,9 @@ static ENDPOINTS: &[Endpoint] = &[
         path: "users",
         about: "All users.",
         fields: &[fields::AFTER, fields::LIMIT],
-        verbs: &[list("Lists the names of the users.", serve!(roles::list::<User>)).answers(&[fields::KEYS])],
+        verbs: &[
+            list("Lists the names of the users.", serve!(roles::list::<User>)).with_response_fields(&[fields::KEYS])
+        ],
     },
     Endpoint {
         path: "users/{username}",
@@ -49,9 +51,10 @@ static ENDPOINTS: &[Endpoint] = &[
             &OLDER_FIELDS
         ],
         verbs: &[
-            read("Returns the user without the password.", serve!(roles::read::<User>, 0)).answers(&FIELDS),
+            read("Returns the user without the password.", serve!(roles::read::<User>, 0))
+                .with_response_fields(&FIELDS),
             update("Creates a user, or changes the given fields.", serve!(roles::write::<User>, 0))
-                .creates_unless(roles::exists::<User>),
+                .with_exists_check(roles::exists::<User>),
             delete("Deletes the user. The user's tokens stay valid.", serve!(roles::delete::<User>, 0)),
         ],
     },
@@ -79,7 +82,7 @@ static ENDPOINTS: &[Endpoint] = &[
         path: "login/{username}",
         about: "Logs a user in.",
         fields: &[NAME, PASSWORD.required()],
-        verbs: &[update("Returns a token.", serve!(log_in, 0)).open()],
+        verbs: &[update("Returns a token.", serve!(log_in, 0)).without_authentication()],
     },
 ];
 
@@ -111,7 +114,7 @@ impl Backend for Userpass {
             let user: Option<User> = roles::get(call.txn, name).await?;
             // The tokens of a deleted user stay valid until they end, but are not renewed.
             let user = user.ok_or_else(|| Error::invalid("the user of this token does not exist any more"))?;
-            Ok(user.token.renewal())
+            Ok(user.token.renewal_limits())
         })
     }
 }
@@ -146,7 +149,7 @@ impl Role for User {
             (None, None) if is_new => return Err(missing_password_error()),
             (None, None) => {}
         }
-        user.token.take_by_either_name(request, &OLDER)?;
+        user.token.apply_fields_with_legacy_names(request, &OLDER)?;
         roles::put(call.txn, name, &user);
         Ok(Response::empty().into())
     }
@@ -164,7 +167,8 @@ async fn change_password(call: Call<'_>, name: &str) -> Result<Response> {
 async fn change_policies(call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
     let mut user = require_user(call.txn, &name).await?;
-    user.token.take_by_either_name(&call.request.with_only_fields(&["token_policies", "policies"]), &OLDER)?;
+    user.token
+        .apply_fields_with_legacy_names(&call.request.with_only_fields(&["token_policies", "policies"]), &OLDER)?;
     roles::put(call.txn, &name, &user);
     Ok(Response::empty())
 }
@@ -283,14 +287,14 @@ mod tests {
         assert_eq!(mount.update("users/new", json!({})).unwrap_err(), Error::invalid("missing password"));
     }
 
-    fn hash_with(costs: &str) -> String {
+    fn hash_with_costs(costs: &str) -> String {
         format!("$argon2id$v=19${costs}$c2FsdHNhbHQ${}", "A".repeat(43))
     }
 
     #[test]
     fn costly_hashes_are_refused() {
         let mut mount = TestMount::new(Userpass);
-        let mut write = |costs| mount.update("users/me", json!({ "password_hash": hash_with(costs) }));
+        let mut write = |costs| mount.update("users/me", json!({ "password_hash": hash_with_costs(costs) }));
         for costs in ["m=65536,t=3,p=4", "m=102400,t=2,p=8", "m=7168,t=5,p=1"] {
             assert!(write(costs).is_ok(), "{costs}");
         }
@@ -302,10 +306,10 @@ mod tests {
     #[test]
     fn a_stored_costly_hash_is_not_computed() {
         let mut mount = TestMount::new(Userpass);
-        let user = User { password_hash: hash_with("m=4294967295,t=1,p=1"), ..User::default() };
+        let user = User { password_hash: hash_with_costs("m=4294967295,t=1,p=1"), ..User::default() };
         mount.store("users/me", &crate::backend::json::encode(&user));
         let refused = mount.login("login/me", json!({"password": "any"})).map(|login| login.display_name);
         assert_eq!(refused, Err(Error::invalid("invalid username or password")));
-        assert!(is_within_cost_limits(&hash_with("m=262144,t=3,p=1"), STORED_HASH_FACTOR));
+        assert!(is_within_cost_limits(&hash_with_costs("m=262144,t=3,p=1"), STORED_HASH_FACTOR));
     }
 }

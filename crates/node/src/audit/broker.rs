@@ -131,7 +131,7 @@ impl Broker {
         let began = self.runtime.clock.boot();
         let (vote, accepted) = WriteAck::new();
         let mut logged = LoggedRequest { common_fields: Vec::with_capacity(devices.len()) };
-        self.runtime.offload.in_place(is_slow_to_hash(&event.request.data), || {
+        self.runtime.offload.run_on_this_thread(is_slow_to_hash(&event.request.data), || {
             for device in select_devices(&devices, event) {
                 let common = entry::format_common_fields(event, &device.redactor);
                 device.enqueue(entry::request_line(event, &common, &device.redactor), Some(&vote));
@@ -166,8 +166,10 @@ impl Broker {
         let (vote, accepted) = WriteAck::new();
         let answer = outcome.ok();
         let is_long = answer.and_then(|answer| answer.data.as_ref()).is_some_and(is_slow_to_hash)
-            || answer.and_then(|answer| answer.raw.as_ref()).is_some_and(|raw| !Offload::is_short(raw.body.len()));
-        self.runtime.offload.in_place(is_long, || {
+            || answer
+                .and_then(|answer| answer.raw.as_ref())
+                .is_some_and(|raw| !Offload::is_small_input(raw.body.len()));
+        self.runtime.offload.run_on_this_thread(is_long, || {
             for device in select_devices(&devices, event) {
                 let shown = logged.common_fields.iter().find(|(number, _)| *number == device.number);
                 let line = match shown {

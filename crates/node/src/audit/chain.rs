@@ -34,7 +34,7 @@ fn hash_line(before: &ChainHash, line: &[u8]) -> ChainHash {
 }
 
 /// Appends a line, which must end in `}` and a line break, and adds its link. Returns the link.
-pub(super) fn append(out: &mut Vec<u8>, before: &ChainHash, line: &[u8]) -> ChainHash {
+pub(super) fn append_linked_line(out: &mut Vec<u8>, before: &ChainHash, line: &[u8]) -> ChainHash {
     let body = line.strip_suffix(b"}\n").unwrap_or(line);
     let link = hash_line(before, body);
     out.extend_from_slice(body);
@@ -104,8 +104,8 @@ mod tests {
     #[test]
     fn a_changed_line_breaks_the_chain() {
         let mut log = Vec::new();
-        let first = append(&mut log, &START, b"{\"a\":1}\n");
-        let second = append(&mut log, &first, b"{\"b\":2}\n");
+        let first = append_linked_line(&mut log, &START, b"{\"a\":1}\n");
+        let second = append_linked_line(&mut log, &first, b"{\"b\":2}\n");
         let lines: Vec<_> = log.split_inclusive(|byte| *byte == b'\n').collect();
         assert!(
             continues_chain(&START, lines[0])

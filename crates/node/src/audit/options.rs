@@ -154,13 +154,13 @@ struct OptionReader<'a> {
 }
 
 impl OptionReader<'_> {
-    fn untrimmed(&self, name: &str) -> Option<&str> {
+    fn untrimmed_value(&self, name: &str) -> Option<&str> {
         self.read_names.borrow_mut().insert(name.to_string());
         self.options.get(name).map(String::as_str)
     }
 
     fn text(&self, name: &str) -> Option<&str> {
-        self.untrimmed(name).map(str::trim).filter(|text| !text.is_empty())
+        self.untrimmed_value(name).map(str::trim).filter(|text| !text.is_empty())
     }
 
     /// Returns the names of options that were never read.
@@ -185,7 +185,7 @@ impl OptionReader<'_> {
         self.text(name).map(number).transpose()
     }
 
-    fn required(&self, name: &str) -> Result<&str, String> {
+    fn required_value(&self, name: &str) -> Result<&str, String> {
         self.text(name).ok_or_else(|| format!("{name} is required"))
     }
 }
@@ -222,7 +222,7 @@ impl Options {
             "socket" => parse_socket_target(&given, origin)?,
             other => return Err(format!("unknown backend type: {other:?}")),
         };
-        let prefix = given.untrimmed("prefix").unwrap_or_default().to_string();
+        let prefix = given.untrimmed_value("prefix").unwrap_or_default().to_string();
         if !prefix.is_empty() && matches!(origin, DefinitionSource::Api(confines) if !confines.prefix) {
             return Err("prefix: only the configuration can set it (allow_audit_log_prefixing)".into());
         }
@@ -359,7 +359,7 @@ fn parse_tls_target(given: &OptionReader<'_>, origin: DefinitionSource<'_>) -> R
 }
 
 fn parse_socket_target(given: &OptionReader<'_>, origin: DefinitionSource<'_>) -> Result<Target, String> {
-    let address = given.required("address")?.to_string();
+    let address = given.required_value("address")?.to_string();
     let has_port = || match address.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => Ok(()),
         _ => Err(format!("address: expected HOST:PORT, not {address:?}")),

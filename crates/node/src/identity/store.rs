@@ -42,7 +42,7 @@ fn hashed_alias_key(txn: &BarrierTxn, accessor: &str, name: &str) -> Option<Byte
     Some(schema::key(Kind::EntityAlias, &[b"#".as_slice(), &hash].concat()))
 }
 
-fn writes_hashes(txn: &BarrierTxn) -> bool {
+fn uses_hashed_alias_keys(txn: &BarrierTxn) -> bool {
     txn.name_hashing().is_some_and(|hashing| hashing.cluster_version >= HASHES_SINCE)
 }
 
@@ -50,7 +50,8 @@ fn writes_hashes(txn: &BarrierTxn) -> bool {
 /// [`hash_alias_keys`]: it may belong to another alias, whose name differs only in case.
 fn alias_key_to_write(txn: &BarrierTxn, kind: Kind, alias: &Alias) -> Bytes {
     let (accessor, name) = (&alias.mount_accessor, &alias.name);
-    let hashed = hashed_alias_key(txn, accessor, name).filter(|_| kind == Kind::EntityAlias && writes_hashes(txn));
+    let hashed =
+        hashed_alias_key(txn, accessor, name).filter(|_| kind == Kind::EntityAlias && uses_hashed_alias_keys(txn));
     hashed.unwrap_or_else(|| alias_key(kind, accessor, name))
 }
 
@@ -106,7 +107,7 @@ pub async fn entity_by_alias(txn: &mut BarrierTxn, accessor: &str, name: &str) -
         return read_via_index(txn, plain, entity_key).await;
     };
     // Both keys are read in every version, because the version may rise during this transaction. Either may be outdated.
-    let is_exact = writes_hashes(txn);
+    let is_exact = uses_hashed_alias_keys(txn);
     let is_same = |alias: &Alias| match is_exact {
         true => alias.name == name,
         false => alias::normalize_alias_name(accessor, &alias.name) == alias::normalize_alias_name(accessor, name),
@@ -123,7 +124,7 @@ pub async fn entity_by_alias(txn: &mut BarrierTxn, accessor: &str, name: &str) -
 /// Replaces at most `page` plain index keys of aliases by hashed ones, if the cluster's version allows that. Returns
 /// whether there were any.
 pub async fn hash_alias_keys(txn: &mut BarrierTxn, page: usize) -> Result<bool, BarrierError> {
-    if !writes_hashes(txn) {
+    if !uses_hashed_alias_keys(txn) {
         return Ok(false);
     }
     for kind in alias::HASHED {

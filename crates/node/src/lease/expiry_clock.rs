@@ -24,7 +24,7 @@ struct ClockReading {
     wall: UnixTime,
     boot: Duration,
     /// Boot time at which the current jump was first seen.
-    leapt: Option<Duration>,
+    jumped: Option<Duration>,
 }
 
 impl ExpiryClock {
@@ -35,11 +35,11 @@ impl ExpiryClock {
 
     fn time_from_readings(&self, wall: UnixTime, boot: Duration) -> UnixTime {
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = seen.unwrap_or(ClockReading { wall, boot, leapt: None });
+        let before = seen.unwrap_or(ClockReading { wall, boot, jumped: None });
         let expected = before.wall.plus(boot.saturating_sub(before.boot));
         let off = wall.since(expected).max(expected.since(wall));
         if off > LEAP && !crate::runtime::failpoint::mutant("clock-believed-at-once") {
-            let leapt = before.leapt.unwrap_or_else(|| {
+            let leapt = before.jumped.unwrap_or_else(|| {
                 tracing::warn!(
                     seconds = off.as_secs(),
                     "the system clock jumped; if it stays there for five minutes, leases and tokens expire by the new time"
@@ -47,11 +47,11 @@ impl ExpiryClock {
                 boot
             });
             if boot.saturating_sub(leapt) < PROBATION {
-                *seen = Some(ClockReading { leapt: Some(leapt), ..before });
+                *seen = Some(ClockReading { jumped: Some(leapt), ..before });
                 return expected;
             }
         }
-        *seen = Some(ClockReading { wall, boot, leapt: None });
+        *seen = Some(ClockReading { wall, boot, jumped: None });
         wall
     }
 }

@@ -7,7 +7,7 @@ use crate::records::codec;
 
 /// Creates a lease. The caller has checked that the token is valid, and has the token in the read set.
 pub fn create(txn: &mut BarrierTxn, id: &str, lease: &Lease) {
-    txn.raw_txn().need_version(CLUSTER_VERSION);
+    txn.raw_txn().require_cluster_version(CLUSTER_VERSION);
     txn.put_record(keys::record_key(id), lease);
     txn.put(keys::schedule_key(lease, id), b"");
     if let Some(token) = &lease.token {

@@ -21,7 +21,7 @@ use crate::token::ttl::TtlBounds;
 pub struct EngineMemory {
     caches: Mutex<BTreeMap<MountId, Arc<MountCache>>>,
     /// Time of each mount's last periodic work (boot time).
-    ticked: Mutex<BTreeMap<MountId, Duration>>,
+    last_ticks: Mutex<BTreeMap<MountId, Duration>>,
 }
 
 impl EngineMemory {
@@ -32,13 +32,13 @@ impl EngineMemory {
 
     /// Returns whether the periodic work of a mount is due.
     pub fn is_tick_due(&self, mount: &MountId, every: Duration, now: Duration) -> bool {
-        let ticked = self.ticked.lock().unwrap_or_else(PoisonError::into_inner);
+        let ticked = self.last_ticks.lock().unwrap_or_else(PoisonError::into_inner);
         ticked.get(mount).is_none_or(|last| now.saturating_sub(*last) >= every)
     }
 
     /// Records that the periodic work of a mount was done.
     pub fn record_tick(&self, mount: MountId, now: Duration) {
-        self.ticked.lock().unwrap_or_else(PoisonError::into_inner).insert(mount, now);
+        self.last_ticks.lock().unwrap_or_else(PoisonError::into_inner).insert(mount, now);
     }
 }
 

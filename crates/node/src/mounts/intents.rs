@@ -122,7 +122,7 @@ impl Drop for IntentGuard<'_> {
     }
 }
 
-pub(crate) async fn read(txn: &mut BarrierTxn, key: &Bytes) -> Result<Option<StoredIntent>> {
+pub(crate) async fn read_intent(txn: &mut BarrierTxn, key: &Bytes) -> Result<Option<StoredIntent>> {
     let stored = txn.get(key).await?;
     Ok(stored.map(|stored| codec::decode(key, &stored)).transpose()?)
 }
@@ -166,7 +166,7 @@ impl Mounts {
             None => self.state.begin(unsealed),
         };
         let mut txn = begin();
-        let Some(stored) = read(&mut txn, key).await? else { return Ok(()) };
+        let Some(stored) = read_intent(&mut txn, key).await? else { return Ok(()) };
         // The first step prevents that another request commits the result.
         if !stored.given_up {
             txn.put_record(key.clone(), &StoredIntent { given_up: true, ..stored.clone() });
@@ -174,7 +174,7 @@ impl Mounts {
         }
         hold_point("intent-given-up").await;
         let mut txn = begin();
-        if mark_if("intent-undone-twice", read(&mut txn, key).await?.is_none()) {
+        if mark_if("intent-undone-twice", read_intent(&mut txn, key).await?.is_none()) {
             return Ok(());
         }
         let intent: Value =
@@ -251,7 +251,7 @@ mod tests {
     #[tokio::test]
     async fn an_undone_intent_is_kept_only_while_its_work_may_take_effect() {
         let (runtime, raft) = testing::single_node().await;
-        let (unsealed, clock) = (testing::unsealed(&runtime), &runtime.clock);
+        let (unsealed, clock) = (testing::new_unsealed_keys(&runtime), &runtime.clock);
         let state = SharedState::new(runtime.clone(), raft.clone(), Metrics::new(clock.clone()));
         let (day, longest) = (Duration::from_secs(24 * 3600), limits::OUTSIDE + limits::OUTSIDE_LATE);
         let mounts = Mounts::new(runtime.clone(), state.clone(), TtlBounds { default: day, max: day });
@@ -263,7 +263,7 @@ mod tests {
             txn.put_record(key.clone(), &intent);
             state.commit(txn).await.unwrap();
             mounts.undo_intent(&unsealed, None, &key, false).await.unwrap();
-            let stored = read(&mut state.begin(&unsealed), &key).await.unwrap();
+            let stored = read_intent(&mut state.begin(&unsealed), &key).await.unwrap();
             assert_eq!(stored.is_some(), wait.is_some(), "{late:?}");
             if let Some(wait) = wait {
                 let is_due = |now| !mounts.intents.due_by_mount(&BTreeSet::from([key.clone()]), now).is_empty();

@@ -78,18 +78,18 @@ impl MountTxn for MountView<'_> {
     ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>>> {
         let (folder, from) = (self.key(folder), self.key(&format!("{folder}{after}\0")));
         Box::pin(async move {
-            let records = self.txn.peek(&from, &schema::prefix_end(&folder), limit).await?;
+            let records = self.txn.scan_untracked(&from, &schema::prefix_end(&folder), limit).await?;
             let name = |key: &[u8]| String::from_utf8_lossy(&key[folder.len()..]).into_owned();
             Ok(records.into_iter().map(|(key, value)| (name(&key), value)).collect())
         })
     }
 
     fn put_ahead(&mut self, key: &str, value: &[u8]) {
-        self.txn.put_ahead(self.key(key), value);
+        self.txn.put_in_prior_commit(self.key(key), value);
     }
 
     fn need_version(&mut self, version: u32) {
-        self.txn.raw_txn().need_version(version);
+        self.txn.raw_txn().require_cluster_version(version);
     }
 }
 
@@ -244,13 +244,13 @@ mod tests {
         view(&mut txn).get("a").await.unwrap();
         view(&mut txn).put_ahead("part/1", b"1");
         view(&mut txn).put_ahead("part/2", b"2");
-        assert_eq!(node.apply(txn.take_batch_ahead().unwrap()).await, DONE);
+        assert_eq!(node.apply(txn.take_prior_batch().unwrap()).await, DONE);
         let mut other = node.txn();
         assert_eq!(view(&mut other).list("part/", "", 9).await.unwrap().len(), 1);
         view(&mut other).put("a", b"1");
         assert_eq!(node.commit(other).await, DONE);
-        assert!(matches!(node.apply(txn.take_batch_ahead().unwrap()).await, Outcome::Conflict { .. }));
-        assert!(txn.take_batch_ahead().is_none());
+        assert!(matches!(node.apply(txn.take_prior_batch().unwrap()).await, Outcome::Conflict { .. }));
+        assert!(txn.take_prior_batch().is_none());
     }
 
     #[tokio::test]

@@ -13,7 +13,7 @@ use crate::logical::{Error, Request, Response, Result};
 use crate::node::Node;
 use crate::node::autopilot::{autopilot_config, is_stable};
 use crate::node::non_voters::should_become_voter;
-use crate::node::seal::bare_response;
+use crate::node::seal::response_without_envelope;
 use crate::raft::MemberStatus;
 use crate::raft::command::CommandBody;
 use crate::raft::grant::PublicKey;
@@ -121,7 +121,7 @@ fn check_challenge_response(node: &Node, secrets: &Secrets, answer: &ChallengeRe
         connected: &|id| {
             // This node is available, although it has no connection to itself.
             if id == node.raft.identity().incarnation() {
-                return Some(transport.advertised());
+                return Some(transport.advertised_address());
             }
             let peer = peers.iter().find(|peer| peer.incarnation == id && peer.connected)?;
             Some(peer.address.clone().unwrap_or_default())
@@ -188,13 +188,13 @@ pub async fn promote_learners(node: &Node, unsealed: &UnsealedKeys) -> Result<bo
 /// Serves `sys/storage/raft/bootstrap/challenge`.
 pub async fn serve_bootstrap_challenge(node: &Node) -> Result<Response> {
     let challenge = create_challenge(node).await?;
-    Ok(bare_response(serde_json::to_value(challenge).map_err(|error| Error::Internal(error.to_string()))?))
+    Ok(response_without_envelope(serde_json::to_value(challenge).map_err(|error| Error::Internal(error.to_string()))?))
 }
 
 /// Serves `sys/storage/raft/bootstrap/answer`.
 pub async fn serve_bootstrap_answer(node: &Node, request: &Request) -> Result<Response> {
     let granted = admit_learner(node, &parse_body(request)?).await?;
-    Ok(bare_response(serde_json::to_value(granted).map_err(|error| Error::Internal(error.to_string()))?))
+    Ok(response_without_envelope(serde_json::to_value(granted).map_err(|error| Error::Internal(error.to_string()))?))
 }
 
 pub(crate) fn parse_body<T: DeserializeOwned>(request: &Request) -> Result<T> {

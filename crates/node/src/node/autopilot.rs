@@ -97,7 +97,7 @@ pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Ve
     let (own, now, boot) = (node.raft.identity().incarnation(), node.runtime.clock.now(), node.runtime.clock.boot());
     let peers = node.raft.transport().peers();
     let members = node.raft.members();
-    let mut watched = node.members.watch.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut watched = node.members.health_history.0.lock().unwrap_or_else(PoisonError::into_inner);
     let term = active_in.unwrap_or(0);
     if watched.term != term {
         *watched = TermObservations { term, began: boot, reconciled: Duration::ZERO, members: BTreeMap::new() };
@@ -144,7 +144,7 @@ fn unfit_reason(fitness: Fitness) -> Option<&'static str> {
 /// Returns whether a new node has followed the log for the configured time. At the beginning of a term this is not
 /// known yet, and counts as true, so that a new cluster gets all its voters soon.
 pub(crate) fn is_stable(node: &Node, config: &Config, id: Incarnation) -> bool {
-    let watched = node.members.watch.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let watched = node.members.health_history.0.lock().unwrap_or_else(PoisonError::into_inner);
     let wanted = config.server_stabilization_time;
     let now = node.runtime.clock.boot();
     if now.saturating_sub(watched.began) <= wanted + wanted / 10 {
@@ -156,7 +156,7 @@ pub(crate) fn is_stable(node: &Node, config: &Config, id: Incarnation) -> bool {
 
 fn is_time_to_reconcile(node: &Node) -> bool {
     let now = node.runtime.clock.boot();
-    let mut watched = node.members.watch.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut watched = node.members.health_history.0.lock().unwrap_or_else(PoisonError::into_inner);
     let is_time = now.saturating_sub(watched.reconciled) >= node.settings.reconcile_interval;
     if is_time {
         watched.reconciled = now;
@@ -165,7 +165,7 @@ fn is_time_to_reconcile(node: &Node) -> bool {
 }
 
 /// Background job: removes a dead member, if autopilot is configured to. Returns whether it did.
-pub async fn remove_dead(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
+pub async fn remove_dead_member(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     let config = autopilot_config(node, unsealed).await?;
     let servers = check_members(node, &config, Some(term));
     update_member_gauges(node, &servers);
@@ -218,7 +218,7 @@ pub(crate) fn update_member_gauges(node: &Node, servers: &[MemberHealth]) {
     node.metrics.set_flag(Metric::AutopilotHealthy, servers.iter().all(|server| server.healthy));
     node.metrics.set(Metric::AutopilotTolerance, failure_tolerance(servers) as f64);
     let each = servers.iter().map(|server| (vec![server.member.label.clone()], f64::from(u8::from(server.healthy))));
-    node.metrics.set_all(Metric::AutopilotNodeHealthy, each);
+    node.metrics.replace_series(Metric::AutopilotNodeHealthy, each);
 }
 
 #[cfg(test)]

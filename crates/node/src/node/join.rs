@@ -13,7 +13,7 @@ use crate::config::storage::{Pem, RetryJoin};
 use crate::logical::{Error, Request, Response, Result};
 use crate::node::Node;
 use crate::node::admit::ChallengeCipher;
-use crate::node::seal::bare_response;
+use crate::node::seal::response_without_envelope;
 use crate::raft::identity::Cluster;
 use crate::raft::join::{Challenge, ChallengeResponse, GrantReply, joiner};
 use crate::raft::transport::{MessageKind, REMOVED};
@@ -99,7 +99,7 @@ impl Node {
                 ));
             }
             tracing::info!(cluster, "ignoring a request to join: this node already belongs to a cluster");
-            return Ok(bare_response(json!({ "joined": true })));
+            return Ok(response_without_envelope(json!({ "joined": true })));
         }
         if request.text("auto_join")?.is_some_and(|given| !given.is_empty()) {
             return Err(Error::field("auto_join", "is not supported yet: name the nodes by leader_api_addr"));
@@ -137,7 +137,7 @@ impl Node {
         joining.requested.push(target);
         drop(joining);
         self.joining.wake();
-        Ok(bare_response(json!({ "joined": joined })))
+        Ok(response_without_envelope(json!({ "joined": joined })))
     }
 
     /// Returns the targets from `sys/storage/raft/join`.
@@ -181,7 +181,7 @@ impl Node {
     }
 
     /// Returns the target of the present or the last challenge.
-    pub fn challenger(&self) -> String {
+    pub fn challenge_source(&self) -> String {
         self.joining.state().challenger.clone()
     }
 
@@ -210,7 +210,7 @@ impl Node {
             incarnation: identity.incarnation(),
             public_key: identity.public_key(),
             label: identity.label(),
-            cluster_address: self.raft.transport().advertised(),
+            cluster_address: self.raft.transport().advertised_address(),
         };
         let access = ChallengeCipher(key.challenge_key(), &self.runtime.entropy);
         Some(match joiner::solve_challenge(challenge, &access, &me, challenge.granter_key) {
@@ -294,7 +294,7 @@ impl Node {
     ///
     /// # Errors
     /// If nobody answers there.
-    pub async fn join_call(
+    pub async fn send_join_message(
         &self,
         address: &str,
         kind: MessageKind,
@@ -331,5 +331,22 @@ impl Node {
 
     pub async fn shares_came(&self) {
         self.wait_for_join_input().await
+    }
+}
+
+#[doc(hidden)]
+impl Node {
+    pub fn challenger(&self) -> String {
+        self.challenge_source()
+    }
+
+    pub async fn join_call(
+        &self,
+        address: &str,
+        kind: MessageKind,
+        message: bytes::Bytes,
+        deadline: Duration,
+    ) -> Result<bytes::Bytes, String> {
+        self.send_join_message(address, kind, message, deadline).await
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Node;
 use super::admit::{admit_learner, create_challenge, promote_learners, serve_cluster_port};
-use super::autopilot::{Config, is_stable, remove_dead};
+use super::autopilot::{Config, is_stable, remove_dead_member};
 use super::non_voters::restore_non_voters;
 use super::seal::driver::run_seal_driver;
 use super::seal::init::init;
@@ -84,7 +84,7 @@ impl Cluster {
     async fn run_jobs(&self) {
         let (node, unsealed) = (&self.active, &self.unsealed);
         node.finish_removals(unsealed).await.expect("finish_removals");
-        remove_dead(node, unsealed, node.active_term().expect("the first node stays active"))
+        remove_dead_member(node, unsealed, node.active_term().expect("the first node stays active"))
             .await
             .expect("remove_dead");
         promote_learners(node, unsealed).await.expect("promote_learners");
@@ -190,7 +190,7 @@ async fn a_learner_with_the_name_of_the_active_node_is_removed() {
     let double = start(&cluster.runtime, &MemDisk::new(), "a").await;
     double.join_own_cluster(&secrets.cluster, &secrets.cluster_key).await.unwrap();
     double.raft.transport().set_members(active.raft.member_map());
-    let (address, public_key) = (double.raft.transport().advertised(), double.raft.identity().public_key());
+    let (address, public_key) = (double.raft.transport().advertised_address(), double.raft.identity().public_key());
     active.raft.add_learner(id(&double), Member { label: "a".into(), address, public_key }).await.unwrap();
 
     cluster.run_jobs_until("the learner is removed", || active.removal_index(id(&double)).is_some()).await;
@@ -302,7 +302,7 @@ async fn health_names_a_refusal_only_on_a_node_without_a_leader() {
     let stranger = start(&cluster.runtime, &MemDisk::new(), "b").await;
     let other = plain::Init { cluster_id: "other".into(), ..secrets.cluster.clone() };
     stranger.join_own_cluster(&other, &secrets.cluster_key).await.unwrap();
-    let address = |node: &Node| node.raft.transport().advertised();
+    let address = |node: &Node| node.raft.transport().advertised_address();
     for (from, to) in [(&stranger, active), (active, &stranger)] {
         assert!(!from.discover_member(&address(to)).await);
         assert_eq!(from.raft.transport().refusals().len(), 1);

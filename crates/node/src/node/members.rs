@@ -49,7 +49,7 @@ pub(crate) struct MemberTracker {
     removed: Mutex<BTreeMap<Incarnation, u64>>,
     /// Whether a snapshot has replaced the list of removed incarnations.
     removed_is_stale: AtomicBool,
-    pub(crate) watch: autopilot::HealthHistory,
+    pub(crate) health_history: autopilot::HealthHistory,
     /// Lock for removals: whether a member may be removed depends on earlier removals.
     removing: TaskLock,
 }
@@ -319,7 +319,7 @@ impl Node {
     }
 
     /// Background job: signs grants for the members with the key of a restored snapshot.
-    pub async fn sign_for_old_clusters(&self, unsealed: &UnsealedKeys) -> Result<bool> {
+    pub async fn sign_old_cluster_grants(&self, unsealed: &UnsealedKeys) -> Result<bool> {
         let members = self.raft.member_map();
         for (key, id, mut succeeded) in self.replaced_clusters().await? {
             let signing_key = unsealed.secrets.cluster_key.signing_key();
@@ -334,7 +334,7 @@ impl Node {
     }
 
     /// Reads the removed members again after a snapshot was installed.
-    pub(crate) async fn reload_removed(&self) {
+    pub(crate) async fn reload_removed_members(&self) {
         if self.members.removed_is_stale.swap(false, Ordering::SeqCst)
             && let Err(error) = self.load_cluster_state().await
         {

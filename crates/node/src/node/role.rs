@@ -36,7 +36,7 @@ pub(crate) struct Role {
     since: Mutex<Option<UnixTime>>,
     /// The leader, and its API address.
     leader_api: Mutex<Option<(Incarnation, String)>>,
-    work: Mutex<Option<AbortHandle>>,
+    jobs: Mutex<Option<AbortHandle>>,
 }
 
 impl Role {
@@ -67,14 +67,14 @@ impl Role {
 
     /// Stops the background jobs and replaces them by `next`.
     fn set_jobs(&self, next: Option<AbortHandle>) {
-        let before = std::mem::replace(&mut *self.work.lock().unwrap_or_else(PoisonError::into_inner), next);
+        let before = std::mem::replace(&mut *self.jobs.lock().unwrap_or_else(PoisonError::into_inner), next);
         if let Some(before) = before {
             before.abort();
         }
     }
 
     fn have_jobs_ended(&self) -> bool {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(AbortHandle::is_finished)
+        self.jobs.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(AbortHandle::is_finished)
     }
 }
 
@@ -87,14 +87,14 @@ impl Node {
     }
 
     async fn run_role_loop(self) {
-        let mut changes = self.raft.changes();
+        let mut changes = self.raft.watch_leadership();
         loop {
             // This call may wait, so it must come before the check of the seal. Otherwise, the node could miss a seal
             // in the meantime.
             let audits = self.hooks.can_audit().await;
-            self.raft.set_fit(self.cached_secrets().is_some(), audits);
+            self.raft.set_leader_eligibility(self.cached_secrets().is_some(), audits);
             self.refresh_leader_address().await;
-            self.reload_removed().await;
+            self.reload_removed_members().await;
             match (self.raft.leader_term(), self.cached_secrets().is_some()) {
                 (Some(term), true) if self.role.term() != term => self.activate(term).await,
                 // The jobs end if the leadership was uncertain for a moment, or if one of them panicked.
@@ -294,7 +294,7 @@ impl Node {
     pub fn is_initialized_now(&self) -> bool {
         let key = crate::records::schema::key(crate::records::schema::Kind::Init, b"");
         let seen = self.members.is_initialized()
-            || matches!(self.raft.state().get_now(&key), Some(Ok(Some(_))))
+            || matches!(self.raft.state().get_cached(&key), Some(Ok(Some(_))))
             || self.cached_secrets().is_some();
         if seen {
             self.members.set_initialized();

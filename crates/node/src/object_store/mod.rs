@@ -47,7 +47,7 @@ pub struct StoreError {
     /// Description, which never contains credentials.
     pub text: String,
     /// Whether the error is temporary.
-    passes: bool,
+    is_transient: bool,
 }
 
 /// A page of object names with their sizes, and the position of the next page.
@@ -211,11 +211,11 @@ impl Store {
         let mut pause = PAUSE;
         for _ in 1..ATTEMPTS {
             match work().await {
-                Err(error) if error.passes => tracing::debug!(%error, "an object store request failed, retrying"),
+                Err(error) if error.is_transient => tracing::debug!(%error, "an object store request failed, retrying"),
                 done => return done,
             }
             // Add a random time, so that not all clients retry at the same moment.
-            let more = self.runtime.entropy.below(u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
+            let more = self.runtime.entropy.random_below(u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
             tokio::time::sleep(pause + Duration::from_millis(more)).await;
             pause *= 2;
         }
@@ -241,11 +241,11 @@ async fn read_exact(file: &File, offset: u64, len: u64) -> Result<Bytes, StoreEr
 impl StoreError {
     /// Returns whether the same request may succeed later, without a change of the settings.
     pub fn is_transient(&self) -> bool {
-        self.passes
+        self.is_transient
     }
 
     fn permanent(text: impl Into<String>) -> StoreError {
-        StoreError { text: text.into(), passes: false }
+        StoreError { text: text.into(), is_transient: false }
     }
 
     /// Returns the error of a store's response. All stores send XML with a code and a message.
@@ -264,19 +264,19 @@ impl StoreError {
         if let Some(region) = answer.headers.get("x-amz-bucket-region").and_then(|region| region.to_str().ok()) {
             text += &format!(" (the bucket is in region {region:?})");
         }
-        StoreError { text, passes: is_late || matches!(answer.status.as_u16(), 408 | 429 | 500..) }
+        StoreError { text, is_transient: is_late || matches!(answer.status.as_u16(), 408 | 429 | 500..) }
     }
 }
 
 impl From<TransportError> for StoreError {
     fn from(broken: TransportError) -> StoreError {
-        StoreError { text: broken.reason, passes: true }
+        StoreError { text: broken.reason, is_transient: true }
     }
 }
 
 impl From<KmsError> for StoreError {
     fn from(error: KmsError) -> StoreError {
-        StoreError { passes: error.remedy == crate::seal::kms::RetryClass::Wait, text: error.text }
+        StoreError { is_transient: error.remedy == crate::seal::kms::RetryClass::Wait, text: error.text }
     }
 }
 

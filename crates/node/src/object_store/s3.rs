@@ -169,7 +169,7 @@ impl S3Client {
         let answer = self.send(&doing, Method::POST, name, parameters, body.into(), &[]).await?;
         // S3 sends the status before the result is known, so check the body for an error.
         match String::from_utf8_lossy(&answer.body).contains("<Error>") {
-            true => Err(StoreError { passes: true, ..StoreError::from_response(&doing, &answer) }),
+            true => Err(StoreError { is_transient: true, ..StoreError::from_response(&doing, &answer) }),
             false => Ok(()),
         }
     }
@@ -219,7 +219,8 @@ impl S3Client {
             }
             Err(refused) => refused,
         };
-        let Some(other) = self.other_base.as_ref().filter(|_| !refused.passes && self.accepted.get().is_none()) else {
+        let Some(other) = self.other_base.as_ref().filter(|_| !refused.is_transient && self.accepted.get().is_none())
+        else {
             return Err(refused);
         };
         // Only a list is tried there. A store that ignores the host name would take the first folder of an object's name
@@ -230,7 +231,7 @@ impl S3Client {
                 self.accepted.get_or_init(|| other.clone());
                 self.send_signed(doing, request(other), body.clone()).await?
             }
-            Ok(Err(also)) => Err(StoreError { text: format!("{refused}; {also}"), passes: also.passes }),
+            Ok(Err(also)) => Err(StoreError { text: format!("{refused}; {also}"), is_transient: also.is_transient }),
             Ok(Ok(_)) | Err(_) => Err(refused),
         }
     }
@@ -258,7 +259,7 @@ impl S3Client {
             Credentials::Google { tokens, account } => {
                 let token = match account {
                     Some(account) => tokens.service_account_token(account)?,
-                    None => tokens.get().await?,
+                    None => tokens.access_token().await?,
                 };
                 if is_upload {
                     let sum = offload.compute(body.len(), move || crc32c::crc32c(&body)).await;

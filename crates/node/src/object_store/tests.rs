@@ -80,7 +80,7 @@ fn s3_store(access: S3Access) -> Options {
 }
 
 /// Lists a store. Returns its bearer token, which is the address of the service that issued it.
-async fn token_for(options: Options, variables: &[(&str, &str)]) -> String {
+async fn bearer_token_for(options: Options, variables: &[(&str, &str)]) -> String {
     let web =
         FakeWebServer::new(|asked| make_response(200, json!({ "access_token": asked.authority, "expires_in": 3600 })));
     let machine = [("GCE_METADATA_HOST", "127.0.0.1:1"), ("AZURE_POD_IDENTITY_AUTHORITY_HOST", "http://127.0.0.1:1")];
@@ -105,7 +105,7 @@ async fn azure_takes_the_secret_of_the_environment_unless_the_identity_is_manage
             environment: None,
             access: AzureAccess::Tokens { client_id: None, takes_secret },
         };
-        assert_eq!(token_for(Options::Azure(options), &variables).await, token);
+        assert_eq!(bearer_token_for(Options::Azure(options), &variables).await, token);
     }
 }
 
@@ -119,10 +119,10 @@ async fn google_takes_the_file_that_the_environment_names() {
     disk.replace(&token, "t".into()).await.unwrap();
     for name in ["GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_CREDENTIALS"] {
         let variables = [(name, file.to_str().unwrap())];
-        assert_eq!(token_for(s3_store(S3Access::Google(None)), &variables).await, "Bearer login.test:80");
+        assert_eq!(bearer_token_for(s3_store(S3Access::Google(None)), &variables).await, "Bearer login.test:80");
     }
     let content = account.to_string();
     let variables = [("GOOGLE_CREDENTIALS", content.as_str())];
-    assert_eq!(token_for(s3_store(S3Access::Google(None)), &variables).await, "Bearer login.test:80");
-    assert_eq!(token_for(s3_store(S3Access::Google(None)), &[]).await, "Bearer 127.0.0.1:1");
+    assert_eq!(bearer_token_for(s3_store(S3Access::Google(None)), &variables).await, "Bearer login.test:80");
+    assert_eq!(bearer_token_for(s3_store(S3Access::Google(None)), &[]).await, "Bearer 127.0.0.1:1");
 }

@@ -124,7 +124,7 @@ impl Replication {
         }
         self.metrics.observe(Metric::ReplicationCopyTime, self.runtime.clock.boot().saturating_sub(began));
         tracing::info!(bytes = file.len, differed = differences.bytes, "replication: the copy is complete");
-        lock(&self.progress).advance_current(is_current.then_some(began));
+        lock(&self.progress).advance_synced_time(is_current.then_some(began));
         Ok(())
     }
 
@@ -246,7 +246,7 @@ impl CopyAttempt<'_> {
         let undoes = self.site.standing.followed.is_none() && !differing.is_empty();
         let Some(reign) = primary.own_reign.filter(|_| undoes) else { return Ok(()) };
         let path = self.replication.raft.data_dir().join(format!("lost-in-reign-{reign}.snap"));
-        (self.replication.keep_snapshot)(path.clone()).await.map_err(|error| {
+        (self.replication.snapshot_saver)(path.clone()).await.map_err(|error| {
             Error::Unavailable(format!(
                 "the copy waits until {} can keep the data that it undoes: {error}",
                 path.display()
@@ -273,7 +273,7 @@ impl CopyAttempt<'_> {
                 }
                 ControlFlow::Continue(())
             };
-            list = self.own.fold(bounds.clone(), list, add).await?;
+            list = self.own.scan_range(bounds.clone(), list, add).await?;
         }
         if !list.is_empty() {
             let raft = &self.replication.raft;

@@ -52,13 +52,13 @@ pub(super) struct LaterReign {
 pub(super) struct Fence {
     /// Set when this process has asked the secondaries for claims.
     claims_requested: OnceCell<()>,
-    later: Mutex<Option<LaterReign>>,
+    later_reign: Mutex<Option<LaterReign>>,
     /// Whether the former primary called itself the primary at the last call.
     former_reigns: AtomicBool,
     /// Whether several secondaries of this site were primaries at the last call. They do not know each other.
     has_rival_successors: AtomicBool,
     /// The audit entry about a claim that has stopped this node. A sealed node lacks the cluster's audit devices.
-    unaudited: Mutex<Option<Value>>,
+    unaudited_demotion: Mutex<Option<Value>>,
 }
 
 impl Replication {
@@ -96,7 +96,7 @@ impl Replication {
     }
 
     pub(super) fn later_reign(&self, site: &Site) -> Option<u64> {
-        let later = *lock(&self.fence.later);
+        let later = *lock(&self.fence.later_reign);
         later.filter(|later| later.turn == site.standing.turn).map(|later| later.reign)
     }
 
@@ -111,7 +111,7 @@ impl Replication {
             tracing::warn!(cluster = peer.cluster_id, reign = claim.reign, "replication: another site was promoted");
             if facts.role().is_serving() {
                 let entry = json!({ "event": "demotion", "cluster_id": peer.cluster_id, "reign": claim.reign });
-                *lock(&self.fence.unaudited) = Some(entry);
+                *lock(&self.fence.unaudited_demotion) = Some(entry);
             }
             self.record_later_reign(LaterReign { turn: site.standing.turn, reign });
         }
@@ -120,7 +120,7 @@ impl Replication {
     /// Writes the audit entry about a claim that has stopped this node, as soon as the node is unsealed. The demotion
     /// does not wait for it, and a device that fails keeps the entry in its queue.
     pub(super) fn audit_demotion(&self) {
-        let entry = lock(&self.fence.unaudited).take_if(|_| self.node.cached_secrets().is_some());
+        let entry = lock(&self.fence.unaudited_demotion).take_if(|_| self.node.cached_secrets().is_some());
         if let Some(entry) = entry {
             tokio::spawn((self.audit)(entry));
         }
@@ -130,7 +130,7 @@ impl Replication {
     pub(super) fn record_later_reign(&self, later: LaterReign) {
         let served = self.is_serving();
         {
-            let mut known = lock(&self.fence.later);
+            let mut known = lock(&self.fence.later_reign);
             *known = (*known).max(Some(later));
         }
         if served && !self.is_serving() {
@@ -194,7 +194,7 @@ impl Replication {
     }
 
     /// If this node knows of a later reign: demotes this cluster, or tells the other members, of which one leads.
-    pub(super) async fn yield_to_later_reign(&self) {
+    pub(super) async fn demote_if_superseded(&self) {
         // The first request should not have to wait for the secondaries.
         if self.raft.state().mode() == Mode::Primary && self.node.cached_secrets().is_some() {
             self.confirm_serving().await;

@@ -73,7 +73,7 @@ pub struct ReplicationInner {
     /// The progress of the loop in `pull`, on the leader of a secondary.
     progress: Mutex<status::PullProgress>,
     fence: fence::Fence,
-    keep_snapshot: SnapshotSaver,
+    snapshot_saver: SnapshotSaver,
     audit: AuditWriter,
     /// Limits the log lines that other sites can cause.
     throttle: LogThrottle,
@@ -106,7 +106,7 @@ impl Replication {
             serving: serve::SecondarySessions::default(),
             progress: Mutex::default(),
             fence: fence::Fence::default(),
-            keep_snapshot,
+            snapshot_saver: keep_snapshot,
             audit,
             throttle: LogThrottle::default(),
             keys_stay: TaskLock::default(),
@@ -115,8 +115,8 @@ impl Replication {
 
     /// Answers the requests of other sites, and those of members about other sites.
     pub fn serve_cluster_port(&self) {
-        type Answer = fn(Replication, PeerInfo, Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
-        let answers: [(MessageKind, Answer); 3] = [
+        type RequestHandler = fn(Replication, PeerInfo, Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
+        let answers: [(MessageKind, RequestHandler); 3] = [
             (MessageKind::Replicate, |this, peer, body| {
                 Box::pin(async move { this.handle_site_request(&peer.label, &body).await })
             }),
@@ -152,7 +152,7 @@ impl Replication {
                 () = self.run_mode(standing.mode), if standing.mode != Mode::Disabled => {}
             }
             *lock(&self.progress) = status::PullProgress::default();
-            self.release_unused();
+            self.release_unused_sessions();
         }
     }
 
@@ -186,9 +186,9 @@ impl Replication {
         };
         let tend = async {
             loop {
-                self.release_unused();
+                self.release_unused_sessions();
                 self.audit_demotion();
-                self.yield_to_later_reign().await;
+                self.demote_if_superseded().await;
                 tokio::time::sleep(2 * LOOK).await;
             }
         };

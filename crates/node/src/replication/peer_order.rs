@@ -44,7 +44,7 @@ impl PeerOrder {
     }
 
     /// Notes that a member has sent steps, so that no copy is needed.
-    pub(super) fn record_steps(&mut self) {
+    pub(super) fn record_steps_received(&mut self) {
         self.gap_at = None;
     }
 }
@@ -103,7 +103,7 @@ mod tests {
         round.next_attempt();
         round.record_gap("a".into(), all_addresses());
         round.next_attempt();
-        round.record_steps();
+        round.record_steps_received();
         assert_eq!(remaining_attempts(round), [steps("c")]);
     }
 }

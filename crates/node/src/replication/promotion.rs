@@ -47,7 +47,7 @@ struct PromotionSurvey {
     /// The highest reign that one of the sites knows.
     reign: u64,
     /// The report of this secondary's primary.
-    news: Option<ReignReport>,
+    reign_report: Option<ReignReport>,
     /// Whether this secondary's primary has only refused it.
     is_refused: bool,
 }
@@ -113,7 +113,7 @@ impl Replication {
         // The commit fails by itself if this node is no longer the active one.
         let mut facts =
             RoleInputs { faults: SecondaryFaults { lacks_leader: false, is_sealed: false, ..facts.faults }, ..facts };
-        facts.contact.news = facts.contact.news.max(answers.news);
+        facts.contact.news = facts.contact.news.max(answers.reign_report);
         facts.contact.is_refused |= answers.is_refused;
         match facts.promotion_verdict(answers.others) {
             PromotionVerdict::Impossible(reason) => {
@@ -131,7 +131,7 @@ impl Replication {
             _ => {}
         }
         let loss = facts.possible_loss(answers.others).map(|loss| match loss {
-            WriteLoss::Lag(reason) => format!("{reason} {}", seen.possible_loss(&site)),
+            WriteLoss::Lag(reason) => format!("{reason} {}", seen.describe_possible_loss(&site)),
             WriteLoss::Reign(warning) => warning.to_string(),
         });
         let shares = facts.faults.has_retired_shares.then(|| RETIRED_SHARES.to_string());
@@ -154,7 +154,7 @@ impl Replication {
             let is_settled = match answer {
                 Ok(about) => {
                     (found.reign, version) = (found.reign.max(about.reign), version.max(about.version));
-                    found.news = found.news.max(followed.map(|_| about.reign_report()));
+                    found.reign_report = found.reign_report.max(followed.map(|_| about.reign_report()));
                     found.others.has_answer = true;
                     found.others.has_primary |= about.is_serving();
                     found.others.claimed = found.others.claimed.max(about.claim.map_or(0, |claim| claim.reign));
@@ -171,14 +171,14 @@ impl Replication {
         found.others.is_complete = open.is_empty() && (followed.is_some() || site.standing.source.is_some());
         let is_demoted = found.others.is_complete && !found.others.has_primary;
         if let Some(primary) = followed.filter(|_| is_demoted && version >= SIBLINGS_VERSION) {
-            let answer = self.query_siblings(primary).await;
+            let answer = self.query_silent_sibling(primary).await;
             (found.others.is_complete, found.others.has_silent_sibling) = (answer.is_some(), answer == Some(true));
         }
         found
     }
 
     /// Returns the first answer to [`SiteRequest::Siblings`].
-    async fn query_siblings(&self, primary: &PeerCluster) -> Option<bool> {
+    async fn query_silent_sibling(&self, primary: &PeerCluster) -> Option<bool> {
         let ask = SiteRequest::Siblings;
         let mut answers = self.call_all(std::slice::from_ref(primary), &ask, SIBLING_WAIT + ASK_WAIT);
         while let Some((_, answer)) = answers.next().await {

@@ -58,7 +58,7 @@ impl Replication {
     pub(super) async fn follow_primary(&self) {
         let (mut pulling, throttle) = (PullState::default(), LogThrottle::default());
         // A new leader does not know how long the primary has been silent.
-        lock(&self.progress).reception.heard_at = Some(self.runtime.clock.boot());
+        lock(&self.progress).reception.last_contact_at = Some(self.runtime.clock.boot());
         while let Ok(Some(primary)) = records::primary(&self.site()) {
             if pulling.round.is_exhausted() {
                 // A member that cannot give a copy must not be the first choice again.
@@ -153,7 +153,7 @@ impl Replication {
                 Some(false) => {}
             }
             pulling.failures = 0;
-            pulling.round.record_steps();
+            pulling.round.record_steps_received();
         }
     }
 
@@ -195,7 +195,7 @@ impl Replication {
         if reached.is_some() || pulling.awaited.is_none() {
             pulling.awaited = newest.filter(|_| !is_at_head);
         }
-        lock(&self.progress).advance_current(current);
+        lock(&self.progress).advance_synced_time(current);
         if is_replaced && is_at_head {
             return Err(Error::Unavailable(REPLACED.into()));
         }

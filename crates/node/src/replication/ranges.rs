@@ -57,7 +57,7 @@ pub(super) async fn next_range(contents: &CheckpointReader, from: Bytes, usual: 
         open.to = Some(schema::key_after(key).into());
         ControlFlow::Break(())
     };
-    let RangeBuilder { records, keys, to } = contents.fold((from, None), RangeBuilder::default(), add).await?;
+    let RangeBuilder { records, keys, to } = contents.scan_range((from, None), RangeBuilder::default(), add).await?;
     Ok(RangeSummary { to, keys, bytes: records.len() as u64, hash: *blake3::hash(&records).as_bytes() })
 }
 
@@ -77,7 +77,7 @@ pub(super) async fn read_records(contents: &CheckpointReader, bounds: KeyBounds,
         }
         if records.len() > most { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    Ok(contents.fold(bounds, Vec::new(), add).await?.into())
+    Ok(contents.scan_range(bounds, Vec::new(), add).await?.into())
 }
 
 #[cfg(test)]

@@ -85,7 +85,7 @@ impl Replication {
             SiteRequest::Steps { after, content } => {
                 self.serve_steps(cluster_id, after, content).await.map(|steps| encode(&steps))
             }
-            SiteRequest::Open => self.open_copy(cluster_id).await.map(|opened| encode(&opened)),
+            SiteRequest::Open => self.open_checkpoint(cluster_id).await.map(|opened| encode(&opened)),
             SiteRequest::Ranges { at, from } => self.list_ranges(cluster_id, at, from).await.map(|page| encode(&page)),
             SiteRequest::Fetch { at, from, to } => {
                 self.read_range(cluster_id, at, (from, to)).await.map(|bytes| encode(&bytes))
@@ -110,9 +110,9 @@ impl Replication {
     }
 
     /// Closes the connections of revoked secondaries, and frees the checkpoints that no secondary reads any more.
-    pub(super) fn release_unused(&self) {
+    pub(super) fn release_unused_sessions(&self) {
         let (site, now) = (self.site(), self.runtime.clock.boot());
-        self.raft.transport().close_sites(|cluster_id| records::admitted_peer(&site, cluster_id).is_some());
+        self.raft.transport().retain_site_connections(|cluster_id| records::admitted_peer(&site, cluster_id).is_some());
         lock(&self.serving.0).retain(|cluster_id, served| {
             served.copy.take_if(|_| now.saturating_sub(served.last_request) > COPY_SILENCE);
             records::secondary(&site, cluster_id).is_some()
@@ -169,7 +169,7 @@ impl Replication {
         Ok(StepsReply { about: self.cluster_info(&site, is_confirmed), head: head.position, waited, steps, sent_at })
     }
 
-    async fn open_copy(&self, cluster_id: &str) -> Result<CheckpointInfo> {
+    async fn open_checkpoint(&self, cluster_id: &str) -> Result<CheckpointInfo> {
         self.serving.with_session(cluster_id, |served| served.copy = None);
         self.raft.keep_log_for(cluster_id, self.raft.state().applied());
         let checkpoint = self.raft.checkpoint_now().await.map_err(Error::Unavailable)?;

@@ -73,20 +73,20 @@ pub(super) struct ConnectionState {
     /// Whether the node at the other end has a quorum or has sent steps. Otherwise its signs of life do not count.
     pub has_source: bool,
     /// Boot time of the last sign of life.
-    pub heard_at: Option<Duration>,
+    pub last_contact_at: Option<Duration>,
     pub is_refused: bool,
-    news: Option<ReignReport>,
+    reign_report: Option<ReignReport>,
     /// The primary's clock minus this node's, in milliseconds.
     pub clock_skew_ms: Option<i64>,
 }
 
 impl ConnectionState {
     pub fn record_contact(&mut self, at: Duration) {
-        self.heard_at = self.heard_at.max(self.has_source.then_some(at));
+        self.last_contact_at = self.last_contact_at.max(self.has_source.then_some(at));
     }
 
     pub fn record_report(&mut self, news: ReignReport) {
-        self.news = self.news.max(Some(news));
+        self.reign_report = self.reign_report.max(Some(news));
     }
 }
 
@@ -97,7 +97,7 @@ impl PullProgress {
         self.error.clear();
     }
 
-    pub fn advance_current(&mut self, current: Option<Duration>) {
+    pub fn advance_synced_time(&mut self, current: Option<Duration>) {
         self.current = self.current.max(current);
     }
 
@@ -139,7 +139,7 @@ struct ViewExtension {
 
 impl MemberView {
     /// Returns a sentence about the writes that a promotion loses now.
-    pub(super) fn possible_loss(&self, site: &Site) -> String {
+    pub(super) fn describe_possible_loss(&self, site: &Site) -> String {
         let time =
             self.lag.map_or("an unknown time".into(), |lag| format!("the last {:.1} seconds", lag.as_secs_f64()));
         let entries = self.progress.lag_entries(site).unwrap_or(0);
@@ -193,7 +193,8 @@ impl Replication {
         };
         let lag = progress.current.map(|at| now.saturating_sub(at)).or_else(stored);
         let (leads, is_active) = (self.raft.leader_term().is_some(), self.node.is_active());
-        let ConnectionState { heard_at, is_refused, news, clock_skew_ms, .. } = progress.reception;
+        let ConnectionState { last_contact_at: heard_at, is_refused, reign_report: news, clock_skew_ms, .. } =
+            progress.reception;
         let contact = PrimaryContact { silence: now.saturating_sub(heard_at.unwrap_or(now)), is_refused, news };
         let lacks_space = self.raft.can_write().is_err();
         let report = ViewExtension { contact, lacks_space, clock_skew_ms, reached: self.serving.reached_positions() };

@@ -44,7 +44,7 @@ pub struct AutoInitParams {
 
 /// Creates the cluster's id and keys. An empty `name` is replaced by a generated one.
 pub fn init(params: ShareParams, name: &str, now: UnixTime, entropy: &Entropy) -> InitResult {
-    build_init(name, now, entropy, None, |root| {
+    build_init_result(name, now, entropy, None, |root| {
         let seal_key = SealKey::generate(entropy);
         let config = seal_key.wrap_root(root, params, entropy);
         let people = Some(seal_key.shares_key());
@@ -55,7 +55,7 @@ pub fn init(params: ShareParams, name: &str, now: UnixTime, entropy: &Entropy) -
 /// Like [`init`], for a cluster that services unseal. The shares are recovery shares.
 pub fn init_auto(auto: AutoInitParams, name: &str, now: UnixTime, entropy: &Entropy) -> InitResult {
     let AutoInitParams { cluster_id, key, mut copies, recovery, shares_open } = auto;
-    build_init(name, now, entropy, Some(cluster_id), |root| {
+    build_init_result(name, now, entropy, Some(cluster_id), |root| {
         let (recovery, shares, people) = match recovery {
             None => (RecoveryConfig::none(&key), Vec::new(), None),
             Some(params) => {
@@ -75,7 +75,7 @@ pub fn init_auto(auto: AutoInitParams, name: &str, now: UnixTime, entropy: &Entr
     })
 }
 
-fn build_init(
+fn build_init_result(
     name: &str,
     now: UnixTime,
     entropy: &Entropy,

@@ -55,7 +55,7 @@ pub fn rekey(
     let new = SealKey::generate(entropy);
     if let Some(auto) = AutoSeal::from_config(present)? {
         key.verify(present)?;
-        return Ok(recovery_shares(&auto.replace_shares(key, &new, entropy), &new, params, entropy));
+        return Ok(build_recovery_rekey(&auto.replace_shares(key, &new, entropy), &new, params, entropy));
     }
     let root: RootKey = key.unwrap_root(present)?;
     let config = new.wrap_root(&root, params, entropy);
@@ -73,10 +73,10 @@ pub fn create_recovery_shares(
     entropy: &Entropy,
 ) -> Result<RekeyResult, super::SealError> {
     let auto = AutoSeal::from_config(present)?.ok_or(super::SealError::WrongKey)?;
-    Ok(recovery_shares(&auto, &SealKey::generate(entropy), params, entropy))
+    Ok(build_recovery_rekey(&auto, &SealKey::generate(entropy), params, entropy))
 }
 
-fn recovery_shares(auto: &AutoSeal, new: &SealKey, params: ShareParams, entropy: &Entropy) -> RekeyResult {
+fn build_recovery_rekey(auto: &AutoSeal, new: &SealKey, params: ShareParams, entropy: &Entropy) -> RekeyResult {
     let config = auto.config(RecoveryConfig::from_key(new, params));
     let seal = NewSeal { config, challenge_key: None, shares_key: new.shares_key() };
     RekeyResult { shares: init::split_seal_key(new, params, entropy), seal }

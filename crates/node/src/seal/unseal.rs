@@ -144,7 +144,7 @@ mod tests {
     }
 
     /// Adds a share and resolves at once, like a node that has caught up.
-    fn step(progress: &mut UnsealProgress, share: &str, cluster: &Cluster) -> Result<bool, String> {
+    fn add_and_combine(progress: &mut UnsealProgress, share: &str, cluster: &Cluster) -> Result<bool, String> {
         progress.add(share, &Entropy::seeded_u64(9)).map_err(|error| error.to_string())?;
         progress.combine(&cluster.config).map(|key| key.is_some()).map_err(|error| error.to_string())
     }
@@ -154,15 +154,15 @@ mod tests {
         let a = cluster(1, 5, 3);
         let mut progress = UnsealProgress::new();
         assert_eq!((progress.count(), progress.nonce()), (0, ""));
-        assert_eq!(step(&mut progress, &a.shares[4], &a), Ok(false));
+        assert_eq!(add_and_combine(&mut progress, &a.shares[4], &a), Ok(false));
         let nonce = progress.nonce().to_string();
         assert_eq!(nonce.len(), 36);
-        assert_eq!(step(&mut progress, &a.shares[4].to_uppercase(), &a), Ok(false));
+        assert_eq!(add_and_combine(&mut progress, &a.shares[4].to_uppercase(), &a), Ok(false));
         assert_eq!((progress.count(), progress.nonce()), (1, nonce.as_str()));
         let base64 = STANDARD.encode(hex::decode(&a.shares[0]).unwrap());
-        assert_eq!(step(&mut progress, &base64, &a), Ok(false));
+        assert_eq!(add_and_combine(&mut progress, &base64, &a), Ok(false));
         assert_eq!(progress.count(), 2);
-        assert_eq!(step(&mut progress, &a.shares[2], &a), Ok(true));
+        assert_eq!(add_and_combine(&mut progress, &a.shares[2], &a), Ok(true));
         assert_eq!((progress.count(), progress.nonce()), (0, ""));
     }
 
@@ -170,8 +170,10 @@ mod tests {
     fn a_single_share_is_the_key() {
         let a = cluster(2, 1, 1);
         assert_eq!(a.shares[0].len(), 64);
-        assert_eq!(step(&mut UnsealProgress::new(), &a.shares[0], &a), Ok(true));
-        assert!(step(&mut UnsealProgress::new(), &"ab".repeat(32), &a).unwrap_err().contains("another cluster"));
+        assert_eq!(add_and_combine(&mut UnsealProgress::new(), &a.shares[0], &a), Ok(true));
+        assert!(
+            add_and_combine(&mut UnsealProgress::new(), &"ab".repeat(32), &a).unwrap_err().contains("another cluster")
+        );
     }
 
     #[test]
@@ -179,8 +181,8 @@ mod tests {
         let (a, b) = (cluster(1, 3, 2), cluster(2, 3, 2));
         let end = |shares: [&str; 2]| {
             let mut progress = UnsealProgress::new();
-            assert_eq!(step(&mut progress, shares[0], &a), Ok(false));
-            let error = step(&mut progress, shares[1], &a).unwrap_err();
+            assert_eq!(add_and_combine(&mut progress, shares[0], &a), Ok(false));
+            let error = add_and_combine(&mut progress, shares[1], &a).unwrap_err();
             assert_eq!(progress.count(), 0);
             error
         };
@@ -207,16 +209,16 @@ mod tests {
     fn bad_texts_do_not_end_the_attempt() {
         let a = cluster(1, 3, 2);
         let mut progress = UnsealProgress::new();
-        step(&mut progress, &a.shares[0], &a).unwrap();
+        add_and_combine(&mut progress, &a.shares[0], &a).unwrap();
         for (text, error) in [
             ("", "'key' must be specified in request body as JSON, or 'reset' set to true"),
             ("zz!", "'key' must be a valid hex or base64 string"),
             ("abababab", "invalid key: key is shorter than minimum 16 bytes"),
             (&"ab".repeat(34), "invalid key: key is longer than maximum 33 bytes"),
         ] {
-            assert_eq!(step(&mut progress, text, &a), Err(error.to_string()));
+            assert_eq!(add_and_combine(&mut progress, text, &a), Err(error.to_string()));
         }
-        assert_eq!(step(&mut progress, &a.shares[1], &a), Ok(true));
+        assert_eq!(add_and_combine(&mut progress, &a.shares[1], &a), Ok(true));
     }
 
     #[test]

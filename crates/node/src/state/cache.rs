@@ -11,12 +11,12 @@ pub struct WeightedCache<K, V> {
     entries: BTreeMap<K, (V, usize)>,
     weight: usize,
     capacity: usize,
-    hand: Option<K>,
+    eviction_cursor: Option<K>,
 }
 
 impl<K: Ord + Clone, V> WeightedCache<K, V> {
     pub fn new(capacity: usize) -> WeightedCache<K, V> {
-        WeightedCache { entries: BTreeMap::new(), weight: 0, capacity, hand: None }
+        WeightedCache { entries: BTreeMap::new(), weight: 0, capacity, eviction_cursor: None }
     }
 
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
@@ -30,11 +30,11 @@ impl<K: Ord + Clone, V> WeightedCache<K, V> {
     pub fn insert(&mut self, key: K, value: V, weight: usize) {
         self.remove(&key);
         while self.weight + weight > self.capacity {
-            let behind = self.hand.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+            let behind = self.eviction_cursor.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
             let next = self.entries.range((behind, Bound::Unbounded)).next().or_else(|| self.entries.first_key_value());
             let Some(victim) = next.map(|(key, _)| key.clone()) else { break };
             self.remove(&victim);
-            self.hand = Some(victim);
+            self.eviction_cursor = Some(victim);
         }
         self.weight += weight;
         self.entries.insert(key, (value, weight));

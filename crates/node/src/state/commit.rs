@@ -20,7 +20,7 @@ impl SharedState {
     pub fn begin(&self, unsealed: &UnsealedKeys) -> BarrierTxn {
         let txn = Txn::new(self.raft.state().clone());
         BarrierTxn::new(txn, Arc::clone(&unsealed.keyring), self.runtime.entropy.clone())
-            .timed(self.runtime.clock.clone())
+            .with_read_timing(self.runtime.clock.clone())
             .with_name_hashing(NameHashing {
                 salt: unsealed.secrets.salt.0,
                 cluster_version: self.raft.cluster_version(),
@@ -33,20 +33,20 @@ impl SharedState {
     /// [`Error::Conflict`] if a record in the read set has changed, [`Error::Standby`] or [`Error::Unavailable`] if the
     /// transaction was certainly not committed, [`Error::Unknown`] if that is unknown.
     pub async fn commit(&self, mut txn: BarrierTxn) -> Result<()> {
-        txn.take_read_times().into_iter().for_each(|took| self.metrics.observe_barrier_get(took));
-        txn.take_list_times().into_iter().for_each(|took| self.metrics.observe(Metric::BarrierList, took));
+        txn.take_read_durations().into_iter().for_each(|took| self.metrics.observe_barrier_get(took));
+        txn.take_list_durations().into_iter().for_each(|took| self.metrics.observe(Metric::BarrierList, took));
         if txn.is_read_only() {
             return Ok(());
         }
         hold_point("commit").await;
-        let (needed, version) = (txn.raw_txn().needs_version(), self.raft.cluster_version());
+        let (needed, version) = (txn.raw_txn().required_cluster_version(), self.raft.cluster_version());
         if needed > version {
             return Err(Error::Unavailable(format!(
                 "this needs version {needed} of the cluster, which has {version}: {}",
                 self.raft.upgrade_instructions(needed)
             )));
         }
-        while let Some(batch) = txn.take_batch_ahead() {
+        while let Some(batch) = txn.take_prior_batch() {
             self.propose_with_reserve(CommandBody::Batch(batch), false).await?;
         }
         let deletion = txn.has_deletes().then(|| self.runtime.clock.boot());
@@ -57,9 +57,9 @@ impl SharedState {
             tokio::spawn(async move { state.propose(body).await });
             return Ok(());
         }
-        if crate::runtime::failpoint::is_losing_replies() && self.runtime.entropy.below(5) == 0 {
+        if crate::runtime::failpoint::is_losing_replies() && self.runtime.entropy.random_below(5) == 0 {
             // As after a deadline, the command may be applied before or after the caller gets the error.
-            let patience = std::time::Duration::from_millis(self.runtime.entropy.below(20));
+            let patience = std::time::Duration::from_millis(self.runtime.entropy.random_below(20));
             let _ = tokio::time::timeout(patience, self.propose_with_reserve(body, uses_reserve)).await;
             return Err(lost_reply_error());
         }
@@ -78,7 +78,7 @@ impl SharedState {
         let deletes = matches!(body, CommandBody::DeletePrefix { .. });
         let done = self.propose_with_reserve(body, deletes).await;
         match self.runtime.limits.lost_answers {
-            1.. if self.runtime.entropy.below(self.runtime.limits.lost_answers) == 0 => Err(lost_reply_error()),
+            1.. if self.runtime.entropy.random_below(self.runtime.limits.lost_answers) == 0 => Err(lost_reply_error()),
             _ => done,
         }
     }
@@ -125,7 +125,7 @@ impl SharedState {
         let mut txn = self.begin(unsealed);
         txn.raw_txn().bind_to_term(term);
         // Background jobs expire, revoke and delete, so they may use the space that is reserved for this.
-        txn.raw_txn().use_reserve();
+        txn.raw_txn().allow_disk_reserve();
         txn
     }
 

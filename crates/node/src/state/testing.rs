@@ -16,7 +16,7 @@ use crate::token::Salt;
 /// Starts a node that leads its own cluster, which has the newest version.
 pub async fn single_node() -> (Runtime, Raft) {
     let (runtime, raft) = empty_node().await;
-    raft.initialize(&raft.transport().advertised()).await.expect("a cluster of one");
+    raft.initialize(&raft.transport().advertised_address()).await.expect("a cluster of one");
     while raft.propose(CommandBody::ClusterVersion { epoch: 0, version: version::KNOWN }).await.is_err() {
         tokio::time::sleep(POLL).await;
     }
@@ -31,7 +31,7 @@ pub async fn empty_node() -> (Runtime, Raft) {
 }
 
 /// Returns new keys, which are not stored in any state.
-pub fn unsealed(runtime: &Runtime) -> UnsealedKeys {
+pub fn new_unsealed_keys(runtime: &Runtime) -> UnsealedKeys {
     let (entropy, created) = (&runtime.entropy, runtime.clock.now());
     let cluster_key = ClusterKey::generate(entropy);
     let cluster_keys = vec![cluster_key.public()];

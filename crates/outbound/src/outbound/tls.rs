@@ -136,7 +136,7 @@ async fn load_trusted_roots(runtime: &Runtime, files: &TlsFiles) -> Result<Vec<C
         return parse_certificates(bytes).ok_or_else(|| "Error appending CA: Couldn't parse PEM".to_string());
     }
     if let Some(path) = &files.ca_cert {
-        let bytes = read(runtime, path).await.map_err(|reason| format!("Error loading CA File: {reason}"))?;
+        let bytes = read_file(runtime, path).await.map_err(|reason| format!("Error loading CA File: {reason}"))?;
         return parse_certificates(&bytes)
             .ok_or_else(|| format!("Error loading CA File: Couldn't parse PEM in: {}", path.display()));
     }
@@ -174,7 +174,7 @@ async fn load_identity(
     cert: &Path,
     key: &Path,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
-    let (chain_pem, key_pem) = (read(runtime, cert).await?, read(runtime, key).await?);
+    let (chain_pem, key_pem) = (read_file(runtime, cert).await?, read_file(runtime, key).await?);
     parse_identity(&chain_pem, &key_pem)
         .map_err(|what| format!("no {what} in {}", if what == "certificate" { cert } else { key }.display()))
 }
@@ -188,7 +188,7 @@ fn parse_identity(
     Ok((chain, PrivateKeyDer::from_pem_slice(key).map_err(|_| "private key")?))
 }
 
-async fn read(runtime: &Runtime, path: &Path) -> Result<bytes::Bytes, String> {
+async fn read_file(runtime: &Runtime, path: &Path) -> Result<bytes::Bytes, String> {
     runtime.disk.read(path).await.map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => format!("open {}: no such file or directory", path.display()),
         _ => format!("open {}: {error}", path.display()),

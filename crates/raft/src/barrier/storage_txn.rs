@@ -90,7 +90,7 @@ impl Txn {
     }
 
     /// Allows the commit when the disk is nearly full, for deletions that free space and for urgent writes.
-    pub fn use_reserve(&mut self) {
+    pub fn allow_disk_reserve(&mut self) {
         self.uses_reserve = true;
     }
 
@@ -99,12 +99,12 @@ impl Txn {
     }
 
     /// Makes the commit fail until the cluster has this version, because older members cannot read what it writes.
-    pub fn need_version(&mut self, version: u32) {
+    pub fn require_cluster_version(&mut self, version: u32) {
         self.needs_version = self.needs_version.max(version);
     }
 
     /// Returns the cluster version that the commit needs; 0 for any.
-    pub fn needs_version(&self) -> u32 {
+    pub fn required_cluster_version(&self) -> u32 {
         self.needs_version
     }
 
@@ -211,5 +211,20 @@ impl Txn {
 impl Txn {
     pub fn expect(&mut self, key: &[u8], revision: u64) {
         self.expect_revision(key, revision)
+    }
+}
+
+#[doc(hidden)]
+impl Txn {
+    pub fn use_reserve(&mut self) {
+        self.allow_disk_reserve()
+    }
+
+    pub fn need_version(&mut self, version: u32) {
+        self.require_cluster_version(version)
+    }
+
+    pub fn needs_version(&self) -> u32 {
+        self.required_cluster_version()
     }
 }

@@ -23,7 +23,7 @@ pub struct BarrierTxn {
     keyring: Arc<Keyring>,
     entropy: Entropy,
     cached: BTreeMap<Bytes, CachedValue>,
-    /// Keys and plain values of [`BarrierTxn::put_ahead`].
+    /// Keys and plain values of [`BarrierTxn::put_in_prior_commit`].
     ahead: Vec<(Bytes, Bytes)>,
     name_hashing: Option<NameHashing>,
     /// Measures reads of the store; `None` if the times are not needed.
@@ -65,7 +65,7 @@ impl BarrierTxn {
 
     /// Measures how long each read takes.
     #[must_use]
-    pub fn timed(self, clock: Clock) -> BarrierTxn {
+    pub fn with_read_timing(self, clock: Clock) -> BarrierTxn {
         BarrierTxn { clock: Some(clock), ..self }
     }
 
@@ -79,12 +79,12 @@ impl BarrierTxn {
     }
 
     /// Returns the duration of each read since the last call.
-    pub fn take_read_times(&mut self) -> Vec<Duration> {
+    pub fn take_read_durations(&mut self) -> Vec<Duration> {
         std::mem::take(&mut self.read_times)
     }
 
     /// Returns the duration of each list since the last call.
-    pub fn take_list_times(&mut self) -> Vec<Duration> {
+    pub fn take_list_durations(&mut self) -> Vec<Duration> {
         std::mem::take(&mut self.list_times)
     }
 
@@ -112,7 +112,7 @@ impl BarrierTxn {
     ///
     /// # Errors
     /// Like [`BarrierTxn::get`].
-    pub async fn fetch(&mut self, mut keys: Vec<Bytes>) -> Result<(), BarrierError> {
+    pub async fn prefetch(&mut self, mut keys: Vec<Bytes>) -> Result<(), BarrierError> {
         keys.retain(|key| !self.cached.contains_key(key));
         let found = self.txn.get_all(&keys).await?;
         for (key, found) in keys.into_iter().zip(found) {
@@ -140,13 +140,13 @@ impl BarrierTxn {
 
     /// Writes a value in a separate commit before this transaction's, and on the same conditions. The value stays if
     /// this transaction fails afterwards. Reads of this transaction do not return it.
-    pub fn put_ahead(&mut self, key: Bytes, value: &[u8]) {
+    pub fn put_in_prior_commit(&mut self, key: Bytes, value: &[u8]) {
         assert!(schema::is_encrypted(&key), "a value to be sealed under a plain key");
         self.ahead.push((key, Bytes::from_owner(zeroize::Zeroizing::new(value.to_vec()))));
     }
 
-    /// Removes one value of [`BarrierTxn::put_ahead`], and returns the batch that writes it.
-    pub fn take_batch_ahead(&mut self) -> Option<Batch> {
+    /// Removes one value of [`BarrierTxn::put_in_prior_commit`], and returns the batch that writes it.
+    pub fn take_prior_batch(&mut self) -> Option<Batch> {
         let (key, value) = self.ahead.pop()?;
         let mut txn = self.txn.fork();
         txn.put(key.clone(), self.keyring.seal(&self.entropy, &key, &value));
@@ -155,7 +155,7 @@ impl BarrierTxn {
 
     /// Writes a record. `key` must be of an encrypted kind.
     pub fn put_record<T: Record>(&mut self, key: Bytes, record: &T) {
-        self.txn.need_version(codec::cluster_version(record));
+        self.txn.require_cluster_version(codec::cluster_version(record));
         self.put(key, &codec::encode(record));
     }
 
@@ -223,7 +223,12 @@ impl BarrierTxn {
     ///
     /// # Errors
     /// Like [`BarrierTxn::get`].
-    pub async fn peek(&mut self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, BarrierError> {
+    pub async fn scan_untracked(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, BarrierError> {
         let pairs = self.txn.state().scan(from, to, limit).await?;
         let open = |(key, found): (Bytes, VersionedValue)| {
             let plain = self.keyring.open(&key, &found.value)?;
@@ -273,6 +278,25 @@ impl BarrierTxn {
 
     pub fn deletes(&self) -> bool {
         self.has_deletes()
+    }
+}
+
+#[doc(hidden)]
+impl BarrierTxn {
+    pub fn timed(self, clock: Clock) -> BarrierTxn {
+        self.with_read_timing(clock)
+    }
+
+    pub fn take_read_times(&mut self) -> Vec<Duration> {
+        self.take_read_durations()
+    }
+
+    pub fn take_list_times(&mut self) -> Vec<Duration> {
+        self.take_list_durations()
+    }
+
+    pub async fn fetch(&mut self, keys: Vec<Bytes>) -> Result<(), BarrierError> {
+        self.prefetch(keys).await
     }
 }
 

@@ -37,7 +37,7 @@ pub struct AddressRecord {
 
 impl AddressRecord {
     pub fn sign(identity: &Identity, sequence: u64, address: &str) -> AddressRecord {
-        let (incarnation, counter) = (identity.incarnation(), identity.counter());
+        let (incarnation, counter) = (identity.incarnation(), identity.start_count());
         let signature = identity.sign(&signed_bytes(incarnation, counter, sequence, address));
         AddressRecord { incarnation, counter, sequence, address: address.to_string(), signature }
     }

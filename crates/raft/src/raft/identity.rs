@@ -107,7 +107,7 @@ impl Identity {
     }
 
     /// Returns how often this directory was started, including this time.
-    pub fn counter(&self) -> u64 {
+    pub fn start_count(&self) -> u64 {
         self.read(|facts| facts.stored.counter)
     }
 
@@ -155,7 +155,7 @@ impl Identity {
     }
 
     /// Durably prevents programs that do not support `version` of the cluster from using this directory.
-    pub async fn need_version(&self, version: u32) -> Result<(), IdentityError> {
+    pub async fn require_cluster_version(&self, version: u32) -> Result<(), IdentityError> {
         let _writing = self.0.writing.lock().await;
         let format = u8::try_from(version).unwrap_or(u8::MAX);
         let (present, stored) = self.read(|facts| (facts.format, facts.stored.clone()));
@@ -320,5 +320,16 @@ mod tests;
 impl Identity {
     pub async fn enter(&self, cluster: Cluster) -> Result<(), IdentityError> {
         self.join_cluster(cluster).await
+    }
+}
+
+#[doc(hidden)]
+impl Identity {
+    pub fn counter(&self) -> u64 {
+        self.start_count()
+    }
+
+    pub async fn need_version(&self, version: u32) -> Result<(), IdentityError> {
+        self.require_cluster_version(version).await
     }
 }

@@ -175,7 +175,7 @@ pub mod granter {
         if (context.removed)(answer.incarnation) {
             return Err(JoinError::Removed);
         }
-        check_members(&context, answer)?;
+        check_member_conflicts(&context, answer)?;
         let grant =
             Grant::sign(context.cluster_key, context.cluster_id, answer.incarnation, answer.public_key, &answer.label);
         let mut granted = GrantReply {
@@ -203,7 +203,7 @@ pub mod granter {
         Ok(Zeroizing::new(*bytes))
     }
 
-    fn check_members(context: &GrantContext<'_>, answer: &ChallengeResponse) -> Result<(), JoinError> {
+    fn check_member_conflicts(context: &GrantContext<'_>, answer: &ChallengeResponse) -> Result<(), JoinError> {
         if let Some(member) = context.members.get(&answer.incarnation)
             && member.public_key != answer.public_key
         {

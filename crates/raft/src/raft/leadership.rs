@@ -61,12 +61,12 @@ impl Raft {
             })
             .collect();
         able.sort_unstable();
-        self.first_reachable(able.into_iter().map(|(_, _, id)| id)).await
+        self.first_reachable_voter(able.into_iter().map(|(_, _, id)| id)).await
     }
 
     /// Returns the first of these voters that answers a ping now. A voter that was just lost still looks healthy for
     /// a few heartbeats.
-    async fn first_reachable(&self, voters: impl Iterator<Item = Incarnation>) -> Option<Incarnation> {
+    async fn first_reachable_voter(&self, voters: impl Iterator<Item = Incarnation>) -> Option<Incarnation> {
         let patience = self.inner().options.timing.heartbeat * 2;
         for voter in voters {
             if self.is_reachable(voter, patience).await {
@@ -95,7 +95,7 @@ impl Raft {
             })
             .collect();
         others.sort_unstable();
-        self.first_reachable(others.into_iter().map(|(_, id)| id)).await
+        self.first_reachable_voter(others.into_iter().map(|(_, id)| id)).await
     }
 
     async fn hand_over_leadership(&self, target: Incarnation) -> Result<(), String> {
@@ -152,7 +152,7 @@ impl Raft {
 
     async fn wait_for_new_leader(&self, patience: Duration) -> bool {
         let own = self.inner().identity.incarnation();
-        let mut changes = self.changes();
+        let mut changes = self.watch_leadership();
         let succeeded = async {
             while self.leader().is_none_or(|leader| leader == own) {
                 changes.changed().await;
@@ -164,10 +164,12 @@ impl Raft {
     /// Waits until all proposals in flight are answered and `target` has the whole log. The gate must be closed.
     async fn wait_for_catch_up(&self, target: Incarnation) -> Result<(), String> {
         let patience = self.inner().options.timing.max_leaderless_time();
-        let mut changes = self.changes();
+        let mut changes = self.watch_leadership();
         let caught_up = async {
             // A leader with a stuck disk answers no proposals, but the other nodes may have all entries.
-            while self.is_leader() && (self.lag(target) != Some(0) || self.inner().gate.is_busy() && !self.is_stuck()) {
+            while self.is_leader()
+                && (self.lag(target) != Some(0) || self.inner().gate.is_busy() && !self.is_log_stuck())
+            {
                 // Raft sends no notice when a proposal is answered, so check again after a while.
                 let _ = tokio::time::timeout(CATCH_UP_POLL, changes.changed()).await;
             }
@@ -185,8 +187,8 @@ impl Raft {
         self.inner().openraft.metrics().borrow_watched().state == ServerState::Leader
     }
 
-    fn is_stuck(&self) -> bool {
-        self.inner().log.stuck_for() > self.inner().options.timing.max_leaderless_time()
+    fn is_log_stuck(&self) -> bool {
+        self.inner().log.current_io_duration() > self.inner().options.timing.max_leaderless_time()
     }
 
     /// Hands leadership over whenever this node should not lead, and starts elections for an unfit node, until the
@@ -202,7 +204,7 @@ impl Raft {
             if self.is_leader() {
                 leaderless = Duration::ZERO;
                 let disk_is_well =
-                    !self.is_stuck() && self.inner().log.has_space() && !self.transport().has_damaged_snapshot();
+                    !self.is_log_stuck() && self.inner().log.has_space() && !self.transport().has_damaged_snapshot();
                 let serves = fit && disk_is_well && self.fault().is_none();
                 if !serves && !crate::runtime::failpoint::mutant("keep-leadership") {
                     self.hand_over_if_possible().await;
@@ -230,7 +232,7 @@ impl Raft {
     /// the votes in every term.
     fn election_jitter(&self) -> Duration {
         let heartbeat = self.inner().options.timing.heartbeat;
-        heartbeat * u32::try_from(self.inner().runtime.entropy.below(TURNS)).unwrap_or(0)
+        heartbeat * u32::try_from(self.inner().runtime.entropy.random_below(TURNS)).unwrap_or(0)
     }
 
     async fn hand_over_if_possible(&self) {
@@ -333,7 +335,7 @@ mod tests {
         let [a, _b, c] = cluster().await;
         wait_until("the third node has the whole log", || a.raft.lag(c.id()) == Some(0)).await;
         // This node stays fit and answers pings, but takes no more entries.
-        c.raft.set_fit(true, true);
+        c.raft.set_leader_eligibility(true, true);
         c.raft.inner().openraft.shutdown().await.unwrap();
         for (entries, successor) in [(LAG_MAX, Some(c.id())), (1, None)] {
             futures_util::future::try_join_all((0..entries).map(|_| a.raft.propose(CommandBody::Noop))).await.unwrap();
@@ -351,7 +353,7 @@ mod tests {
             "{:?}",
             c.raft.election_delay(Duration::ZERO)
         );
-        a.raft.set_fit(false, true);
+        a.raft.set_leader_eligibility(false, true);
         wait_until("it waits less when no voter is fit", || c.raft.election_delay(Duration::ZERO) < timeout * 2).await;
     }
 

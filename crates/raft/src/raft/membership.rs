@@ -76,7 +76,7 @@ impl Raft {
 
     /// Changes this node's label in the membership to its current `node_id`.
     pub async fn update_label(&self) -> Result<(), ProposeError> {
-        let me = self.own_member(&self.inner().transport.advertised());
+        let me = self.own_member(&self.inner().transport.advertised_address());
         self.change_membership(ChangeMembers::SetNodes(BTreeMap::from([(self.inner().identity.incarnation(), me)])))
             .await
     }
@@ -99,7 +99,7 @@ impl Raft {
     /// Finishes interrupted membership changes, until the node stops. A change is interrupted if the leader is lost,
     /// or takes too long, after the first of the two entries. Until the change is finished, a majority of the old
     /// voters is needed too, including lost ones.
-    pub(super) async fn finish_changes(self) {
+    pub(super) async fn finish_membership_changes(self) {
         loop {
             tokio::time::sleep(FINISH_PAUSE).await;
             let Ok(_nobody_changes) = self.inner().locks.changing.try_lock() else { continue };
@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(a.raft.outdated_label(), None);
         a.raft.stop().await;
         let raft = Raft::start(&a.runtime, Setup { label: "renamed".into(), ..a.setup.clone() }).await.unwrap();
-        raft.set_fit(true, true);
+        raft.set_leader_eligibility(true, true);
         wait_until("it leads", || raft.leader_term().is_some()).await;
         assert_eq!(raft.outdated_label().as_deref(), Some("a"));
         raft.update_label().await.unwrap();

@@ -53,7 +53,7 @@ pub(super) struct RaftInner {
     pub(super) reads: ReadIndexState,
     pub(super) locks: WorkLocks,
     pub(super) followers: SecondaryPositions,
-    until_stop: StopResources,
+    until_stop: HeldResources,
 }
 
 /// Locks around work that only one task may do at a time.
@@ -69,7 +69,7 @@ pub(super) struct WorkLocks {
 
 /// What the node releases when it stops.
 #[derive(Default)]
-struct StopResources {
+struct HeldResources {
     tasks: std::sync::Mutex<Vec<tokio::task::AbortHandle>>,
     /// Lock of the data directory.
     lock: std::sync::Mutex<Option<FileLock>>,
@@ -162,7 +162,7 @@ impl Raft {
             reads: ReadIndexState::default(),
             locks: WorkLocks::default(),
             followers: SecondaryPositions::default(),
-            until_stop: StopResources::default(),
+            until_stop: HeldResources::default(),
         }))
     }
 
@@ -315,7 +315,7 @@ impl Raft {
     }
 
     /// Returns the current term, the last log index and the applied index.
-    pub fn progress(&self) -> (u64, u64, u64) {
+    pub fn term_and_indexes(&self) -> (u64, u64, u64) {
         let metrics = self.0.openraft.metrics();
         let metrics = metrics.borrow_watched();
         let applied = metrics.last_applied.map_or(0, |id| id.index);
@@ -336,7 +336,7 @@ impl Raft {
     }
 
     /// Returns notices of a new result of [`Raft::leader_term`] or [`Raft::leader`], and of a new membership.
-    pub fn changes(&self) -> LeadershipWatcher {
+    pub fn watch_leadership(&self) -> LeadershipWatcher {
         LeadershipWatcher { raft: self.clone(), all: self.watch_metrics(), seen: None }
     }
 
@@ -370,7 +370,7 @@ impl Raft {
 
     /// Returns whether a log that ended at `end` contained the entry that is now at `index`. A leader of a later term
     /// may have replaced the old entry.
-    pub fn log_contained(&self, end: Option<LogId>, index: u64) -> bool {
+    pub fn log_contained_entry(&self, end: Option<LogId>, index: u64) -> bool {
         let term = self.0.log.term_at(index);
         end.is_some_and(|end| index <= end.index && term.is_none_or(|term| term <= end.leader_id.term))
     }
@@ -451,7 +451,7 @@ impl Raft {
             .map(|(id, member)| {
                 let peer = peers.iter().find(|peer| peer.incarnation == *id);
                 let known = match *id == own {
-                    true => Some(self.0.transport.advertised()),
+                    true => Some(self.0.transport.advertised_address()),
                     false => self.0.transport.address_book().address(*id),
                 };
                 MemberStatus {
@@ -521,7 +521,7 @@ impl Raft {
 
     /// Sets whether this node may lead permanently, which means that it is unsealed and can audit. Informs the other
     /// members if this, or the state of the node's disk, has changed since the last call.
-    pub fn set_fit(&self, unsealed: bool, audits: bool) {
+    pub fn set_leader_eligibility(&self, unsealed: bool, audits: bool) {
         let fit = unsealed && audits;
         if self.0.fit.swap(fit, Ordering::SeqCst) != fit {
             self.0.openraft.runtime_config().elect(fit);
@@ -594,6 +594,21 @@ impl Raft {
     }
 
     pub fn log_held(&self, end: Option<LogId>, index: u64) -> bool {
-        self.log_contained(end, index)
+        self.log_contained_entry(end, index)
+    }
+}
+
+#[doc(hidden)]
+impl Raft {
+    pub fn progress(&self) -> (u64, u64, u64) {
+        self.term_and_indexes()
+    }
+
+    pub fn changes(&self) -> LeadershipWatcher {
+        self.watch_leadership()
+    }
+
+    pub fn set_fit(&self, unsealed: bool, audits: bool) {
+        self.set_leader_eligibility(unsealed, audits)
     }
 }

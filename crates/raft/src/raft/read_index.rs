@@ -22,7 +22,7 @@ pub type ReadIndexResult = Result<u64, ReadIndexError>;
 #[derive(Default)]
 pub(super) struct ReadIndexState {
     batcher: ReadBatcher,
-    floor: Mutex<ReadFloor>,
+    floor: Mutex<MinReadIndex>,
 }
 
 impl Raft {
@@ -98,7 +98,7 @@ impl Raft {
             .floor
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .floor(vote.leader_id.term, committed);
+            .min_index(vote.leader_id.term, committed);
         let deadline = self.inner().options.timing.heartbeat;
         self.inner().transport.is_confirmed_by_quorum(vote, &voters, deadline).await.then(|| seen.max(floor))
     }
@@ -124,7 +124,7 @@ impl Raft {
 
 /// The lowest index that reads at a leader must include.
 #[derive(Default)]
-struct ReadFloor {
+struct MinReadIndex {
     term: u64,
     /// An index that was committed in this term. Once this node has applied it, it has also applied everything that
     /// former leaders acknowledged.
@@ -137,11 +137,11 @@ struct ReadFloor {
 /// cannot apply entries does not answer reads, and cannot miss that the cluster was sealed.
 const LAG_MAX: Duration = Duration::from_millis(100);
 
-impl ReadFloor {
+impl MinReadIndex {
     /// Returns the floor for this term and this committed index.
-    fn floor(&mut self, term: u64, committed: u64) -> u64 {
+    fn min_index(&mut self, term: u64, committed: u64) -> u64 {
         if self.term != term {
-            *self = ReadFloor { term, floor: committed, next: None };
+            *self = MinReadIndex { term, floor: committed, next: None };
         }
         let (next, since) = *self.next.get_or_insert_with(|| (committed, tokio::time::Instant::now()));
         if since.elapsed() >= LAG_MAX {
@@ -196,7 +196,7 @@ mod tests {
         let (leader, follower) = (start(&net, "a").await, start(&net, "b").await);
         // Without its background tasks the follower starts no election.
         follower.abort_tasks();
-        leader.set_fit(true, true);
+        leader.set_leader_eligibility(true, true);
         leader.initialize("a:8201").await.unwrap();
         let id = follower.identity().incarnation();
         retry("a learner", async || leader.add_learner(id, follower.own_member("b:8201")).await).await;

@@ -140,14 +140,14 @@ impl Raft {
 
 async fn recover(runtime: &Runtime, setup: &Setup, listed: &[String]) -> Result<RecoveryOutcome, StartError> {
     let mut stored = DataDir::open(runtime, setup).await?;
-    let recovered = recover_stored(runtime, setup, &mut stored, listed).await;
+    let recovered = recover_data_dir(runtime, setup, &mut stored, listed).await;
     stored.log.shutdown().await;
     // Closing a database waits for its threads, so it runs on another thread.
     runtime.offload.run(Pool::State, move || drop(stored)).await;
     recovered
 }
 
-async fn recover_stored(
+async fn recover_data_dir(
     runtime: &Runtime,
     setup: &Setup,
     stored: &mut DataDir,
@@ -226,7 +226,7 @@ async fn query_members(
     let identity = stored.identity.clone();
     let transport = Transport::start(runtime, identity, listeners, &setup.advertise, setup.transport.clone()).await;
     let transport = transport.map_err(StartError::Transport)?;
-    transport.set_log_facts(stored.log.recovered_position().1, stored.log.last());
+    transport.set_log_position(stored.log.recovered_position().1, stored.log.last());
     transport.set_members(others.clone());
     serve_log_end(&transport, &stored.log, true);
     let began = runtime.clock.boot();

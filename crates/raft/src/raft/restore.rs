@@ -174,7 +174,7 @@ pub(super) fn build_fetcher(transport: &Transport, disk: &Disk, data_dir: &Path)
                 }
                 let peers = transport.peers();
                 for peer in peers.iter().filter(|peer| peer.connected) {
-                    let fetched = fetch_from(&transport, &disk, &data_dir, peer.incarnation, file, 1).await;
+                    let fetched = download_staged_file(&transport, &disk, &data_dir, peer.incarnation, file, 1).await;
                     let opened = match fetched {
                         Ok(()) => disk.open(&file.path(&data_dir), FileOptions::READ).await,
                         Err(error) => Err(error),
@@ -204,7 +204,7 @@ async fn has_file(disk: &Disk, data_dir: &Path, file: &StagedFile) -> bool {
     disk.open(&file.path(data_dir), FileOptions::READ).await.is_ok()
 }
 
-async fn fetch_from(
+async fn download_staged_file(
     transport: &Transport,
     disk: &Disk,
     data_dir: &Path,
@@ -288,7 +288,7 @@ impl Raft {
 
     async fn fetch_from_peer(&self, peer: Incarnation, file: StagedFile) -> Result<(), String> {
         let _one_at_a_time = self.inner().locks.fetching.lock().await;
-        let fetched = fetch_from(self.transport(), self.disk(), self.data_dir(), peer, file, 0).await;
+        let fetched = download_staged_file(self.transport(), self.disk(), self.data_dir(), peer, file, 0).await;
         fetched.map_err(|error| error.to_string())
     }
 
@@ -400,7 +400,7 @@ impl Raft {
 }
 
 /// Returns the result of an applied restore.
-pub(super) fn restore_result(index: u64) -> ApplyResult {
+pub(super) fn applied_restore_result(index: u64) -> ApplyResult {
     ApplyResult { index, outcome: Outcome::Done { more: false } }
 }
 

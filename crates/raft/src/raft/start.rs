@@ -127,7 +127,7 @@ impl Raft {
             .map_err(StartError::Transport)?;
         let (_, term_at_start) = log.recovered_position();
         // A received snapshot was acknowledged too, although the log may not contain its index yet.
-        transport.set_log_facts(term_at_start, log.last().max(machine.applied()));
+        transport.set_log_position(term_at_start, log.last().max(machine.applied()));
         let (disowned, shown) = (log.clone(), log_dir(&options.data_dir).display().to_string());
         transport.on_log_lost(Arc::new(move |reason| disowned.mark_entries_lost(&format!("{shown}: {reason}"))));
         restore::remove_staged_files(&runtime.disk, &options.data_dir, false).await;
@@ -151,7 +151,7 @@ impl Raft {
         let leadership = tokio::spawn(raft_rt::with_seed(seed ^ 2, raft.clone().manage_leadership()));
         let log = tokio::spawn(raft.clone().compact_log());
         let members = tokio::spawn(raft.clone().watch_membership());
-        let changes = tokio::spawn(raft.clone().finish_changes());
+        let changes = tokio::spawn(raft.clone().finish_membership_changes());
         let version = tokio::spawn(raft.clone().raise_version_loop());
         raft.register_tasks([observe, leadership, log, members, changes, version]);
         Ok(raft)
@@ -177,7 +177,7 @@ impl Raft {
 
     /// Passes each new membership to the transport, until the node stops.
     async fn watch_membership(self) {
-        let mut changes = self.changes();
+        let mut changes = self.watch_leadership();
         let mut told = None;
         loop {
             let index = self.membership_index();
@@ -240,7 +240,7 @@ impl DataDir {
             return Err(log::OpenError::Lost { dir: log_dir, what }.into());
         }
         if let Some(applied) = machine.applied() {
-            log.start_after(applied);
+            log.start_after_snapshot(applied);
         }
         Ok(DataDir { identity, log, machine, state, version })
     }

@@ -112,7 +112,7 @@ impl StateMachine {
         let read = move || reader.meta().and_then(|meta| Ok((Site::read(&reader, &meta)?, meta)));
         let (site, meta) =
             home.offload.run(Pool::State, read).await.map_err(|source| OpenError::from_generation(path, source))?;
-        let told = trace_stored(&runtime.trace, "found", &engine, &meta);
+        let told = trace_stored_hash(&runtime.trace, "found", &engine, &meta);
         told.map_err(|source| OpenError::from_generation(home.generation_dir(generation), source))?;
         let store = CheckpointStore::open(home.clone(), generation, meta.index()).await;
         let store = store.map_err(|source| OpenError::Io { path: home.snapshots_dir(), source })?;
@@ -196,8 +196,8 @@ impl StateMachine {
         self.meta = meta;
         self.counted.grow(grown);
         notes.into_iter().for_each(|note| self.handle_event(note));
-        self.shared.publish(&self.meta, site, changes.keys());
-        self.trace_applied(&told);
+        self.shared.publish_commit(&self.meta, site, changes.keys());
+        self.trace_applied_entries(&told);
         Ok(answers)
     }
 
@@ -219,7 +219,7 @@ impl StateMachine {
     }
 
     /// Reports the applied entries to the simulator's checkers, and the set hash of the state after the last entry.
-    fn trace_applied(&self, entries: &[(LogId, String)]) {
+    fn trace_applied_entries(&self, entries: &[(LogId, String)]) {
         for (at, (id, digest)) in entries.iter().enumerate() {
             let last = at + 1 == entries.len();
             let state = if last { format_hashes(&self.shared.fingerprint().hashes) } else { "-".to_string() };
@@ -276,13 +276,13 @@ impl StateMachine {
     }
 
     fn image_bytes(&self) -> u64 {
-        self.store.newest().map_or(0, |checkpoint| checkpoint.manifest().bytes())
+        self.store.newest().map_or(0, |checkpoint| checkpoint.manifest().total_bytes())
     }
 
     /// Flushes, and writes the files of a checkpoint. Returns `Ok(None)` if there already is a checkpoint of this
     /// state.
     async fn take_checkpoint(&mut self) -> io::Result<Option<PendingCheckpoint>> {
-        self.remove_retired().await;
+        self.remove_old_generations().await;
         if !self.has_space().await {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -301,7 +301,7 @@ impl StateMachine {
     /// old state is valid; if a newer checkpoint already exists, openraft installs it at the next start.
     ///
     /// `again` means that an earlier attempt has already moved some files.
-    async fn install(&mut self, checkpoint: &Checkpoint, again: bool) -> io::Result<()> {
+    async fn install_checkpoint(&mut self, checkpoint: &Checkpoint, again: bool) -> io::Result<()> {
         let manifest = checkpoint.manifest();
         if manifest.engine != self.options.engine {
             let (theirs, ours) = (manifest.engine.name(), self.options.engine.name());
@@ -339,7 +339,7 @@ impl StateMachine {
             );
             super::snapshot::remove_directory(checkpoint.disk(), checkpoint.directory()).await;
         }
-        self.remove_retired().await;
+        self.remove_old_generations().await;
         Ok(())
     }
 
@@ -356,7 +356,7 @@ impl StateMachine {
         let (reader, at) = (engine.clone(), meta.clone());
         let read = move || Site::read(&reader, &at);
         let site = if engine.never_blocks() { read()? } else { self.home.offload.run(Pool::State, read).await? };
-        self.home.set_current(generation).await?;
+        self.home.set_current_generation(generation).await?;
         let before = self.shared.switch_engine(engine.clone(), meta, site);
         self.shared.record_checkpoint(meta.log_bytes);
         self.retired.push((before, self.generation));
@@ -385,7 +385,7 @@ impl StateMachine {
     }
 
     /// Removes replaced generations that no reader uses any more.
-    async fn remove_retired(&mut self) {
+    async fn remove_old_generations(&mut self) {
         let (unused, held) =
             std::mem::take(&mut self.retired).into_iter().partition(|(engine, _)| engine.is_last_handle());
         self.retired = held;
@@ -413,7 +413,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut entries = entries.fuse().peekable();
         loop {
-            let (chunk, responders) = next_chunk(&mut entries, self.home.limits).await?;
+            let (chunk, responders) = next_entry_batch(&mut entries, self.home.limits).await?;
             let Some(first) = chunk.first() else { return Ok(()) };
             if crate::runtime::failpoint::mutant("standbys-ahead") {
                 // Delays only this node, like a slow flush. The simulator cannot find this deliberate bug if the leader
@@ -423,7 +423,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let answers = match restore::Restore::from_entry(first, &self.shared) {
                 Some(restore) => {
                     let answer = self.restore(first, restore).await?;
-                    trace_stored(&self.trace, "install", &self.engine, &self.meta)?;
+                    trace_stored_hash(&self.trace, "install", &self.engine, &self.meta)?;
                     vec![answer]
                 }
                 None => self.apply_entries(chunk).await?,
@@ -467,7 +467,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: Checkpoint) -> Result<(), io::Error> {
         self.shared.check_fault()?;
         let mut again = false;
-        while let Err(error) = self.install(&snapshot, again).await {
+        while let Err(error) = self.install_checkpoint(&snapshot, again).await {
             // A full disk is not a fault: until the last step nothing refers to the new state.
             if error.kind() != io::ErrorKind::StorageFull {
                 return Err(self.shared.set_fault(error));
@@ -476,7 +476,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             tokio::time::sleep(SPACE_PAUSE).await;
             again = self.home.disk.list(&self.home.generation_dir(self.generation + 1)).await.is_ok();
         }
-        trace_stored(&self.trace, "install", &self.engine, &self.meta)
+        trace_stored_hash(&self.trace, "install", &self.engine, &self.meta)
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<StateSnapshot>, io::Error> {
@@ -486,7 +486,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
 /// Reports the set hash of the stored data to the simulator's checkers. The hash is calculated again: the one in
 /// `meta` came with the data, and would not show that the data is wrong.
-fn trace_stored(trace: &Trace, event: &str, engine: &Engine, meta: &StateMeta) -> io::Result<()> {
+fn trace_stored_hash(trace: &Trace, event: &str, engine: &Engine, meta: &StateMeta) -> io::Result<()> {
     if trace.is_on() {
         let (index, state) = (meta.index(), format_hashes(&engine.compute_hashes()?));
         trace.event("raft", format_args!("{event} index={index} state={state}"));
@@ -549,7 +549,7 @@ fn to_snapshot(checkpoint: Checkpoint) -> StateSnapshot {
 
 /// Returns the next entries of a stream, as many as one commit may contain (by number and bytes). A restore is
 /// returned alone.
-async fn next_chunk<S>(
+async fn next_entry_batch<S>(
     entries: &mut Peekable<S>,
     limits: &Limits,
 ) -> io::Result<(Vec<Entry>, Vec<Option<ApplyResponder<TypeConfig>>>)>

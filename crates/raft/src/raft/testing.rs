@@ -100,13 +100,15 @@ pub(super) async fn seeded_cluster<const N: usize>(seed: u64) -> [Voter; N] {
     }
     let leader = voters[0].raft.clone();
     leader.initialize(&voters[0].setup.advertise).await.expect("a cluster of one");
-    leader.set_fit(true, true);
+    leader.set_leader_eligibility(true, true);
     wait_until("the first node leads", || leader.leader_term().is_some()).await;
     for voter in &voters[1..] {
         leader.add_learner(voter.id(), voter.raft.own_member(&voter.setup.advertise)).await.expect("a learner");
         leader.promote(voter.id(), BTreeSet::new()).await.expect("a voter");
     }
-    let is_ready = |voter: &Voter| voter.raft.cluster_version() == KNOWN && voter.raft.progress() == leader.progress();
+    let is_ready = |voter: &Voter| {
+        voter.raft.cluster_version() == KNOWN && voter.raft.term_and_indexes() == leader.term_and_indexes()
+    };
     wait_until("all nodes have applied the log", || voters.iter().all(is_ready)).await;
     voters.try_into().ok().expect("N voters")
 }

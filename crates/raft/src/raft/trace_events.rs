@@ -19,7 +19,7 @@ struct RoleAndTerm {
 
 /// Reports the state that was found on disk, before the node sends or applies anything.
 pub(super) fn trace_start(runtime: &Runtime, identity: &Identity, log: &Log, state: &State) {
-    let (incarnation, counter) = (identity.incarnation(), identity.counter());
+    let (incarnation, counter) = (identity.incarnation(), identity.start_count());
     let (last, term) = log.recovered_position();
     let (last, applied) = (NumberOrDash(last), state.applied());
     let text =

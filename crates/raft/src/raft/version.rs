@@ -58,7 +58,7 @@ impl Raft {
             return known.load(Ordering::SeqCst);
         }
         // The version only rises, so a value that was seen once stays valid while the record is not in memory.
-        if let Some(Ok(Some(found))) = self.state().get_now(&key())
+        if let Some(Ok(Some(found))) = self.state().get_cached(&key())
             && let Ok(ClusterVersion(version)) = codec::decode(&key(), &found.value)
         {
             known.fetch_max(version, Ordering::SeqCst);
@@ -77,7 +77,7 @@ impl Raft {
             let version = self.cluster_version();
             if told != Some(version) {
                 self.transport().set_cluster_version(version);
-                match self.identity().need_version(version).await {
+                match self.identity().require_cluster_version(version).await {
                     Ok(()) => told = Some(version),
                     Err(error) => {
                         tracing::warn!(%error, "could not protect this node's data from older releases, will retry")
@@ -111,7 +111,7 @@ impl Raft {
 
     /// Makes every member protect its data first, so that no older program can start with it. Then raises the version.
     async fn raise_version(&self, to: u32) -> Result<(), String> {
-        self.identity().need_version(to).await.map_err(|error| error.to_string())?;
+        self.identity().require_cluster_version(to).await.map_err(|error| error.to_string())?;
         for member in self.other_members().filter(|_| !mutant("rises-too-early")) {
             let asked = self.transport().call(member.incarnation, MessageKind::Rise, encode(to), PATIENCE).await;
             asked.map_err(|error| format!("{}: {error}", member.label))?;
@@ -130,7 +130,7 @@ impl Raft {
                 if to > raft.supported_version() {
                     return Err(format!("this node supports only version {}", raft.supported_version()));
                 }
-                raft.identity().need_version(to).await.map_err(|error| error.to_string())?;
+                raft.identity().require_cluster_version(to).await.map_err(|error| error.to_string())?;
                 Ok(Bytes::new())
             })
         };

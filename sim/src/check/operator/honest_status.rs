@@ -1,7 +1,7 @@
 //! The status never promises more than a promotion then delivers. The promoted site has every write that is older than
 //! a lag which it has reported, and a site that is `promotable` needs no `force` once the other sites are lost.
 
-use super::{OperatorJournal, Promotion, call_time_range, with_site};
+use super::{OperatorJournal, Promotion, call_time_range, pair_with_site};
 use crate::base::outcome::Violation;
 use crate::base::sites::Site;
 use crate::check::Evidence;
@@ -20,7 +20,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         reports.rev().find_map(|report| check_lag(&journal, report, promotion))
     };
     let mut found: Vec<String> = journal.promotions().iter().filter_map(too_short).collect();
-    let refusals = journal.notes.iter().filter(|note| note.name == "refusal").filter_map(with_site);
+    let refusals = journal.notes.iter().filter(|note| note.name == "refusal").filter_map(pair_with_site);
     found.extend(refusals.filter_map(|(site, refusal)| check_refusal(&journal, evidence, site, refusal)));
     found.into_iter().map(|what| Violation::safety("honest-status", what)).collect()
 }

@@ -27,7 +27,7 @@ pub const FOLDER: &str = "once/";
 const LATE_EFFECT: u64 = 20_000_000_000;
 
 /// Returns whether the free operator has acted in this run.
-pub fn has_free_operator(evidence: &Evidence) -> bool {
+pub fn has_random_operator(evidence: &Evidence) -> bool {
     evidence.events.iter().any(|event| event.kind == OPERATOR)
 }
 
@@ -49,11 +49,11 @@ pub struct OperatorJournal<'a> {
     sites: SiteLayout,
     mode_changes: Vec<ModeChange<'a>>,
     notes: Vec<RaftEvent<'a>>,
-    sightings: Vec<WriteSighting>,
+    observed_writes: Vec<ObservedWrite>,
 }
 
 /// Proof that a site had a write: it has acknowledged the write, or listed its key.
-struct WriteSighting {
+struct ObservedWrite {
     site: Site,
     serial: u64,
     span: RangeInclusive<u64>,
@@ -97,14 +97,19 @@ impl<'a> OperatorJournal<'a> {
         for op in evidence.ops.iter().filter(|op| matches!(op.outcome, KvOutcome::Written { .. })) {
             let (site, span) = (evidence.sites.site_of(op.node), op.start_ns..=op.end_ns);
             let serial = op.key.strip_prefix(FOLDER).and_then(|serial| serial.parse().ok());
-            sightings.extend(serial.map(|serial| WriteSighting { site, serial, span, is_acknowledgement: true }));
+            sightings.extend(serial.map(|serial| ObservedWrite { site, serial, span, is_acknowledgement: true }));
         }
-        for (site, list) in notes.iter().filter(|note| note.name == "list").filter_map(with_site) {
+        for (site, list) in notes.iter().filter(|note| note.name == "list").filter_map(pair_with_site) {
             let sighting =
-                |serial| WriteSighting { site, serial, span: call_time_range(list), is_acknowledgement: false };
+                |serial| ObservedWrite { site, serial, span: call_time_range(list), is_acknowledgement: false };
             sightings.extend(listed_serials(list).map(sighting));
         }
-        OperatorJournal { sites: evidence.sites, mode_changes: find_mode_changes(evidence), notes, sightings }
+        OperatorJournal {
+            sites: evidence.sites,
+            mode_changes: find_mode_changes(evidence),
+            notes,
+            observed_writes: sightings,
+        }
     }
 
     fn operator_events(&self, name: &str, site: Site) -> Vec<&RaftEvent<'a>> {
@@ -128,7 +133,7 @@ impl<'a> OperatorJournal<'a> {
 
     /// Returns the last of these changes of a site until `at`.
     fn last_mode_change(&self, site: Site, changes: &[&str], at: u64) -> Option<&ModeChange<'a>> {
-        self.mode_changes_of(site).rfind(|turn| turn.time_ns() <= at && changes.contains(&turn.change()))
+        self.mode_changes_of(site).rfind(|turn| turn.time_ns() <= at && changes.contains(&turn.change_name()))
     }
 
     fn has_changed_mode(&self, site: Site, changes: &[&str], time: RangeInclusive<u64>) -> bool {
@@ -138,13 +143,15 @@ impl<'a> OperatorJournal<'a> {
     /// Returns whether the site follows another at this time, or is meant to.
     fn is_secondary(&self, site: Site, at: u64) -> bool {
         self.last_mode_change(site, &["join", "promote", "enable", "disable"], at)
-            .is_some_and(|turn| turn.change() == "join")
+            .is_some_and(|turn| turn.change_name() == "join")
     }
 
     /// Returns the link of a site. Returns `None` also if calls with two primaries may have made it.
     fn link_at(&self, site: Site, at: u64) -> Option<ReplicationLink> {
-        let joined =
-            self.last_mode_change(site, &["join", "disable"], at).filter(|turn| turn.change() == "join")?.time_ns();
+        let joined = self
+            .last_mode_change(site, &["join", "disable"], at)
+            .filter(|turn| turn.change_name() == "join")?
+            .time_ns();
         let calls = self.calls_during("join", site, joined..=joined);
         let primary = Site::from_name(calls.first()?.text_field("other"))?;
         let asked_ns = calls.iter().map(|call| *call_time_range(call).start()).min()?;
@@ -153,7 +160,7 @@ impl<'a> OperatorJournal<'a> {
     }
 
     /// Returns whether the primary certainly still counts the secondary as its own.
-    fn is_admitted(&self, link: ReplicationLink, at: u64) -> bool {
+    fn is_known_to_primary(&self, link: ReplicationLink, at: u64) -> bool {
         let revocations = self.calls_during("revoke", link.primary, link.requested_ns..=at);
         !self.has_changed_mode(link.primary, &["join", "disable"], link.requested_ns..=at)
             && revocations.iter().all(|call| call.text_field("other") != link.secondary.name())
@@ -169,26 +176,29 @@ impl<'a> OperatorJournal<'a> {
     }
 
     /// Returns the sightings at a site before `at` that no copy of another primary has undone.
-    fn sightings_at(&self, site: Site, at: u64) -> impl Iterator<Item = &WriteSighting> {
+    fn observed_writes_at(&self, site: Site, at: u64) -> impl Iterator<Item = &ObservedWrite> {
         let joined = self.last_mode_change(site, &["join"], at.saturating_sub(1)).map_or(0, ModeChange::time_ns);
-        self.sightings.iter().filter(move |it| it.site == site && *it.span.start() > joined && *it.span.end() < at)
+        self.observed_writes
+            .iter()
+            .filter(move |it| it.site == site && *it.span.start() > joined && *it.span.end() < at)
     }
 
     fn writes_at(&self, site: Site, at: u64) -> BTreeSet<u64> {
-        self.sightings_at(site, at).map(|sighting| sighting.serial).collect()
+        self.observed_writes_at(site, at).map(|sighting| sighting.serial).collect()
     }
 
     /// Returns the reign that a site has begun last, unless it has joined or left the set since.
-    fn own_epoch(&self, site: Site, at: u64) -> Option<u64> {
+    fn last_primary_epoch(&self, site: Site, at: u64) -> Option<u64> {
         let turn = self.last_mode_change(site, &["join", "promote", "enable", "disable"], at)?;
         turn.event.number_field("reign").filter(|_| turn.has_new_mode("primary"))
     }
 
     /// Returns the writes that a site has acknowledged as the primary of `reign` or a later one, and still has.
     fn writes_since_epoch(&self, site: Site, reign: u64, at: u64) -> impl Iterator<Item = u64> {
-        let is_meant =
-            move |it: &&WriteSighting| it.is_acknowledgement && self.own_epoch(site, *it.span.start()) >= Some(reign);
-        self.sightings_at(site, at).filter(is_meant).map(|sighting| sighting.serial)
+        let is_meant = move |it: &&ObservedWrite| {
+            it.is_acknowledgement && self.last_primary_epoch(site, *it.span.start()) >= Some(reign)
+        };
+        self.observed_writes_at(site, at).filter(is_meant).map(|sighting| sighting.serial)
     }
 
     /// Returns the writes of a site, and those of later reigns if the site has stored that it was overruled.
@@ -197,7 +207,7 @@ impl<'a> OperatorJournal<'a> {
         let known = self
             .last_mode_change(site, &["demote", "promote", "enable"], at)
             .and_then(|turn| turn.event.number_field("reign"));
-        if let Some(own) = self.own_epoch(site, at).filter(|own| known > Some(*own)) {
+        if let Some(own) = self.last_primary_epoch(site, at).filter(|own| known > Some(*own)) {
             writes.extend(self.sites.all().flat_map(|other| self.writes_since_epoch(other, own, at)));
         }
         writes
@@ -214,9 +224,9 @@ impl<'a> OperatorJournal<'a> {
 
     /// Returns the writes of the later reigns that the secondaries of a site have begun.
     fn successor_writes(&self, site: Site, at: u64) -> Vec<u64> {
-        let Some(own) = self.own_epoch(site, at) else { return Vec::new() };
+        let Some(own) = self.last_primary_epoch(site, at) else { return Vec::new() };
         let links = self.sites.all().filter_map(|other| self.link_at(other, at));
-        let links = links.filter(|link| link.primary == site && self.is_admitted(*link, at));
+        let links = links.filter(|link| link.primary == site && self.is_known_to_primary(*link, at));
         links.flat_map(|link| self.writes_since_epoch(link.secondary, own + 1, at)).collect()
     }
 
@@ -226,7 +236,7 @@ impl<'a> OperatorJournal<'a> {
             let mut calls = self.calls_during("promote", site, turn.time_ns()..=turn.time_ns());
             calls.retain(|call| call.number_field("status") == Some(200));
             let call = calls.first().filter(|_| calls.len() == 1).map(|call| (*call).clone());
-            let is_unchanged = turn.change() == "promote" && turn.time_ns() <= *call_time_range(list).start();
+            let is_unchanged = turn.change_name() == "promote" && turn.time_ns() <= *call_time_range(list).start();
             is_unchanged.then(|| Promotion {
                 site,
                 turn: turn.event.clone(),
@@ -234,7 +244,7 @@ impl<'a> OperatorJournal<'a> {
                 call,
             })
         };
-        self.notes.iter().filter(|note| note.name == "list").filter_map(with_site).filter_map(promotion).collect()
+        self.notes.iter().filter(|note| note.name == "list").filter_map(pair_with_site).filter_map(promotion).collect()
     }
 }
 
@@ -243,7 +253,7 @@ fn call_time_range(note: &RaftEvent<'_>) -> RangeInclusive<u64> {
     note.number_field("began").unwrap_or(note.event.ns)..=note.event.ns
 }
 
-fn with_site<'n, 'a>(note: &'n RaftEvent<'a>) -> Option<(Site, &'n RaftEvent<'a>)> {
+fn pair_with_site<'n, 'a>(note: &'n RaftEvent<'a>) -> Option<(Site, &'n RaftEvent<'a>)> {
     Some((Site::from_name(note.text_field("site"))?, note))
 }
 

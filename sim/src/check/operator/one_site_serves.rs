@@ -15,8 +15,9 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut found = Vec::new();
     for site in journal.sites.all().filter(|_| !journal.notes.is_empty()) {
         for (start, end) in primary_periods(&journal, site) {
-            let Some(end) = end.filter(|end| end.change() == "demote") else { continue };
-            let is_rival = |other: Site| other != site && could_overrule(&journal, other, start, end.time_ns());
+            let Some(end) = end.filter(|end| end.change_name() == "demote") else { continue };
+            let is_rival =
+                |other: Site| other != site && could_supersede_primary(&journal, other, start, end.time_ns());
             if journal.calls_during("demote", site, end.time_ns()..=end.time_ns()).is_empty()
                 && !journal.sites.all().any(is_rival)
             {
@@ -38,7 +39,7 @@ fn primary_periods<'j, 'a>(
 }
 
 /// Returns whether `site` had a reign before `at` that overrules the one of `overruled`, and was no rehearsal.
-fn could_overrule(journal: &OperatorJournal<'_>, site: Site, overruled: &ModeChange<'_>, at: u64) -> bool {
+fn could_supersede_primary(journal: &OperatorJournal<'_>, site: Site, overruled: &ModeChange<'_>, at: u64) -> bool {
     primary_periods(journal, site).into_iter().any(|(start, end)| {
         start.time_ns() <= at
             && start.event.number_field("reign") >= overruled.event.number_field("reign")
@@ -66,7 +67,7 @@ pub fn check_survey(journal: &OperatorJournal<'_>, survey: &NodeSurvey, at: u64)
 
 fn are_linked(journal: &OperatorJournal<'_>, link: ReplicationLink, at: u64) -> bool {
     let calls = |name| journal.calls_during(name, link.secondary, link.requested_ns..=at);
-    journal.is_admitted(link, at)
+    journal.is_known_to_primary(link, at)
         && journal
             .calls_during("join", link.primary, link.requested_ns..=at)
             .iter()

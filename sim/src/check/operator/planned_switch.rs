@@ -19,15 +19,15 @@ fn check_promotion(journal: &OperatorJournal<'_>, report: &RaftEvent<'_>, promot
     let (demoted, last_wal) = (Site::from_name(report.text_field("site"))?, report.number_field("last_wal")?);
     let mut turns =
         journal.mode_changes_of(demoted).skip_while(|turn| turn.event.number_field("index") != Some(last_wal));
-    let demoted_ns = turns.next().filter(|turn| turn.change() == "demote")?.time_ns();
+    let demoted_ns = turns.next().filter(|turn| turn.change_name() == "demote")?.time_ns();
     let is_admitted =
-        |link: super::ReplicationLink| link.primary == demoted && journal.is_admitted(link, report.event.ns);
+        |link: super::ReplicationLink| link.primary == demoted && journal.is_known_to_primary(link, report.event.ns);
     let is_promised = report.event.ns <= promotion.time_ns()
         && !report.text_field("lagging").split(',').any(|site| site == promotion.site.name())
         && (promotion.site == demoted || journal.link_at(promotion.site, demoted_ns).is_some_and(is_admitted))
         && !journal.has_changed_mode(promotion.site, &["join"], demoted_ns..=promotion.time_ns());
     // A write that was committed before the demotion may be acknowledged after it.
-    let end = turns.find(|turn| turn.change() != "demote").map_or(u64::MAX, |turn| turn.time_ns());
+    let end = turns.find(|turn| turn.change_name() != "demote").map_or(u64::MAX, |turn| turn.time_ns());
     let lost = promotion.describe_missing_writes(&journal.writes_at(demoted, end)).filter(|_| is_promised)?;
     Some(format!("{lost}, although {demoted} had reported it as in step: {report}"))
 }

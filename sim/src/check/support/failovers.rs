@@ -43,7 +43,7 @@ impl ModeChange<'_> {
     }
 
     /// Returns `enable`, `promote`, `demote`, `join` or `disable`.
-    pub fn change(&self) -> &str {
+    pub fn change_name(&self) -> &str {
         self.event.text_field("change")
     }
 
@@ -140,7 +140,7 @@ impl Failover {
     }
 
     /// Returns the history that the new primary continues.
-    fn new_branch(&self, history: &Evidence) -> Evidence {
+    fn new_primary_history(&self, history: &Evidence) -> Evidence {
         let why = || "at the fork".to_string();
         let op = |op: &KvOp| match self.call_survival(history.sites.site_of(op.node), op.start_ns, op.end_ns) {
             _ if matches!(op.outcome, KvOutcome::Unknown { .. }) => Some(op.clone()),
@@ -163,7 +163,7 @@ impl Failover {
     }
 
     /// Returns the history as the old primary saw it until it stopped.
-    fn old_branch(&self, history: &Evidence) -> Evidence {
+    fn old_primary_history(&self, history: &Evidence) -> Evidence {
         let end = |node| if history.sites.site_of(node) == self.old { self.failback_ns } else { self.promoted_ns };
         let has = |node, is_unknown, start_ns, end_ns| if is_unknown { start_ns } else { end_ns } < end(node);
         let op = |op: &&KvOp| has(op.node, matches!(op.outcome, KvOutcome::Unknown { .. }), op.start_ns, op.end_ns);
@@ -179,7 +179,7 @@ pub fn history_branches(evidence: &Evidence) -> Vec<Evidence> {
     for fork in find_failovers(evidence).iter().filter(|fork| !fork.is_planned) {
         let last = branches.pop();
         let history = last.as_ref().unwrap_or(evidence);
-        branches.extend([fork.old_branch(history), fork.new_branch(history)]);
+        branches.extend([fork.old_primary_history(history), fork.new_primary_history(history)]);
     }
     branches
 }

@@ -45,7 +45,7 @@ impl<'a> TokenHistory<'a> {
     }
 
     /// Returns the token and all its ancestors.
-    pub fn lineage(&self, token: usize) -> Vec<usize> {
+    pub fn token_and_ancestors(&self, token: usize) -> Vec<usize> {
         std::iter::successors(Some(token), |token| self.params(*token)?.parent).collect()
     }
 
@@ -60,7 +60,7 @@ impl<'a> TokenHistory<'a> {
 
     /// Returns a revocation of the token or of an ancestor that was acknowledged before `act` began.
     pub fn revocation_before(&self, token: usize, act: &AccessOp) -> Option<&'a AccessOp> {
-        let lineage = self.lineage(token);
+        let lineage = self.token_and_ancestors(token);
         let all = lineage.iter().filter_map(|token| self.revocations.get(token)).flatten();
         all.copied().find(|revocation| revocation.is_acknowledged() && revocation.end_ns < act.start_ns)
     }
@@ -68,7 +68,7 @@ impl<'a> TokenHistory<'a> {
     /// Returns the reason why the token had expired before `act` began, if it had.
     pub fn expiry_reason(&self, token: usize, act: &AccessOp) -> Option<String> {
         let dead = |token: &usize| self.latest_expiry(*token).is_some_and(|end| end + to_nanos(SKEW) < act.start_ns);
-        let dead = self.lineage(token).into_iter().find(dead)?;
+        let dead = self.token_and_ancestors(token).into_iter().find(dead)?;
         Some(format!("token {dead} lived until {:.3} ms at the latest", self.latest_expiry(dead)? as f64 / 1e6))
     }
 
@@ -80,7 +80,8 @@ impl<'a> TokenHistory<'a> {
         };
         let expired =
             |token: &usize| self.earliest_expiry(*token, act).is_none_or(|end| end < act.end_ns + to_nanos(SKEW));
-        self.lineage(token).iter().any(|token| revoked(token) || expired(token)) || self.may_be_used_up(token, act)
+        self.token_and_ancestors(token).iter().any(|token| revoked(token) || expired(token))
+            || self.may_be_used_up(token, act)
     }
 
     fn may_be_used_up(&self, token: usize, act: &AccessOp) -> bool {
@@ -117,7 +118,7 @@ impl<'a> TokenHistory<'a> {
 /// Whether a register may have had the value of `write` at any time during `act`: `write` may have taken effect by
 /// then, and no later write was acknowledged before `act` began. `later(a, b)` returns whether `a` is after `b` for
 /// reasons other than their times.
-pub fn may_be_visible(
+pub fn may_see_write(
     write: &AccessOp,
     all: &[&AccessOp],
     act: &AccessOp,

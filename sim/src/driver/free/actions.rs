@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{FreeOperator, pick};
+use super::{RandomOperator, pick};
 use crate::base::rng::SeededRng;
 use crate::base::sites::Site;
 use crate::check::support::failovers::find_mode_changes;
@@ -53,16 +53,16 @@ pub(super) enum OperatorAction {
     Wait,
 }
 
-impl FreeOperator<'_> {
+impl RandomOperator<'_> {
     /// Carries out one or two procedures.
     pub(super) async fn run_random_procedures(&self, draw: &SeededRng) -> StepResult {
-        for _ in 0..=draw.below(2) {
+        for _ in 0..=draw.number_below(2) {
             for act in self.draw_procedure(draw) {
                 if draw.one_in(10) {
-                    self.perform(self.draw_action(draw), draw).await?;
+                    self.perform_action(self.draw_action(draw), draw).await?;
                 }
                 if !draw.one_in(12) {
-                    self.perform(act, draw).await?;
+                    self.perform_action(act, draw).await?;
                 }
                 if !draw.one_in(4) {
                     tokio::time::sleep(draw.duration(&PAUSE)).await;
@@ -82,7 +82,7 @@ impl FreeOperator<'_> {
             OperatorAction::Slow(new),
             OperatorAction::KillAll(new),
         ];
-        match draw.below(10) {
+        match draw.number_below(10) {
             // A planned switch.
             0 | 1 => vec![
                 if draw.one_in(4) { OperatorAction::Heal } else { pick(draw, &trouble) },
@@ -192,7 +192,7 @@ impl FreeOperator<'_> {
         (sites[0], sites[1], sites[2 % sites.len()])
     }
 
-    pub(super) async fn perform(&self, act: OperatorAction, draw: &SeededRng) -> StepResult {
+    pub(super) async fn perform_action(&self, act: OperatorAction, draw: &SeededRng) -> StepResult {
         let hands = &self.driver.cluster;
         // The act has its own stream, because the number of its draws depends on the answers.
         let draw = &SeededRng::new(draw.next_u64(), "act");
@@ -205,9 +205,9 @@ impl FreeOperator<'_> {
                 }
             }
             OperatorAction::Demote(site) => self.demote(site, draw).await,
-            OperatorAction::Join(site, primary) => self.join(site, primary, draw).await,
+            OperatorAction::Join(site, primary) => self.join_primary(site, primary, draw).await,
             OperatorAction::Forget(site) => self.forget_primary(site, draw).await,
-            OperatorAction::Move(site, primary) => self.move_primary(site, primary, draw).await,
+            OperatorAction::Move(site, primary) => self.update_primary_address(site, primary, draw).await,
             OperatorAction::Enable(site) => self.enable_primary(site, draw).await,
             OperatorAction::Disable(site) => self.disable_replication(site, draw).await,
             OperatorAction::Revoke(site) => self.revoke_random_secondary(site, draw).await,
@@ -231,25 +231,25 @@ impl FreeOperator<'_> {
                     .apply_change(ClusterChange::Degrade { nodes, loss_millionths: 0, latency_max: Some(SLOW) })
                     .await?;
             }
-            OperatorAction::Reroute => self.reroute(draw).await?,
+            OperatorAction::Reroute => self.draw_new_routes(draw).await?,
             OperatorAction::Restart(site) => {
                 let node = hands.draw_node(site, draw);
-                self.kill(vec![node], draw).await?;
+                self.kill_nodes(vec![node], draw).await?;
                 tokio::time::sleep(draw.duration(&PAUSE)).await;
-                self.start(node).await?;
+                self.start_node(node).await?;
             }
             OperatorAction::KillLeader(site) => {
-                self.kill(self.driver.raft_leader(site).into_iter().collect(), draw).await?
+                self.kill_nodes(self.driver.raft_leader(site).into_iter().collect(), draw).await?
             }
-            OperatorAction::KillAll(site) => self.kill(nodes(site), draw).await?,
-            OperatorAction::Heal => self.heal().await?,
+            OperatorAction::KillAll(site) => self.kill_nodes(nodes(site), draw).await?,
+            OperatorAction::Heal => self.heal_links_and_start_nodes().await?,
             OperatorAction::Settle => self.heal_and_wait().await?,
             OperatorAction::Wait => tokio::time::sleep(draw.duration(&WAIT)).await,
         }
         Ok(())
     }
 
-    async fn kill(&self, mut nodes: Vec<usize>, draw: &SeededRng) -> StepResult {
+    async fn kill_nodes(&self, mut nodes: Vec<usize>, draw: &SeededRng) -> StepResult {
         let hands = &self.driver.cluster;
         nodes.retain(|node| hands.status(*node) == ProcessStatus::Running);
         match nodes.is_empty() {
@@ -266,7 +266,7 @@ impl FreeOperator<'_> {
         }
     }
 
-    async fn start(&self, node: usize) -> StepResult {
+    async fn start_node(&self, node: usize) -> StepResult {
         if self.driver.cluster.status(node) == ProcessStatus::Down {
             self.driver.cluster.apply_change(ClusterChange::Start(node)).await?;
             self.state().sealed.insert(node);
@@ -274,12 +274,12 @@ impl FreeOperator<'_> {
         Ok(())
     }
 
-    pub(super) async fn heal(&self) -> StepResult {
+    pub(super) async fn heal_links_and_start_nodes(&self) -> StepResult {
         self.state().network.heals += 1;
         self.trace_event(format_args!("heal"));
         self.driver.cluster.apply_change(ClusterChange::HealLinks).await?;
         for node in 0..self.sites.node_count() {
-            self.start(node).await?;
+            self.start_node(node).await?;
         }
         Ok(())
     }

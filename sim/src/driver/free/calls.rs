@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::{FreeOperator, LOOK, pick};
+use super::{LOOK, RandomOperator, pick};
 use crate::base::outcome::Violation;
 use crate::base::rng::SeededRng;
 use crate::base::sites::Site;
@@ -29,7 +29,7 @@ path "sys/step-down" { capabilities = ["update", "sudo"] }
 
 impl Driver {
     /// Creates a DR operation token at the primary, as the runbook does.
-    pub(super) async fn batch_operation_token(&self) -> Result<String, Violation> {
+    pub(super) async fn create_batch_operation_token(&self) -> Result<String, Violation> {
         let end = tokio::time::Instant::now() + PATIENCE;
         let wanted = json!({ "type": "batch", "policies": ["dr-operator"], "ttl": "24h" });
         loop {
@@ -45,10 +45,10 @@ impl Driver {
     }
 }
 
-impl FreeOperator<'_> {
+impl RandomOperator<'_> {
     /// Reads the status, promotes the site, and lists the writes that it has then.
     pub(super) async fn promote(&self, site: Site, force: bool, draw: &SeededRng) -> Option<HttpResponse> {
-        let (asked, before) = (self.now_ns(), self.status(site, draw).await);
+        let (asked, before) = (self.now_ns(), self.replication_status(site, draw).await);
         let body = json!({ "force": force, "primary_cluster_addr": self.balancer_endpoint(site) });
         let (began, answer) = (self.now_ns(), self.post(site, "secondary/promote", body, draw).await);
         let warnings = answer.iter().flat_map(|answer| json_strings(&answer.body["warnings"]));
@@ -59,7 +59,7 @@ impl FreeOperator<'_> {
         match &answer {
             Some(answer) if answer.status == 400 => {
                 let is_for_role = ["force=true", "cannot be promoted"].map(|it| answer.body.to_string().contains(it));
-                let after = self.status(site, draw).await;
+                let after = self.replication_status(site, draw).await;
                 let is_promotable = before["promotable"] == true && after["promotable"] == true;
                 if is_for_role.contains(&true) && is_promotable && before["role"] == after["role"] {
                     self.trace_event(format_args!("refusal site={site} began={asked} {}", answer.body["errors"]));
@@ -85,14 +85,14 @@ impl FreeOperator<'_> {
     }
 
     /// Returns the status of replication, or null if the site does not answer.
-    pub(super) async fn status(&self, site: Site, draw: &SeededRng) -> Value {
+    pub(super) async fn replication_status(&self, site: Site, draw: &SeededRng) -> Value {
         let Some(node) = self.draw_node_at(site, draw) else { return Value::Null };
         let (began, status) = (self.now_ns(), self.driver.node_status(node).await.unwrap_or_default());
         if status["mode"] == "secondary" {
             let (role, lag) = (status["role"].as_str().unwrap_or("-"), format_millis(status["lag_seconds"].as_f64()));
             self.trace_event(format_args!(
                 "status site={site} began={began} role={role} lag_ms={lag} {}",
-                format_lagging(&status)
+                format_lagging_secondaries(&status)
             ));
         }
         status
@@ -100,14 +100,14 @@ impl FreeOperator<'_> {
 
     pub(super) async fn demote(&self, site: Site, draw: &SeededRng) {
         let (began, answer) = (self.now_ns(), self.post(site, "primary/demote", json!({}), draw).await);
-        let fields = answer.as_ref().map(|answer| format_lagging(&answer.body["data"])).unwrap_or_default();
+        let fields = answer.as_ref().map(|answer| format_lagging_secondaries(&answer.body["data"])).unwrap_or_default();
         self.trace_call("demote", site, began, answer.as_ref(), &fields);
         if draw.one_in(2) {
-            self.status(site, draw).await;
+            self.replication_status(site, draw).await;
         }
     }
 
-    pub(super) async fn join(&self, site: Site, primary: Site, draw: &SeededRng) {
+    pub(super) async fn join_primary(&self, site: Site, primary: Site, draw: &SeededRng) {
         let id = {
             let mut state = self.state();
             state.ids += 1;
@@ -116,7 +116,7 @@ impl FreeOperator<'_> {
         let made = self.post(primary, "primary/secondary-token", json!({ "id": id }), draw).await;
         let Some(token) = made.as_ref().and_then(|answer| answer.body["wrap_info"]["token"].as_str()) else { return };
         self.state().activation_tokens.push(token.to_string());
-        let is_disabled = self.status(site, draw).await["mode"] == "disabled";
+        let is_disabled = self.replication_status(site, draw).await["mode"] == "disabled";
         let path = if is_disabled { "secondary/enable" } else { "secondary/update-primary" };
         let (began, answer) = (self.now_ns(), self.post(site, path, json!({ "token": token }), draw).await);
         self.trace_call("join", site, began, answer.as_ref(), &format!("other={primary}"));
@@ -128,7 +128,7 @@ impl FreeOperator<'_> {
         self.trace_call("forget", site, began, answer.as_ref(), "");
     }
 
-    pub(super) async fn move_primary(&self, site: Site, primary: Site, draw: &SeededRng) {
+    pub(super) async fn update_primary_address(&self, site: Site, primary: Site, draw: &SeededRng) {
         self.state().misdirected.insert(site);
         let (began, body) = (self.now_ns(), json!({ "update_primary_addrs": self.cluster_addresses(primary) }));
         let answer = self.post(site, "secondary/update-primary", body, draw).await;
@@ -140,12 +140,12 @@ impl FreeOperator<'_> {
     }
 
     pub(super) async fn disable_replication(&self, site: Site, draw: &SeededRng) {
-        let is_primary = self.status(site, draw).await["mode"] == "primary";
+        let is_primary = self.replication_status(site, draw).await["mode"] == "primary";
         self.post(site, if is_primary { "primary/disable" } else { "secondary/disable" }, json!({}), draw).await;
     }
 
     pub(super) async fn revoke_random_secondary(&self, site: Site, draw: &SeededRng) {
-        let ids = json_strings(&self.status(site, draw).await["known_secondaries"]);
+        let ids = json_strings(&self.replication_status(site, draw).await["known_secondaries"]);
         if !ids.is_empty() {
             self.revoke_secondary(site, &ids[draw.index(ids.len())], draw).await;
         }
@@ -163,8 +163,8 @@ impl FreeOperator<'_> {
         let sets = self.state().shares.clone();
         for shares in sets.iter().rev() {
             match self.driver.try_rekey_at(node, UNSEAL_FORMS[0], shares).await {
-                RekeyOutcome::Void => {}
-                RekeyOutcome::Gone => return,
+                RekeyOutcome::OldSharesInvalid => {}
+                RekeyOutcome::AttemptLost => return,
                 RekeyOutcome::New(shares) => {
                     self.state().shares.push(shares.clone());
                     let path = "/v1/sys/rekey/verify";
@@ -208,7 +208,7 @@ impl FreeOperator<'_> {
 }
 
 /// Returns the fields for a demoted site's report about its secondaries, if `data` has one.
-fn format_lagging(data: &Value) -> String {
+fn format_lagging_secondaries(data: &Value) -> String {
     let ids = json_strings(&data["lagging_secondaries"]);
     let sites: Vec<&str> = ids.iter().map(|id| site_of_token_id(id)).collect();
     match data["lagging_secondaries"].is_array() {

@@ -8,7 +8,7 @@ use hyper::Method;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{FreeOperator, LOOK};
+use super::{LOOK, RandomOperator};
 use crate::base::outcome::Violation;
 use crate::base::rng::SeededRng;
 use crate::base::sites::Site;
@@ -25,13 +25,13 @@ const ORDER_WITHIN: Duration = Duration::from_secs(120);
 /// Number of ids at a primary from which on the operator revokes the unused ones. A primary has at most eight.
 const MANY_IDS: usize = 6;
 
-impl FreeOperator<'_> {
+impl RandomOperator<'_> {
     /// Heals the links, and waits until the answers of all nodes fit together. Firewalls and balancers stay.
     pub(super) async fn heal_and_wait(&self) -> StepResult {
         let end = Instant::now() + SETTLE_WITHIN;
         loop {
             // The second operator may have caused another fault.
-            self.heal().await?;
+            self.heal_links_and_start_nodes().await?;
             tokio::time::sleep(2 * LOOK).await;
             let (survey, evidence) = (self.survey_nodes().await, self.evidence());
             let mut nodes = 0..self.sites.node_count();
@@ -51,7 +51,7 @@ impl FreeOperator<'_> {
     }
 
     async fn survey_nodes(&self) -> NodeSurvey {
-        let (closed, guarded) = self.state().network.firewalls();
+        let (closed, guarded) = self.state().network.firewall_rules();
         let mut survey = NodeSurvey { closed, guarded, ..NodeSurvey::default() };
         for node in self.driver.cluster.live_nodes() {
             let read = self.driver.call_as(&self.driver.keys.token, node, Method::GET, "/v1/secret/data/ping", None);
@@ -74,7 +74,7 @@ impl FreeOperator<'_> {
         self.driver.cluster.trace_event(format_args!("order primary={primary}"));
         let (draw, end) = (SeededRng::new(draw.next_u64(), "order"), Instant::now() + ORDER_WITHIN);
         let mut head = None;
-        while let Some(what) = self.step_toward_primary(primary, &mut head, &draw).await {
+        while let Some(what) = self.advance_to_single_primary(primary, &mut head, &draw).await {
             if Instant::now() > end {
                 let what = format!("the sites did not follow {primary} within {ORDER_WITHIN:?}: {what}");
                 return Err(Violation::liveness("replicates", what));
@@ -87,16 +87,21 @@ impl FreeOperator<'_> {
 
     /// Makes the next calls on the way to order. Returns the status of a site that is not yet as it should be. `head`
     /// is the position that the secondaries must reach.
-    async fn step_toward_primary(&self, primary: Site, head: &mut Option<u64>, draw: &SeededRng) -> Option<String> {
+    async fn advance_to_single_primary(
+        &self,
+        primary: Site,
+        head: &mut Option<u64>,
+        draw: &SeededRng,
+    ) -> Option<String> {
         let mut others = Vec::new();
         for site in self.sites.all().filter(|site| *site != primary) {
-            let status = self.status(site, draw).await;
+            let status = self.replication_status(site, draw).await;
             if status["mode"] == "primary" {
                 self.demote(site, draw).await;
             }
             others.push((site, status));
         }
-        let own = self.status(primary, draw).await;
+        let own = self.replication_status(primary, draw).await;
         match own["role"].as_str().or(own["mode"].as_str()) {
             Some("primary") => {}
             role => {
@@ -122,7 +127,7 @@ impl FreeOperator<'_> {
             let is_admitted = status["secondary_id"].as_str().is_some_and(|id| admitted.contains(id));
             if is_misled || !is_admitted {
                 // The new token replaces the old one, so a join that fails here is repeated.
-                self.join(site, primary, draw).await;
+                self.join_primary(site, primary, draw).await;
             }
             if is_misled || !is_admitted || !is_caught_up(&status, *head) {
                 wrong = Some(format!("{site} reports {status}"));

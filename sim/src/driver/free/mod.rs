@@ -40,7 +40,7 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Time after the start of a round at which a second operator may act, unaware of the first.
 const INTERFERENCE: Range<Duration> = Duration::ZERO..Duration::from_secs(4);
 
-struct FreeOperator<'a> {
+struct RandomOperator<'a> {
     driver: &'a Driver,
     sites: SiteLayout,
     /// The DR operation token. It is a batch token, so it works at every site.
@@ -66,14 +66,14 @@ struct OperatorState {
 
 impl Driver {
     /// Connects the sites, and lets the free operator play some rounds. Afterwards all sites follow one primary.
-    pub(super) async fn run_free_operator(&mut self, rounds: u64) -> StepResult {
+    pub(super) async fn run_random_operator(&mut self, rounds: u64) -> StepResult {
         if self.operator.is_replicated || self.scenario.kms.is_some() || self.lease_workload.is_some() {
             let what = "`operate-freely` connects the sites itself, and works only without `kms` and `[leases]`";
             return Err(Violation::harness(what));
         }
         // The checkers of the other loads know only histories with a single successor for each primary.
         self.stop_load().await;
-        let (sites, token) = (self.scenario.sites, self.batch_operation_token().await?);
+        let (sites, token) = (self.scenario.sites, self.create_batch_operation_token().await?);
         let state = OperatorState {
             shares: vec![self.keys.shares.clone()],
             never_joined: self.operator.own_keys.keys().copied().collect(),
@@ -81,7 +81,7 @@ impl Driver {
             ..OperatorState::default()
         };
         self.operator.is_replicated = true;
-        let operator = FreeOperator { driver: self, sites, token, state: Mutex::new(state) };
+        let operator = RandomOperator { driver: self, sites, token, state: Mutex::new(state) };
         let ended = tokio::select! {
             biased;
             ended = Box::pin(operator.run_rounds(rounds)) => ended,
@@ -98,7 +98,7 @@ impl Driver {
     }
 }
 
-impl FreeOperator<'_> {
+impl RandomOperator<'_> {
     /// Returns the primary at the end.
     async fn run_rounds(&self, rounds: u64) -> Result<Site, Violation> {
         let seed = self.driver.cluster.seed();
@@ -109,11 +109,11 @@ impl FreeOperator<'_> {
             if !draw.one_in(4) || round == 0 {
                 self.restore_single_primary(&draw).await?;
             }
-            self.reroute(&draw).await?;
+            self.draw_new_routes(&draw).await?;
             let interfere = async {
                 if second.one_in(3) {
                     tokio::time::sleep(second.duration(&INTERFERENCE)).await;
-                    self.perform(self.draw_action(&second), &second).await?;
+                    self.perform_action(self.draw_action(&second), &second).await?;
                 }
                 Ok::<(), Violation>(())
             };

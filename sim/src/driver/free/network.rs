@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyper::Method;
 
-use super::{FreeOperator, pick};
+use super::{RandomOperator, pick};
 use crate::base::outcome::Violation;
 use crate::base::rng::SeededRng;
 use crate::base::sites::{Site, SiteLayout};
@@ -47,13 +47,13 @@ impl SiteNetwork {
     }
 
     /// Returns the closed directions, and the sites that admit others only through their balancer.
-    pub fn firewalls(&self) -> (BTreeSet<(Site, Site)>, BTreeSet<Site>) {
+    pub fn firewall_rules(&self) -> (BTreeSet<(Site, Site)>, BTreeSet<Site>) {
         let guarded = self.balancers.iter().filter(|(_, balancer)| balancer.is_only_way);
         (self.closed.clone(), guarded.map(|(site, _)| *site).collect())
     }
 }
 
-impl FreeOperator<'_> {
+impl RandomOperator<'_> {
     /// Returns the address of the site's balancer, or an empty text if it has none.
     pub(super) fn balancer_endpoint(&self, site: Site) -> String {
         let has_balancer = self.state().network.balancers.contains_key(&site);
@@ -68,7 +68,7 @@ impl FreeOperator<'_> {
     }
 
     /// Draws new settings for the balancers and the firewalls.
-    pub(super) async fn reroute(&self, draw: &SeededRng) -> StepResult {
+    pub(super) async fn draw_new_routes(&self, draw: &SeededRng) -> StepResult {
         let all: Vec<Site> = self.sites.all().collect();
         let checks = ["/v1/sys/health", "/v1/sys/health?standbyok=true&drsecondarycode=200"];
         {

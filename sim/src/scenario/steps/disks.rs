@@ -5,64 +5,67 @@ use crate::fault::{AuditFault, DiskFault};
 
 pub(super) const KINDS: &[StepKind] = &[
     step("slow-disk", &["who", "sync"], &["as"], "each sync takes the time `sync`", |fields| {
-        Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: DiskFault::SlowSync(fields.sync()?) }))
+        Ok(Action::Disk(DiskAction::Disk {
+            who: fields.take_selector()?,
+            fault: DiskFault::SlowSync(fields.take_sync_latency()?),
+        }))
     }),
     step("stuck-disk", &["who"], &["as"], "syncs hang", |fields| {
-        Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: DiskFault::StuckSync }))
+        Ok(Action::Disk(DiskAction::Disk { who: fields.take_selector()?, fault: DiskFault::StuckSync }))
     }),
     step("full-disk", &["who"], &["as"], "calls that need space fail (ENOSPC)", |fields| {
-        Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: DiskFault::Full }))
+        Ok(Action::Disk(DiskAction::Disk { who: fields.take_selector()?, fault: DiskFault::Full }))
     }),
     step(
         "nearly-full-disk",
         &["who"],
         &["as"],
         "there is less free space than the server requires for writes",
-        |fields| Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: DiskFault::NearlyFull })),
+        |fields| Ok(Action::Disk(DiskAction::Disk { who: fields.take_selector()?, fault: DiskFault::NearlyFull })),
     ),
     step("failing-disk", &["who", "calls"], &["as"], "`sync`, `write` or `read` fails (EIO)", |fields| {
-        Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: fields.failing_calls()? }))
+        Ok(Action::Disk(DiskAction::Disk { who: fields.take_selector()?, fault: fields.take_disk_fault()? }))
     }),
     step("heal-disk", &["who"], &["as"], "ends all faults of disks", |fields| {
-        Ok(Action::Disk(DiskAction::HealDisk(fields.selector()?)))
+        Ok(Action::Disk(DiskAction::HealDisk(fields.take_selector()?)))
     }),
     step("full-audit-disk", &["who"], &["as"], "the disk of the audit log is full", |fields| {
-        Ok(Action::Disk(DiskAction::Audit { who: fields.selector()?, fault: AuditFault::FullDisk }))
+        Ok(Action::Disk(DiskAction::Audit { who: fields.take_selector()?, fault: AuditFault::FullDisk }))
     }),
     step("deaf-collector", &["who"], &["as"], "the log collector does not read from the audit socket", |fields| {
-        Ok(Action::Disk(DiskAction::Audit { who: fields.selector()?, fault: AuditFault::DeafCollector }))
+        Ok(Action::Disk(DiskAction::Audit { who: fields.take_selector()?, fault: AuditFault::DeafCollector }))
     }),
     step("heal-audit", &["who"], &["as"], "ends all faults of audit devices", |fields| {
-        Ok(Action::Disk(DiskAction::Audit { who: fields.selector()?, fault: AuditFault::None }))
+        Ok(Action::Disk(DiskAction::Audit { who: fields.take_selector()?, fault: AuditFault::None }))
     }),
     step(
         "rot",
         &["who", "path"],
         &["as"],
         "flips bits of a synced byte in a file with `path` in its path; node down",
-        |fields| Ok(Action::Disk(DiskAction::Rot { who: fields.selector()?, path: fields.path()? })),
+        |fields| Ok(Action::Disk(DiskAction::Rot { who: fields.take_selector()?, path: fields.take_path()? })),
     ),
     step("wipe", &["who"], &["as"], "deletes all files on the disk; node down", |fields| {
-        Ok(Action::Disk(DiskAction::Wipe(fields.selector()?)))
+        Ok(Action::Disk(DiskAction::Wipe(fields.take_selector()?)))
     }),
     step(
         "recover",
         &["who"],
         &["as"],
         "lets a node continue without the others (`raft/peers.json`); node down",
-        |fields| Ok(Action::Disk(DiskAction::Recover(fields.selector()?))),
+        |fields| Ok(Action::Disk(DiskAction::Recover(fields.take_selector()?))),
     ),
     step("image", &["who", "as"], &[], "copies a disk; node down", |fields| {
-        Ok(Action::Disk(DiskAction::Image(fields.selector()?)))
+        Ok(Action::Disk(DiskAction::Image(fields.take_selector()?)))
     }),
     step("restore-image", &["image"], &[], "puts the copy of a disk back; node down", |fields| {
-        Ok(Action::Disk(DiskAction::RestoreImage(fields.image()?)))
+        Ok(Action::Disk(DiskAction::RestoreImage(fields.take_image_name()?)))
     }),
     step("readdress", &["who"], &["as"], "gives nodes new addresses at their next start", |fields| {
-        Ok(Action::Disk(DiskAction::Readdress(fields.selector()?)))
+        Ok(Action::Disk(DiskAction::Readdress(fields.take_selector()?)))
     }),
     step("upgrade", &["who"], &["as"], "installs the present release (`old_release` only); node down", |fields| {
-        Ok(Action::Disk(DiskAction::Upgrade(fields.selector()?)))
+        Ok(Action::Disk(DiskAction::Upgrade(fields.take_selector()?)))
     }),
 ];
 

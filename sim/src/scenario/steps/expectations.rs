@@ -7,10 +7,10 @@ use super::{Action, NodeSelector, StepKind, step};
 
 pub(super) const KINDS: &[StepKind] = &[
     step("wait-active", &["within"], &[], "waits until a node is active", |fields| {
-        Ok(Action::Expect(ExpectAction::WaitActive(fields.within()?)))
+        Ok(Action::Expect(ExpectAction::WaitActive(fields.take_timeout()?)))
     }),
     step("progress", &["who", "within"], &["as"], "waits until the node acknowledges a new write", |fields| {
-        Ok(Action::Expect(ExpectAction::Progress { who: fields.selector()?, within: fields.within()? }))
+        Ok(Action::Expect(ExpectAction::Progress { who: fields.take_selector()?, within: fields.take_timeout()? }))
     }),
     step(
         "expect-reads",
@@ -19,54 +19,74 @@ pub(super) const KINDS: &[StepKind] = &[
         "checks that the node answers each read within the time `within`",
         |fields| {
             Ok(Action::Expect(ExpectAction::ExpectReads {
-                who: fields.selector()?,
-                span: fields.span()?,
-                within: fields.within()?,
+                who: fields.take_selector()?,
+                span: fields.take_duration_range()?,
+                within: fields.take_timeout()?,
             }))
         },
     ),
     step("expect-risen", &["within"], &[], "waits until the features of the present release work", |fields| {
-        Ok(Action::Expect(ExpectAction::ExpectRisen(fields.within()?)))
+        Ok(Action::Expect(ExpectAction::ExpectRisen(fields.take_timeout()?)))
     }),
     step("expect-not-risen", &["for"], &[], "checks that the features of the present release are refused", |fields| {
-        Ok(Action::Expect(ExpectAction::ExpectNotRisen(fields.span()?)))
+        Ok(Action::Expect(ExpectAction::ExpectNotRisen(fields.take_duration_range()?)))
     }),
     step("expect-no-active", &["for"], &[], "checks that no node is active", |fields| {
-        Ok(Action::Expect(ExpectAction::ExpectNoActive(fields.span()?)))
+        Ok(Action::Expect(ExpectAction::ExpectNoActive(fields.take_duration_range()?)))
     }),
     step("expect-peers", &["count", "within"], &[], "waits until the cluster has this number of members", |fields| {
-        Ok(Action::Expect(ExpectAction::ExpectPeers { count: fields.count()?, within: fields.within()? }))
+        Ok(Action::Expect(ExpectAction::ExpectPeers { count: fields.take_count()?, within: fields.take_timeout()? }))
     }),
     step(
         "expect-sealed",
         &["who", "within"],
         &["as"],
         "waits until nodes are sealed, and answer no path that needs a token",
-        |fields| Ok(Action::Expect(ExpectAction::ExpectSealed { who: fields.selector()?, within: fields.within()? })),
+        |fields| {
+            Ok(Action::Expect(ExpectAction::ExpectSealed {
+                who: fields.take_selector()?,
+                within: fields.take_timeout()?,
+            }))
+        },
     ),
     step(
         "expect-shares",
         &["who", "within"],
         &["as"],
         "checks that only the valid shares unseal a sealed node",
-        |fields| Ok(Action::Expect(ExpectAction::ExpectShares { who: fields.selector()?, within: fields.within()? })),
+        |fields| {
+            Ok(Action::Expect(ExpectAction::ExpectShares {
+                who: fields.take_selector()?,
+                within: fields.take_timeout()?,
+            }))
+        },
     ),
     step(
         "expect-refusal",
         &["who", "within"],
         &["as"],
         "waits until the node refuses to take part, or ends by itself",
-        |fields| Ok(Action::Expect(ExpectAction::ExpectRefusal { who: fields.selector()?, within: fields.within()? })),
+        |fields| {
+            Ok(Action::Expect(ExpectAction::ExpectRefusal {
+                who: fields.take_selector()?,
+                within: fields.take_timeout()?,
+            }))
+        },
     ),
     step(
         "expect-removed",
         &["who", "within"],
         &["as"],
         "waits until the node reports that it was removed, and serves nothing",
-        |fields| Ok(Action::Expect(ExpectAction::ExpectRemoved { who: fields.selector()?, within: fields.within()? })),
+        |fields| {
+            Ok(Action::Expect(ExpectAction::ExpectRemoved {
+                who: fields.take_selector()?,
+                within: fields.take_timeout()?,
+            }))
+        },
     ),
     step("abandon", &["who"], &["as"], "leaves nodes dead in the finale", |fields| {
-        Ok(Action::Expect(ExpectAction::Abandon(fields.selector()?)))
+        Ok(Action::Expect(ExpectAction::Abandon(fields.take_selector()?)))
     }),
 ];
 

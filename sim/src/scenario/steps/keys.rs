@@ -124,7 +124,7 @@ pub(super) struct StepFields<'a, 'p> {
 }
 
 impl StepFields<'_, '_> {
-    pub(super) fn take(
+    pub(super) fn take_key(
         &mut self,
         key: &str,
         field: impl Fn(&mut RawStep) -> Option<Spanned<String>>,
@@ -133,86 +133,86 @@ impl StepFields<'_, '_> {
         self.parser.require_key(value, &self.raw.kind, key)
     }
 
-    pub(super) fn selector(&mut self) -> ParseResult<NodeSelector> {
-        let text = self.take("who", |raw| raw.who.take())?;
+    pub(super) fn take_selector(&mut self) -> ParseResult<NodeSelector> {
+        let text = self.take_key("who", |raw| raw.who.take())?;
         self.parse_selector(&text, "who")
     }
 
-    pub(super) fn optional_selector(&mut self) -> ParseResult<Option<NodeSelector>> {
-        self.raw.who.is_some().then(|| self.selector()).transpose()
+    pub(super) fn take_optional_selector(&mut self) -> ParseResult<Option<NodeSelector>> {
+        self.raw.who.is_some().then(|| self.take_selector()).transpose()
     }
 
-    pub(super) fn site(&mut self) -> ParseResult<Site> {
-        let text = self.take("site", |raw| raw.site.take())?;
+    pub(super) fn take_site(&mut self) -> ParseResult<Site> {
+        let text = self.take_key("site", |raw| raw.site.take())?;
         self.parser.parse_value(&text, "site", |text| parse_site(text, self.sites))
     }
 
-    pub(super) fn force(&mut self) -> bool {
+    pub(super) fn take_force_flag(&mut self) -> bool {
         self.raw.force.take().is_some_and(Spanned::into_inner)
     }
 
-    pub(super) fn source_nodes(&mut self) -> ParseResult<NodeSelector> {
-        let text = self.take("from", |raw| raw.from.take())?;
+    pub(super) fn take_source_nodes(&mut self) -> ParseResult<NodeSelector> {
+        let text = self.take_key("from", |raw| raw.from.take())?;
         self.parse_selector(&text, "from")
     }
 
-    pub(super) fn target_nodes(&mut self) -> ParseResult<NodeSelector> {
-        let text = self.take("to", |raw| raw.to.take())?;
+    pub(super) fn take_target_nodes(&mut self) -> ParseResult<NodeSelector> {
+        let text = self.take_key("to", |raw| raw.to.take())?;
         self.parse_selector(&text, "to")
     }
 
-    pub(super) fn span(&mut self) -> ParseResult<Range<Duration>> {
-        let text = self.take("for", |raw| raw.span.take())?;
+    pub(super) fn take_duration_range(&mut self) -> ParseResult<Range<Duration>> {
+        let text = self.take_key("for", |raw| raw.span.take())?;
         self.parser.parse_value(&text, "for", parse_duration_range)
     }
 
-    pub(super) fn within(&mut self) -> ParseResult<Duration> {
-        let text = self.take("within", |raw| raw.within.take())?;
+    pub(super) fn take_timeout(&mut self) -> ParseResult<Duration> {
+        let text = self.take_key("within", |raw| raw.within.take())?;
         self.parser.parse_value(&text, "within", parse_duration)
     }
 
-    pub(super) fn sync(&mut self) -> ParseResult<Range<Duration>> {
-        let text = self.take("sync", |raw| raw.sync.take())?;
+    pub(super) fn take_sync_latency(&mut self) -> ParseResult<Range<Duration>> {
+        let text = self.take_key("sync", |raw| raw.sync.take())?;
         self.parser.parse_value(&text, "sync", parse_duration_range)
     }
 
-    pub(super) fn path(&mut self) -> ParseResult<String> {
-        Ok(self.take("path", |raw| raw.path.take())?.into_inner())
+    pub(super) fn take_path(&mut self) -> ParseResult<String> {
+        Ok(self.take_key("path", |raw| raw.path.take())?.into_inner())
     }
 
-    pub(super) fn clock_offset(&mut self) -> ParseResult<Duration> {
-        let text = self.take("by", |raw| raw.by.take())?;
+    pub(super) fn take_clock_offset(&mut self) -> ParseResult<Duration> {
+        let text = self.take_key("by", |raw| raw.by.take())?;
         self.parser.parse_value(&text, "by", parse_duration)
     }
 
-    pub(super) fn event(&mut self) -> ParseResult<String> {
-        let text = self.take("event", |raw| raw.event.take())?;
+    pub(super) fn take_event_name(&mut self) -> ParseResult<String> {
+        let text = self.take_key("event", |raw| raw.event.take())?;
         if EVENTS.contains(&text.get_ref().as_str()) {
             return Ok(text.into_inner());
         }
         Err(self.parser.error(&text, "event", &format!("expected one of {}", EVENTS.join(", "))))
     }
 
-    pub(super) fn image(&mut self) -> ParseResult<String> {
-        let text = self.take("image", |raw| raw.image.take())?;
+    pub(super) fn take_image_name(&mut self) -> ParseResult<String> {
+        let text = self.take_key("image", |raw| raw.image.take())?;
         if self.names.contains(text.get_ref()) {
             return Ok(text.into_inner());
         }
         Err(self.parser.error(&text, "image", "no earlier step has this name as its `as`"))
     }
 
-    pub(super) fn count(&mut self) -> ParseResult<usize> {
+    pub(super) fn take_count(&mut self) -> ParseResult<usize> {
         let count = self.raw.count.take();
         Ok(self.parser.require_key(count, &self.raw.kind, "count")?.into_inner())
     }
 
-    pub(super) fn seal(&mut self) -> ParseResult<SealConfig> {
-        let text = self.take("seal", |raw| raw.seal.take())?;
+    pub(super) fn take_seal_config(&mut self) -> ParseResult<SealConfig> {
+        let text = self.take_key("seal", |raw| raw.seal.take())?;
         self.parser.parse_value(&text, "seal", parse_seal_config)
     }
 
     /// Returns the number of the KMS, or `None` for all.
-    pub(super) fn kms_number(&mut self) -> ParseResult<Option<u8>> {
+    pub(super) fn take_kms_number(&mut self) -> ParseResult<Option<u8>> {
         match self.raw.number.take() {
             Some(number) if !(1..=kms::COUNT).contains(number.get_ref()) => {
                 Err(self.parser.error(&number, "number", "expected 1 or 2"))
@@ -221,11 +221,11 @@ impl StepFields<'_, '_> {
         }
     }
 
-    pub(super) fn sealed(&mut self) -> bool {
+    pub(super) fn take_sealed_flag(&mut self) -> bool {
         self.raw.sealed.take().is_some_and(Spanned::into_inner)
     }
 
-    pub(super) fn loss(&mut self) -> ParseResult<u64> {
+    pub(super) fn take_packet_loss(&mut self) -> ParseResult<u64> {
         let Some(percent) = self.raw.loss_percent.take() else { return Ok(0) };
         match *percent.get_ref() {
             loss if (0.0..=100.0).contains(&loss) => Ok((loss * 1e4) as u64),
@@ -233,13 +233,13 @@ impl StepFields<'_, '_> {
         }
     }
 
-    pub(super) fn latency_max(&mut self) -> ParseResult<Option<Duration>> {
+    pub(super) fn take_latency_max(&mut self) -> ParseResult<Option<Duration>> {
         let Some(text) = self.raw.latency_max.take() else { return Ok(None) };
         self.parser.parse_value(&text, "latency_max", parse_duration).map(Some)
     }
 
-    pub(super) fn failing_calls(&mut self) -> ParseResult<DiskFault> {
-        let text = self.take("calls", |raw| raw.calls.take())?;
+    pub(super) fn take_disk_fault(&mut self) -> ParseResult<DiskFault> {
+        let text = self.take_key("calls", |raw| raw.calls.take())?;
         self.parser.parse_value(&text, "calls", |text| match text {
             "sync" => Ok(DiskFault::FailSync),
             "write" => Ok(DiskFault::FailWrite),

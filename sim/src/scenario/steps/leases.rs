@@ -25,7 +25,7 @@ pub(super) const KINDS: &[StepKind] = &[
         &["for"],
         &[],
         "lets one of five transactions end with an unknown outcome, while the leader stays",
-        |fields| Ok(Action::Lease(LeaseAction::LoseAnswers(fields.span()?))),
+        |fields| Ok(Action::Lease(LeaseAction::LoseAnswers(fields.take_duration_range()?))),
     )
     .simulator_only("only a simulated server can be told to lose answers"),
     step("revoke-leases", &[], &[], "revokes all leases with `sys/leases/revoke-prefix`", |_| {
@@ -39,15 +39,23 @@ pub(super) const KINDS: &[StepKind] = &[
         |_| Ok(Action::Lease(LeaseAction::RotateRoot)),
     ),
     step("crash-at", &["event", "within"], &["as"], "kills the next node that reaches this event", |fields| {
-        Ok(Action::Lease(LeaseAction::CrashAt { event: fields.event()?, within: fields.within()? }))
+        Ok(Action::Lease(LeaseAction::CrashAt { event: fields.take_event_name()?, within: fields.take_timeout()? }))
     })
     .simulator_only("a real process cannot be killed at a given place in the code"),
     step("clock-ahead", &["who", "by"], &["as"], "moves wall clocks forward", |fields| {
-        Ok(Action::Lease(LeaseAction::MoveClock { who: fields.selector()?, by: fields.clock_offset()?, back: false }))
+        Ok(Action::Lease(LeaseAction::MoveClock {
+            who: fields.take_selector()?,
+            by: fields.take_clock_offset()?,
+            back: false,
+        }))
     })
     .simulator_only(SHARED_CLOCK),
     step("clock-back", &["who", "by"], &["as"], "moves wall clocks back", |fields| {
-        Ok(Action::Lease(LeaseAction::MoveClock { who: fields.selector()?, by: fields.clock_offset()?, back: true }))
+        Ok(Action::Lease(LeaseAction::MoveClock {
+            who: fields.take_selector()?,
+            by: fields.take_clock_offset()?,
+            back: true,
+        }))
     })
     .simulator_only(SHARED_CLOCK),
 ];

@@ -6,10 +6,10 @@ use super::{Action, NodeSelector, StepKind, step};
 
 pub(super) const KINDS: &[StepKind] = &[
     step("isolate", &["who"], &["as"], "drops all messages between these nodes and the others", |fields| {
-        Ok(Action::Link(LinkAction::Isolate(fields.selector()?)))
+        Ok(Action::Link(LinkAction::Isolate(fields.take_selector()?)))
     }),
     step("cut", &["from", "to"], &["as"], "drops messages in one direction; `as` names the senders", |fields| {
-        Ok(Action::Link(LinkAction::Cut { from: fields.source_nodes()?, to: fields.target_nodes()? }))
+        Ok(Action::Link(LinkAction::Cut { from: fields.take_source_nodes()?, to: fields.take_target_nodes()? }))
     }),
     step(
         "degrade",
@@ -18,9 +18,9 @@ pub(super) const KINDS: &[StepKind] = &[
         "sets message loss and latency on the links of nodes",
         |fields| {
             Ok(Action::Link(LinkAction::Degrade {
-                who: fields.selector()?,
-                loss_millionths: fields.loss()?,
-                latency_max: fields.latency_max()?,
+                who: fields.take_selector()?,
+                loss_millionths: fields.take_packet_loss()?,
+                latency_max: fields.take_latency_max()?,
             }))
         },
     ),

@@ -8,7 +8,7 @@ pub(super) const KINDS: &[StepKind] = &[
         Ok(Action::Operator(OperatorAction::StepDown))
     }),
     step("remove-peer", &["who"], &["as"], "removes nodes from the cluster", |fields| {
-        Ok(Action::Operator(OperatorAction::RemovePeer(fields.selector()?)))
+        Ok(Action::Operator(OperatorAction::RemovePeer(fields.take_selector()?)))
     }),
     step(
         "clean-up-dead",
@@ -32,7 +32,7 @@ pub(super) const KINDS: &[StepKind] = &[
         &["who"],
         &["as"],
         "verifies the new shares, which makes them valid; these nodes are killed meanwhile",
-        |fields| Ok(Action::Operator(OperatorAction::ReplaceShares(fields.selector()?))),
+        |fields| Ok(Action::Operator(OperatorAction::ReplaceShares(fields.take_selector()?))),
     ),
 ];
 

@@ -7,16 +7,16 @@ use super::{Action, NodeSelector, StepKind, step};
 
 pub(super) const KINDS: &[StepKind] = &[
     step("crash", &["who"], &["as"], "kills processes; the data that they wrote stays", |fields| {
-        Ok(Action::Process(ProcessAction::Crash(fields.selector()?)))
+        Ok(Action::Process(ProcessAction::Crash(fields.take_selector()?)))
     }),
     step("power-cut", &["who"], &["as"], "cuts the power of machines; unsynced data is lost", |fields| {
-        Ok(Action::Process(ProcessAction::PowerCut(fields.selector()?)))
+        Ok(Action::Process(ProcessAction::PowerCut(fields.take_selector()?)))
     }),
     step("start", &["who"], &["sealed", "as"], "starts processes and, unless `sealed`, enters shares", |fields| {
-        Ok(Action::Process(ProcessAction::Start { who: fields.selector()?, sealed: fields.sealed() }))
+        Ok(Action::Process(ProcessAction::Start { who: fields.take_selector()?, sealed: fields.take_sealed_flag() }))
     }),
     step("pause", &["who", "for"], &["as"], "suspends processes for some time", |fields| {
-        Ok(Action::Process(ProcessAction::Pause { who: fields.selector()?, span: fields.span()? }))
+        Ok(Action::Process(ProcessAction::Pause { who: fields.take_selector()?, span: fields.take_duration_range()? }))
     }),
 ];
 

@@ -16,14 +16,14 @@ pub(super) const KINDS: &[StepKind] = &[
         &["steps", "rival"],
         &[],
         "runs `steps` while a second operator runs the steps `rival`, and waits for both",
-        |fields| fields.race(),
+        |fields| fields.parse_race(),
     ),
     step(
         "hold",
         &["point"],
         &["who", "count", "as"],
         "stops the next task of these nodes that reaches the point, or `count` tasks",
-        |fields| fields.hold(),
+        |fields| fields.parse_hold(),
     )
     .simulator_only(NO_HOLDS),
     step(
@@ -32,12 +32,15 @@ pub(super) const KINDS: &[StepKind] = &[
         &[],
         "waits until these tasks are stopped, but at most for this time",
         |fields| {
-            Ok(Action::Race(RaceAction::Hold(HoldAction::Await { point: fields.point()?, within: fields.within()? })))
+            Ok(Action::Race(RaceAction::Hold(HoldAction::Await {
+                point: fields.take_hold_point()?,
+                within: fields.take_timeout()?,
+            })))
         },
     )
     .simulator_only(NO_HOLDS),
     step("release", &["point"], &[], "lets the tasks at the point continue, and stops no further ones", |fields| {
-        Ok(Action::Race(RaceAction::Hold(HoldAction::Release(fields.point()?))))
+        Ok(Action::Race(RaceAction::Hold(HoldAction::Release(fields.take_hold_point()?))))
     })
     .simulator_only(NO_HOLDS),
     step(
@@ -45,7 +48,7 @@ pub(super) const KINDS: &[StepKind] = &[
         &["who", "request", "status"],
         &["body", "as"],
         "sends one request, and checks that its status is in the list",
-        |fields| fields.call(),
+        |fields| fields.parse_call(),
     ),
 ];
 
@@ -101,7 +104,7 @@ const NO_HOLDS: &str = "a task of a real process cannot be held at a given place
 const RIVAL_STEPS: [&str; 7] = ["call", "wait", "wait-held", "seal", "step-down", "unseal", "restore-snapshot"];
 
 impl StepFields<'_, '_> {
-    fn race(&mut self) -> ParseResult<Action> {
+    fn parse_race(&mut self) -> ParseResult<Action> {
         let (parser, raw) = (self.parser, &mut *self.raw);
         let steps = parser.require_key(raw.steps.take(), &raw.kind, "steps")?.into_inner();
         let rival = parser.require_key(raw.rival.take(), &raw.kind, "rival")?.into_inner();
@@ -118,25 +121,25 @@ impl StepFields<'_, '_> {
         Ok(Action::Race(RaceAction::Race { steps: parser.parse_steps(steps, self.sites, self.names)?, rival }))
     }
 
-    fn hold(&mut self) -> ParseResult<Action> {
-        let who = self.optional_selector()?.unwrap_or(NodeSelector::All);
+    fn parse_hold(&mut self) -> ParseResult<Action> {
+        let who = self.take_optional_selector()?.unwrap_or(NodeSelector::All);
         let count = self.raw.count.take().map_or(1, Spanned::into_inner);
-        Ok(Action::Race(RaceAction::Hold(HoldAction::Begin { point: self.point()?, who, count })))
+        Ok(Action::Race(RaceAction::Hold(HoldAction::Begin { point: self.take_hold_point()?, who, count })))
     }
 
-    fn point(&mut self) -> ParseResult<&'static str> {
-        let text = self.take("point", |raw| raw.point.take())?;
+    fn take_hold_point(&mut self) -> ParseResult<&'static str> {
+        let text = self.take_key("point", |raw| raw.point.take())?;
         let point = HOLD_POINTS.iter().copied().find(|point| point == text.get_ref());
         point.ok_or_else(|| self.parser.error(&text, "point", &format!("expected one of {}", HOLD_POINTS.join(", "))))
     }
 
-    fn call(&mut self) -> ParseResult<Action> {
-        let text = self.take("request", |raw| raw.request.take())?;
+    fn parse_call(&mut self) -> ParseResult<Action> {
+        let text = self.take_key("request", |raw| raw.request.take())?;
         let (method, path) = self.parser.parse_value(&text, "request", parse_request)?;
         let status = self.raw.status.take();
         let statuses = self.parser.require_key(status, &self.raw.kind, "status")?.into_inner();
         let body = self.raw.body.take().map(Spanned::into_inner);
-        Ok(Action::Race(RaceAction::Call(ApiCall { who: self.selector()?, method, path, body, statuses })))
+        Ok(Action::Race(RaceAction::Call(ApiCall { who: self.take_selector()?, method, path, body, statuses })))
     }
 }
 

@@ -8,44 +8,44 @@ use crate::services::kms::SealConfig;
 
 pub(super) const KINDS: &[StepKind] = &[
     step("kms-up", &[], &["number"], "one KMS works, or both", |fields| {
-        Ok(Action::Seal(SealAction::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Well }))
+        Ok(Action::Seal(SealAction::Kms { number: fields.take_kms_number()?, mood: KmsFaultMode::Well }))
     }),
     step("kms-down", &[], &["number"], "the KMS does not answer", |fields| {
-        Ok(Action::Seal(SealAction::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Down }))
+        Ok(Action::Seal(SealAction::Kms { number: fields.take_kms_number()?, mood: KmsFaultMode::Down }))
     }),
     step("kms-slow", &[], &["number"], "the KMS answers after all deadlines", |fields| {
-        Ok(Action::Seal(SealAction::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Slow }))
+        Ok(Action::Seal(SealAction::Kms { number: fields.take_kms_number()?, mood: KmsFaultMode::Slow }))
     }),
     step("kms-throttles", &[], &["number"], "the KMS refuses all calls because there are too many", |fields| {
-        Ok(Action::Seal(SealAction::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Throttling }))
+        Ok(Action::Seal(SealAction::Kms { number: fields.take_kms_number()?, mood: KmsFaultMode::Throttling }))
     }),
     step("kms-flaps", &[], &["number"], "two of three calls to the KMS fail", |fields| {
-        Ok(Action::Seal(SealAction::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Flapping }))
+        Ok(Action::Seal(SealAction::Kms { number: fields.take_kms_number()?, mood: KmsFaultMode::Flapping }))
     }),
     step("kms-refuses", &[], &["number"], "the nodes have no rights in the KMS", |fields| {
-        Ok(Action::Seal(SealAction::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Refusing }))
+        Ok(Action::Seal(SealAction::Kms { number: fields.take_kms_number()?, mood: KmsFaultMode::Refusing }))
     }),
     step("kms-key-disabled", &[], &["number"], "the key in the KMS is disabled", |fields| {
-        Ok(Action::Seal(SealAction::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Disabled }))
+        Ok(Action::Seal(SealAction::Kms { number: fields.take_kms_number()?, mood: KmsFaultMode::Disabled }))
     }),
     step("kms-key-replaced", &[], &["number"], "the key in the KMS was replaced by another", |fields| {
-        Ok(Action::Seal(SealAction::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Replaced }))
+        Ok(Action::Seal(SealAction::Kms { number: fields.take_kms_number()?, mood: KmsFaultMode::Replaced }))
     }),
     step("configure", &["who", "seal"], &["as"], "changes the seals in the configurations", |fields| {
-        Ok(Action::Seal(SealAction::Configure { who: fields.selector()?, seal: fields.seal()? }))
+        Ok(Action::Seal(SealAction::Configure { who: fields.take_selector()?, seal: fields.take_seal_config()? }))
     }),
     step("reload", &["who"], &["as"], "makes processes reload their configuration (SIGHUP)", |fields| {
-        Ok(Action::Seal(SealAction::Reload(fields.selector()?)))
+        Ok(Action::Seal(SealAction::Reload(fields.take_selector()?)))
     }),
     step("lift", &["who"], &["as"], "enters recovery keys until they have ended a deliberate seal", |fields| {
-        Ok(Action::Seal(SealAction::Lift(fields.selector()?)))
+        Ok(Action::Seal(SealAction::Lift(fields.take_selector()?)))
     }),
     step(
         "migrate",
         &[],
         &["who", "as"],
         "enters shares until the seal migration is complete; these nodes are killed meanwhile",
-        |fields| Ok(Action::Seal(SealAction::Migrate(fields.optional_selector()?))),
+        |fields| Ok(Action::Seal(SealAction::Migrate(fields.take_optional_selector()?))),
     ),
     step(
         "expect-seal",
@@ -54,9 +54,9 @@ pub(super) const KINDS: &[StepKind] = &[
         "waits until nodes are unsealed by the seals in their configuration, and no migration runs",
         |fields| {
             Ok(Action::Seal(SealAction::ExpectSeal {
-                who: fields.selector()?,
-                seal: fields.seal()?,
-                within: fields.within()?,
+                who: fields.take_selector()?,
+                seal: fields.take_seal_config()?,
+                within: fields.take_timeout()?,
             }))
         },
     ),

@@ -16,7 +16,7 @@ pub(super) const KINDS: &[StepKind] = &[
         &["who"],
         &["as"],
         "enters shares until the nodes are unsealed or have enough pending shares",
-        |fields| Ok(Action::Setup(SetupAction::Unseal(fields.selector()?))),
+        |fields| Ok(Action::Setup(SetupAction::Unseal(fields.take_selector()?))),
     ),
 ];
 

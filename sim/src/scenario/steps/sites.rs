@@ -17,13 +17,13 @@ pub(super) const KINDS: &[StepKind] = &[
         |fields| fields.parse_site_action(|_| Ok(SiteAction::Replicate)),
     ),
     step("demote", &["site"], &[], "makes a primary a secondary", |fields| {
-        fields.parse_site_action(|it| Ok(SiteAction::Demote(it.site()?)))
+        fields.parse_site_action(|it| Ok(SiteAction::Demote(it.take_site()?)))
     }),
     step("promote", &["site"], &["force"], "makes a secondary the primary, and sends the clients there", |fields| {
-        fields.parse_site_action(|it| Ok(SiteAction::Promote { site: it.site()?, force: it.force() }))
+        fields.parse_site_action(|it| Ok(SiteAction::Promote { site: it.take_site()?, force: it.take_force_flag() }))
     }),
     step("follow", &["site"], &[], "lets a secondary follow the present primary (`update-primary`)", |fields| {
-        fields.parse_site_action(|it| Ok(SiteAction::Follow(it.site()?)))
+        fields.parse_site_action(|it| Ok(SiteAction::Follow(it.take_site()?)))
     }),
     step("revoke-secondary", &[], &[], "revokes the secondary, and checks that it gets no later write", |fields| {
         fields.parse_site_action(|_| Ok(SiteAction::RevokeSecondary))
@@ -36,7 +36,7 @@ pub(super) const KINDS: &[StepKind] = &[
         &["within"],
         &[],
         "waits until the secondary's running nodes have all that the primary has now",
-        |fields| fields.parse_site_action(|it| Ok(SiteAction::ExpectInStep(it.within()?))),
+        |fields| fields.parse_site_action(|it| Ok(SiteAction::ExpectInStep(it.take_timeout()?))),
     ),
     step(
         "expect-secondary",
@@ -44,7 +44,9 @@ pub(super) const KINDS: &[StepKind] = &[
         &[],
         "waits until a site's running nodes report that it is a secondary",
         |fields| {
-            fields.parse_site_action(|it| Ok(SiteAction::ExpectSecondary { site: it.site()?, within: it.within()? }))
+            fields.parse_site_action(|it| {
+                Ok(SiteAction::ExpectSecondary { site: it.take_site()?, within: it.take_timeout()? })
+            })
         },
     ),
     step(
@@ -52,10 +54,14 @@ pub(super) const KINDS: &[StepKind] = &[
         &["site", "within"],
         &[],
         "waits until a former primary refuses clients, and checks that it serves none before",
-        |fields| fields.parse_site_action(|it| Ok(SiteAction::ExpectFenced { site: it.site()?, within: it.within()? })),
+        |fields| {
+            fields.parse_site_action(|it| {
+                Ok(SiteAction::ExpectFenced { site: it.take_site()?, within: it.take_timeout()? })
+            })
+        },
     ),
     step("expect-no-promotion", &["site"], &[], "checks that a promotion without `force` is refused", |fields| {
-        fields.parse_site_action(|it| Ok(SiteAction::ExpectNoPromotion(it.site()?)))
+        fields.parse_site_action(|it| Ok(SiteAction::ExpectNoPromotion(it.take_site()?)))
     }),
     step(
         "operate-freely",
@@ -64,7 +70,7 @@ pub(super) const KINDS: &[StepKind] = &[
         "connects the sites, and lets the free operator play this number of rounds",
         |fields| {
             fields.parse_site_action(|it| {
-                let times = it.take("times", |raw| raw.times.take())?;
+                let times = it.take_key("times", |raw| raw.times.take())?;
                 let rounds = it.parser.parse_value(&times, "times", parse_number_range)?;
                 Ok(SiteAction::OperateFreely {
                     least: rounds.start,

@@ -6,7 +6,7 @@ use super::{Action, NodeSelector, StepKind, step};
 
 pub(super) const KINDS: &[StepKind] = &[
     step("save-snapshot", &["who", "as"], &[], "saves a snapshot through a node; stop the load first", |fields| {
-        Ok(Action::Snapshot(SnapshotAction::SaveSnapshot(fields.selector()?)))
+        Ok(Action::Snapshot(SnapshotAction::SaveSnapshot(fields.take_selector()?)))
     }),
     step(
         "restore-snapshot",
@@ -15,8 +15,8 @@ pub(super) const KINDS: &[StepKind] = &[
         "restores a snapshot; these nodes are killed meanwhile and start again",
         |fields| {
             Ok(Action::Snapshot(SnapshotAction::RestoreSnapshot {
-                image: fields.image()?,
-                who: fields.optional_selector()?,
+                image: fields.take_image_name()?,
+                who: fields.take_optional_selector()?,
             }))
         },
     ),
@@ -29,7 +29,10 @@ pub(super) const KINDS: &[StepKind] = &[
             if fields.sites.is_multi_site() {
                 return Err(fields.parser.error(&fields.raw.kind, "do", "`take-over` works only without `sites`"));
             }
-            Ok(Action::Snapshot(SnapshotAction::TakeOver { image: fields.image()?, who: fields.selector()? }))
+            Ok(Action::Snapshot(SnapshotAction::TakeOver {
+                image: fields.take_image_name()?,
+                who: fields.take_selector()?,
+            }))
         },
     ),
     step(
@@ -39,7 +42,7 @@ pub(super) const KINDS: &[StepKind] = &[
         "lets the active node take a snapshot in each such time, or every 2 s",
         |fields| {
             Ok(Action::Snapshot(SnapshotAction::ScheduleSnapshots(match fields.raw.within {
-                Some(_) => fields.within()?,
+                Some(_) => fields.take_timeout()?,
                 None => Duration::from_secs(2),
             })))
         },
@@ -50,7 +53,10 @@ pub(super) const KINDS: &[StepKind] = &[
         &[],
         "waits until this number of further snapshots were taken",
         |fields| {
-            Ok(Action::Snapshot(SnapshotAction::ExpectSnapshots { count: fields.count()?, within: fields.within()? }))
+            Ok(Action::Snapshot(SnapshotAction::ExpectSnapshots {
+                count: fields.take_count()?,
+                within: fields.take_timeout()?,
+            }))
         },
     ),
     step(
@@ -58,7 +64,12 @@ pub(super) const KINDS: &[StepKind] = &[
         &["who", "within"],
         &["as"],
         "waits until writes are refused because the disk is full; deletions and snapshots must still work",
-        |fields| Ok(Action::Snapshot(SnapshotAction::ExpectFull { who: fields.selector()?, within: fields.within()? })),
+        |fields| {
+            Ok(Action::Snapshot(SnapshotAction::ExpectFull {
+                who: fields.take_selector()?,
+                within: fields.take_timeout()?,
+            }))
+        },
     ),
 ];
 

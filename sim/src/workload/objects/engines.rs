@@ -10,7 +10,7 @@ use crate::history::model::require;
 const RECORDS: usize = 5;
 
 /// The secret ids of an AppRole role, which have the round's TTL.
-pub(super) fn secret_ids(scene: &PlanParams) -> RequestPlan {
+pub(super) fn plan_secret_ids(scene: &PlanParams) -> RequestPlan {
     let (path, ttl, id) = (format!("auth/{}", scene.name), scene.ttl, scene.part % RECORDS);
     let named =
         |verb: &str, id: usize| post(format!("{path}/role/app/{verb}"), json!({ "secret_id": format!("id{id}") }));
@@ -38,7 +38,7 @@ pub(super) fn secret_ids(scene: &PlanParams) -> RequestPlan {
 }
 
 /// The keys of a transit mount. The cell of a key has its latest version.
-pub(super) fn transit_keys(scene: &PlanParams) -> RequestPlan {
+pub(super) fn plan_transit_keys(scene: &PlanParams) -> RequestPlan {
     let (name, key) = (&scene.name, scene.part % RECORDS);
     let mut set_up = vec![post(format!("sys/mounts/{name}"), json!({ "type": "transit" }))];
     set_up.extend((0..RECORDS).map(|key| post(format!("{name}/keys/k{key}"), json!({})).sets_cell(key, 1)));
@@ -53,7 +53,7 @@ pub(super) fn transit_keys(scene: &PlanParams) -> RequestPlan {
 }
 
 /// A static role in the database of the load on leases. Its password is due every five seconds.
-pub(super) fn static_role(scene: &PlanParams) -> RequestPlan {
+pub(super) fn plan_static_role(scene: &PlanParams) -> RequestPlan {
     /// The serial number in the role's statement.
     const STATEMENT: usize = 0;
     let (name, serial) = (&scene.name, scene.serial);
@@ -64,8 +64,8 @@ pub(super) fn static_role(scene: &PlanParams) -> RequestPlan {
     let probes = vec![
         get(&path)
             .check_number_at("/data/rotation_statements")
-            .with_model(|cells| cells.expect_cell_or(STATEMENT, 404)),
-        get(format!("database/static-creds/{name}")).with_model(|cells| require(cells.has(STATEMENT), 400)),
+            .with_model(|cells| cells.expect_cell_or_refusal(STATEMENT, 404)),
+        get(format!("database/static-creds/{name}")).with_model(|cells| require(cells.has_value(STATEMENT), 400)),
     ];
     let acts = vec![write.clone(), post(format!("database/rotate-role/{name}"), json!({}))];
     RequestPlan { set_up: vec![write], actions: acts, probes, clean_up: vec![delete(path)], ..RequestPlan::default() }

@@ -43,8 +43,8 @@ pub(super) fn plan_entity(scene: &PlanParams) -> RequestPlan {
     let (entity, group) = ("identity/entity/id/<entity>", "identity/group/id/<group>");
     let nest = |path: &str, member: &str, cell: usize, reverse: usize| {
         post(path, json!({ "member_group_ids": if_on(member) })).with_model(move |cells| {
-            require(cells.has(GROUP) || cell == BELOW && !is_on, 400)?;
-            require(!is_on || !cells.has(reverse), 400)?;
+            require(cells.has_value(GROUP) || cell == BELOW && !is_on, 400)?;
+            require(!is_on || !cells.has_value(reverse), 400)?;
             cells.set(cell, on);
             Ok(())
         })
@@ -56,7 +56,7 @@ pub(super) fn plan_entity(scene: &PlanParams) -> RequestPlan {
         post(group, json!({ "policies": if_on(name) })).sets_cell_if([GROUP], GROUP_POLICY, on),
         post(group, json!({ "policies": if_on(name) })).sets_cell_if([GROUP], GROUP_POLICY, on),
         post(group, json!({ "member_entity_ids": if_on("<entity>") })).with_model(move |cells| {
-            require(cells.has(GROUP) && (!is_on || cells.has(ENTITY)), 400)?;
+            require(cells.has_value(GROUP) && (!is_on || cells.has_value(ENTITY)), 400)?;
             cells.set(MEMBER, on);
             Ok(())
         }),
@@ -64,7 +64,7 @@ pub(super) fn plan_entity(scene: &PlanParams) -> RequestPlan {
         nest("identity/group/id/<upper>", "<group>", BELOW, ABOVE),
         nest(group, "<upper>", ABOVE, BELOW),
         post("identity/entity/merge", merge).with_model(|cells| {
-            require(cells.has(ENTITY) && cells.has(HEIR), 400)?;
+            require(cells.has_value(ENTITY) && cells.has_value(HEIR), 400)?;
             [ENTITY, DISABLED, OWN_POLICY].into_iter().for_each(|cell| cells.set(cell, 0));
             cells.set(MERGED, 1);
             Ok(())
@@ -75,10 +75,12 @@ pub(super) fn plan_entity(scene: &PlanParams) -> RequestPlan {
             _ => post("identity/entity/batch-delete", json!({ "entity_ids": ["<heir>"] })).sets_cell(HEIR, 0),
         },
     ];
-    let exists = |cells: &mut Cells<'_>| cells.has(ENTITY) || cells.has(MERGED) && cells.has(HEIR);
+    let exists = |cells: &mut Cells<'_>| cells.has_value(ENTITY) || cells.has_value(MERGED) && cells.has_value(HEIR);
     let access = get(&guarded).with_token("<token>").with_model(move |cells| {
-        let by_group = cells.has(GROUP) && cells.has(MEMBER) && (cells.has(GROUP_POLICY) || cells.has(BELOW));
-        require(exists(cells) && !cells.has(DISABLED) && (cells.has(OWN_POLICY) || by_group), 403)
+        let by_group = cells.has_value(GROUP)
+            && cells.has_value(MEMBER)
+            && (cells.has_value(GROUP_POLICY) || cells.has_value(BELOW));
+        require(exists(cells) && !cells.has_value(DISABLED) && (cells.has_value(OWN_POLICY) || by_group), 403)
     });
     let probes = vec![
         access.clone(),
@@ -89,7 +91,7 @@ pub(super) fn plan_entity(scene: &PlanParams) -> RequestPlan {
         }),
         get(group).check_contains("/data/member_entity_ids", "-").with_model(move |cells| {
             cells.require_cell(GROUP, 404)?;
-            let has_member = exists(cells) && cells.has(MEMBER);
+            let has_member = exists(cells) && cells.has_value(MEMBER);
             cells.expect_value(has_member)
         }),
     ];
@@ -130,12 +132,12 @@ pub(super) fn plan_alias(scene: &PlanParams) -> RequestPlan {
         move_by_id.clone(),
         move_by_id,
         post(&by_name, body(owner)).with_model(move |cells| {
-            require(cells.has(owner) && !(is_group && cells.has(OWNER)), 400)?;
+            require(cells.has_value(owner) && !(is_group && cells.has_value(OWNER)), 400)?;
             cells.set(OWNER, owner as u64);
             Ok(())
         }),
         delete(&by_id).with_effect(|cells| {
-            if cells.has(FIRST) {
+            if cells.has_value(FIRST) {
                 [OWNER, FIRST].into_iter().for_each(|cell| cells.set(cell, 0));
             }
         }),
@@ -163,7 +165,7 @@ const REFERRER: usize = 1;
 fn plan_reference(create: Request, target: &str, referrer: &str, body: Value) -> RequestPlan {
     let refer = post(referrer, body).sets_cell_if([TARGET], REFERRER, 1);
     let remove = delete(target).with_model(|cells| {
-        require(!cells.has(REFERRER), 400)?;
+        require(!cells.has_value(REFERRER), 400)?;
         cells.set(TARGET, 0);
         Ok(())
     });
@@ -206,7 +208,7 @@ pub(super) fn plan_mfa(scene: &PlanParams) -> RequestPlan {
         post(format!("{methods}/admin-destroy"), ids.clone()).sets_cell(SECRET, 0),
         post(format!("{methods}/admin-generate"), ids).check_contains("/data/url", "otpauth").with_model(|cells| {
             cells.require_cell(TARGET, 400)?;
-            let is_new = !cells.has(SECRET);
+            let is_new = !cells.has_value(SECRET);
             cells.set(SECRET, 1);
             cells.expect_value(is_new)
         }),

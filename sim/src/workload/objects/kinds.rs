@@ -42,20 +42,20 @@ const fn singleton_kind(
     ObjectKind { is_single: true, ..object_kind(name, weight, variants, plan) }
 }
 
-const fn expiring(name: &'static str, plan: fn(&PlanParams) -> RequestPlan) -> ObjectKind {
+const fn expiring_kind(name: &'static str, plan: fn(&PlanParams) -> RequestPlan) -> ObjectKind {
     ObjectKind { expires_unused: true, ..object_kind(name, 1, 1, plan) }
 }
 
-const fn optional(name: &'static str, plan: fn(&PlanParams) -> RequestPlan) -> ObjectKind {
+const fn optional_kind(name: &'static str, plan: fn(&PlanParams) -> RequestPlan) -> ObjectKind {
     ObjectKind { is_default: false, ..object_kind(name, 1, 1, plan) }
 }
 
 pub static KINDS: &[ObjectKind] = &[
     object_kind("token", 8, 1, tokens::plan_token_tree),
-    object_kind("token-family", 1, 1, token_lifetimes::family),
-    object_kind("token-uses", 1, 1, token_lifetimes::limited_uses),
-    expiring("expiring-token", token_lifetimes::expiring_token),
-    expiring("expiring-lease", leases::lease_of_expiring_token),
+    object_kind("token-family", 1, 1, token_lifetimes::plan_token_family),
+    object_kind("token-uses", 1, 1, token_lifetimes::plan_limited_use_token),
+    expiring_kind("expiring-token", token_lifetimes::plan_expiring_token),
+    expiring_kind("expiring-lease", leases::plan_expiring_token_lease),
     singleton_kind("batch-token", 1, 1, tokens::plan_batch_tokens),
     object_kind("wrapping", 3, 1, tokens::plan_wrapping),
     object_kind("lease", 8, 3, leases::plan_lease),
@@ -73,9 +73,9 @@ pub static KINDS: &[ObjectKind] = &[
     singleton_kind("setting", 3, records::SETTINGS.len(), records::plan_setting),
     singleton_kind("autopilot", 1, 1, records::plan_autopilot),
     singleton_kind("audit-device", 1, 1, records::plan_audit_device),
-    optional("secret-id", engines::secret_ids),
-    optional("transit-key", engines::transit_keys),
-    optional("static-role", engines::static_role),
+    optional_kind("secret-id", engines::plan_secret_ids),
+    optional_kind("transit-key", engines::plan_transit_keys),
+    optional_kind("static-role", engines::plan_static_role),
 ];
 
 impl std::fmt::Debug for ObjectKind {

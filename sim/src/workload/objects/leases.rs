@@ -25,7 +25,7 @@ const LINK: usize = 6;
 const DESCRIPTION: usize = 7;
 
 /// Returns the acts that end everything that the mount at `path` has handed out. `table` is its path below `sys/`.
-fn mount_actions(path: &str, table: &str, revocation: &str, scene: &PlanParams) -> Vec<Request> {
+fn mount_revocation_requests(path: &str, table: &str, revocation: &str, scene: &PlanParams) -> Vec<Request> {
     let end_all = |cells: &mut Cells<'_>| {
         cells.set(MOUNT, 0);
         [EARLY, LATE, OF_ROOT].into_iter().for_each(|cell| cells.schedule_removal(cell));
@@ -39,20 +39,20 @@ fn mount_actions(path: &str, table: &str, revocation: &str, scene: &PlanParams) 
             end_all(cells);
             Ok(())
         }),
-        sweep.with_completion(&[EARLY, OF_ROOT]).with_model(|cells| {
+        sweep.with_cells_cleared_on_204(&[EARLY, OF_ROOT]).with_model(|cells| {
             cells.set(SWEPT, 1);
             [EARLY, OF_ROOT].into_iter().for_each(|cell| cells.schedule_removal(cell));
             maybe_revoke_by_prefix(cells);
             cells.expire_after(SWEPT, Duration::ZERO);
             // The answer reports if the engine fails. The server then tries again.
-            require(cells.choose_either(), 400)
+            require(cells.branch_both_ways(), 400)
         }),
     ]
 }
 
 /// A revocation by prefix compares times of creation, so it may or may not end a lease of about the same time.
 fn maybe_revoke_by_prefix(cells: &mut Cells<'_>) {
-    if cells.has(SWEPT) && cells.choose_either() {
+    if cells.has_value(SWEPT) && cells.branch_both_ways() {
         cells.schedule_removal(LATE);
     }
 }
@@ -68,8 +68,8 @@ fn issue_lease(cells: &mut Cells<'_>, cell: usize) -> bool {
 }
 
 /// Lets a lease end if its token has ended.
-fn end_with_token(cells: &mut Cells<'_>, lease: usize) {
-    if lease != OF_ROOT && !cells.has(OWNER) {
+fn end_lease_with_token(cells: &mut Cells<'_>, lease: usize) {
+    if lease != OF_ROOT && !cells.has_value(OWNER) {
         cells.schedule_removal(lease);
     }
 }
@@ -81,7 +81,7 @@ pub(super) fn plan_lease(scene: &PlanParams) -> RequestPlan {
     let borrow = |cell: usize, note: &'static str| {
         let request = Request { token: (cell != OF_ROOT).then(|| owner.clone()), ..get(format!("{name}/creds")) };
         request.capture(note, "/lease_id").with_model(move |cells| {
-            require(cell == OF_ROOT || cells.has(OWNER), 403)?;
+            require(cell == OF_ROOT || cells.has_value(OWNER), 403)?;
             cells.require_cell(MOUNT, 404)?;
             if issue_lease(cells, cell) {
                 cells.expire_after(cell, ttl);
@@ -109,19 +109,19 @@ pub(super) fn plan_lease(scene: &PlanParams) -> RequestPlan {
     };
     let renew = |cell: usize, id: &str| {
         named("renew", id, json!({ "increment": ttl.as_secs() })).with_model(move |cells| {
-            end_with_token(cells, cell);
-            require(cells.has(cell) && !(cells.is_removal_pending(cell) && cells.choose_either()), 400)?;
+            end_lease_with_token(cells, cell);
+            require(cells.has_value(cell) && !(cells.is_removal_pending(cell) && cells.branch_both_ways()), 400)?;
             cells.expire_after(cell, ttl);
             Ok(())
         })
     };
     let revoke = |cell: &'static [usize; 1], id: &str| {
-        named("revoke", id, json!({ "sync": (scene.part / 4).is_multiple_of(2) })).with_completion(cell).with_model(
-            move |cells| {
+        named("revoke", id, json!({ "sync": (scene.part / 4).is_multiple_of(2) }))
+            .with_cells_cleared_on_204(cell)
+            .with_model(move |cells| {
                 cells.schedule_removal(cell[0]);
-                require(cells.choose_either(), 400)
-            },
-        )
+                require(cells.branch_both_ways(), 400)
+            })
     };
     let mut acts = vec![
         borrow(LATE, "late"),
@@ -132,7 +132,7 @@ pub(super) fn plan_lease(scene: &PlanParams) -> RequestPlan {
         revoke(&[OF_ROOT], "<of root>"),
         post("auth/token/revoke", json!({ "token": owner })).sets_cell(OWNER, 0),
         post("auth/token/revoke", json!({ "token": parent })).with_effect(|cells| {
-            if cells.has(LINK) {
+            if cells.has_value(LINK) {
                 cells.set(OWNER, 0);
             }
             cells.set(LINK, 0);
@@ -141,10 +141,10 @@ pub(super) fn plan_lease(scene: &PlanParams) -> RequestPlan {
         post("auth/token/revoke-orphan", json!({ "token": parent })).sets_cell_if([LINK], LINK, 0),
         post("sys/leases/tidy", json!({})),
     ];
-    acts.extend(mount_actions(name, &format!("mounts/{name}"), "revoke-prefix", scene));
+    acts.extend(mount_revocation_requests(name, &format!("mounts/{name}"), "revoke-prefix", scene));
     let probe = |(cell, id): (usize, &str)| {
         post("sys/leases/lookup", json!({ "lease_id": id })).with_model(move |cells| {
-            end_with_token(cells, cell);
+            end_lease_with_token(cells, cell);
             require(cells.is_stored(cell), 400)
         })
     };
@@ -154,7 +154,7 @@ pub(super) fn plan_lease(scene: &PlanParams) -> RequestPlan {
 }
 
 /// A token that gets its first lease at its last moment.
-pub(super) fn lease_of_expiring_token(scene: &PlanParams) -> RequestPlan {
+pub(super) fn plan_expiring_token_lease(scene: &PlanParams) -> RequestPlan {
     let (name, ttl) = (&scene.name, scene.ttl);
     let mount = json!({ "type": "sample", "config": { "default_lease_ttl": format!("{}s", LONG.as_secs()) } });
     let create = post("auth/token/create", json!({ "id": name, "ttl": ttl.as_secs() })).with_ttl_restart(true);
@@ -171,7 +171,7 @@ pub(super) fn lease_of_expiring_token(scene: &PlanParams) -> RequestPlan {
         Ok(())
     });
     let probe = post("sys/leases/lookup", json!({ "lease_id": "<late>" })).with_model(|cells| {
-        end_with_token(cells, LATE);
+        end_lease_with_token(cells, LATE);
         require(cells.is_stored(LATE), 400)
     });
     let clean_up = vec![delete(format!("sys/mounts/{name}"))];
@@ -185,8 +185,8 @@ pub(super) fn plan_login(scene: &PlanParams) -> RequestPlan {
         let request = post(format!("{path}/login"), json!({ "role_id": "role" })).with_token("");
         request.capture(note, "/auth/client_token").with_model(move |cells| {
             // A login is never repeated, so it may find the mount and then miss the role, which was deleted with it.
-            require(cells.has(MOUNT) || cells.choose_either(), 403)?;
-            require(cells.has(MOUNT) && cells.has(OWNER), 400)?;
+            require(cells.has_value(MOUNT) || cells.branch_both_ways(), 403)?;
+            require(cells.has_value(MOUNT) && cells.has_value(OWNER), 400)?;
             issue_lease(cells, cell);
             Ok(())
         })
@@ -214,7 +214,7 @@ pub(super) fn plan_login(scene: &PlanParams) -> RequestPlan {
         tune.sets_cell_if([MOUNT], DESCRIPTION, serial),
     ];
     // A forced revocation would leave accounts at a service that fails, so only this kind has it.
-    acts.extend(mount_actions(&path, &path, ["revoke-prefix", "revoke-force"][scene.part / 4 % 2], scene));
+    acts.extend(mount_revocation_requests(&path, &path, ["revoke-prefix", "revoke-force"][scene.part / 4 % 2], scene));
     let probe = |token, cell| {
         get("auth/token/lookup-self").with_token(token).with_model(move |cells| cells.require_cell(cell, 403))
     };

@@ -6,7 +6,7 @@
 //! these models.
 
 mod engines;
-mod finale;
+mod final_checks;
 mod identity;
 pub mod kinds;
 mod leases;
@@ -74,11 +74,11 @@ struct WorkloadInner {
 /// The object of a round.
 struct Object {
     kind: &'static ObjectKind,
-    scene: PlanParams,
+    plan_params: PlanParams,
     client: usize,
     draw: SeededRng,
     round: Mutex<ObjectRound>,
-    notes: Mutex<CapturedValues>,
+    captured_values: Mutex<CapturedValues>,
     /// Time at which the last call began that started the TTL.
     renewed: Mutex<Option<Instant>>,
     /// The last act that had no effect and no answer, or the request at which the set-up stopped.
@@ -131,7 +131,7 @@ impl ObjectWorkload {
 impl WorkloadInner {
     async fn run_client(self: Arc<WorkloadInner>, client: usize) {
         let draw = SeededRng::new(self.cluster.seed(), &format!("object client {client}"));
-        while self.pause(&draw).await {
+        while self.pause_unless_stopped(&draw).await {
             if throttle::should_skip_call(&self.cluster, self.config.pause_max, &draw) {
                 continue;
             }
@@ -142,7 +142,7 @@ impl WorkloadInner {
     }
 
     /// Waits for a random time. Returns whether the load continues.
-    async fn pause(&self, draw: &SeededRng) -> bool {
+    async fn pause_unless_stopped(&self, draw: &SeededRng) -> bool {
         sleep(draw.duration(&(Duration::from_millis(1)..self.config.pause_max))).await;
         !self.stop.load(Ordering::Relaxed)
     }
@@ -158,7 +158,7 @@ impl WorkloadInner {
         let name = format!("{}{}", kind.name, objects.len());
         let ttl = match kind.expires_unused {
             true => Duration::from_secs(1),
-            false if draw.percent(35) => Duration::from_secs(1 + draw.below(2)),
+            false if draw.chance_percent(35) => Duration::from_secs(1 + draw.number_below(2)),
             false => LONG,
         };
         objects.push(Arc::new(Object {
@@ -166,8 +166,8 @@ impl WorkloadInner {
             client,
             draw: SeededRng::new(self.cluster.seed(), &name),
             round: Mutex::new(ObjectRound { name: name.clone(), ..ObjectRound::default() }),
-            scene: PlanParams { name, variant, ttl, serial: 0, part: 0, has_kms: self.has_kms },
-            notes: Mutex::default(),
+            plan_params: PlanParams { name, variant, ttl, serial: 0, part: 0, has_kms: self.has_kms },
+            captured_values: Mutex::default(),
             renewed: Mutex::default(),
             unanswered: Mutex::default(),
         }));
@@ -175,10 +175,10 @@ impl WorkloadInner {
     }
 
     /// Returns the requests for a part of an object, with a new serial number.
-    fn plan(&self, object: &Object, part: usize) -> RequestPlan {
+    fn build_plan(&self, object: &Object, part: usize) -> RequestPlan {
         // The random bit keeps the value of a serial number apart from the number of calls.
-        let serial = 1_000_000 + 2 * self.next_serial() + object.draw.below(2);
-        (object.kind.plan)(&PlanParams { serial, part, ..object.scene.clone() })
+        let serial = 1_000_000 + 2 * self.next_serial() + object.draw.number_below(2);
+        (object.kind.plan)(&PlanParams { serial, part, ..object.plan_params.clone() })
     }
 
     fn next_serial(&self) -> u64 {
@@ -189,7 +189,7 @@ impl WorkloadInner {
     async fn set_up(&self, object: &Object, plan: &RequestPlan) -> bool {
         for request in &plan.set_up {
             let mut reply = self.send(object, request).await;
-            while reply.is_none() && self.pause(&object.draw).await {
+            while reply.is_none() && self.pause_unless_stopped(&object.draw).await {
                 reply = self.send(object, request).await;
             }
             if !matches!(reply, Some(Reply::Done { .. })) {
@@ -202,7 +202,7 @@ impl WorkloadInner {
     }
 
     async fn run_round(&self, object: &Object) {
-        let (draw, plan) = (&object.draw, self.plan(object, object.draw_part()));
+        let (draw, plan) = (&object.draw, self.build_plan(object, object.draw_part()));
         if !self.set_up(object, &plan).await {
             return;
         }
@@ -210,10 +210,10 @@ impl WorkloadInner {
             sleep(SKEW).await;
         }
         let mut last_moment =
-            (object.scene.ttl != LONG).then(|| if object.kind.expires_unused { 0 } else { draw.below(2) });
-        for burst in 0..BURSTS.start + draw.below(BURSTS.end - BURSTS.start) {
+            (object.plan_params.ttl != LONG).then(|| if object.kind.expires_unused { 0 } else { draw.number_below(2) });
+        for burst in 0..BURSTS.start + draw.number_below(BURSTS.end - BURSTS.start) {
             let unknown = lock(&object.round).calls.iter().filter(|call| !call.reply.is_known()).count();
-            if unknown >= UNKNOWN_MAX || !self.pause(draw).await {
+            if unknown >= UNKNOWN_MAX || !self.pause_unless_stopped(draw).await {
                 return;
             }
             let renewed = lock(&object.renewed).filter(|_| last_moment.take_if(|at| *at == burst).is_some());
@@ -221,10 +221,10 @@ impl WorkloadInner {
                 // The TTL began when the server got the call, which is a few milliseconds after `renewed`.
                 let earliest = Duration::from_millis(if object.kind.expires_unused { 70 } else { 30 });
                 let early = draw.duration(&(Duration::ZERO..earliest));
-                sleep_until(renewed + object.scene.ttl + Duration::from_millis(10) - early).await;
+                sleep_until(renewed + object.plan_params.ttl + Duration::from_millis(10) - early).await;
             }
             // If all acts were refused, the object is probably gone.
-            if !self.send_burst(object, renewed.is_some()).await && draw.percent(75) {
+            if !self.send_burst(object, renewed.is_some()).await && draw.chance_percent(75) {
                 return;
             }
         }
@@ -234,20 +234,21 @@ impl WorkloadInner {
     /// whether any act was not refused.
     async fn send_burst(&self, object: &Object, is_last_moment: bool) -> bool {
         let (draw, part) = (&object.draw, object.draw_part());
-        let RequestPlan { actions: acts, probes, .. } = self.plan(object, part);
+        let RequestPlan { actions: acts, probes, .. } = self.build_plan(object, part);
         let renewals: Vec<usize> = (0..acts.len()).filter(|at| acts[*at].starts_ttl).collect();
-        let first = match is_last_moment && !renewals.is_empty() && draw.percent(75) {
+        let first = match is_last_moment && !renewals.is_empty() && draw.chance_percent(75) {
             true => renewals[draw.index(renewals.len())],
             false => draw.index(acts.len()),
         };
         let mut requests = vec![acts[first].clone()];
-        for _ in 0..1 + draw.below(2) {
+        for _ in 0..1 + draw.number_below(2) {
             let is_twin = draw.one_in(3);
-            let mut acts = self.plan(object, if is_twin || draw.one_in(2) { part } else { object.draw_part() }).actions;
+            let mut acts =
+                self.build_plan(object, if is_twin || draw.one_in(2) { part } else { object.draw_part() }).actions;
             requests.push(acts.swap_remove(if is_twin { first } else { draw.index(acts.len()) }));
         }
         let act_count = requests.len();
-        requests.extend((0..draw.below(3)).map(|_| probes[draw.index(probes.len())].clone()));
+        requests.extend((0..draw.number_below(3)).map(|_| probes[draw.index(probes.len())].clone()));
         let spread = Duration::ZERO..Duration::from_micros(SPREADS[draw.index(SPREADS.len())]);
         let mut sends = Vec::new();
         for request in &requests {
@@ -260,7 +261,10 @@ impl WorkloadInner {
         let replies = join_all(sends).await;
         for (act, reply) in requests[..act_count].iter().zip(&replies) {
             // An act with several commits may take longer than the finale waits for an answer.
-            if reply.is_none() && act.completion.is_none() && act.fill_placeholders(&lock(&object.notes)).is_some() {
+            if reply.is_none()
+                && act.completion.is_none()
+                && act.fill_placeholders(&lock(&object.captured_values)).is_some()
+            {
                 *lock(&object.unanswered) = Some(act.clone());
             }
         }
@@ -272,7 +276,7 @@ impl WorkloadInner {
     async fn send(&self, object: &Object, request: &Request) -> Option<Reply> {
         let mut nodes: Vec<usize> = self.cluster.sites().nodes(self.cluster.primary()).collect();
         nodes.retain(|node| self.cluster.status(*node) == ProcessStatus::Running);
-        let node = *nodes.get(object.draw.below(nodes.len() as u64) as usize)?;
+        let node = *nodes.get(object.draw.number_below(nodes.len() as u64) as usize)?;
         let began = Instant::now();
         let calls = self.call(object, request, node, self.config.deadline).await?;
         let reply = calls[0].reply.clone();
@@ -285,7 +289,7 @@ impl WorkloadInner {
 
     /// Makes a call. Returns it with its completion, if it has one, or `None` if it can have had no effect.
     async fn call(&self, object: &Object, request: &Request, node: usize, within: Duration) -> Option<Vec<ObjectCall>> {
-        let filled = request.fill_placeholders(&lock(&object.notes))?;
+        let filled = request.fill_placeholders(&lock(&object.captured_values))?;
         let http = lock(&self.idle).pop().unwrap_or_else(|| self.cluster.new_client());
         let (id, start_ns) = (self.next_serial(), self.now_ns());
         let (path, token) = (format!("/v1/{}", filled.path), filled.token.as_ref().unwrap_or(&self.root));
@@ -301,7 +305,7 @@ impl WorkloadInner {
                     return None;
                 }
                 status = code;
-                request.parse_reply(&answer, &mut lock(&object.notes))
+                request.parse_reply(&answer, &mut lock(&object.captured_values))
             }
             Ok(Err(HttpError::Connect(_))) => return None,
             Ok(Err(error)) => unknown(error.to_string()),
@@ -310,7 +314,7 @@ impl WorkloadInner {
         let by = request.token.as_ref().map_or(String::new(), |token| format!(" by {token:?}"));
         let text = format!("n{} {} {}{by} {}", node + 1, request.method, request.path, request.body);
         let (took, client) = (self.now_ns() - start_ns, object.client);
-        let name = &object.scene.name;
+        let name = &object.plan_params.name;
         self.cluster.trace().event(
             "load",
             "object",

@@ -19,7 +19,7 @@ const UPGRADING: usize = 2 * CELLS;
 /// Requires the refusals of a request in the form of this version, to the mount in the cells from `mount` on.
 fn require_kv_mount(cells: &mut Cells<'_>, mount: usize, version: u64) -> ExpectedReply {
     require(cells.get(mount) == version, 404)?;
-    require(!cells.has(UPGRADING), 400)
+    require(!cells.has_value(UPGRADING), 400)
 }
 
 pub(super) fn plan_mount(scene: &PlanParams) -> RequestPlan {
@@ -30,7 +30,7 @@ pub(super) fn plan_mount(scene: &PlanParams) -> RequestPlan {
     let (path, mount, other) = (&paths[place], place * CELLS, (1 - place) * CELLS);
     let enable = |place: usize| {
         post(format!("sys/mounts/{}", paths[place]), json!({ "type": "kv" })).with_model(move |cells| {
-            require(!cells.has(place * CELLS), 400)?;
+            require(!cells.has_value(place * CELLS), 400)?;
             cells.set(place * CELLS, 1);
             Ok(())
         })
@@ -55,7 +55,7 @@ pub(super) fn plan_mount(scene: &PlanParams) -> RequestPlan {
         delete(format!("sys/mounts/{path}"))
             .with_effect(move |cells| (0..CELLS).for_each(|at| cells.set(mount + at, 0))),
         post("sys/remount", json!({ "from": path, "to": paths[1 - place] })).with_model(move |cells| {
-            require(cells.has(mount) && !cells.has(other), 400)?;
+            require(cells.has_value(mount) && !cells.has_value(other), 400)?;
             for at in 0..CELLS {
                 cells.set(other + at, cells.last_value(mount + at));
                 cells.set(mount + at, 0);
@@ -70,7 +70,7 @@ pub(super) fn plan_mount(scene: &PlanParams) -> RequestPlan {
         };
         request.with_model(move |cells| {
             require_kv_mount(cells, place * CELLS, version)?;
-            cells.expect_cell_or(place * CELLS + VALUE + key, 404)
+            cells.expect_cell_or_refusal(place * CELLS + VALUE + key, 404)
         })
     };
     let described =

@@ -9,7 +9,7 @@ use crate::history::model::require;
 /// Serial number of the policy's text. An even number allows a path, an odd one denies it.
 const TEXT: usize = 0;
 
-fn is_allowing_version(serial: u64) -> bool {
+fn version_allows_access(serial: u64) -> bool {
     serial != 0 && serial.is_multiple_of(2)
 }
 
@@ -17,13 +17,13 @@ pub(super) fn plan_policy(scene: &PlanParams) -> RequestPlan {
     let PlanParams { name, ttl, serial, .. } = scene.clone();
     let (path, old_path) = (format!("sys/policies/acl/{name}"), format!("sys/policy/{name}"));
     let guarded = format!("secret/data/{name}");
-    let capability = if is_allowing_version(serial) { "read" } else { "deny" };
+    let capability = if version_allows_access(serial) { "read" } else { "deny" };
     let text = format!("path \"{guarded}\" {{ capabilities = [\"{capability}\"] }}\n# {serial}");
     let write = |path: &str, mut body: Value| {
         let (expires, must_be_new) = (!body["ttl"].is_null(), !body["cas"].is_null());
         body["policy"] = text.as_str().into();
         post(path, body).with_ttl_restart(expires).with_model(move |cells| {
-            require(!must_be_new || !cells.has(TEXT), 400)?;
+            require(!must_be_new || !cells.has_value(TEXT), 400)?;
             cells.set(TEXT, serial);
             if expires {
                 cells.expire_after(TEXT, ttl);
@@ -47,14 +47,14 @@ pub(super) fn plan_policy(scene: &PlanParams) -> RequestPlan {
     ];
     let capabilities = post("sys/capabilities", json!({ "token": name, "paths": [guarded] }));
     let probes = vec![
-        get(&path).check_number_at("/data/policy").with_model(|cells| cells.expect_cell_or(TEXT, 404)),
+        get(&path).check_number_at("/data/policy").with_model(|cells| cells.expect_cell_or_refusal(TEXT, 404)),
         // The secret does not exist.
         get(&guarded)
             .with_token(&name)
-            .with_model(|cells| Err(if is_allowing_version(cells.get(TEXT)) { 404 } else { 403 })),
+            .with_model(|cells| Err(if version_allows_access(cells.get(TEXT)) { 404 } else { 403 })),
         capabilities.check_contains("/data/capabilities", "read").with_model(|cells| {
             let serial = cells.get(TEXT);
-            cells.expect_value(is_allowing_version(serial))
+            cells.expect_value(version_allows_access(serial))
         }),
         list("sys/policies/acl", &name).with_model(|cells| {
             let is_listed = cells.is_stored(TEXT);

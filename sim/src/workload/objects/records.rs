@@ -9,7 +9,7 @@ use crate::history::model::{Cells, require};
 const EXISTS: usize = 0;
 const VALUE: usize = 1;
 
-pub(super) struct Register {
+pub(super) struct RecordSpec {
     /// Path of a setting, or of the list of named records.
     path: &'static str,
     /// JSON pointer to the value in the data of an answer. It is empty if the record has no field for any value.
@@ -18,49 +18,53 @@ pub(super) struct Register {
     body: fn(u64) -> Value,
 }
 
-const fn register(path: &'static str, pointer: &'static str, body: fn(u64) -> Value) -> Register {
-    Register { path, pointer, body }
+const fn record_spec(path: &'static str, pointer: &'static str, body: fn(u64) -> Value) -> RecordSpec {
+    RecordSpec { path, pointer, body }
 }
 
-pub(super) const NAMED: [Register; 9] = [
-    register("auth/token/roles", "/token_num_uses", |n| json!({ "token_num_uses": n })),
-    register("identity/entity/name", "/metadata", |n| json!({ "metadata": { "n": n.to_string() } })),
-    register("identity/group/name", "/metadata", |n| json!({ "metadata": { "n": n.to_string() } })),
-    register("identity/oidc/assignment", "", |_| json!({})),
-    register("identity/oidc/provider", "/allowed_client_ids", |n| json!({ "allowed_client_ids": [n.to_string()] })),
-    register("identity/oidc/scope", "/description", |n| json!({ "description": n.to_string() })),
-    register("sys/config/ui/headers", "/value", |n| json!({ "values": [n.to_string()] })),
-    register(
+pub(super) const NAMED: [RecordSpec; 9] = [
+    record_spec("auth/token/roles", "/token_num_uses", |n| json!({ "token_num_uses": n })),
+    record_spec("identity/entity/name", "/metadata", |n| json!({ "metadata": { "n": n.to_string() } })),
+    record_spec("identity/group/name", "/metadata", |n| json!({ "metadata": { "n": n.to_string() } })),
+    record_spec("identity/oidc/assignment", "", |_| json!({})),
+    record_spec("identity/oidc/provider", "/allowed_client_ids", |n| json!({ "allowed_client_ids": [n.to_string()] })),
+    record_spec("identity/oidc/scope", "/description", |n| json!({ "description": n.to_string() })),
+    record_spec("sys/config/ui/headers", "/value", |n| json!({ "values": [n.to_string()] })),
+    record_spec(
         "sys/policies/password",
         "/policy",
         |n| json!({ "policy": format!("length = 8\nrule \"charset\" {{ charset = \"ab\" }}\n# {n}") }),
     ),
-    register("sys/quotas/lease-count", "/max_leases", |n| json!({ "path": "secret/unused", "max_leases": n })),
+    record_spec("sys/quotas/lease-count", "/max_leases", |n| json!({ "path": "secret/unused", "max_leases": n })),
 ];
 
 /// Settings, each with the status of a read after its deletion if it can be deleted. A run has only one rate limit,
 /// because standby nodes answer no reads while there is any.
-pub(super) const SETTINGS: [(Register, Option<u16>); 6] = [
-    (register("identity/oidc/config", "/issuer", |n| json!({ "issuer": format!("https://host{n}") })), None),
-    (register("sys/config/auditing/request-headers/x-sim", "", |_| json!({ "hmac": true })), Some(400)),
+pub(super) const SETTINGS: [(RecordSpec, Option<u16>); 6] = [
+    (record_spec("identity/oidc/config", "/issuer", |n| json!({ "issuer": format!("https://host{n}") })), None),
+    (record_spec("sys/config/auditing/request-headers/x-sim", "", |_| json!({ "hmac": true })), Some(400)),
     (
-        register("sys/config/cors", "/allowed_origins", |n| json!({ "allowed_origins": format!("https://host{n}") })),
+        record_spec(
+            "sys/config/cors",
+            "/allowed_origins",
+            |n| json!({ "allowed_origins": format!("https://host{n}") }),
+        ),
         Some(200),
     ),
     (
-        register(
+        record_spec(
             "sys/quotas/config",
             "/absolute_rate_limit_exempt_paths",
             |n| json!({ "absolute_rate_limit_exempt_paths": [n.to_string()] }),
         ),
         None,
     ),
-    (register("sys/quotas/rate-limit/sim", "/rate", |n| json!({ "path": "secret/", "rate": n })), Some(404)),
-    (register("sys/rotate/config", "/max_operations", |n| json!({ "max_operations": n })), None),
+    (record_spec("sys/quotas/rate-limit/sim", "/rate", |n| json!({ "path": "secret/", "rate": n })), Some(404)),
+    (record_spec("sys/rotate/config", "/max_operations", |n| json!({ "max_operations": n })), None),
 ];
 
-impl Register {
-    fn plan(&self, path: &str, serial: u64, missing: Option<u16>) -> RequestPlan {
+impl RecordSpec {
+    fn build_plan(&self, path: &str, serial: u64, missing: Option<u16>) -> RequestPlan {
         let value = if self.pointer.is_empty() { 0 } else { serial };
         let store = move |exists, value| {
             move |cells: &mut Cells<'_>| {
@@ -82,7 +86,7 @@ impl Register {
 
 pub(super) fn plan_named_record(scene: &PlanParams) -> RequestPlan {
     let register = &NAMED[scene.variant];
-    let mut plan = register.plan(&format!("{}/{}", register.path, scene.name), scene.serial, Some(404));
+    let mut plan = register.build_plan(&format!("{}/{}", register.path, scene.name), scene.serial, Some(404));
     plan.probes.push(list(register.path, &scene.name).with_model(|cells| cells.expect_value(cells.last_value(EXISTS))));
     plan
 }
@@ -93,21 +97,21 @@ pub(super) fn plan_setting(scene: &PlanParams) -> RequestPlan {
         "sys/rotate/config" if scene.part.is_multiple_of(2) => "sys/rotate/keyring/config",
         path => path,
     };
-    register.plan(path, scene.serial, *missing)
+    register.build_plan(path, scene.serial, *missing)
 }
 
 pub(super) fn plan_autopilot(scene: &PlanParams) -> RequestPlan {
     let path = "sys/storage/raft/autopilot/configuration";
-    let register = register(path, "/max_trailing_logs", |n| json!({ "max_trailing_logs": n }));
+    let register = record_spec(path, "/max_trailing_logs", |n| json!({ "max_trailing_logs": n }));
     // The values are near the default, so that members are promoted as usual.
-    register.plan(path, 1000 + scene.serial % 100, None)
+    register.build_plan(path, 1000 + scene.serial % 100, None)
 }
 
 pub(super) fn plan_audit_device(scene: &PlanParams) -> RequestPlan {
     let (path, serial) = (format!("sys/audit/{}", scene.name), scene.serial);
     let device = json!({ "type": "file", "description": serial.to_string(), "options": { "file_path": "discard" } });
     let enable = post(&path, device).with_model(move |cells| {
-        require(!cells.has(VALUE), 400)?;
+        require(!cells.has_value(VALUE), 400)?;
         cells.set(VALUE, serial);
         Ok(())
     });

@@ -133,7 +133,7 @@ impl Request {
     }
 
     /// Requires that these cells have no values from the moment of an answer with status 204.
-    pub fn with_completion(self, ended: &'static [usize]) -> Request {
+    pub fn with_cells_cleared_on_204(self, ended: &'static [usize]) -> Request {
         let completion = CallModel::new(move |cells| {
             ended.iter().for_each(|cell| cells.set(*cell, 0));
             Ok(())

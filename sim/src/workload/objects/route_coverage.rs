@@ -160,7 +160,7 @@ const NOT_CALLED: &[(&str, &[&str])] = &[
 ];
 
 /// Returns the method and path of each request.
-fn requests() -> BTreeSet<(String, String)> {
+fn planned_requests() -> BTreeSet<(String, String)> {
     let mut all = BTreeSet::new();
     for kind in KINDS {
         for (variant, part) in (0..kind.variants).flat_map(|variant| (0..PARTS).map(move |part| (variant, part))) {
@@ -174,11 +174,12 @@ fn requests() -> BTreeSet<(String, String)> {
 }
 
 /// Returns the method and path of each operation that may change state and that no kind calls.
-fn uncalled() -> BTreeSet<String> {
-    let (requests, mut uncalled) = (requests(), BTreeSet::new());
+fn uncalled_routes() -> BTreeSet<String> {
+    let (requests, mut uncalled) = (planned_requests(), BTreeSet::new());
     for (mount, rows) in holdfast::api::builtin_endpoint_rows() {
         // As in the server, a path belongs to the first row that fits.
-        let row_of = |path: &str| rows.iter().find(|row| path.strip_prefix(mount).is_some_and(|rest| row.fits(rest)));
+        let row_of =
+            |path: &str| rows.iter().find(|row| path.strip_prefix(mount).is_some_and(|rest| row.matches_path(rest)));
         let called: BTreeSet<(&str, &str)> =
             requests.iter().filter_map(|(method, path)| Some((row_of(path)?.path, method.as_str()))).collect();
         for (row, verb) in rows.iter().flat_map(|row| row.verbs.iter().map(move |verb| (row, verb))) {
@@ -196,18 +197,18 @@ fn uncalled() -> BTreeSet<String> {
     uncalled
 }
 
-fn listed() -> BTreeSet<String> {
+fn exempt_routes() -> BTreeSet<String> {
     NOT_CALLED.iter().flat_map(|(_, rows)| rows.iter().map(|row| row.to_string())).collect()
 }
 
 #[test]
 fn each_row_is_called_or_has_a_reason() {
-    let missing = &uncalled() - &listed();
+    let missing = &uncalled_routes() - &exempt_routes();
     assert!(missing.is_empty(), "add these to a kind of object, or to NOT_CALLED: {missing:#?}");
 }
 
 #[test]
 fn each_reason_is_needed() {
-    let unused = &listed() - &uncalled();
+    let unused = &exempt_routes() - &uncalled_routes();
     assert!(unused.is_empty(), "remove these from NOT_CALLED: {unused:#?}");
 }

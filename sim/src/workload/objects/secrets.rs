@@ -26,7 +26,7 @@ fn add_version(cells: &mut Cells<'_>, serial: u64) -> ExpectedReply {
 }
 
 fn mark_deleted(cells: &mut Cells<'_>) {
-    if cells.has(KEPT) {
+    if cells.has_value(KEPT) {
         cells.expire_after(KEPT, Duration::ZERO);
     }
 }
@@ -43,7 +43,7 @@ fn write(scene: &PlanParams, cas: Option<u64>) -> Request {
 fn read(scene: &PlanParams) -> Request {
     get(format!("secret/data/{}", scene.name)).check_number_at("/data/data/n").with_model(|cells| {
         cells.require_cell(KEPT, 404)?;
-        cells.expect_cell_or(VALUE, 404)
+        cells.expect_cell_or_refusal(VALUE, 404)
     })
 }
 
@@ -62,7 +62,7 @@ pub(super) fn plan_secret(scene: &PlanParams) -> RequestPlan {
         write(scene, Some(version - 1)),
         patch(path("data"), json!({ "data": { "n": serial } })).check_number_at("/data/version").with_model(
             move |cells| {
-                require(cells.has(VALUE) && cells.has(KEPT), 404)?;
+                require(cells.has_value(VALUE) && cells.has_value(KEPT), 404)?;
                 add_version(cells, serial)
             },
         ),
@@ -98,7 +98,7 @@ pub(super) fn plan_keyring(scene: &PlanParams) -> RequestPlan {
 pub(super) fn plan_seal_key(scene: &PlanParams) -> RequestPlan {
     let has_kms = scene.has_kms;
     let rotate = post("sys/rotate/root", json!({}))
-        .with_model(move |cells| require(has_kms.unwrap_or_else(|| cells.choose_either()), 400));
+        .with_model(move |cells| require(has_kms.unwrap_or_else(|| cells.branch_both_ways()), 400));
     let acts = vec![rotate, post("sys/rotate", json!({})), write(scene, None)];
     RequestPlan { actions: acts, probes: vec![read(scene)], ..RequestPlan::default() }
 }

@@ -21,7 +21,7 @@ fn child_id(scene: &PlanParams, child: usize) -> String {
 }
 
 fn is_valid_child(cells: &mut Cells<'_>, child: usize) -> bool {
-    cells.last_value(child) == ORPHAN || cells.last_value(child) == LINKED && cells.has(TOKEN)
+    cells.last_value(child) == ORPHAN || cells.last_value(child) == LINKED && cells.has_value(TOKEN)
 }
 
 /// Creates the round's token with these further fields. Its cell gets `value`.
@@ -69,7 +69,7 @@ fn write_cubbyhole(scene: &PlanParams, key: usize) -> Request {
 }
 
 /// A token with many children and cubbyhole entries. The children end with it, or become orphans.
-pub(super) fn family(scene: &PlanParams) -> RequestPlan {
+pub(super) fn plan_token_family(scene: &PlanParams) -> RequestPlan {
     let child = 1 + scene.part % CHILDREN;
     let mut set_up = vec![create_token(scene, json!({}), 1)];
     set_up.extend((1..=CHILDREN).map(|child| create_child(scene, child)));
@@ -98,7 +98,7 @@ pub(super) fn family(scene: &PlanParams) -> RequestPlan {
 }
 
 /// A token that has nothing until its last moment. The property `leftovers` finds the records that outlive it.
-pub(super) fn expiring_token(scene: &PlanParams) -> RequestPlan {
+pub(super) fn plan_expiring_token(scene: &PlanParams) -> RequestPlan {
     let child = 1 + scene.part % 2;
     let (write, create) = (write_cubbyhole(scene, 0), create_child(scene, child));
     // A burst at the last moment prefers the renewals, which would leave few tokens to expire.
@@ -112,13 +112,13 @@ pub(super) fn expiring_token(scene: &PlanParams) -> RequestPlan {
 }
 
 /// A token whose cell has the number of its remaining uses. Each request takes one, even if the server repeats it.
-pub(super) fn limited_uses(scene: &PlanParams) -> RequestPlan {
+pub(super) fn plan_limited_use_token(scene: &PlanParams) -> RequestPlan {
     let uses = 2 + scene.part as u64 % 6;
     let using = |request: Request| {
         Request { takes_use: true, ..request }.with_token(&scene.name).with_model(|cells| {
             cells.require_cell(TOKEN, 403)?;
             // The use has a commit of its own, and the token may expire after it.
-            let is_still_valid = cells.has(TOKEN);
+            let is_still_valid = cells.has_value(TOKEN);
             cells.update_value(TOKEN, cells.last_value(TOKEN) - 1);
             require(is_still_valid, 403)
         })
@@ -126,7 +126,7 @@ pub(super) fn limited_uses(scene: &PlanParams) -> RequestPlan {
     let write = using(post("cubbyhole/key", json!({ "serial": scene.serial })));
     let acts = vec![write.clone(), write, using(get("auth/token/lookup-self")), renew_token(scene)];
     let look_up = post("auth/token/lookup", json!({ "token": scene.name })).check_number_at("/data/num_uses");
-    let probes = vec![look_up.with_model(|cells| cells.expect_cell_or(TOKEN, 403))];
+    let probes = vec![look_up.with_model(|cells| cells.expect_cell_or_refusal(TOKEN, 403))];
     RequestPlan {
         set_up: vec![create_token(scene, json!({ "num_uses": uses }), uses)],
         actions: acts,

@@ -21,12 +21,13 @@ fn children(token: usize) -> impl Iterator<Item = usize> {
 }
 
 fn is_valid(cells: &mut Cells<'_>, token: usize) -> bool {
-    cells.has(token) && PARENTS[token].is_none_or(|parent| !cells.has(LINK + token) || is_valid(cells, parent))
+    cells.has_value(token)
+        && PARENTS[token].is_none_or(|parent| !cells.has_value(LINK + token) || is_valid(cells, parent))
 }
 
 fn revoke_tree(cells: &mut Cells<'_>, token: usize) {
     for child in children(token) {
-        if cells.has(LINK + child) {
+        if cells.has_value(LINK + child) {
             revoke_tree(cells, child);
         }
     }
@@ -44,7 +45,7 @@ pub(super) fn plan_token_tree(scene: &PlanParams) -> RequestPlan {
         request.with_ttl_restart(token == 0).with_model(move |cells| {
             require(parent.is_none_or(|parent| is_valid(cells, parent)), 403)?;
             // An id is taken until the background jobs have removed all records of its last token.
-            require(!is_valid(cells, token) && (serial == FIRST || cells.choose_either()), 400)?;
+            require(!is_valid(cells, token) && (serial == FIRST || cells.branch_both_ways()), 400)?;
             revoke_tree(cells, token);
             cells.set(token, serial);
             cells.expire_after(token, ttl);
@@ -65,7 +66,10 @@ pub(super) fn plan_token_tree(scene: &PlanParams) -> RequestPlan {
         post(format!("auth/token/{path}"), body).with_ttl_restart(token == 0).with_model(move |cells| {
             let is_renewable = is_valid(cells, token) && only.is_none_or(|serial| cells.last_value(token) == serial);
             // The caller's own token may expire between its check and its renewal.
-            require(is_renewable, if !is_renewable && status == 403 && cells.choose_either() { 400 } else { status })?;
+            require(
+                is_renewable,
+                if !is_renewable && status == 403 && cells.branch_both_ways() { 400 } else { status },
+            )?;
             cells.expire_after(token, ttl);
             Ok(())
         })
@@ -123,7 +127,7 @@ pub(super) fn plan_token_tree(scene: &PlanParams) -> RequestPlan {
         look_up(named("lookup-accessor", "accessor", &accessor), token, 400, Some(FIRST)),
         get("cubbyhole/key").with_token(&own).check_number_at("/data/serial").with_model(move |cells| {
             require(is_valid(cells, token), 403)?;
-            cells.expect_cell_or(CUBBYHOLE + token, 404)
+            cells.expect_cell_or_refusal(CUBBYHOLE + token, 404)
         }),
     ];
     RequestPlan { set_up, actions: acts, probes, ..RequestPlan::default() }
@@ -136,7 +140,7 @@ pub(super) fn plan_batch_tokens(scene: &PlanParams) -> RequestPlan {
     const ORPHAN: usize = 2;
     let (parent, ttl) = (&scene.name, scene.ttl);
     let create_parent = post("auth/token/create", json!({ "id": parent, "ttl": LONG.as_secs() })).with_model(|cells| {
-        require(!cells.has(PARENT) && cells.choose_either(), 400)?;
+        require(!cells.has_value(PARENT) && cells.branch_both_ways(), 400)?;
         cells.set(PARENT, 1);
         Ok(())
     });
@@ -179,7 +183,7 @@ pub(super) fn plan_wrapping(scene: &PlanParams) -> RequestPlan {
     })];
     let unwrap = |request: Request| {
         request.check_number_at("/data/serial").with_model(move |cells| {
-            cells.expect_cell_or(cell, 400)?;
+            cells.expect_cell_or_refusal(cell, 400)?;
             cells.set(cell, 0);
             Ok(())
         })

@@ -7,12 +7,12 @@ use holdfast::logical::route::FieldKind;
 use holdfast::logical::{Error, Operation};
 use serde_json::{Value, json};
 
-use super::{Log, NAME, Server, assert_none, fixture, lists, places, usual};
+use super::{Log, NAME, Server, assert_none, fixture, list_mounted_endpoints, lists, usual};
 
 /// A policy may allow a path below an object without the path of the object.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_path_below_an_object_changes_only_its_own_fields() {
-    let (server, places) = (Server::start().await, places());
+    let (server, places) = (Server::start().await, list_mounted_endpoints());
     let (mut faults, mut written) = (Vec::new(), 0);
     for object in server.create_objects(&places, NAME).await {
         for (number, place) in
@@ -52,7 +52,8 @@ async fn a_path_below_an_object_changes_only_its_own_fields() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_field_is_refused_past_its_limit() {
     let (server, mut faults) = (Server::start().await, Vec::new());
-    for place in places().iter().filter(|place| place.row.fields.iter().all(|field| field.name != "*")) {
+    for place in list_mounted_endpoints().iter().filter(|place| place.row.fields.iter().all(|field| field.name != "*"))
+    {
         let operation = if place.has(Operation::Update) { Operation::Update } else { place.row.verbs[0].operation };
         for field in place.fields().filter(|field| !field.user_data) {
             let limit = field.kind.limit();
@@ -76,7 +77,7 @@ async fn each_field_is_refused_past_its_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_unsupported_field_is_refused() {
     let (server, mut refused) = (Server::start().await, 0);
-    for place in &places() {
+    for place in &list_mounted_endpoints() {
         for field in place.row.fields.iter().filter(|field| field.unsupported.is_some()) {
             let outcome = server.write(&server.path(place, NAME), json!({ field.name: "other" })).await;
             assert_eq!(outcome.err(), Some(Error::field(field.name, field.about)), "{}", place.pattern());
@@ -89,7 +90,7 @@ async fn each_unsupported_field_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn secret_fields_appear_in_no_error_and_no_log() {
     const MARK: &str = "marked-secret";
-    let (server, places) = (Server::start().await, places());
+    let (server, places) = (Server::start().await, list_mounted_endpoints());
     server.create_objects(&places, NAME).await;
     let mut faults = Vec::new();
     for place in places.iter().filter(|place| place.has(Operation::Update)) {
@@ -115,7 +116,7 @@ async fn secret_fields_appear_in_no_error_and_no_log() {
 /// The server reports each such field in its log, and [`Server`] searches the log at the end.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_function_asks_for_a_field_of_another_row() {
-    let (server, places) = (Server::start().await, places());
+    let (server, places) = (Server::start().await, list_mounted_endpoints());
     server.create_objects(&places, NAME).await;
     for operation in [Operation::Read, Operation::List, Operation::Update, Operation::Patch, Operation::Delete] {
         for place in places.iter().filter(|place| place.has(operation)) {
@@ -130,7 +131,8 @@ async fn no_function_asks_for_a_field_of_another_row() {
 /// No request reaches every branch of a function, so this test reads the names from the source.
 #[test]
 fn every_field_that_the_source_names_is_declared() {
-    let (places, samples, mut faults, mut named) = (places(), fixture("row-samples.toml"), Vec::new(), 0);
+    let (places, samples, mut faults, mut named) =
+        (list_mounted_endpoints(), fixture("row-samples.toml"), Vec::new(), 0);
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates");
     let files_in_crates = |module: &str| -> Vec<PathBuf> {
         let folders = std::fs::read_dir(&crates).expect("crates/").map(|entry| entry.expect("an entry").path());

@@ -36,19 +36,19 @@ use crate::support::ports::Ports;
 const NAME: &str = "thing";
 
 /// A row in a mount.
-struct Place {
+struct MountedEndpoint {
     mount: String,
     row: EndpointInfo,
 }
 
-impl Place {
+impl MountedEndpoint {
     /// Returns the whole path with the names of its parameters.
     fn pattern(&self) -> String {
         format!("{}{}", self.mount, self.row.path)
     }
 
     fn has(&self, operation: Operation) -> bool {
-        self.row.verb(operation).is_some()
+        self.row.find_operation(operation).is_some()
     }
 
     /// Returns the fields that the body may have.
@@ -64,7 +64,7 @@ impl Place {
         self.row.path.ends_with('}') && self.has(Operation::Update) && self.has(Operation::Read)
     }
 
-    fn is_below(&self, object: &Place) -> bool {
+    fn is_below(&self, object: &MountedEndpoint) -> bool {
         self.mount == object.mount && self.row.path.starts_with(&format!("{}/", object.row.path))
     }
 }
@@ -83,7 +83,7 @@ fn enabling(mount: &str) -> String {
     format!("{folder}/{}", mount.trim_end_matches('/'))
 }
 
-fn places() -> Vec<Place> {
+fn list_mounted_endpoints() -> Vec<MountedEndpoint> {
     let mut all: Vec<(String, Vec<EndpointInfo>)> =
         holdfast::api::builtin_endpoint_rows().map(|(mount, rows)| (mount.to_string(), rows)).into();
     for (mount, body) in mounts().into_iter().chain([("cubbyhole/".to_string(), json!({ "type": "cubbyhole" }))]) {
@@ -92,7 +92,7 @@ fn places() -> Vec<Place> {
         all.push((mount, backend.rows()));
     }
     let in_mount = |(mount, rows): (String, Vec<EndpointInfo>)| {
-        rows.into_iter().map(move |row| Place { mount: mount.clone(), row })
+        rows.into_iter().map(move |row| MountedEndpoint { mount: mount.clone(), row })
     };
     all.into_iter().flat_map(in_mount).collect()
 }
@@ -177,7 +177,7 @@ impl Server {
     }
 
     /// Returns the sample for a field or a parameter. The longest matching beginning of the path decides.
-    fn sample(&self, place: &Place, name: &str) -> Option<Value> {
+    fn sample(&self, place: &MountedEndpoint, name: &str) -> Option<Value> {
         let (pattern, tables) = (place.pattern(), self.samples["values"].as_object().expect("tables"));
         let matching = tables.iter().filter(|(begin, table)| pattern.starts_with(*begin) && table.get(name).is_some());
         let value = &matching.max_by_key(|(begin, _)| begin.len())?.1[name];
@@ -185,7 +185,7 @@ impl Server {
     }
 
     /// Returns the path of the row. Parameters without a sample get `name`.
-    fn path(&self, place: &Place, name: &str) -> String {
+    fn path(&self, place: &MountedEndpoint, name: &str) -> String {
         pattern::param_names(place.row.path).fold(place.pattern().replace("...}", "}"), |path, parameter| {
             let sample = self.sample(place, &format!("{{{parameter}}}"));
             path.replace(&format!("{{{parameter}}}"), sample.as_ref().and_then(Value::as_str).unwrap_or(name))
@@ -193,7 +193,7 @@ impl Server {
     }
 
     /// Returns a body with the fields that have a sample or are required.
-    fn body(&self, place: &Place) -> Value {
+    fn body(&self, place: &MountedEndpoint) -> Value {
         let value = |field: &Field| self.sample(place, field.name).or_else(|| field.required.then(|| usual(field)));
         let mut body: Map<String, Value> =
             place.fields().filter_map(|field| Some((field.name.to_string(), value(field)?))).collect();
@@ -234,7 +234,7 @@ impl Server {
     }
 
     /// Creates an object with this name in each row that has objects, and returns those rows.
-    async fn create_objects<'a>(&self, places: &'a [Place], name: &str) -> Vec<&'a Place> {
+    async fn create_objects<'a>(&self, places: &'a [MountedEndpoint], name: &str) -> Vec<&'a MountedEndpoint> {
         let (mut created, mut faults) = (Vec::new(), Vec::new());
         for place in places.iter().filter(|place| place.is_object()) {
             if lists(&self.samples["without_object"], &place.pattern()) {

@@ -4,12 +4,12 @@ use holdfast::logical::route::AccessRule;
 use holdfast::logical::{Error, Operation, Response};
 use serde_json::json;
 
-use super::{NAME, Place, Server, assert_none, lists, places};
+use super::{MountedEndpoint, NAME, Server, assert_none, list_mounted_endpoints, lists};
 
 const ALL: &str = "create read update patch delete list sudo";
 
 /// Returns the operations of a row that need a policy.
-fn guarded(place: &Place) -> impl Iterator<Item = Operation> {
+fn guarded(place: &MountedEndpoint) -> impl Iterator<Item = Operation> {
     let verbs = place.row.verbs.iter().filter(|verb| matches!(verb.access, AccessRule::Policy | AccessRule::Sudo));
     verbs.map(|verb| verb.operation)
 }
@@ -20,7 +20,7 @@ fn is_denied(outcome: &Result<Response, Error>) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slash_avoids_no_deny() {
-    let (server, places) = (Server::start().await, places());
+    let (server, places) = (Server::start().await, list_mounted_endpoints());
     server.create_objects(&places, NAME).await;
     let mut faults = Vec::new();
     for name in [NAME, "+"] {
@@ -47,7 +47,7 @@ async fn a_slash_avoids_no_deny() {
 /// The endpoint shows whether it ignores case: it then finds its object by a name in capitals.
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_ignore_case_where_the_endpoint_does() {
-    let (server, places) = (Server::start().await, places());
+    let (server, places) = (Server::start().await, list_mounted_endpoints());
     let (capitals, mut faults, mut caseless) = (NAME.to_uppercase(), Vec::new(), 0);
     for object in server.create_objects(&places, NAME).await {
         let (small, large) = (server.path(object, NAME), server.path(object, &capitals));
@@ -94,8 +94,9 @@ async fn rules_keep_case_if_an_ldap_mount_does() {
 /// `vault::rows_know_create_where_vault_does` checks which rows say so.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_write_needs_create_where_the_row_says_so() {
-    let (server, places) = (Server::start().await, places());
-    let creates = |place: &Place| place.row.verb(Operation::Update).is_some_and(|verb| verb.creates);
+    let (server, places) = (Server::start().await, list_mounted_endpoints());
+    let creates =
+        |place: &MountedEndpoint| place.row.find_operation(Operation::Update).is_some_and(|verb| verb.creates);
     let (creator, updater) = (server.token(&[("*", "create sudo")]).await, server.token(&[("*", "update sudo")]).await);
     let mut faults = Vec::new();
     for (number, place) in places.iter().enumerate().filter(|(_, place)| place.is_object() || creates(place)) {

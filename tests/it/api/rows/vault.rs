@@ -3,7 +3,7 @@
 use holdfast::logical::Operation;
 use serde_json::Value;
 
-use super::{Place, assert_none, enabling, fixture, lists, mounts, places};
+use super::{MountedEndpoint, assert_none, enabling, fixture, list_mounted_endpoints, lists, mounts};
 use crate::compat::differential::pair::Pair;
 
 /// Returns the document of a Vault with all our types of mounts; `None` if Vault is not installed.
@@ -17,11 +17,13 @@ fn document(name: &str) -> Option<Value> {
 }
 
 /// Returns each path to which both servers take writes, with Vault's description and our row.
-fn shared<'a>(document: &'a Value, places: &'a [Place]) -> Vec<(&'a str, &'a Value, &'a Place)> {
+fn shared<'a>(document: &'a Value, places: &'a [MountedEndpoint]) -> Vec<(&'a str, &'a Value, &'a MountedEndpoint)> {
     let mut shared = Vec::new();
     for (path, described) in document["paths"].as_object().expect("paths") {
         let (path, example) = (&path[1..], path[1..].replace(['{', '}'], ""));
-        let fits = |place: &&Place| example.strip_prefix(&place.mount).is_some_and(|rest| place.row.fits(rest));
+        let fits = |place: &&MountedEndpoint| {
+            example.strip_prefix(&place.mount).is_some_and(|rest| place.row.matches_path(rest))
+        };
         let place =
             places.iter().find(fits).filter(|place| place.has(Operation::Update) && !described["post"].is_null());
         shared.extend(place.map(|place| (path, described, place)));
@@ -35,7 +37,7 @@ fn shared<'a>(document: &'a Value, places: &'a [Place]) -> Vec<(&'a str, &'a Val
 fn no_field_of_vault_is_dropped_in_silence() {
     needs!("bao");
     let Some(document) = document("vault-fields") else { return };
-    let (places, ignored, mut dropped) = (places(), fixture("ignored-fields.toml"), Vec::new());
+    let (places, ignored, mut dropped) = (list_mounted_endpoints(), fixture("ignored-fields.toml"), Vec::new());
     let ignored = ignored["ignored"].as_array().expect("a list");
     let mut known = Vec::new();
     for (path, described, place) in shared(&document, &places) {
@@ -70,10 +72,10 @@ fn covers(entry: &Value, path: &str) -> bool {
 fn rows_know_create_where_vault_does() {
     needs!("bao");
     let Some(document) = document("vault-create") else { return };
-    let (places, mut faults) = (places(), Vec::new());
+    let (places, mut faults) = (list_mounted_endpoints(), Vec::new());
     for (path, described, place) in shared(&document, &places) {
         let at_vault = described["x-vault-createSupported"] == true;
-        if place.row.verb(Operation::Update).is_some_and(|verb| verb.creates != at_vault) {
+        if place.row.find_operation(Operation::Update).is_some_and(|verb| verb.creates != at_vault) {
             faults.push(format!("{path}: Vault knows `create`: {at_vault}"));
         }
     }

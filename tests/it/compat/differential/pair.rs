@@ -25,7 +25,7 @@ pub struct Pair {
 pub struct Side {
     port: u16,
     /// Values of earlier answers, by name.
-    pub kept: BTreeMap<String, String>,
+    pub saved_values: BTreeMap<String, String>,
 }
 
 /// The answers of all servers to one request.
@@ -111,14 +111,14 @@ impl Pair {
             command.arg("server").args(args(port, folder.path(), name == "Vault")).stdin(Stdio::null());
             command.stdout(output.try_clone().expect("a file")).stderr(output);
             processes.push(command.spawn().expect("the peer starts"));
-            Side { port, kept: BTreeMap::new() }
+            Side { port, saved_values: BTreeMap::new() }
         };
         let peer = start("OpenBao", bao::binary());
         let vault = vault.map(|vault| start("Vault", &vault));
         let mut node = Node::new(name, folder.path().join("own"), own_port, own_cluster);
         let args = args(own_port, folder.path(), false);
         node.spawn(&args.iter().map(String::as_str).collect::<Vec<_>>());
-        let own = Side { port: own_port, kept: BTreeMap::new() };
+        let own = Side { port: own_port, saved_values: BTreeMap::new() };
         Pair { peer, vault, own, processes, _own_process: node, _ports: ports, _folder: folder }
     }
 
@@ -145,7 +145,7 @@ impl Pair {
     /// Gives all servers values for `{{name}}`.
     pub fn give(&mut self, values: &BTreeMap<String, String>) {
         for side in [&mut self.peer, &mut self.own].into_iter().chain(&mut self.vault) {
-            side.kept.extend(values.clone());
+            side.saved_values.extend(values.clone());
         }
     }
 }
@@ -169,8 +169,8 @@ impl Side {
                 send_raw(self.port, &self.bytes("GET", "/v1/secret/config", &[("X-Vault-Token", "root")], "")).ok()?;
             (mount.status == 200).then_some(key)
         });
-        self.kept.insert("unseal_key".into(), key);
-        self.kept.insert("root".into(), "root".into());
+        self.saved_values.insert("unseal_key".into(), key);
+        self.saved_values.insert("root".into(), "root".into());
     }
 
     fn keep(&mut self, request: &Request, answer: &HttpResponse) {
@@ -181,7 +181,7 @@ impl Side {
                 Some(other) => other.to_string(),
                 None => format!("no-{name}"),
             };
-            self.kept.insert(name.clone(), value);
+            self.saved_values.insert(name.clone(), value);
         }
     }
 
@@ -221,7 +221,7 @@ impl Side {
     /// Returns the text with names replaced by the values of earlier answers.
     pub fn fill(&self, text: &str) -> String {
         let mut text = text.to_string();
-        for (name, value) in &self.kept {
+        for (name, value) in &self.saved_values {
             text = text.replace(&format!("{{{{{name}}}}}"), value);
         }
         text
@@ -230,7 +230,7 @@ impl Side {
     /// Returns the text with values of earlier answers replaced by their names, the opposite of [`Side::fill`].
     pub fn unfill(&self, text: &str) -> String {
         let mut text = text.to_string();
-        for (name, value) in self.kept.iter().filter(|(_, value)| value.len() >= 8) {
+        for (name, value) in self.saved_values.iter().filter(|(_, value)| value.len() >= 8) {
             text = text.replace(value.as_str(), &format!("{{{{{name}}}}}"));
         }
         text

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use super::table::{Area, Book, Difference, Endpoint, Kind, Peer};
 
 /// A request of any area, with its endpoint and its listed differences.
-struct Asked<'a> {
+struct ComparedRequest<'a> {
     endpoint: Option<&'a Endpoint>,
     differences: Vec<&'a Difference>,
 }
@@ -19,7 +19,7 @@ struct Row<'a> {
 }
 
 pub fn write(book: &Book) -> String {
-    let asked: Vec<Asked> = book.areas.iter().flat_map(|area| asked(book, area)).collect();
+    let asked: Vec<ComparedRequest> = book.areas.iter().flat_map(|area| list_compared_requests(book, area)).collect();
     let rows: Vec<Vec<Row>> = book
         .groups
         .iter()
@@ -59,20 +59,20 @@ pub fn write(book: &Book) -> String {
     out
 }
 
-fn asked<'a>(book: &'a Book, area: &'a Area) -> impl Iterator<Item = Asked<'a>> {
+fn list_compared_requests<'a>(book: &'a Book, area: &'a Area) -> impl Iterator<Item = ComparedRequest<'a>> {
     let known: Vec<&Difference> = book
         .differences
         .iter()
         .filter(|known| known.is_from(Peer::OpenBao) && known.areas != "*" && known.is_in(&area.name))
         .collect();
-    area.requests.iter().map(move |request| Asked {
+    area.requests.iter().map(move |request| ComparedRequest {
         endpoint: book.endpoint(request),
         differences: known.iter().copied().filter(|known| known.is_about(&area.name, request)).collect(),
     })
 }
 
-fn row<'a>(asked: &[Asked<'a>], endpoint: &'a Endpoint) -> Row<'a> {
-    let is_here = |asked: &&Asked<'a>| asked.endpoint.is_some_and(|found| std::ptr::eq(found, endpoint));
+fn row<'a>(asked: &[ComparedRequest<'a>], endpoint: &'a Endpoint) -> Row<'a> {
+    let is_here = |asked: &&ComparedRequest<'a>| asked.endpoint.is_some_and(|found| std::ptr::eq(found, endpoint));
     let here = || asked.iter().filter(is_here);
     let worst = here().flat_map(|asked| &asked.differences).map(|known| known.kind).max();
     let (verdict, why) = match (&endpoint.missing, &endpoint.extra, worst) {
@@ -86,7 +86,7 @@ fn row<'a>(asked: &[Asked<'a>], endpoint: &'a Endpoint) -> Row<'a> {
 }
 
 /// Returns each reason once.
-fn reasons<'a: 'b, 'b>(asked: impl Iterator<Item = &'b Asked<'a>>) -> Vec<&'a str> {
+fn reasons<'a: 'b, 'b>(asked: impl Iterator<Item = &'b ComparedRequest<'a>>) -> Vec<&'a str> {
     let mut seen = BTreeSet::new();
     let all = asked.flat_map(|asked| asked.differences.iter().map(|known| known.why.as_str()));
     all.filter(|why| seen.insert(*why)).collect()

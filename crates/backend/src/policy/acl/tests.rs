@@ -14,7 +14,7 @@ fn rule(path: &str, capabilities: &str) -> String {
     format!("path {path:?} {{ capabilities = [{}] }}\n", words.join(","))
 }
 
-fn allowed(acl: &Acl, operation: Operation, path: &str) -> bool {
+fn is_allowed(acl: &Acl, operation: Operation, path: &str) -> bool {
     acl.check(&AclRequest { operation, path, data: &Map::new(), wrap_ttl: None }).allowed
 }
 
@@ -71,8 +71,8 @@ fn capabilities_match_the_peer() {
 fn only_a_list_falls_back_to_the_path_without_slash() {
     let acl = acl(&[&rule("a/b", "list read"), &rule("c/+", "list read")]);
     for path in ["a/b/", "c/d/"] {
-        assert!(allowed(&acl, Operation::List, path));
-        assert!(!allowed(&acl, Operation::Read, path));
+        assert!(is_allowed(&acl, Operation::List, path));
+        assert!(!is_allowed(&acl, Operation::Read, path));
     }
 }
 
@@ -82,10 +82,10 @@ fn a_rule_expires() {
     let policy = Arc::new(Policy::parse("p", text).unwrap());
     let end = UnixTime::parse_rfc3339("2030-01-01T00:00:00Z").unwrap();
     let before = Acl::new([&policy], UnixTime(end.0 - 1));
-    assert!(allowed(&before, Operation::Read, "a/x") && before.is_current(UnixTime(end.0 - 1)));
+    assert!(is_allowed(&before, Operation::Read, "a/x") && before.is_current(UnixTime(end.0 - 1)));
     assert!(!before.is_current(end), "the compiled rules are not used beyond the end");
     let after = Acl::new([&policy], end);
-    assert!(!allowed(&after, Operation::Read, "a/x") && allowed(&after, Operation::Read, "b"));
+    assert!(!is_allowed(&after, Operation::Read, "a/x") && is_allowed(&after, Operation::Read, "b"));
     assert!(after.is_current(UnixTime(i64::MAX)));
 }
 
@@ -97,7 +97,7 @@ fn templates_are_filled_for_each_caller() {
         let value = |asked: &str| Some(if asked == "id" { id.to_string() } else { name.to_string() });
         Acl::with_templates([&policy], UnixTime(0), &value)
     };
-    let reads = |acl: &Acl, path: &str| allowed(acl, Operation::Read, path);
+    let reads = |acl: &Acl, path: &str| is_allowed(acl, Operation::Read, path);
     let one = acl("1", "x");
     assert!(reads(&one, "kv/1/a") && !reads(&one, "kv/2/a") && !reads(&one, "kv/1/x"));
     // A value with a wildcard grants nothing, but still denies.
@@ -113,16 +113,16 @@ fn a_templated_deny_holds_for_values_that_look_like_wildcards() {
     for team in ["a", "+", "a+*", "+*", "*", "+/+", "a/+"] {
         let acl = Acl::with_templates([&policy], UnixTime(0), &|_| Some(team.to_string()));
         for path in [format!("kv/open/{team}/secret"), format!("kv/open/x/{team}")] {
-            assert!(!allowed(&acl, Operation::Read, &path), "{path}");
+            assert!(!is_allowed(&acl, Operation::Read, &path), "{path}");
         }
-        assert!(allowed(&acl, Operation::Read, "kv/open/other/secret"), "{team}");
+        assert!(is_allowed(&acl, Operation::Read, "kv/open/other/secret"), "{team}");
     }
 }
 
 #[test]
 fn a_list_obeys_a_more_exact_deny_without_the_slash() {
     let lists = |allow: &str, deny: &str| {
-        allowed(&acl(&[&rule(allow, "list"), &rule(deny, "deny")]), Operation::List, "role/web/ids/")
+        is_allowed(&acl(&[&rule(allow, "list"), &rule(deny, "deny")]), Operation::List, "role/web/ids/")
     };
     assert!(!lists("role/*", "role/+/ids"));
     assert!(lists("role/web/*", "role/+/ids") && lists("role/+/ids/", "role/+/ids") && lists("role/*", "role/+/other"));
@@ -166,7 +166,7 @@ fn root_allows_all_and_no_policy_allows_nothing() {
     let ask = AclRequest { operation: Operation::Update, path: "sys/seal", data: &data, wrap_ttl: None };
     assert_eq!(Acl::root().check(&ask), Verdict { allowed: true, sudo: true, root: true });
     assert_eq!(Acl::default().check(&ask), Verdict::default());
-    assert!(allowed(&Acl::default(), Operation::Help, "sys/seal"));
+    assert!(is_allowed(&Acl::default(), Operation::Help, "sys/seal"));
     let root = Arc::new(Policy::parse("root", "").unwrap());
     assert!(Acl::new([&root], UnixTime(0)).check(&ask).root);
 }
@@ -176,10 +176,10 @@ fn protected_paths_need_sudo() {
     let without = acl(&[&rule("*", "create read update patch delete list")]);
     let with = acl(&[&rule("*", "update sudo")]);
     let only = acl(&[&rule("*", "sudo")]);
-    assert!(!allowed(&without, Operation::Update, "sys/seal"));
-    assert!(allowed(&without, Operation::Update, "sys/mounts/x"));
-    assert!(allowed(&with, Operation::Update, "sys/seal"));
-    assert!(!allowed(&only, Operation::Update, "sys/seal"));
+    assert!(!is_allowed(&without, Operation::Update, "sys/seal"));
+    assert!(is_allowed(&without, Operation::Update, "sys/mounts/x"));
+    assert!(is_allowed(&with, Operation::Update, "sys/seal"));
+    assert!(!is_allowed(&only, Operation::Update, "sys/seal"));
 }
 
 fn permits(body: &str, operation: Operation, data: Value, wrap_ttl: Option<u64>) -> bool {
@@ -298,7 +298,7 @@ fn vault_admin_has_the_same_rights_as_on_the_peer() {
         (Read, "sys/metrics"),
         (Read, "auth/token/lookup-self"),
     ] {
-        assert!(allowed(&acl, operation, path), "{operation:?} {path}");
+        assert!(is_allowed(&acl, operation, path), "{operation:?} {path}");
     }
     for (operation, path) in [
         (Read, "sys/audit"),
@@ -324,7 +324,7 @@ fn vault_admin_has_the_same_rights_as_on_the_peer() {
         (Update, "auth/token/create"),
         (Read, "sys/host-info"),
     ] {
-        assert!(!allowed(&acl, operation, path), "{operation:?} {path}");
+        assert!(!is_allowed(&acl, operation, path), "{operation:?} {path}");
     }
 }
 
@@ -342,11 +342,11 @@ fn lists_mounts_with_any_granted_path() {
     {
         assert_eq!(acl.allows_any_below(mount), shown, "{mount}");
     }
-    let acl = acl_of_deny();
+    let acl = acl_with_deny_rule();
     assert!(!acl.allows_any_below("db/"));
 }
 
-fn acl_of_deny() -> Acl {
+fn acl_with_deny_rule() -> Acl {
     acl(&[&rule("db/*", "deny"), &rule("other/*", "read")])
 }
 
@@ -460,7 +460,7 @@ proptest! {
             (Operation::Patch, "patch"),
             (Operation::Delete, "delete"),
         ] {
-            prop_assert_eq!(allowed(&acl, operation, &path), granted.contains(&word), "{:?} {:?} {}", policies, operation, path);
+            prop_assert_eq!(is_allowed(&acl, operation, &path), granted.contains(&word), "{:?} {:?} {}", policies, operation, path);
         }
         if !path.ends_with('/') {
             prop_assert_eq!(acl.capabilities(&path), granted, "{:?} {}", policies, path);

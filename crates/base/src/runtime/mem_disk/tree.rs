@@ -108,7 +108,7 @@ impl FileTree {
             result => result?,
         };
         let Some(node) = self.dirs[&dir].live.get(&name).copied() else { return Ok(()) };
-        self.empty_dir(node);
+        self.remove_dir_contents(node);
         self.change_dir_entry(dir, DirChange::Unlink(name));
         Ok(())
     }
@@ -226,10 +226,10 @@ impl FileTree {
         paths
     }
 
-    fn empty_dir(&mut self, node: u64) {
+    fn remove_dir_contents(&mut self, node: u64) {
         let Some(dir) = self.dirs.get(&node) else { return };
         for (name, child) in dir.live.clone() {
-            self.empty_dir(child);
+            self.remove_dir_contents(child);
             self.change_dir_entry(node, DirChange::Unlink(name));
         }
     }
@@ -246,16 +246,16 @@ impl FileTree {
     }
 
     fn find_dir(&self, path: &Path) -> io::Result<u64> {
-        self.walk(split_path(path)?)
+        self.resolve_dir(split_path(path)?)
     }
 
     fn find_parent(&self, path: &Path) -> io::Result<(u64, String)> {
         let mut names = split_path(path)?;
         let name = names.pop().ok_or(io::ErrorKind::InvalidInput)?;
-        Ok((self.walk(names)?, name))
+        Ok((self.resolve_dir(names)?, name))
     }
 
-    fn walk(&self, names: Vec<String>) -> io::Result<u64> {
+    fn resolve_dir(&self, names: Vec<String>) -> io::Result<u64> {
         names.into_iter().try_fold(ROOT, |dir, name| match self.dirs[&dir].live.get(&name) {
             Some(node) if self.dirs.contains_key(node) => Ok(*node),
             Some(_) => Err(io::ErrorKind::NotADirectory.into()),

@@ -23,7 +23,7 @@ pub fn disk(offload: Offload) -> Disk {
 struct RealDisk(Offload, Pool);
 
 impl RealDisk {
-    fn run<T: Send + 'static>(
+    fn run_on_pool<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> BoxFuture<'static, io::Result<T>> {
@@ -39,7 +39,7 @@ impl DiskSource for RealDisk {
 
     fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let offload = self.0.clone();
-        self.run(move || {
+        self.run_on_pool(move || {
             let file = fs::OpenOptions::new()
                 // Also opens files for appending with read access: otherwise a pipe without a reader would block the
                 // start.
@@ -57,22 +57,22 @@ impl DiskSource for RealDisk {
     }
 
     fn rename(&self, from: PathBuf, to: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.run(move || fs::rename(from, to))
+        self.run_on_pool(move || fs::rename(from, to))
     }
 
     fn remove(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.run(move || fs::remove_file(path))
+        self.run_on_pool(move || fs::remove_file(path))
     }
 
     fn remove_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.run(move || match fs::remove_dir_all(path) {
+        self.run_on_pool(move || match fs::remove_dir_all(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             result => result,
         })
     }
 
     fn create_dir_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.run(move || {
+        self.run_on_pool(move || {
             if path.is_dir() {
                 return Ok(());
             }
@@ -82,7 +82,7 @@ impl DiskSource for RealDisk {
     }
 
     fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
-        self.run(move || {
+        self.run_on_pool(move || {
             let mut entries = Vec::new();
             for entry in fs::read_dir(path)? {
                 let entry = entry?;
@@ -96,11 +96,11 @@ impl DiskSource for RealDisk {
     }
 
     fn sync_dir(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.run(move || fs::File::open(path)?.sync_all())
+        self.run_on_pool(move || fs::File::open(path)?.sync_all())
     }
 
     fn lock(&self, path: PathBuf) -> BoxFuture<'static, io::Result<FileLock>> {
-        self.run(move || {
+        self.run_on_pool(move || {
             let file = fs::OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path)?;
             file.try_lock()?;
             Ok(FileLock::new(file))
@@ -108,7 +108,7 @@ impl DiskSource for RealDisk {
     }
 
     fn real_path(&self, path: PathBuf) -> BoxFuture<'static, io::Result<PathBuf>> {
-        self.run(move || {
+        self.run_on_pool(move || {
             for there in path.ancestors() {
                 match fs::canonicalize(there) {
                     Ok(real) => {
@@ -157,7 +157,7 @@ impl DiskSource for RealDisk {
     }
 
     fn free_space(&self, path: PathBuf) -> BoxFuture<'static, io::Result<u64>> {
-        self.run(move || {
+        self.run_on_pool(move || {
             let stat = rustix::fs::statvfs(&path)?;
             Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
         })
@@ -195,7 +195,7 @@ fn shared_append_offset(device: u64, inode: u64) -> AppendOffset {
 }
 
 impl RealFile {
-    fn run<T: Send + 'static>(
+    fn run_on_pool<T: Send + 'static>(
         &self,
         pool: Pool,
         work: impl FnOnce(&fs::File) -> io::Result<T> + Send + 'static,
@@ -211,7 +211,7 @@ impl FileSource for RealFile {
         // The buffer is allocated in the thread that frees it: the allocator does not reuse memory well that another
         // thread frees.
         let mut bytes: Vec<u8> = Vec::with_capacity(len);
-        self.run(Pool::Disk, move |file| {
+        self.run_on_pool(Pool::Disk, move |file| {
             bytes.resize(len, 0);
             file.read_exact_at(&mut bytes, offset)?;
             Ok(bytes.into())
@@ -219,19 +219,19 @@ impl FileSource for RealFile {
     }
 
     fn write_at(&self, offset: u64, bytes: Bytes) -> BoxFuture<'static, io::Result<()>> {
-        self.run(Pool::Sync, move |file| file.write_all_at(&bytes, offset))
+        self.run_on_pool(Pool::Sync, move |file| file.write_all_at(&bytes, offset))
     }
 
     fn append(&self, bytes: Bytes) -> BoxFuture<'_, io::Result<()>> {
-        self.run(Pool::Disk, move |mut file| file.write_all(&bytes))
+        self.run_on_pool(Pool::Disk, move |mut file| file.write_all(&bytes))
     }
 
     fn sync(&self) -> BoxFuture<'static, io::Result<()>> {
-        self.run(Pool::Sync, |file| file.sync_data())
+        self.run_on_pool(Pool::Sync, |file| file.sync_data())
     }
 
     fn write_and_sync(&self, offset: u64, bytes: Bytes) -> BoxFuture<'_, io::Result<()>> {
-        self.run(Pool::Sync, move |file| {
+        self.run_on_pool(Pool::Sync, move |file| {
             file.write_all_at(&bytes, offset)?;
             file.sync_data()
         })
@@ -243,11 +243,11 @@ impl FileSource for RealFile {
     }
 
     fn len(&self) -> BoxFuture<'static, io::Result<u64>> {
-        self.run(Pool::Disk, |file| Ok(file.metadata()?.len()))
+        self.run_on_pool(Pool::Disk, |file| Ok(file.metadata()?.len()))
     }
 
     fn read_to_end(&self) -> BoxFuture<'static, io::Result<Bytes>> {
-        self.run(Pool::Disk, |mut file| {
+        self.run_on_pool(Pool::Disk, |mut file| {
             let mut bytes = Vec::new();
             file.read_to_end(&mut bytes)?;
             Ok(bytes.into())
@@ -255,11 +255,11 @@ impl FileSource for RealFile {
     }
 
     fn set_len(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
-        self.run(Pool::Disk, move |file| file.set_len(len))
+        self.run_on_pool(Pool::Disk, move |file| file.set_len(len))
     }
 
     fn preallocate(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
-        self.run(Pool::Disk, move |file| {
+        self.run_on_pool(Pool::Disk, move |file| {
             match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, len) {
                 // Not every file system can reserve space. Setting the length still avoids size changes in later
                 // syncs.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::SERVICE_ACCOUNT_TOKEN;
 use crate::config::error::ConfigError;
-use crate::config::section::{Notes, Section};
+use crate::config::section::{ConfigWarnings, Section};
 use crate::secret::Secret;
 
 /// The login for the agent's own token, and the files that receive the token.
@@ -137,7 +137,7 @@ pub struct Encryption {
     pub aad_env_var: Option<String>,
 }
 
-pub(super) fn read(top: &Section<'_>, notes: &mut Notes) -> Result<Option<AutoAuth>, ConfigError> {
+pub(super) fn read(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Option<AutoAuth>, ConfigError> {
     let blocks = top.blocks("auto_auth")?.into_iter().map(|block| ((), block)).collect();
     let Some((_, section)) = Section::last_block(blocks)? else { return Ok(None) };
     let Some((kind, method)) = Section::last_block(section.typed_blocks("method", METHOD_KEYS)?)? else {
@@ -170,7 +170,7 @@ pub(super) fn read(top: &Section<'_>, notes: &mut Notes) -> Result<Option<AutoAu
     Ok(Some(AutoAuth { method, sinks }))
 }
 
-fn read_method(kind: &str, section: Section<'_>, notes: &mut Notes) -> Result<Method, ConfigError> {
+fn read_method(kind: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> Result<Method, ConfigError> {
     let mount_path = section.text("mount_path")?.unwrap_or_else(|| format!("auth/{kind}"));
     let backoff = |key| Ok::<_, ConfigError>(section.duration(key)?.filter(|pause| !pause.is_zero()));
     let min_backoff = backoff("min_backoff")?.unwrap_or(Duration::from_secs(1));
@@ -182,7 +182,7 @@ fn read_method(kind: &str, section: Section<'_>, notes: &mut Notes) -> Result<Me
     let method = Method {
         kind: match config {
             Some((_, config)) => {
-                let read = read_kind(kind, &config)?;
+                let read = read_method_kind(kind, &config)?;
                 config.finish(notes)?;
                 read
             }
@@ -201,7 +201,7 @@ fn read_method(kind: &str, section: Section<'_>, notes: &mut Notes) -> Result<Me
     Ok(method)
 }
 
-fn read_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, ConfigError> {
+fn read_method_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, ConfigError> {
     let missing = |key: &str| config.block_error(&format!("{key:?} is missing"));
     let text = |key| config.text(key)?.ok_or_else(|| missing(key));
     let path = |key| config.path(key)?.ok_or_else(|| missing(key));
@@ -276,7 +276,7 @@ fn read_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, ConfigError
     })
 }
 
-fn read_sink(kind: &str, section: Section<'_>, notes: &mut Notes) -> Result<Sink, ConfigError> {
+fn read_sink(kind: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> Result<Sink, ConfigError> {
     if kind != "file" {
         return Err(section.block_error("this type is not supported: file"));
     }

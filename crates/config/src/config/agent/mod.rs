@@ -14,7 +14,7 @@ pub use template::{Command, EnvTemplate, Exec, Template, TemplateConfig, Templat
 use super::error::ConfigError;
 use super::listener::{self, Listener, ServedPaths};
 use super::logging::{self, Log};
-use super::section::{Environment, Notes, Section, Source};
+use super::section::{ConfigWarnings, Environment, Section, Source};
 use crate::runtime::Disk;
 use crate::runtime::net::Interface;
 
@@ -166,8 +166,8 @@ pub async fn load(
 
 fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, ConfigError> {
     let top = Section::top_level(sources);
-    let mut notes = Notes::default();
-    let vault = read_vault(&top, &mut notes)?;
+    let mut notes = ConfigWarnings::default();
+    let vault = read_vault_stanza(&top, &mut notes)?;
     let auto_auth = auto_auth::read(&top, &mut notes)?;
     let (cache, old_proxy) = read_cache(&top, &mut notes)?;
     let api_proxy = read_api_proxy(&top, old_proxy, &mut notes)?;
@@ -181,9 +181,9 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, Config
         api_proxy,
         cache,
         listeners,
-        templates: template::read_all(&top, &mut notes)?,
+        templates: template::read_templates(&top, &mut notes)?,
         template_config: template::read_config(&top, &mut notes)?,
-        env_templates: template::read_env(&top, &mut notes)?,
+        env_templates: template::read_env_templates(&top, &mut notes)?,
         exec: template::read_exec(&top, &mut notes)?,
         pid_file: top.path("pid_file")?,
         exit_after_auth: top.flag("exit_after_auth")?.unwrap_or(false),
@@ -197,7 +197,7 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, Config
     Ok(AgentConfig { later: notes.ignored_keys, warnings: notes.warnings, ..config })
 }
 
-fn read_vault(top: &Section<'_>, notes: &mut Notes) -> Result<VaultStanza, ConfigError> {
+fn read_vault_stanza(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<VaultStanza, ConfigError> {
     let Some((_, section)) = Section::last_block(top.blocks("vault")?.into_iter().map(|block| ((), block)).collect())?
     else {
         return Ok(VaultStanza { retries: DEFAULT_RETRIES, ..VaultStanza::default() });
@@ -231,12 +231,15 @@ fn read_vault(top: &Section<'_>, notes: &mut Notes) -> Result<VaultStanza, Confi
 /// A setting of `api_proxy` that older files have in `cache`, with the error for a file that has it in both.
 type LegacyTokenSetting = Option<(UseToken, ConfigError)>;
 
-fn read_cache(top: &Section<'_>, notes: &mut Notes) -> Result<(Option<Cache>, LegacyTokenSetting), ConfigError> {
+fn read_cache(
+    top: &Section<'_>,
+    notes: &mut ConfigWarnings,
+) -> Result<(Option<Cache>, LegacyTokenSetting), ConfigError> {
     let Some((_, section)) = Section::last_block(top.blocks("cache")?.into_iter().map(|block| ((), block)).collect())?
     else {
         return Ok((None, None));
     };
-    let use_token = read_use_token(&section)?.map(|token| {
+    let use_token = read_use_auto_auth_token(&section)?.map(|token| {
         (token, section.key_error("use_auto_auth_token", "is also given in api_proxy: remove one of them"))
     });
     check_consistency_keys(&section)?;
@@ -267,13 +270,17 @@ fn read_cache(top: &Section<'_>, notes: &mut Notes) -> Result<(Option<Cache>, Le
     Ok((Some(Cache { persist }), use_token))
 }
 
-fn read_api_proxy(top: &Section<'_>, old: LegacyTokenSetting, notes: &mut Notes) -> Result<ApiProxy, ConfigError> {
+fn read_api_proxy(
+    top: &Section<'_>,
+    old: LegacyTokenSetting,
+    notes: &mut ConfigWarnings,
+) -> Result<ApiProxy, ConfigError> {
     let mut proxy = ApiProxy::default();
     let mut own = None;
     if let Some((_, section)) =
         Section::last_block(top.blocks("api_proxy")?.into_iter().map(|block| ((), block)).collect())?
     {
-        own = read_use_token(&section)?;
+        own = read_use_auto_auth_token(&section)?;
         proxy.prepend_configured_namespace = section.flag("prepend_configured_namespace")?.unwrap_or(false);
         check_consistency_keys(&section)?;
         section.finish(notes)?;
@@ -285,7 +292,7 @@ fn read_api_proxy(top: &Section<'_>, old: LegacyTokenSetting, notes: &mut Notes)
     Ok(proxy)
 }
 
-fn read_use_token(section: &Section<'_>) -> Result<Option<UseToken>, ConfigError> {
+fn read_use_auto_auth_token(section: &Section<'_>) -> Result<Option<UseToken>, ConfigError> {
     section.parse_with("use_auto_auth_token", |text| match (text, crate::flag::parse(text)) {
         ("force", _) => Ok(UseToken::Always),
         (_, Some(true)) => Ok(UseToken::IfNone),
@@ -308,7 +315,7 @@ fn check_consistency_keys(section: &Section<'_>) -> Result<(), ConfigError> {
     Ok(())
 }
 
-fn read_listener(label: &str, section: Section<'_>, notes: &mut Notes) -> Result<AgentListener, ConfigError> {
+fn read_listener(label: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> Result<AgentListener, ConfigError> {
     let require_request_header = section.flag("require_request_header")?.unwrap_or(false);
     let only_metrics = section.parse_with("role", |text| match text {
         "default" => Ok(false),
@@ -320,7 +327,7 @@ fn read_listener(label: &str, section: Section<'_>, notes: &mut Notes) -> Result
         enable_quit = api.flag("enable_quit")?.unwrap_or(false);
         api.finish(notes)?;
     }
-    let mut own = Notes::default();
+    let mut own = ConfigWarnings::default();
     let mut listener = listener::read(label, section, None, &mut own)?;
     if only_metrics == Some(true) {
         listener.serves = ServedPaths::OnlyMetrics;
@@ -333,7 +340,7 @@ fn read_listener(label: &str, section: Section<'_>, notes: &mut Notes) -> Result
 }
 
 /// Checks rules between several stanzas.
-fn check(top: &Section<'_>, config: &AgentConfig, notes: &mut Notes) -> Result<(), ConfigError> {
+fn check(top: &Section<'_>, config: &AgentConfig, notes: &mut ConfigWarnings) -> Result<(), ConfigError> {
     let uses_token = config.api_proxy.use_auto_auth_token != UseToken::Never;
     let renders = !config.templates.is_empty() || !config.env_templates.is_empty();
     let Some(auto_auth) = &config.auto_auth else {

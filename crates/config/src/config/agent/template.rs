@@ -2,7 +2,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::config::error::ConfigError;
-use crate::config::section::{Notes, Section};
+use crate::config::section::{ConfigWarnings, Section};
 
 /// A file that the agent writes from a template.
 #[derive(Clone, Debug, PartialEq)]
@@ -112,7 +112,7 @@ impl Default for TemplateConfig {
     }
 }
 
-pub(super) fn read_all(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<Template>, ConfigError> {
+pub(super) fn read_templates(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Vec<Template>, ConfigError> {
     let mut templates = Vec::new();
     for section in top.blocks("template")? {
         let flag = |key, default| Ok::<_, ConfigError>(section.flag(key)?.unwrap_or(default));
@@ -156,7 +156,7 @@ fn read_text(section: &Section<'_>) -> Result<TemplateText, ConfigError> {
 }
 
 /// Reads `exec { command, timeout }`, or the older `command` and `command_timeout`.
-fn read_command(section: &Section<'_>, notes: &mut Notes) -> Result<Option<Command>, ConfigError> {
+fn read_command(section: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Option<Command>, ConfigError> {
     let (mut words, mut timeout) = (section.unsplit_list("command")?, section.duration("command_timeout")?);
     for exec in section.blocks("exec")? {
         if !words.is_empty() {
@@ -172,7 +172,7 @@ fn read_command(section: &Section<'_>, notes: &mut Notes) -> Result<Option<Comma
 }
 
 /// Reads `wait { min, max }`, or `"MIN:MAX"`.
-fn read_wait(section: &Section<'_>, notes: &mut Notes) -> Result<Option<WaitRange>, ConfigError> {
+fn read_wait(section: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Option<WaitRange>, ConfigError> {
     let Some(found) = section.get("wait") else { return Ok(None) };
     let (min, max) = match found.item().value.value.text() {
         Some(text) => {
@@ -203,7 +203,7 @@ fn read_wait(section: &Section<'_>, notes: &mut Notes) -> Result<Option<WaitRang
     Ok((!max.is_zero()).then_some(WaitRange { min, max }))
 }
 
-pub(super) fn read_config(top: &Section<'_>, notes: &mut Notes) -> Result<TemplateConfig, ConfigError> {
+pub(super) fn read_config(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<TemplateConfig, ConfigError> {
     let mut config = TemplateConfig::default();
     let blocks = top.blocks("template_config")?.into_iter().map(|block| ((), block)).collect();
     if let Some((_, section)) = Section::last_block(blocks)? {
@@ -224,7 +224,10 @@ pub(super) fn read_config(top: &Section<'_>, notes: &mut Notes) -> Result<Templa
     Ok(config)
 }
 
-pub(super) fn read_env(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<EnvTemplate>, ConfigError> {
+pub(super) fn read_env_templates(
+    top: &Section<'_>,
+    notes: &mut ConfigWarnings,
+) -> Result<Vec<EnvTemplate>, ConfigError> {
     let mut templates: Vec<EnvTemplate> = Vec::new();
     for (name, section) in top.labelled_blocks("env_template")? {
         if name.is_empty() || name.contains(['=', '\0']) {
@@ -240,7 +243,7 @@ pub(super) fn read_env(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<EnvTe
     Ok(templates)
 }
 
-pub(super) fn read_exec(top: &Section<'_>, notes: &mut Notes) -> Result<Option<Exec>, ConfigError> {
+pub(super) fn read_exec(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Option<Exec>, ConfigError> {
     let blocks = top.blocks("exec")?.into_iter().map(|block| ((), block)).collect();
     let Some((_, section)) = Section::last_block(blocks)? else { return Ok(None) };
     let command = section.unsplit_list("command")?;

@@ -124,7 +124,7 @@ fn helm_configs_load() {
     assert_eq!((config.log.level, config.log.format), (Level::Debug, LogFormat::Json));
     let pod = ServiceRegistration::Kubernetes { namespace: None, pod_name: None };
     assert!(config.later.is_empty() && config.service_registration == Some(pod), "{:?}", config.later);
-    assert_eq!(config.cluster_listen()[0].to_string(), "[::]:8201");
+    assert_eq!(config.cluster_listen_addresses()[0].to_string(), "[::]:8201");
     assert_eq!(config.listeners[0].tls, None);
     assert!(config.listeners[0].unauthenticated_metrics_access);
     let standalone = r#"{"ui": true, "listener": {"tcp": {"tls_disable": "true", "address": "[::]:8200"}}, "storage": {"file": {"path": "/vault/data"}}}"#;
@@ -450,7 +450,7 @@ fn dev_is_one_node_in_memory() {
     let config = Config::dev("127.0.0.1:8200").unwrap();
     assert_eq!(config.storage.kind, StorageKind::Inmem);
     assert_eq!(config.api_addr.to_string(), "http://127.0.0.1:8200");
-    assert_eq!(config.cluster_listen()[0].to_string(), "127.0.0.1:8201");
+    assert_eq!(config.cluster_listen_addresses()[0].to_string(), "127.0.0.1:8201");
     assert!(config.disable_mlock);
     assert!(Config::dev("x:y").is_err());
     let member = Config::dev_member("127.0.0.1:8210", "b", Path::new("/b"), &["127.0.0.1:8200"]).unwrap();

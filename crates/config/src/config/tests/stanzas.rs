@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::config::audit::AuditKind;
-use crate::config::section::Notes;
+use crate::config::section::ConfigWarnings;
 
 /// Reads the seals of a configuration.
 fn seals(text: &str, variables: &[(&str, &str)]) -> Result<Vec<SealStanza>, ConfigError> {
     let sources = [parse_source("vault.hcl".to_string(), text)?];
     let variables = env(variables);
-    seal::read(&Section::top_level(&sources), &Environment(&variables), &mut Notes::default())
+    seal::read(&Section::top_level(&sources), &Environment(&variables), &mut ConfigWarnings::default())
 }
 
 fn options(seal: &SealStanza) -> BTreeMap<&str, &str> {
@@ -171,7 +171,7 @@ fn metrics_may_have_their_own_listener() {
     let warnings = two("metrics_path = \"/metrics\"").unwrap().warnings;
     assert!(warnings.iter().any(|warning| warning.ends_with("without metrics_only = true")), "{warnings:?}");
     assert_eq!(config.api_addr.to_string(), "http://127.0.0.1:8200", "the listener for metrics does not serve the API");
-    let ports: Vec<u16> = config.cluster_listen().iter().map(|at| at.port).collect();
+    let ports: Vec<u16> = config.cluster_listen_addresses().iter().map(|at| at.port).collect();
     assert_eq!(ports, [8201], "the listener for metrics has no cluster port");
     let error = two("metrics_only = true disallow_metrics = true").unwrap_err().to_string();
     let expected = "listener \"tcp\": telemetry: \"metrics_only\": and disallow_metrics exclude each other";

@@ -86,12 +86,12 @@ fn from_yaml(yaml: serde_yaml_ng::Value) -> Result<Value> {
 fn write_toml_table(table: &BTreeMap<String, Value>, name: &str, depth: usize, out: &mut String) -> Result<()> {
     let indent = "  ".repeat(depth);
     for (key, value) in table {
-        if let Some(value) = toml_value(value)? {
-            out.push_str(&format!("{indent}{} = {value}\n", toml_key(key)));
+        if let Some(value) = format_toml_value(value)? {
+            out.push_str(&format!("{indent}{} = {value}\n", format_toml_key(key)));
         }
     }
     for (key, value) in table {
-        let name = if name.is_empty() { toml_key(key) } else { format!("{name}.{}", toml_key(key)) };
+        let name = if name.is_empty() { format_toml_key(key) } else { format!("{name}.{}", format_toml_key(key)) };
         let (tables, head): (&[Value], String) = match value {
             Value::Map(_) => (std::slice::from_ref(value), format!("[{name}]")),
             Value::List(values) if is_table_array(values) => (values, format!("[[{name}]]")),
@@ -112,12 +112,12 @@ fn is_table_array(values: &[Value]) -> bool {
     !values.is_empty() && values.iter().all(|value| matches!(value, Value::Map(_)))
 }
 
-fn toml_key(key: &str) -> String {
+fn format_toml_key(key: &str) -> String {
     let is_bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
-    if !key.is_empty() && key.chars().all(is_bare) { key.to_string() } else { toml_text(key) }
+    if !key.is_empty() && key.chars().all(is_bare) { key.to_string() } else { format_toml_string(key) }
 }
 
-fn toml_text(text: &str) -> String {
+fn format_toml_string(text: &str) -> String {
     let mut out = String::from("\"");
     for c in text.chars() {
         match c {
@@ -134,20 +134,20 @@ fn toml_text(text: &str) -> String {
 }
 
 /// Returns a value that fits on one line; `None` for tables, which follow later, and for nil.
-fn toml_value(value: &Value) -> Result<Option<String>> {
+fn format_toml_value(value: &Value) -> Result<Option<String>> {
     Ok(Some(match value {
         Value::Nil | Value::Map(_) | Value::Scratch | Value::Record(_) => return Ok(None),
         Value::List(values) if is_table_array(values) => return Ok(None),
         Value::List(values) => {
             let inner = values.iter().map(|value| {
-                toml_value(value)?
+                format_toml_value(value)?
                     .ok_or_else(|| format!("TOML does not support a list that contains {}", value.kind()).into())
             });
             format!("[{}]", inner.collect::<Result<Vec<String>>>()?.join(", "))
         }
         Value::Float(number) => format!("{number:?}"),
         Value::Int(_) | Value::Number(_) | Value::Bool(_) => value.to_text(),
-        Value::Text(text) => toml_text(text),
+        Value::Text(text) => format_toml_string(text),
         Value::Bytes(_) => return Err("TOML does not support binary data".into()),
     }))
 }

@@ -40,7 +40,7 @@ pub const GO: &[Function] = &[
     function("index", 1, ANY, |_, a| {
         let mut value = a.value(0).clone();
         for at in 1..a.len() {
-            value = index(&value, a, at)?;
+            value = index_into(&value, a, at)?;
         }
         Ok(value)
     }),
@@ -83,7 +83,7 @@ pub fn count_to_value(number: usize) -> Value {
     Value::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-fn index(value: &Value, a: Args<'_>, at: usize) -> Result<Value> {
+fn index_into(value: &Value, a: Args<'_>, at: usize) -> Result<Value> {
     let place = |length: usize| -> Result<usize> {
         let place = a.size(at)?;
         if place < length {

@@ -131,8 +131,8 @@ pub const ALL: &[Function] = &[
         let without = make_list(a.0[1..].to_vec());
         Ok(a.list(0)?.iter().filter(|value| !contains_value(&without, value)).cloned().collect())
     }),
-    function("sprig_pick", 1, ANY, |_, a| pick_or_omit(a, true)),
-    function("sprig_omit", 1, ANY, |_, a| pick_or_omit(a, false)),
+    function("sprig_pick", 1, ANY, |_, a| filter_map_keys(a, true)),
+    function("sprig_omit", 1, ANY, |_, a| filter_map_keys(a, false)),
     function("sprig_split", 2, 2, |_, a| {
         let Value::List(parts) = strings::split(a.text(0)?, a.text(1)?)? else { return Ok(Value::Nil) };
         Ok(parts.iter().enumerate().map(|(at, part)| (format!("_{at}"), part.clone())).collect())
@@ -197,7 +197,7 @@ fn division_result(result: Option<i64>) -> Result<Value> {
 }
 
 /// Returns a map with only the named keys, or with all other keys.
-fn pick_or_omit(a: Args<'_>, is_named: bool) -> Result<Value> {
+fn filter_map_keys(a: Args<'_>, is_named: bool) -> Result<Value> {
     let names: Vec<String> = a.0[1..].iter().map(Value::to_text).collect();
     let pairs = a.map(0)?.iter().filter(|(key, _)| names.contains(key) == is_named);
     Ok(pairs.map(|(key, value)| (key.clone(), value.clone())).collect())

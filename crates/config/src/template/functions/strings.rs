@@ -23,8 +23,8 @@ pub const GO: &[Function] = &[
         Ok(Value::of_bytes(out))
     }),
     function("printf", 1, ANY, |_, a| Ok(Value::of_bytes(print::sprintf(a.text(0)?, &a.0[1..])?))),
-    function("html", 0, ANY, |_, a| escape_with(a, escape_html_char)),
-    function("js", 0, ANY, |_, a| escape_with(a, escape_js_char)),
+    function("html", 0, ANY, |_, a| escape_chars(a, escape_html_char)),
+    function("js", 0, ANY, |_, a| escape_chars(a, escape_js_char)),
     function("urlquery", 0, ANY, |_, a| {
         let bytes = print::join_values(a.0)?;
         check_length(bytes.len().saturating_mul(3))?;
@@ -73,7 +73,7 @@ pub const ALL: &[Function] = &[
     function("base64URLDecode", 1, 1, |_, a| decode_base64(&URL_SAFE, a.text(0)?)),
 ];
 
-fn escape_with(a: Args<'_>, one: fn(char) -> Option<String>) -> Result<Value> {
+fn escape_chars(a: Args<'_>, one: fn(char) -> Option<String>) -> Result<Value> {
     let bytes = print::join_values(a.0)?;
     check_length(bytes.len().saturating_mul(6))?;
     let mut out = String::new();

@@ -10,7 +10,7 @@ use crate::api::identity::{
     LookupBy, alias_response, alias_to_json, mount_of_accessor, normalize_policies, optional_text, required_text,
 };
 use crate::core::Core;
-use crate::core::jobs::usage::count_prefix;
+use crate::core::jobs::usage::count_keys_with_prefix;
 use crate::identity::{Alias, Entity, Group, check_metadata, store};
 use crate::limits;
 use crate::logical::{Error, Response, Result};
@@ -220,7 +220,7 @@ pub(super) async fn list_groups(core: &Core, context: &mut EndpointContext<'_>, 
     }
     let mut info = Map::new();
     for group in &groups {
-        let count = count_prefix(core, store::members_prefix(&group.id).to_vec()).await?;
+        let count = count_keys_with_prefix(core, store::members_prefix(&group.id).to_vec()).await?;
         let parents = group.parents.len();
         let mut shown = json!({ "name": group.name, "num_member_entities": count, "num_parent_groups": parents });
         if let Some(alias) = &group.alias {

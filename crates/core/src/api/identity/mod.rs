@@ -33,7 +33,7 @@ static TABLES: &[&[Endpoint]] = &[routes::ENDPOINTS, oidc::ENDPOINTS, oidc::PROV
 
 /// Returns all endpoints of the identity mount, without their functions.
 pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
-    TABLES.iter().copied().flatten().map(Endpoint::row)
+    TABLES.iter().copied().flatten().map(Endpoint::to_info)
 }
 
 /// Finds the endpoint for a path within the identity mount.

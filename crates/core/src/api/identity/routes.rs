@@ -1,6 +1,6 @@
 //! Endpoints of the identity mount.
 
-use crate::api::endpoint::{Endpoint, Serve, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, HandlerFunctions, delete, list, read, serve, update};
 use crate::api::identity::{LookupBy, aliases, entities, groups};
 use crate::backend::fields::KEYS;
 use crate::logical::endpoint::OperationHandler;
@@ -99,26 +99,26 @@ const GROUP_SHOWN: &[Field] = &[
 
 const fn crud_operations(
     answer: &'static [Field],
-    show: Serve,
-    change: Serve,
-    remove: Serve,
-) -> [OperationHandler<Serve>; 3] {
+    show: HandlerFunctions,
+    change: HandlerFunctions,
+    remove: HandlerFunctions,
+) -> [OperationHandler<HandlerFunctions>; 3] {
     [
-        read("Returns the object.", show).answers(answer),
+        read("Returns the object.", show).with_response_fields(answer),
         update("Changes the given fields of the object.", change),
         delete("Deletes the object.", remove),
     ]
 }
 
 /// Creates an object, or changes the one that the body names.
-const fn create_operations(make: Serve) -> [OperationHandler<Serve>; 1] {
+const fn create_operations(make: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
     [update("Creates an object, or changes the given fields of the one with this id or name.", make)
-        .answers(MADE)
+        .with_response_fields(MADE)
         .may_be_empty()]
 }
 
-const fn list_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [list("Lists all objects.", serve).answers(&[KEYS, INFO])]
+const fn list_operations(serve: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
+    [list("Lists all objects.", serve).with_response_fields(&[KEYS, INFO])]
 }
 
 const MADE: &[Field] =
@@ -282,13 +282,17 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "lookup/entity",
         about: "Lookup of an entity by id, name or alias.",
         fields: LOOKUP,
-        verbs: &[update("Returns the entity.", serve!(entities::look_up_entity)).answers(ENTITY_SHOWN).may_be_empty()],
+        verbs: &[update("Returns the entity.", serve!(entities::look_up_entity))
+            .with_response_fields(ENTITY_SHOWN)
+            .may_be_empty()],
     },
     Endpoint {
         path: "lookup/group",
         about: "Lookup of a group by id, name or alias.",
         fields: LOOKUP,
-        verbs: &[update("Returns the group.", serve!(groups::look_up_group)).answers(GROUP_SHOWN).may_be_empty()],
+        verbs: &[update("Returns the group.", serve!(groups::look_up_group))
+            .with_response_fields(GROUP_SHOWN)
+            .may_be_empty()],
     },
 ];
 

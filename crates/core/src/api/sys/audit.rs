@@ -29,10 +29,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[read(
             "Returns all audit devices by path, with the error of each device that does not accept entries.",
-            serve!(list_audit),
+            serve!(list_devices),
         )
-        .answers(&[Field::new("*", FieldKind::Any, "An audit device.")])
-        .flat()],
+        .with_response_fields(&[Field::new("*", FieldKind::Any, "An audit device.")])
+        .with_top_level_data()],
     },
     Endpoint {
         path: "audit/{path...}",
@@ -51,9 +51,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("local", FieldKind::Flag, "Stored and returned, but has no effect: there is only one cluster."),
         ],
         verbs: &[
-            update("Enables the audit device after it has accepted a test entry.", serve!(enable_audit))
-                .audited(AuditMode::Devices),
-            delete("Disables the audit device and keeps its log.", serve!(disable_audit)).audited(AuditMode::Devices),
+            update("Enables the audit device after it has accepted a test entry.", serve!(enable_device))
+                .with_audit_mode(AuditMode::Devices),
+            delete("Disables the audit device and keeps its log.", serve!(disable_device))
+                .with_audit_mode(AuditMode::Devices),
         ],
     },
     Endpoint {
@@ -63,17 +64,21 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("path", FieldKind::Text, "Path of the audit device."),
             Field::new("input", FieldKind::Text, "The text to hash.").user_data().required(),
         ],
-        verbs: &[update("Returns the hash of the text.", serve!(audit_hash))
-            .answers(&[Field::new("hash", FieldKind::Text, "The hash as it is in the audit log.")])
-            .flat()],
+        verbs: &[update("Returns the hash of the text.", serve!(compute_audit_hash))
+            .with_response_fields(&[Field::new("hash", FieldKind::Text, "The hash as it is in the audit log.")])
+            .with_top_level_data()],
     },
     Endpoint {
         path: "config/auditing/request-headers",
         about: "Request headers that audit entries contain.",
         fields: &[],
         verbs: &[read("Returns the headers in audit entries by name.", serve!(list_headers))
-            .answers(&[Field::new("headers", FieldKind::Any, "For each header, whether its values are hashed.")])
-            .flat()],
+            .with_response_fields(&[Field::new(
+                "headers",
+                FieldKind::Any,
+                "For each header, whether its values are hashed.",
+            )])
+            .with_top_level_data()],
     },
     Endpoint {
         path: "config/auditing/request-headers/{header}",
@@ -81,8 +86,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[Field::new("header", FieldKind::Text, "Name of the header.").ignores_case(), HMAC],
         verbs: &[
             read("Returns whether the header's values are hashed.", serve!(read_header))
-                .answers(&[Field::new("*", FieldKind::Any, "The header under its requested name.")])
-                .flat(),
+                .with_response_fields(&[Field::new("*", FieldKind::Any, "The header under its requested name.")])
+                .with_top_level_data(),
             update("Adds the header to audit entries.", serve!(write_header)),
             delete("Removes the header from audit entries.", serve!(delete_header)),
         ],
@@ -92,7 +97,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 /// Maximum number of headers in audit entries. All headers are in one record.
 const HEADERS_MAX: usize = 100;
 
-async fn list_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_devices(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let health = core.auditing.broker.health();
     let shown = |device: Definition| {
         let mut shown = json!({
@@ -123,10 +128,10 @@ async fn list_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
         all.values_mut().for_each(|device| device["degraded"] = json!(UNUSED));
     }
     all.extend(own.into_iter().map(shown));
-    Ok(Response { data: Some(all.into_iter().collect::<Map<_, _>>()), ..Response::default() }.flat())
+    Ok(Response { data: Some(all.into_iter().collect::<Map<_, _>>()), ..Response::default() }.with_top_level_data())
 }
 
-async fn enable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn enable_device(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let path = requested_device_path(context)?;
     let request = context.request;
     let definition = Definition {
@@ -202,7 +207,7 @@ async fn resolve_symlinks(
 ) -> Result<(PathBuf, DeviceLimits)> {
     let wrong = |error: &dyn Display| Error::invalid(format!("file_path {}: {error}", file.display()));
     let trial = core.auditing.broker.acquire_test_permit().ok_or_else(|| wrong(&OTHERS_HANG))?;
-    let (disk, path) = (core.runtime.disk.for_logs(), file.to_path_buf());
+    let (disk, path) = (core.runtime.disk.for_audit_logs(), file.to_path_buf());
     // The task outlives this request if the disk hangs.
     let looking = tokio::spawn(async move {
         let _trial = trial;
@@ -220,7 +225,7 @@ async fn resolve_symlinks(
     }
 }
 
-async fn disable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn disable_device(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let path = requested_device_path(context)?;
     if core.auditing.local_devices().iter().any(|device| device.path == path) {
         return Err(Error::invalid("cannot disable configuration-managed audit device"));
@@ -240,7 +245,7 @@ async fn disable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result
     Ok(Response::empty())
 }
 
-async fn audit_hash(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn compute_audit_hash(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let path = requested_device_path(context)?;
     let input = context.request.text("input")?.unwrap_or_default();
     if input.is_empty() {
@@ -248,7 +253,7 @@ async fn audit_hash(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
     }
     let hash = core.auditing.broker.hash(&path, &input);
     let hash = hash.ok_or_else(|| Error::invalid(format!("unknown audit backend \"{path}\"")))?;
-    Ok(Response::data(json!({ "hash": hash })).flat())
+    Ok(Response::data(json!({ "hash": hash })).with_top_level_data())
 }
 
 const UNUSED: &str = "not used on this node: `operator audit-override` has replaced it with another device";
@@ -288,7 +293,7 @@ fn header_to_json(hashed: bool) -> Value {
 async fn list_headers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let all = stored_headers(context.txn).await?;
     let all: Map<_, _> = all.into_iter().map(|(name, hashed)| (name, header_to_json(hashed))).collect();
-    Ok(Response::data(json!({ "headers": all })).flat())
+    Ok(Response::data(json!({ "headers": all })).with_top_level_data())
 }
 
 async fn read_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -296,7 +301,7 @@ async fn read_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Resp
     let all = stored_headers(context.txn).await?;
     let hashed = all.get(&asked.to_ascii_lowercase());
     let hashed = hashed.ok_or_else(|| Error::invalid("Could not find header in config"))?;
-    Ok(Response::data(Value::Object(Map::from_iter([(asked, header_to_json(*hashed))]))).flat())
+    Ok(Response::data(Value::Object(Map::from_iter([(asked, header_to_json(*hashed))]))).with_top_level_data())
 }
 
 async fn delete_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

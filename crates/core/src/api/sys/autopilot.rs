@@ -54,7 +54,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Configuration of autopilot: when a member is unhealthy or dead, and whether dead members are removed.",
         fields: FIELDS,
         verbs: &[
-            read("Returns the configuration of autopilot.", serve!(read_config)).answers(SHOWN).for_dr_operators(),
+            read("Returns the configuration of autopilot.", serve!(read_config))
+                .with_response_fields(SHOWN)
+                .for_dr_operators(),
             update("Changes the given settings of autopilot.", serve!(write_config)).for_dr_operators(),
         ],
     },
@@ -63,7 +65,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Health of the members, as the active node sees them.",
         fields: &[],
         verbs: &[read("Returns the health of the members.", serve!(read_state))
-            .answers(&[
+            .with_response_fields(&[
                 Field::new(
                     "failure_tolerance",
                     FieldKind::Integer,
@@ -156,7 +158,7 @@ fn state_to_json(
     versions: &BTreeMap<Incarnation, String>,
     core: &Core,
 ) -> Map<String, Value> {
-    let (term, last, _) = core.raft.progress();
+    let (term, last, _) = core.raft.term_and_indexes();
     let shown = servers.iter().map(|server| {
         let member = &server.member;
         let status = match (member.leader, member.voter) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, json};
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, serve, update};
 use crate::api::path_case;
 use crate::core::Core;
 use crate::logical::endpoint::OperationHandler;
@@ -35,10 +35,10 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-const fn capability_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
+const fn capability_operations(serve: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
     [update("Returns the capabilities on each path; if there is only one path, also under \"capabilities\".", serve)
-        .answers(CAPABILITIES)
-        .flat()]
+        .with_response_fields(CAPABILITIES)
+        .with_top_level_data()]
 }
 
 const CAPABILITIES: &[Field] = &[
@@ -117,5 +117,5 @@ async fn build_response(
         }
         data.insert(given.clone(), capabilities);
     }
-    Ok(Response { data: Some(data), ..Response::default() }.flat())
+    Ok(Response { data: Some(data), ..Response::default() }.with_top_level_data())
 }

@@ -30,8 +30,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         .one_of(&["cluster", "node"])],
         verbs: &[update("Seals the cluster, or only this node.", serve!(seal))
             .this_node()
-            .audited(AuditMode::Later)
-            .timed(&[Metric::SealWithRequest])
+            .with_audit_mode(AuditMode::Later)
+            .with_duration_metrics(&[Metric::SealWithRequest])
             .for_dr_operators()],
     },
     Endpoint {
@@ -39,7 +39,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Change of the active node.",
         fields: &[],
         verbs: &[update("Makes the active node a standby, and another node active.", serve!(step_down))
-            .timed(&[Metric::StepDown])
+            .with_duration_metrics(&[Metric::StepDown])
             .for_dr_operators()],
     },
     Endpoint {
@@ -47,8 +47,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Members of the cluster, as the active node sees them.",
         fields: &[],
         verbs: &[read("Returns the members of the cluster.", serve!(ha_status))
-            .answers(&[Field::new("nodes", FieldKind::Any, "One object for each member.")])
-            .flat()
+            .with_response_fields(&[Field::new("nodes", FieldKind::Any, "One object for each member.")])
+            .with_top_level_data()
             .for_dr_operators()],
     },
     Endpoint {
@@ -57,11 +57,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[operation_token::FIELD],
         verbs: &[
             read("Returns the voters and non-voters with their addresses.", serve!(read_raft_configuration))
-                .answers(CONFIGURATION)
+                .with_response_fields(CONFIGURATION)
                 .without_quorum()
                 .for_dr_operators(),
             update("Does the same, with a DR operation token in the body.", serve!(read_raft_configuration))
-                .answers(CONFIGURATION)
+                .with_response_fields(CONFIGURATION)
                 .for_dr_operators(),
         ],
     },
@@ -160,7 +160,7 @@ async fn ha_status(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response>
         });
         mark_if_sealed(core, &member, shown)
     }));
-    Ok(Response::data(json!({ "nodes": nodes.await })).flat())
+    Ok(Response::data(json!({ "nodes": nodes.await })).with_top_level_data())
 }
 
 /// Removes a member by its label from the membership and from the network, and adds its incarnation to the list of

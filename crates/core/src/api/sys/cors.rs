@@ -37,15 +37,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     ],
     verbs: &[
         read("Returns the CORS settings.", serve!(read_cors))
-            .answers(&[
+            .with_response_fields(&[
                 Field::new("enabled", FieldKind::Flag, "Whether there are CORS settings."),
                 ORIGINS,
                 HEADERS,
                 CREDENTIALS,
             ])
-            .flat(),
-        update("Replaces the CORS settings, on all nodes at once.", serve!(write_cors)).flat(),
-        delete("Deletes the CORS settings.", serve!(delete_cors)).flat(),
+            .with_top_level_data(),
+        update("Replaces the CORS settings, on all nodes at once.", serve!(write_cors)).with_top_level_data(),
+        delete("Deletes the CORS settings.", serve!(delete_cors)).with_top_level_data(),
     ],
 }];
 
@@ -54,7 +54,7 @@ async fn read_cors(_: &Core, context: &mut EndpointContext<'_>) -> Result<Respon
 }
 
 async fn write_cors(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    settings::put(context.txn, NAME, &parse(context.request)?);
+    settings::put(context.txn, NAME, &parse_cors(context.request)?);
     Ok(Response::empty())
 }
 
@@ -64,17 +64,17 @@ async fn delete_cors(_: &Core, context: &mut EndpointContext<'_>) -> Result<Resp
 }
 
 fn build_response(cors: Option<Cors>) -> Response {
-    let Some(cors) = cors else { return Response::data(json!({ "enabled": false })).flat() };
+    let Some(cors) = cors else { return Response::data(json!({ "enabled": false })).with_top_level_data() };
     Response::data(json!({
         "enabled": true,
         "allowed_origins": cors.origins,
         "allowed_headers": cors.headers(),
         "allow_credentials": cors.credentials,
     }))
-    .flat()
+    .with_top_level_data()
 }
 
-fn parse(request: &Request) -> Result<Cors> {
+fn parse_cors(request: &Request) -> Result<Cors> {
     let cors = Cors {
         origins: request.list("allowed_origins")?.unwrap_or_default(),
         more_headers: request.list("allowed_headers")?.unwrap_or_default(),
@@ -103,7 +103,7 @@ mod tests {
     fn a_wildcard_stands_alone() {
         let said = |data: serde_json::Value| {
             let data = data.as_object().cloned().unwrap_or_default();
-            parse(&Request { data, ..crate::api::sys::tests::request("sys/config/cors") })
+            parse_cors(&Request { data, ..crate::api::sys::tests::request("sys/config/cors") })
                 .map(|cors| cors.origins.len())
                 .map_err(|error| error.to_string())
         };

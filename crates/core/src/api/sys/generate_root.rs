@@ -7,15 +7,17 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, make_open_and_bare, read, serve, update};
+use crate::api::endpoint::{
+    Endpoint, EndpointContext, HandlerFunctions, delete, read, serve, update, without_token_or_envelope,
+};
 use crate::core::Core;
 use crate::logical::endpoint::OperationHandler;
 use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::node::seal::attempts::root_token::TokenEncoding;
 use crate::node::seal::attempts::{self, AttemptAuth, AttemptSlot, begin_attempt, with_attempt};
-use crate::node::seal::bare_response;
 use crate::node::seal::init::{pgp_recipient, root_token_entry};
+use crate::node::seal::response_without_envelope;
 use crate::records::plain::SealConfig;
 use crate::request::operation_token;
 use crate::state::UnsealedKeys;
@@ -42,19 +44,23 @@ const STATUS: &[Field] = &[
         "Fingerprint of the PGP key that encrypts the token, if there is one.",
     ),
 ];
-const fn attempt_operations(show: Serve, begin: Serve, end: Serve) -> [OperationHandler<Serve>; 3] {
+const fn attempt_operations(
+    show: HandlerFunctions,
+    begin: HandlerFunctions,
+    end: HandlerFunctions,
+) -> [OperationHandler<HandlerFunctions>; 3] {
     [
-        read("Returns the state of the attempt.", show).answers(STATUS),
-        update("Starts an attempt to create a root token.", begin).allows_large_body().answers(STATUS),
+        read("Returns the state of the attempt.", show).with_response_fields(STATUS),
+        update("Starts an attempt to create a root token.", begin).allows_large_body().with_response_fields(STATUS),
         delete("Cancels the attempt.", end),
     ]
 }
-const fn share_operations(give: Serve) -> [OperationHandler<Serve>; 1] {
-    [update("Adds an unseal share; the last required share returns the token.", give).answers(STATUS)]
+const fn share_operations(give: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
+    [update("Adds an unseal share; the last required share returns the token.", give).with_response_fields(STATUS)]
 }
-const OPEN_ATTEMPT: &[OperationHandler<Serve>] = &make_open_and_bare(attempt_operations(
-    serve!(openly read_without_token, TokenPurpose::Root),
-    serve!(openly begin_without_token, TokenPurpose::Root),
+const OPEN_ATTEMPT: &[OperationHandler<HandlerFunctions>] = &without_token_or_envelope(attempt_operations(
+    serve!(openly read_attempt_without_token, TokenPurpose::Root),
+    serve!(openly start_attempt_without_token, TokenPurpose::Root),
     serve!(cancel_anonymous_attempt; unsure cancel_own_attempt),
 ));
 const ATTEMPT_FIELDS: &[Field] = &[
@@ -92,7 +98,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "generate-root/update",
         about: "Unseal shares for the attempt to create a root token.",
         fields: UPDATE_FIELDS,
-        verbs: &make_open_and_bare(share_operations(serve!(openly submit_without_token, TokenPurpose::Root))),
+        verbs: &without_token_or_envelope(share_operations(
+            serve!(openly submit_share_without_token, TokenPurpose::Root),
+        )),
     },
     Endpoint {
         path: "generate-root-token/attempt",
@@ -110,16 +118,19 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "replication/dr/secondary/generate-operation-token/attempt",
         about: "An attempt to create a DR operation token from the shares of the primary.",
         fields: ATTEMPT_FIELDS,
-        verbs: &make_open_and_bare([
-            read("Returns the state of the attempt.", serve!(openly read_without_token, TokenPurpose::Operation))
-                .answers(STATUS)
-                .on_secondary(),
+        verbs: &without_token_or_envelope([
+            read(
+                "Returns the state of the attempt.",
+                serve!(openly read_attempt_without_token, TokenPurpose::Operation),
+            )
+            .with_response_fields(STATUS)
+            .on_secondary(),
             update(
                 "Starts an attempt to create the token.",
-                serve!(openly begin_without_token, TokenPurpose::Operation),
+                serve!(openly start_attempt_without_token, TokenPurpose::Operation),
             )
             .allows_large_body()
-            .answers(STATUS)
+            .with_response_fields(STATUS)
             .on_secondary(),
             delete("Cancels the attempt.", serve!(openly cancel_dr_attempt)).on_secondary(),
         ]),
@@ -128,9 +139,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "replication/dr/secondary/generate-operation-token/update",
         about: "Shares of the primary for the attempt to create a DR operation token.",
         fields: UPDATE_FIELDS,
-        verbs: &make_open_and_bare([
-            share_operations(serve!(openly submit_without_token, TokenPurpose::Operation))[0].on_secondary()
-        ]),
+        verbs: &without_token_or_envelope([share_operations(
+            serve!(openly submit_share_without_token, TokenPurpose::Operation),
+        )[0]
+        .on_secondary()]),
     },
     Endpoint {
         path: "decode-token",
@@ -141,8 +153,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[update("Decodes a token with its one-time password.", serve!(openly decode_token))
             .this_node()
-            .answers(&[Field::new("token", FieldKind::Text, "The token.")])
-            .open()],
+            .with_response_fields(&[Field::new("token", FieldKind::Text, "The token.")])
+            .without_authentication()],
     },
 ];
 
@@ -205,19 +217,19 @@ async fn cancel_anonymous_attempt(core: &Core, context: &mut EndpointContext<'_>
     Ok(Response::empty())
 }
 
-async fn read_without_token(core: &Core, _: &Request, purpose: TokenPurpose) -> Result<Response> {
+async fn read_attempt_without_token(core: &Core, _: &Request, purpose: TokenPurpose) -> Result<Response> {
     core.node.require_unsealed_active().await?;
-    attempt_status(core, purpose).await.map(bare_response)
+    attempt_status(core, purpose).await.map(response_without_envelope)
 }
 
-async fn begin_without_token(core: &Core, request: &Request, purpose: TokenPurpose) -> Result<Response> {
+async fn start_attempt_without_token(core: &Core, request: &Request, purpose: TokenPurpose) -> Result<Response> {
     core.node.require_unsealed_active().await?;
-    start_generation(core, purpose, request).await.map(bare_response)
+    start_generation(core, purpose, request).await.map(response_without_envelope)
 }
 
-async fn submit_without_token(core: &Core, request: &Request, purpose: TokenPurpose) -> Result<Response> {
+async fn submit_share_without_token(core: &Core, request: &Request, purpose: TokenPurpose) -> Result<Response> {
     let unsealed = core.node.require_unsealed_active().await?;
-    add_share(core, purpose, &unsealed, request).await.map(bare_response)
+    add_share(core, purpose, &unsealed, request).await.map(response_without_envelope)
 }
 
 /// Cancels the attempt if the request has its one-time password; `None` if this needs a token.

@@ -10,7 +10,7 @@ use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Operation, Response, Result};
 use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
-use crate::node::seal::bare_response;
+use crate::node::seal::response_without_envelope;
 use crate::request::authorize::AuthorizedRequest;
 
 /// Returns help on a path, or on the whole mount if the request has only the mount's path.
@@ -20,7 +20,7 @@ pub(crate) fn help(mounts: &Mounts, authorized: &AuthorizedRequest) -> Result<Re
     if path.is_empty() {
         return Ok(build_response(format_mount_help(mounts, mount, &rows), openapi::describe_endpoints(mount, &rows)));
     }
-    match rows.iter().find(|row| row.fits(path)) {
+    match rows.iter().find(|row| row.matches_path(path)) {
         Some(row) => Ok(build_response(
             format_endpoint_help(row, path),
             openapi::describe_endpoints(mount, std::slice::from_ref(row)),
@@ -34,7 +34,7 @@ pub(crate) fn help(mounts: &Mounts, authorized: &AuthorizedRequest) -> Result<Re
 }
 
 fn build_response(help: String, openapi: Value) -> Response {
-    bare_response(json!({ "help": help.trim_end(), "see_also": null, "openapi": openapi }))
+    response_without_envelope(json!({ "help": help.trim_end(), "see_also": null, "openapi": openapi }))
 }
 
 fn format_mount_help(mounts: &Mounts, mount: &Mount, rows: &[EndpointInfo]) -> String {

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, read, serve, update};
 use crate::core::Core;
 use crate::core::jobs::key_rotation::{self, encryption_count};
 use crate::logical::endpoint::OperationHandler;
@@ -34,12 +34,12 @@ const SCHEDULE_SHOWN: &[Field] = &[
     ),
     MAX_OPERATIONS,
 ];
-const SCHEDULE_VERBS: &[OperationHandler<Serve>] = &[
-    read("Returns the schedule of key rotation.", serve!(read_schedule)).answers(SCHEDULE_SHOWN),
+const SCHEDULE_VERBS: &[OperationHandler<HandlerFunctions>] = &[
+    read("Returns the schedule of key rotation.", serve!(read_schedule)).with_response_fields(SCHEDULE_SHOWN),
     update("Changes the given settings of the schedule.", serve!(write_schedule)),
 ];
-const ROTATE: &[OperationHandler<Serve>] =
-    &[update("Adds an encryption key, which encrypts all new writes.", serve!(rotate))];
+const ROTATE: &[OperationHandler<HandlerFunctions>] =
+    &[update("Adds an encryption key, which encrypts all new writes.", serve!(rotate_encryption_key))];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -47,12 +47,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "The current encryption key.",
         fields: &[],
         verbs: &[read("Returns the number, age and use of the encryption key.", serve!(key_status))
-            .answers(&[
+            .with_response_fields(&[
                 Field::new("term", FieldKind::Integer, "Number of the key; each new key has the next number."),
                 Field::new("install_time", FieldKind::Text, "When the key was installed (RFC 3339)."),
                 Field::new("encryptions", FieldKind::Integer, "Number of values that the key has encrypted."),
             ])
-            .flat()],
+            .with_top_level_data()],
     },
     Endpoint { path: "rotate", about: "Rotation of the encryption key.", fields: &[], verbs: ROTATE },
     Endpoint { path: "rotate/keyring", about: "Rotation of the encryption key.", fields: &[], verbs: ROTATE },
@@ -93,13 +93,13 @@ async fn write_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<R
     Ok(Response::empty())
 }
 
-async fn rotate(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn rotate_encryption_key(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     key_rotation::rotate(core, context.unsealed, context.txn).await?;
     Ok(Response::empty())
 }
 
 async fn rotate_batch_key(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    batch_key::replace(context.txn, &core.runtime.entropy);
+    batch_key::replace_key(context.txn, &core.runtime.entropy);
     Ok(Response::empty()
         .warn("All earlier batch tokens are invalid now, also those that you keep as DR operation tokens."))
 }
@@ -111,5 +111,5 @@ async fn key_status(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
         "install_time": info.installed.rfc3339(),
         "encryptions": encryption_count(core, info.term).await?,
     }))
-    .flat())
+    .with_top_level_data())
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, list, read, serve, update};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::core::jobs::leases::{MARKS, PrefixRevocation, revocation_cutoff, revoke_prefix_page, token_lease_id};
@@ -36,14 +36,18 @@ const SYNC: Field = Field::new(
 );
 const PREFIX: Field = Field::new("prefix", FieldKind::Text, "Prefix of the lease ids.");
 const TYPE: Field = Field::new("type", FieldKind::Text, "Must be `irrevocable`.").one_of(&["irrevocable"]);
-const RENEW: &[OperationHandler<Serve>] =
-    &[update("Renews the lease.", serve!(renew_lease)).renews().timed(&[Metric::LeaseRenew])];
-const REVOKE: &[OperationHandler<Serve>] =
-    &[update("Revokes the lease.", serve!(revoke_lease)).frees_space().timed(&[Metric::LeaseRevoke])];
-const LIST: OperationHandler<Serve> = list("Lists the names directly below the prefix.", serve!(list_leases))
-    .answers(&[Field::new("keys", FieldKind::List, "Names of leases and folders; names of folders end with a slash.")]);
+const RENEW: &[OperationHandler<HandlerFunctions>] =
+    &[update("Renews the lease.", serve!(renew_lease)).renews().with_duration_metrics(&[Metric::LeaseRenew])];
+const REVOKE: &[OperationHandler<HandlerFunctions>] =
+    &[update("Revokes the lease.", serve!(revoke_lease)).frees_space().with_duration_metrics(&[Metric::LeaseRevoke])];
+const LIST: OperationHandler<HandlerFunctions> =
+    list("Lists the names directly below the prefix.", serve!(list_leases)).with_response_fields(&[Field::new(
+        "keys",
+        FieldKind::List,
+        "Names of leases and folders; names of folders end with a slash.",
+    )]);
 
-const fn renew_endpoint(path: &'static str, fields: &'static [Field]) -> Endpoint {
+const fn renewal_endpoint(path: &'static str, fields: &'static [Field]) -> Endpoint {
     Endpoint {
         path,
         about: "Renewal of a lease. The lease of a token is refused: renew it with `auth/token/renew`.",
@@ -52,24 +56,27 @@ const fn renew_endpoint(path: &'static str, fields: &'static [Field]) -> Endpoin
     }
 }
 
-const fn revoke_endpoint(path: &'static str, fields: &'static [Field]) -> Endpoint {
+const fn revocation_endpoint(path: &'static str, fields: &'static [Field]) -> Endpoint {
     Endpoint { path, about: "Revocation of a lease and its secret.", fields, verbs: REVOKE }
 }
 
-const fn revoke_prefix_endpoint(path: &'static str, verbs: &'static [OperationHandler<Serve>]) -> Endpoint {
+const fn prefix_revocation_endpoint(
+    path: &'static str,
+    verbs: &'static [OperationHandler<HandlerFunctions>],
+) -> Endpoint {
     Endpoint { path, about: "Revocation of all leases below a path.", fields: &[PREFIX, SYNC], verbs }
 }
 
-const REVOKE_PREFIX: &[OperationHandler<Serve>] =
+const REVOKE_PREFIX: &[OperationHandler<HandlerFunctions>] =
     &[update("Revokes all leases below the path.", serve!(revoke_prefix, false))
         .frees_space()
-        .timed(&[Metric::LeaseRevokePrefix])];
-const REVOKE_FORCE: &[OperationHandler<Serve>] = &[update(
+        .with_duration_metrics(&[Metric::LeaseRevokePrefix])];
+const REVOKE_FORCE: &[OperationHandler<HandlerFunctions>] = &[update(
     "Revokes all leases below the path, even if the engine cannot delete the secrets.",
     serve!(revoke_prefix, true),
 )
 .frees_space()
-.timed(&[Metric::LeaseRevokeForce])];
+.with_duration_metrics(&[Metric::LeaseRevokeForce])];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -84,10 +91,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ),
             Field::new("include_child_namespaces", FieldKind::Flag, "Ignored: there is only one namespace."),
         ],
-        verbs: &[read("Returns the leases that could not be revoked.", serve!(list_irrevocable)).answers(&[
-            Field::new("lease_count", FieldKind::Integer, "Number of leases that could not be revoked."),
-            Field::new("leases", FieldKind::Any, "Id and last error of each lease."),
-        ])],
+        verbs: &[read("Returns the leases that could not be revoked.", serve!(list_irrevocable)).with_response_fields(
+            &[
+                Field::new("lease_count", FieldKind::Integer, "Number of leases that could not be revoked."),
+                Field::new("leases", FieldKind::Any, "Id and last error of each lease."),
+            ],
+        )],
     },
     Endpoint {
         path: "leases/count",
@@ -96,10 +105,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             TYPE,
             Field::new("include_child_namespaces", FieldKind::Flag, "Ignored: there is only one namespace."),
         ],
-        verbs: &[read("Counts the leases that could not be revoked, by mount.", serve!(count_irrevocable)).answers(&[
-            Field::new("lease_count", FieldKind::Integer, "Number of leases that could not be revoked."),
-            Field::new("counts", FieldKind::Any, "Number of these leases by mount."),
-        ])],
+        verbs: &[read("Counts the leases that could not be revoked, by mount.", serve!(count_irrevocable))
+            .with_response_fields(&[
+                Field::new("lease_count", FieldKind::Integer, "Number of leases that could not be revoked."),
+                Field::new("counts", FieldKind::Any, "Number of these leases by mount."),
+            ])],
     },
     Endpoint {
         path: "leases/lookup",
@@ -107,8 +117,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[LEASE_ID.required()],
         verbs: &[
             update("Returns the times of the lease and whether it can be renewed.", serve!(look_up_lease))
-                .timed(&[Metric::LeaseFetch])
-                .answers(&[
+                .with_duration_metrics(&[Metric::LeaseFetch])
+                .with_response_fields(&[
                     Field::new("id", FieldKind::Text, "Id of the lease."),
                     Field::new("issue_time", FieldKind::Text, "When the lease was created."),
                     Field::new("expire_time", FieldKind::Moment, "When the lease expires; null for never."),
@@ -126,18 +136,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[PREFIX],
         verbs: &[LIST],
     },
-    renew_endpoint("leases/renew", &[LEASE_ID.required(), INCREMENT]),
-    renew_endpoint("leases/renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
-    renew_endpoint("renew", &[LEASE_ID.required(), INCREMENT]),
-    renew_endpoint("renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
-    revoke_endpoint("leases/revoke", &[LEASE_ID.required(), SYNC]),
-    revoke_endpoint("leases/revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
-    revoke_endpoint("revoke", &[LEASE_ID.required(), SYNC]),
-    revoke_endpoint("revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
-    revoke_prefix_endpoint("leases/revoke-prefix/{prefix...}", REVOKE_PREFIX),
-    revoke_prefix_endpoint("leases/revoke-force/{prefix...}", REVOKE_FORCE),
-    revoke_prefix_endpoint("revoke-prefix/{prefix...}", REVOKE_PREFIX),
-    revoke_prefix_endpoint("revoke-force/{prefix...}", REVOKE_FORCE),
+    renewal_endpoint("leases/renew", &[LEASE_ID.required(), INCREMENT]),
+    renewal_endpoint("leases/renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
+    renewal_endpoint("renew", &[LEASE_ID.required(), INCREMENT]),
+    renewal_endpoint("renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
+    revocation_endpoint("leases/revoke", &[LEASE_ID.required(), SYNC]),
+    revocation_endpoint("leases/revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
+    revocation_endpoint("revoke", &[LEASE_ID.required(), SYNC]),
+    revocation_endpoint("revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
+    prefix_revocation_endpoint("leases/revoke-prefix/{prefix...}", REVOKE_PREFIX),
+    prefix_revocation_endpoint("leases/revoke-force/{prefix...}", REVOKE_FORCE),
+    prefix_revocation_endpoint("revoke-prefix/{prefix...}", REVOKE_PREFIX),
+    prefix_revocation_endpoint("revoke-force/{prefix...}", REVOKE_FORCE),
     Endpoint {
         path: "leases/tidy",
         about: "Cleanup of orphaned leases. There are never any, so this does nothing.",

@@ -20,7 +20,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "locked-users",
         about: "Users who are locked for a while after too many failed logins.",
         fields: &[ACCESSOR],
-        verbs: &[read("Returns the locked users by mount.", serve!(list_locked)).answers(&[
+        verbs: &[read("Returns the locked users by mount.", serve!(list_locked_users)).with_response_fields(&[
             Field::new("by_namespace", FieldKind::Any, "Locked users by namespace and mount."),
             Field::new("total", FieldKind::Integer, "Number of locked users."),
         ])],
@@ -40,7 +40,7 @@ async fn unlock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respon
     Ok(Response::empty())
 }
 
-async fn list_locked(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_locked_users(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let only = context.request.text("mount_accessor")?.filter(|accessor| !accessor.is_empty());
     let mut by_mount: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (accessor, name) in core.limits.locked_users() {

@@ -15,7 +15,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
             .secret()
             .required(),
     ],
-    verbs: &[update("Checks the second factor and returns the token.", serve!(validate)).open()],
+    verbs: &[update("Checks the second factor and returns the token.", serve!(validate)).without_authentication()],
 }];
 
 async fn validate(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

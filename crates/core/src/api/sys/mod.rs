@@ -78,12 +78,12 @@ static TABLES: &[&[Endpoint]] = &[
 
 /// Returns all endpoints of the system mount, without their functions.
 pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
-    TABLES.iter().copied().flatten().map(Endpoint::row)
+    TABLES.iter().copied().flatten().map(Endpoint::to_info)
 }
 
 /// Returns the properties of an operation on a path of the system mount (with `sys/`).
 pub fn find_operation_spec(path: &str, operation: Operation) -> Option<&'static OperationSpec> {
-    Some(&find_endpoint(path.strip_prefix("sys/")?)?.verb(operation)?.verb)
+    Some(&find_endpoint(path.strip_prefix("sys/")?)?.find_handler(operation)?.verb)
 }
 
 /// Finds the endpoint for a path within the system mount (without `sys/`).
@@ -91,7 +91,7 @@ pub(crate) fn find_endpoint(path: &str) -> Option<&'static Endpoint> {
     let (endpoint, params) = Endpoint::find(TABLES.iter().copied().flatten(), path)?;
     // The path `mounts/` names no mount. It is not the endpoint `mounts` either: a policy that denies `mounts` does not
     // deny `mounts/`.
-    let is_named = params.first() != Some(&"") || endpoint.verb(Operation::List).is_some();
+    let is_named = params.first() != Some(&"") || endpoint.find_handler(Operation::List).is_some();
     is_named.then_some(endpoint)
 }
 
@@ -112,7 +112,7 @@ mod tests {
     /// A withheld response with the only copy of new shares would lock the cluster forever.
     #[test]
     fn responses_with_new_shares_are_never_withheld() {
-        let verbs = endpoint_rows().filter_map(|row| row.verb(Operation::Update));
+        let verbs = endpoint_rows().filter_map(|row| row.find_operation(Operation::Update));
         let shares: Vec<_> = verbs.filter(|verb| verb.answer.iter().any(|field| field.name == "keys_base64")).collect();
         assert_eq!(shares.len(), 5);
         assert!(shares.iter().all(|verb| verb.audit == AuditMode::AnswerLater), "{shares:?}");

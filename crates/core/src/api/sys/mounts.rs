@@ -65,17 +65,21 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "All mounts of secret engines.",
         fields: &[],
         verbs: &[read("Returns all mounts of secret engines by path.", serve!(list_mounts, MountClass::Secret))
-            .answers(BY_PATH)
-            .flat()],
+            .with_response_fields(BY_PATH)
+            .with_top_level_data()],
     },
     Endpoint {
         path: "mounts/{path...}",
         about: "One mount of a secret engine.",
         fields: ENABLE,
         verbs: &[
-            read("Returns the mount at the path.", serve!(read_mount, MountClass::Secret)).answers(SHOWN).flat(),
-            update("Enables a secret engine at the path.", serve!(enable, MountClass::Secret)).flat(),
-            delete("Disables the mount at the path and deletes its data.", serve!(disable, MountClass::Secret)).flat(),
+            read("Returns the mount at the path.", serve!(read_mount, MountClass::Secret))
+                .with_response_fields(SHOWN)
+                .with_top_level_data(),
+            update("Enables a secret engine at the path.", serve!(enable_mount, MountClass::Secret))
+                .with_top_level_data(),
+            delete("Disables the mount at the path and deletes its data.", serve!(disable_mount, MountClass::Secret))
+                .with_top_level_data(),
         ],
     },
 ];
@@ -87,23 +91,26 @@ pub(super) static AUTH_ENDPOINTS: &[Endpoint] = &[
         about: "All mounts of auth methods.",
         fields: &[],
         verbs: &[read("Returns all mounts of auth methods by path.", serve!(list_mounts, MountClass::Auth))
-            .answers(BY_PATH)
-            .flat()],
+            .with_response_fields(BY_PATH)
+            .with_top_level_data()],
     },
     Endpoint {
         path: "auth/{path...}",
         about: "One mount of an auth method.",
         fields: ENABLE,
         verbs: &[
-            read("Returns the mount at the path.", serve!(read_mount, MountClass::Auth)).answers(SHOWN).flat(),
-            update("Enables an auth method at the path.", serve!(enable, MountClass::Auth)).flat(),
-            delete("Disables the mount at the path and deletes its data.", serve!(disable, MountClass::Auth)).flat(),
+            read("Returns the mount at the path.", serve!(read_mount, MountClass::Auth))
+                .with_response_fields(SHOWN)
+                .with_top_level_data(),
+            update("Enables an auth method at the path.", serve!(enable_mount, MountClass::Auth)).with_top_level_data(),
+            delete("Disables the mount at the path and deletes its data.", serve!(disable_mount, MountClass::Auth))
+                .with_top_level_data(),
         ],
     },
 ];
 
 /// Creates a mount. This writes only the mount's record: the engine later stores its data under the mount's UUID.
-async fn enable(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
+async fn enable_mount(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let mut mount = new_mount(core, context.request, class, full_path(class, context.param()))?;
     if let Some(config) = context.request.map("config")? {
         tune_new_mount(core, &mut mount, &config)?;
@@ -114,7 +121,7 @@ async fn enable(core: &Core, context: &mut EndpointContext<'_>, class: MountClas
         return Err(Error::invalid(format!("there are already {} mounts, which is the maximum", limits::MOUNTS_MAX)));
     }
     // Release 9ed32c6 has no engine but `kv`, and a node of that release may be active.
-    context.txn.raw_txn().need_version(if mount.kind == "kv" { 1 } else { 2 });
+    context.txn.raw_txn().require_cluster_version(if mount.kind == "kv" { 1 } else { 2 });
     context.txn.put(mount.key(), &mount.encode());
     Ok(Response::empty())
 }
@@ -199,13 +206,13 @@ fn resolve_engine_type(
 async fn list_mounts(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let router = core.mounts.table(context.unsealed).await?;
     let shown = router.all(class).map(|found| (found.record.api_path().to_string(), found.record.to_json()));
-    Ok(Response { data: Some(shown.collect()), ..Response::default() }.flat())
+    Ok(Response { data: Some(shown.collect()), ..Response::default() }.with_top_level_data())
 }
 
 async fn read_mount(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let path = full_path(class, context.param());
     match core.mounts.table(context.unsealed).await?.by_path(&path) {
-        Some(found) => Ok(Response::data(found.record.to_json()).flat()),
+        Some(found) => Ok(Response::data(found.record.to_json()).with_top_level_data()),
         None => Err(Error::invalid(match class {
             MountClass::Secret => format!("No secret engine mount at {path}"),
             MountClass::Auth => format!("No auth engine at {}", path.trim_start_matches("auth/")),
@@ -215,7 +222,7 @@ async fn read_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mount
 
 /// Removes the mount from the table, which frees its path immediately. A background job then deletes its data in small
 /// steps, and revokes the tokens of an auth method.
-async fn disable(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
+async fn disable_mount(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let (router, path) = (core.mounts.table(context.unsealed).await?, full_path(class, context.param()));
     let Some(found) = router.by_path(&path) else { return Ok(Response::empty()) };
     if found.record.is_built_in() || found.record.class != class {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, delete, list, read, serve, update};
 use crate::api::sys::host;
 use crate::config::logging::Level;
 use crate::core::Core;
@@ -13,7 +13,7 @@ use crate::core::jobs::versions::{StoredVersions, VERSIONS};
 use crate::logical::endpoint::OperationHandler;
 use crate::logical::route::{AuditMode, Field, FieldKind};
 use crate::logical::{Error, RawBody, Request, Response, Result};
-use crate::node::seal::bare_response;
+use crate::node::seal::response_without_envelope;
 use crate::records::schema;
 use crate::state::settings;
 use crate::telemetry::LogHandle;
@@ -21,7 +21,7 @@ use crate::telemetry::LogHandle;
 const LEVEL: Field = Field::new("level", FieldKind::Text, "Log level: trace, debug, info, warn or error.")
     .one_of(&["trace", "debug", "info", "warn", "error"])
     .required();
-const LOGGER_VERBS: &[OperationHandler<Serve>] = &[
+const LOGGER_VERBS: &[OperationHandler<HandlerFunctions>] = &[
     read("Returns the log levels by logger.", serve!(read_loggers)),
     update("Sets the log level until the server restarts.", serve!(set_loggers)),
     delete("Resets the log level to the configured one.", serve!(reset_loggers)),
@@ -35,7 +35,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Facts about the machine of the node that gets the request.",
         fields: &[],
         verbs: &[read("Returns facts about processors, memory, disk and operating system.", serve!(host::host_info))
-            .answers(&[
+            .with_response_fields(&[
                 Field::new("cpu", FieldKind::Any, "One object for each processor."),
                 Field::new("cpu_times", FieldKind::Any, "Seconds that each processor has spent in each state."),
                 Field::new("disk", FieldKind::Any, "Use of the file system that holds the server's data."),
@@ -59,9 +59,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Returns the requests in progress by id.",
             serve!(list_in_flight; InFlight list_in_flight_anonymously),
         )
-        .audited(AuditMode::Silent)
-        .answers(&[Field::new("*", FieldKind::Any, "A request in progress.")])
-        .bare()],
+        .with_audit_mode(AuditMode::Silent)
+        .with_response_fields(&[Field::new("*", FieldKind::Any, "A request in progress.")])
+        .without_envelope()],
     },
     Endpoint { path: "loggers", about: "Log levels of the active node.", fields: &[LEVEL], verbs: LOGGER_VERBS },
     Endpoint {
@@ -74,7 +74,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "version-history",
         about: "Server versions that have been active in the cluster.",
         fields: &[],
-        verbs: &[list("Lists the versions, the oldest first.", serve!(version_history)).answers(&[
+        verbs: &[list("Lists the versions, the oldest first.", serve!(version_history)).with_response_fields(&[
             Field::new("keys", FieldKind::List, "The versions."),
             Field::new(
                 "key_info",
@@ -90,35 +90,32 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("profile", FieldKind::Text, "Must be `profile`."),
             Field::new("seconds", FieldKind::Duration, "Duration of the profile: 30 s by default, at most 60 s."),
         ],
-        verbs: &[read("Records a CPU profile and returns it.", serve!(profile)).this_node()],
+        verbs: &[read("Records a CPU profile and returns it.", serve!(read_profile)).this_node()],
     },
     Endpoint {
         path: "namespaces",
         about: "Namespaces below the root namespace. There are none.",
         fields: &[],
-        verbs: &[list("Returns 404, since there are no namespaces.", serve!(list_namespaces)).answers(&[Field::new(
-            "keys",
-            FieldKind::List,
-            "Names of the namespaces.",
-        )])],
+        verbs: &[list("Returns 404, since there are no namespaces.", serve!(list_namespaces))
+            .with_response_fields(&[Field::new("keys", FieldKind::List, "Names of the namespaces.")])],
     },
     Endpoint {
         path: "config/reload/{subsystem}",
         about: "Reload of a part of the configuration. Not supported: send a SIGHUP to the server instead.",
         fields: &[Field::new("subsystem", FieldKind::Text, "Part of the configuration.")],
-        verbs: &[update("Returns an error: only a SIGHUP reloads the configuration.", serve!(reload))],
+        verbs: &[update("Returns an error: only a SIGHUP reloads the configuration.", serve!(refuse_reload))],
     },
     Endpoint {
         path: "internal/counters/tokens",
         about: "Number of service tokens.",
         fields: &[],
-        verbs: &[read("Counts the service tokens.", serve!(count_tokens)).answers(COUNTERS)],
+        verbs: &[read("Counts the service tokens.", serve!(count_tokens)).with_response_fields(COUNTERS)],
     },
     Endpoint {
         path: "internal/counters/entities",
         about: "Number of entities.",
         fields: &[],
-        verbs: &[read("Counts the entities.", serve!(count_entities)).answers(COUNTERS)],
+        verbs: &[read("Counts the entities.", serve!(count_entities)).with_response_fields(COUNTERS)],
     },
     Endpoint {
         path: "internal/counters/requests",
@@ -139,18 +136,18 @@ async fn read_sanitized_config(core: &Core, _: &mut EndpointContext<'_>) -> Resu
 }
 
 async fn list_in_flight(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
-    Ok(bare_response(Value::Object(core.traffic.in_flight.to_json())))
+    Ok(response_without_envelope(Value::Object(core.traffic.in_flight.to_json())))
 }
 
 async fn list_in_flight_anonymously(core: &Core, _: &Request) -> Result<Response> {
-    Ok(bare_response(Value::Object(core.traffic.in_flight.to_json())))
+    Ok(response_without_envelope(Value::Object(core.traffic.in_flight.to_json())))
 }
 
 async fn list_namespaces(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Err(Error::Absent)
 }
 
-async fn reload(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn refuse_reload(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Err(Error::unsupported_path())
 }
 
@@ -168,7 +165,7 @@ async fn count_requests(_: &Core, _: &mut EndpointContext<'_>) -> Result<Respons
     Err(Error::NoRoute("The functionality has been removed on this path".into()))
 }
 
-async fn profile(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn read_profile(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     if context.param() != "profile" {
         return Err(Error::NoRoute(
             "only sys/pprof/profile is supported: the other profiles are for Go programs".into(),

@@ -30,8 +30,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
         Field::new("context", FieldKind::Text, "Ignored: the document is always the same."),
     ],
     verbs: &[
-        read("Returns the OpenAPI document.", serve!(read_document; WithoutToken read_public_document)).open(),
-        update("Returns the OpenAPI document.", serve!(read_document; WithoutToken read_public_document)).open(),
+        read("Returns the OpenAPI document.", serve!(read_document; WithoutToken read_public_document))
+            .without_authentication(),
+        update("Returns the OpenAPI document.", serve!(read_document; WithoutToken read_public_document))
+            .without_authentication(),
     ],
 }];
 
@@ -78,7 +80,7 @@ async fn read_document(core: &Core, context: &mut EndpointContext<'_>) -> Result
 async fn read_public_document(core: &Core, request: &Request) -> Result<Response> {
     let unsealed = core.node.require_unsealed_active().await?;
     let router = core.mounts.table(&unsealed).await?;
-    let at = usize::from(is_generic(request)?);
+    let at = usize::from(wants_generic_paths(request)?);
     let cached = || router.documents.lock().unwrap_or_else(PoisonError::into_inner)[at].clone();
     if let Some(body) = cached() {
         return Ok(build_response(body));
@@ -93,7 +95,7 @@ async fn read_public_document(core: &Core, request: &Request) -> Result<Response
     Ok(build_response(body))
 }
 
-fn is_generic(request: &Request) -> Result<bool> {
+fn wants_generic_paths(request: &Request) -> Result<bool> {
     Ok(request.flag("generic_mount_paths")?.unwrap_or(false))
 }
 
@@ -120,7 +122,7 @@ async fn build_document(
     who: Option<&AuthorizedRequest>,
     request: &Request,
 ) -> Result<Vec<u8>> {
-    let generic = is_generic(request)?;
+    let generic = wants_generic_paths(request)?;
     let offload = core.runtime.offload.for_client(&request.client.address);
     let all = router.all(MountClass::Auth).chain(router.all(MountClass::Secret)).map(|found| Arc::clone(&found.record));
     let visible: Vec<_> = all.filter(|mount| mount.is_built_in() || ui::is_visible(mount, who)).collect();

@@ -31,14 +31,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "policies/password",
         about: "Names of all password policies.",
         fields: &[],
-        verbs: &[list("Lists the names of the password policies.", serve!(list_names)).answers(&[fields::KEYS])],
+        verbs: &[
+            list("Lists the names of the password policies.", serve!(list_names)).with_response_fields(&[fields::KEYS])
+        ],
     },
     Endpoint {
         path: "policies/password/{name}",
         about: "A password policy: rules for the passwords that engines generate for other systems.",
         fields: &[NAME, POLICY.required(), SOURCE],
         verbs: &[
-            read("Returns the password policy.", serve!(read_policy)).answers(&[POLICY, SOURCE]),
+            read("Returns the password policy.", serve!(read_policy)).with_response_fields(&[POLICY, SOURCE]),
             update("Writes the policy after a test that it can generate passwords.", serve!(write_policy)),
             delete(
                 "Deletes the policy. Engines that use it cannot generate passwords any more.",
@@ -50,11 +52,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "policies/password/{name}/generate",
         about: "A new password that follows the policy.",
         fields: &[NAME],
-        verbs: &[read("Returns a new password, which is not stored.", serve!(generate)).answers(&[Field::new(
-            "password",
-            FieldKind::Text,
-            "The password.",
-        )])],
+        verbs: &[read("Returns a new password, which is not stored.", serve!(generate_password))
+            .with_response_fields(&[Field::new("password", FieldKind::Text, "The password.")])],
     },
 ];
 
@@ -109,7 +108,7 @@ async fn delete_policy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Re
     Ok(Response::empty())
 }
 
-async fn generate(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn generate_password(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let policy = PasswordPolicy::parse(&load_policy(context).await?.text).map_err(invalid_policy)?;
     let password = policy.generate(&core.runtime.entropy);
     let password = password.ok_or_else(|| invalid_policy("its rules cannot be met".into()))?;

@@ -18,18 +18,21 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "plugins/catalog",
         about: "All engines and auth methods that can be mounted.",
         fields: &[],
-        verbs: &[read("Returns all engines and auth methods by type.", serve!(list_all)).answers(&[
-            Field::new("auth", FieldKind::List, "Auth methods."),
-            Field::new("database", FieldKind::List, "Always empty: databases have no plugins of their own."),
-            Field::new("secret", FieldKind::List, "Secret engines."),
-            Field::new("detailed", FieldKind::Any, "Details of each engine and auth method."),
-        ])],
+        verbs: &[read("Returns all engines and auth methods by type.", serve!(list_all_plugins)).with_response_fields(
+            &[
+                Field::new("auth", FieldKind::List, "Auth methods."),
+                Field::new("database", FieldKind::List, "Always empty: databases have no plugins of their own."),
+                Field::new("secret", FieldKind::List, "Secret engines."),
+                Field::new("detailed", FieldKind::Any, "Details of each engine and auth method."),
+            ],
+        )],
     },
     Endpoint {
         path: "plugins/catalog/{type}",
         about: "Engines or auth methods of one type.",
         fields: &[TYPE],
-        verbs: &[list("Lists the names of the engines or auth methods.", serve!(list_type)).answers(KEYS)],
+        verbs: &[list("Lists the names of the engines or auth methods.", serve!(list_plugins_of_type))
+            .with_response_fields(KEYS)],
     },
     Endpoint {
         path: "plugins/catalog/{type}/{name}",
@@ -44,7 +47,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("env", FieldKind::List, "Not supported: external plugins cannot be added."),
         ],
         verbs: &[
-            read("Returns the engine or auth method.", serve!(read_plugin)).answers(&[
+            read("Returns the engine or auth method.", serve!(read_plugin)).with_response_fields(&[
                 NAME,
                 Field::new("builtin", FieldKind::Flag, "Always true."),
                 Field::new("version", FieldKind::Text, "Version of the server."),
@@ -62,11 +65,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("mounts", FieldKind::List, "Mounts of the plugin."),
             Field::new("scope", FieldKind::Text, "Scope of the reload: `global` or empty."),
         ],
-        verbs: &[update("Does nothing: there are no plugins to load.", serve!(reload)).answers(&[Field::new(
-            "reload_id",
-            FieldKind::Text,
-            "Id of the request.",
-        )])],
+        verbs: &[update("Does nothing: there are no plugins to load.", serve!(reload_plugins))
+            .with_response_fields(&[Field::new("reload_id", FieldKind::Text, "Id of the request.")])],
     },
 ];
 
@@ -86,7 +86,7 @@ pub(crate) fn builtin_version() -> String {
     format!("v{}+builtin.holdfast", env!("CARGO_PKG_VERSION"))
 }
 
-async fn list_type(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_plugins_of_type(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     match TYPES.contains(&context.param()) {
         true => Ok(Response::keys(plugin_names(core, context.param()).iter().map(ToString::to_string).collect())),
         false => Err(Error::Unsupported),
@@ -101,11 +101,11 @@ async fn delete_plugin(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response
     Ok(Response::empty())
 }
 
-async fn reload(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn reload_plugins(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(Response::data(json!({ "reload_id": context.request.id })))
 }
 
-async fn list_all(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_all_plugins(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let detailed: Vec<Value> = TYPES
         .iter()
         .flat_map(|kind| plugin_names(core, kind).iter().map(move |name| (kind, name)))

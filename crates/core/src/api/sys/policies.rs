@@ -23,23 +23,25 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "Names of all policies.",
         fields: &[],
         verbs: &[list("Lists the names of the policies.", serve!(list_names))
-            .timed(&[Metric::PolicyList])
-            .answers(&[fields::KEYS])],
+            .with_duration_metrics(&[Metric::PolicyList])
+            .with_response_fields(&[fields::KEYS])],
     },
     Endpoint {
         path: "policies/acl/{name...}",
         about: "A policy, which grants capabilities to tokens.",
         fields: &[NAME, TEXT.required(), CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
         verbs: &[
-            read(READS, serve!(read_policy, "policy")).timed(&[Metric::PolicyGet]).answers(SHOWN),
+            read(READS, serve!(read_policy, "policy"))
+                .with_duration_metrics(&[Metric::PolicyGet])
+                .with_response_fields(SHOWN),
             update("Writes the policy. It applies to all requests after the answer.", serve!(write_policy))
-                .timed(&[Metric::PolicySet]),
+                .with_duration_metrics(&[Metric::PolicySet]),
             patch("Changes the given fields of the policy.", serve!(patch_policy)),
             delete("Deletes the policy. Tokens lose the capabilities that it granted.", serve!(delete_policy))
-                .timed(&[Metric::PolicyDelete]),
+                .with_duration_metrics(&[Metric::PolicyDelete]),
             list("Lists the policies whose names begin with this name and a slash.", serve!(list_by_prefix))
-                .timed(&[Metric::PolicyList])
-                .answers(&[fields::KEYS]),
+                .with_duration_metrics(&[Metric::PolicyList])
+                .with_response_fields(&[fields::KEYS]),
         ],
     },
     Endpoint {
@@ -47,15 +49,19 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "All policies with their details.",
         fields: &[],
         verbs: &[list("Lists all policies with their details.", serve!(list_detailed))
-            .answers(&[fields::KEYS, Field::new("key_info", FieldKind::Any, "Each policy by its name.")])],
+            .with_response_fields(&[fields::KEYS, Field::new("key_info", FieldKind::Any, "Each policy by its name.")])],
     },
     Endpoint {
         path: "policy",
         about: "Older form of `policies/acl`.",
         fields: &[],
         verbs: &[
-            read("Lists the names of the policies.", serve!(list_legacy)).answers(&[fields::KEYS, NAMES]).flat(),
-            list("Lists the names of the policies.", serve!(list_legacy)).answers(&[fields::KEYS, NAMES]).flat(),
+            read("Lists the names of the policies.", serve!(list_policies_legacy))
+                .with_response_fields(&[fields::KEYS, NAMES])
+                .with_top_level_data(),
+            list("Lists the names of the policies.", serve!(list_policies_legacy))
+                .with_response_fields(&[fields::KEYS, NAMES])
+                .with_top_level_data(),
         ],
     },
     Endpoint {
@@ -64,13 +70,13 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         fields: &[NAME, TEXT, RULES, CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
         verbs: &[
             read("Returns the policy; its text is called \"rules\".", serve!(read_policy, "rules"))
-                .timed(&[Metric::PolicyGet])
-                .answers(OLD_SHOWN)
-                .flat(),
-            update("Writes the policy. It applies to all requests after the answer.", serve!(write_legacy))
-                .timed(&[Metric::PolicySet]),
+                .with_duration_metrics(&[Metric::PolicyGet])
+                .with_response_fields(OLD_SHOWN)
+                .with_top_level_data(),
+            update("Writes the policy. It applies to all requests after the answer.", serve!(write_policy_legacy))
+                .with_duration_metrics(&[Metric::PolicySet]),
             delete("Deletes the policy. Tokens lose the capabilities that it granted.", serve!(delete_policy))
-                .timed(&[Metric::PolicyDelete]),
+                .with_duration_metrics(&[Metric::PolicyDelete]),
         ],
     },
 ];
@@ -128,9 +134,9 @@ async fn list_by_prefix(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     }
 }
 
-async fn list_legacy(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_policies_legacy(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let names = policy_names(core, "").await?;
-    Ok(Response::data(json!({ "keys": names, "policies": names })).flat())
+    Ok(Response::data(json!({ "keys": names, "policies": names })).with_top_level_data())
 }
 
 /// Returns the sorted names of the policies that begin with `prefix`, followed by `root` if that begins with it too.
@@ -161,20 +167,20 @@ async fn read_policy(core: &Core, context: &mut EndpointContext<'_>, text: &'sta
     let stored = &found.record.stored;
     let data = if stored.is_plain() { policy_to_json(stored, text) } else { policy_details_to_json(stored, text) };
     let response = Response { data: Some(data), ..Response::default() };
-    Ok(if text == RULES.name { response.flat() } else { response })
+    Ok(if text == RULES.name { response.with_top_level_data() } else { response })
 }
 
 async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    write_text(core, context, None).await
+    write_policy_text(core, context, None).await
 }
 
-async fn write_legacy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn write_policy_legacy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let rules = context.request.text("rules")?;
-    write_text(core, context, rules).await
+    write_policy_text(core, context, rules).await
 }
 
 /// Writes a policy. `rules` is its text if the request uses the older name.
-async fn write_text(core: &Core, context: &mut EndpointContext<'_>, rules: Option<String>) -> Result<Response> {
+async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules: Option<String>) -> Result<Response> {
     let name = policy::name::check_writable(context.param()).map_err(|error| Error::invalid(error.to_string()))?;
     let EndpointContext { unsealed, ref mut txn, request, .. } = *context;
     let is_old = request.text("policy")?.is_none_or(|text| text.is_empty()) && rules.is_some();

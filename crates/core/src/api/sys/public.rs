@@ -8,7 +8,7 @@ use crate::core::jobs::gauges::update_gauges;
 use crate::logical::route::{AuditMode, Field, FieldKind};
 use crate::logical::{Error, RawBody, Request, Response, Result};
 use crate::node::admit::{serve_bootstrap_answer, serve_bootstrap_challenge};
-use crate::node::seal::{self, bare_response, init, unseal};
+use crate::node::seal::{self, init, response_without_envelope, unseal};
 use crate::telemetry::Metric;
 use crate::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE, preferred_format};
 
@@ -54,45 +54,48 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 "HTTP status of a disaster recovery secondary; default 472.",
             ),
         ],
-        verbs: &[read("Returns the node's state.", serve!(openly health_placeholder)).answers(HEALTH).open().bare()],
+        verbs: &[read("Returns the node's state.", serve!(openly health_placeholder))
+            .with_response_fields(HEALTH)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "health/live",
         about: "Whether the server process works. If not, restart it.",
         fields: &[],
         verbs: &[read("Returns whether the server process works.", serve!(openly health_placeholder))
-            .answers(PROBED)
-            .open()
-            .bare()],
+            .with_response_fields(PROBED)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "health/ready",
         about: "Whether the node serves requests, itself or through the active node.",
         fields: &[],
         verbs: &[read("Returns whether the node serves requests.", serve!(openly health_placeholder))
-            .answers(PROBED)
-            .open()
-            .bare()],
+            .with_response_fields(PROBED)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "health/write",
         about: "Whether the node accepts writes. It does not if the active node's disk is nearly full.",
         fields: &[],
         verbs: &[read("Returns whether the node accepts writes.", serve!(openly health_placeholder))
-            .answers(PROBED)
-            .open()
-            .bare()],
+            .with_response_fields(PROBED)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "seal-status",
         about: "Whether the node is sealed, and the progress of an unseal.",
         fields: &[],
-        verbs: &[read("Returns the state of the seal.", serve!(openly seal_status))
+        verbs: &[read("Returns the state of the seal.", serve!(openly read_seal_status))
             .on_secondary()
-            .audited(AuditMode::Silent)
-            .answers(SEAL_STATUS)
-            .open()
-            .bare()],
+            .with_audit_mode(AuditMode::Silent)
+            .with_response_fields(SEAL_STATUS)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "init",
@@ -119,20 +122,20 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("root_token_pgp_key", FieldKind::Text, "A PGP key in base64, which encrypts the root token."),
         ],
         verbs: &[
-            read("Returns whether the node belongs to an initialized cluster.", serve!(openly init_status))
+            read("Returns whether the node belongs to an initialized cluster.", serve!(openly read_init_status))
                 .on_secondary()
-                .audited(AuditMode::Silent)
-                .answers(HAS_CLUSTER)
-                .open()
-                .bare(),
+                .with_audit_mode(AuditMode::Silent)
+                .with_response_fields(HAS_CLUSTER)
+                .without_authentication()
+                .without_envelope(),
             update("Initializes a cluster with this node. Only this answer contains the shares.", serve!(openly init))
                 .on_secondary()
-                .audited(AuditMode::AnswerLater)
+                .with_audit_mode(AuditMode::AnswerLater)
                 .this_node()
-                .answers(NEW_CLUSTER)
+                .with_response_fields(NEW_CLUSTER)
                 .allows_large_body()
-                .open()
-                .bare(),
+                .without_authentication()
+                .without_envelope(),
         ],
     },
     Endpoint {
@@ -145,11 +148,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[update("Adds the share and returns the progress of the unseal.", serve!(openly unseal))
             .on_secondary()
-            .audited(AuditMode::Later)
+            .with_audit_mode(AuditMode::Later)
             .this_node()
-            .answers(SEAL_STATUS)
-            .open()
-            .bare()],
+            .with_response_fields(SEAL_STATUS)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "leader",
@@ -157,21 +160,21 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[read("Returns the addresses of the active node.", serve!(openly read_leader))
             .on_secondary()
-            .audited(AuditMode::Silent)
-            .answers(LEADER)
-            .open()
-            .bare()],
+            .with_audit_mode(AuditMode::Silent)
+            .with_response_fields(LEADER)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "seal-backend-status",
         about: "Seals in this node's configuration, and whether each can unseal the cluster.",
         fields: &[],
-        verbs: &[read("Returns the state of each seal.", serve!(openly seal_backend_status))
+        verbs: &[read("Returns the state of each seal.", serve!(openly read_seal_backend_status))
             .on_secondary()
-            .audited(AuditMode::Silent)
-            .answers(SEAL_BACKENDS)
-            .open()
-            .bare()
+            .with_audit_mode(AuditMode::Silent)
+            .with_response_fields(SEAL_BACKENDS)
+            .without_authentication()
+            .without_envelope()
             .this_node()],
     },
     Endpoint {
@@ -192,9 +195,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[read("Returns the metrics.", serve!(read_metrics; unsure metrics_without_token))
             .on_secondary()
-            .audited(AuditMode::Silent)
-            .answers(FIGURES)
-            .flat()
+            .with_audit_mode(AuditMode::Silent)
+            .with_response_fields(FIGURES)
+            .with_top_level_data()
             .this_node()],
     },
     Endpoint {
@@ -217,10 +220,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         verbs: &[update("Joins the cluster of the given member.", serve!(openly join))
             .on_secondary()
             .this_node()
-            .answers(JOINED)
+            .with_response_fields(JOINED)
             .allows_large_body()
-            .open()
-            .bare()],
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "storage/raft/bootstrap/challenge",
@@ -228,8 +231,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[update("Returns a challenge.", serve!(openly serve_join_challenge))
             .on_secondary()
-            .audited(AuditMode::Silent)
-            .open()],
+            .with_audit_mode(AuditMode::Silent)
+            .without_authentication()],
     },
     Endpoint {
         path: "storage/raft/bootstrap/answer",
@@ -237,8 +240,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[Field::new("*", FieldKind::Any, "The proof that the node knows the key.")],
         verbs: &[update("Checks the proof and lets the node join.", serve!(openly serve_join_answer))
             .on_secondary()
-            .audited(AuditMode::Silent)
-            .open()],
+            .with_audit_mode(AuditMode::Silent)
+            .without_authentication()],
     },
 ];
 
@@ -356,7 +359,7 @@ async fn health_placeholder(_: &Core, _: &Request) -> Result<Response> {
     Err(Error::Unsupported)
 }
 
-async fn seal_status(core: &Core, _: &Request) -> Result<Response> {
+async fn read_seal_status(core: &Core, _: &Request) -> Result<Response> {
     seal::seal_status(&core.node, Vec::new()).await
 }
 
@@ -368,7 +371,7 @@ async fn unseal(core: &Core, request: &Request) -> Result<Response> {
     unseal::unseal(&core.node, request).await
 }
 
-async fn seal_backend_status(core: &Core, _: &Request) -> Result<Response> {
+async fn read_seal_backend_status(core: &Core, _: &Request) -> Result<Response> {
     core.node.seal_backend_status().await
 }
 
@@ -404,13 +407,13 @@ async fn metrics_without_token(core: &Core, request: &Request) -> Result<Option<
     Ok(Some(Response { raw: Some(raw), ..Response::default() }))
 }
 
-async fn init_status(core: &Core, _: &Request) -> Result<Response> {
-    Ok(bare_response(json!({ "initialized": core.node.seal_config().await?.is_some() })))
+async fn read_init_status(core: &Core, _: &Request) -> Result<Response> {
+    Ok(response_without_envelope(json!({ "initialized": core.node.seal_config().await?.is_some() })))
 }
 
 async fn read_leader(core: &Core, _: &Request) -> Result<Response> {
     if core.settings.node.storage_type != "raft" {
-        return Ok(bare_response(json!({
+        return Ok(response_without_envelope(json!({
             "ha_enabled": false,
             "is_self": false,
             "active_time": "0001-01-01T00:00:00Z",
@@ -421,9 +424,9 @@ async fn read_leader(core: &Core, _: &Request) -> Result<Response> {
         })));
     }
     let is_self = core.node.is_active();
-    let (_, last, applied) = core.raft.progress();
+    let (_, last, applied) = core.raft.term_and_indexes();
     let (api, cluster) = core.node.leader_addresses();
-    Ok(bare_response(json!({
+    Ok(response_without_envelope(json!({
         "ha_enabled": true,
         "is_self": is_self,
         "active_time": core.node.active_since().map_or_else(|| "0001-01-01T00:00:00Z".into(), |at| at.rfc3339()),
@@ -452,7 +455,7 @@ fn render_metrics(core: &Core, request: &Request) -> Result<Response> {
         Some("openmetrics") => (OPENMETRICS_TYPE, core.metrics.render_openmetrics()),
         None | Some("json") => {
             let figures = core.metrics.render_json();
-            return Ok(Response { data: Some(figures), ..Response::default() }.flat());
+            return Ok(Response { data: Some(figures), ..Response::default() }.with_top_level_data());
         }
         Some(other) => {
             let message = format!("{other:?} must be prometheus, openmetrics or json");

@@ -87,7 +87,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Settings for all rate limits.",
         fields: CONFIG,
         verbs: &[
-            read("Returns the settings of all rate limits.", serve!(read_config)).answers(CONFIG),
+            read("Returns the settings of all rate limits.", serve!(read_config)).with_response_fields(CONFIG),
             update("Changes the given settings of all rate limits.", serve!(write_config)),
         ],
     },
@@ -95,14 +95,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "quotas/rate-limit",
         about: "All rate limits.",
         fields: &[],
-        verbs: &[list("Lists the names of the rate limits.", serve!(list_rules, RULES)).answers(&[fields::KEYS])],
+        verbs: &[list("Lists the names of the rate limits.", serve!(list_rules, RULES))
+            .with_response_fields(&[fields::KEYS])],
     },
     Endpoint {
         path: "quotas/rate-limit/{name}",
         about: "Limit for the requests of each client. If several rules match, only the most specific one applies.",
         fields: RULE,
         verbs: &[
-            read("Returns the rate limit.", serve!(read_rate_limit)).answers(SHOWN),
+            read("Returns the rate limit.", serve!(read_rate_limit)).with_response_fields(SHOWN),
             update("Creates a rate limit, or changes its given settings.", serve!(write_rate_limit)),
             delete("Deletes the rate limit.", serve!(delete_rule, RULES)),
         ],
@@ -111,9 +112,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "quotas/lease-count",
         about: "All limits for the number of leases.",
         fields: &[],
-        verbs: &[
-            list("Lists the names of the limits.", serve!(list_rules, lease_counts::RULES)).answers(&[fields::KEYS])
-        ],
+        verbs: &[list("Lists the names of the limits.", serve!(list_rules, lease_counts::RULES))
+            .with_response_fields(&[fields::KEYS])],
     },
     Endpoint {
         path: "quotas/lease-count/{name}",
@@ -121,7 +121,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: LEASE_COUNT,
         verbs: &[
             read("Returns the limit and the current number of leases.", serve!(read_lease_count))
-                .answers(LEASE_COUNT_SHOWN),
+                .with_response_fields(LEASE_COUNT_SHOWN),
             update("Creates a limit, or changes its given settings.", serve!(write_lease_count)),
             delete("Deletes the limit.", serve!(delete_rule, lease_counts::RULES)),
         ],

@@ -30,13 +30,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: DRY_RUN,
         verbs: &[
             read("Returns an archive of the whole state.", serve!(save))
-                .file("application/gzip")
+                .with_file_response("application/gzip")
                 .this_node()
                 .for_dr_operators(),
             update("Replaces the whole state with that of an archive from this cluster.", serve!(restore, false))
-                .answers(CHANGES)
+                .with_response_fields(CHANGES)
                 .this_node()
-                .streams_in(),
+                .with_streamed_body(),
         ],
     },
     Endpoint {
@@ -47,9 +47,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Restores the archive and seals all nodes. Unseal them with the keys of the archive.",
             serve!(restore, true),
         )
-        .answers(CHANGES)
+        .with_response_fields(CHANGES)
         .this_node()
-        .streams_in()],
+        .with_streamed_body()],
     },
 ];
 

@@ -9,7 +9,9 @@
 
 use serde_json::{Value, json};
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, make_open_and_bare, read, serve, update};
+use crate::api::endpoint::{
+    Endpoint, EndpointContext, HandlerFunctions, delete, read, serve, update, without_token_or_envelope,
+};
 use crate::api::sys::generate_root::current_seal_config;
 use crate::core::Core;
 use crate::logical::endpoint::OperationHandler;
@@ -18,8 +20,8 @@ use crate::logical::{Error, Request, Response, Result};
 use crate::node::seal::attempts::new_shares::{RekeyParams, SealReplacement, SharesBackup, UnverifiedSeal};
 use crate::node::seal::attempts::{Attempt, AttemptAuth, begin_attempt, with_attempt};
 use crate::node::seal::auto_unseal::key_copies::rotate_seal_key;
-use crate::node::seal::bare_response;
 use crate::node::seal::init::pgp_recipients;
+use crate::node::seal::response_without_envelope;
 use crate::records::plain::SealConfig;
 use crate::records::{codec, schema};
 use crate::seal::pgp::{PgpError, Recipients};
@@ -90,30 +92,42 @@ const SHARE_FIELDS: &[Field] = &[
     Field::new("nonce", FieldKind::Text, "Id of the attempt or of the verification."),
 ];
 
-const fn init_operations(show: Serve, begin: Serve, end: Serve) -> [OperationHandler<Serve>; 3] {
+const fn attempt_operations(
+    show: HandlerFunctions,
+    begin: HandlerFunctions,
+    end: HandlerFunctions,
+) -> [OperationHandler<HandlerFunctions>; 3] {
     [
-        read("Returns the state of the attempt.", show).answers(STATUS),
-        update("Starts an attempt to replace the shares.", begin).allows_large_body().answers(STATUS),
+        read("Returns the state of the attempt.", show).with_response_fields(STATUS),
+        update("Starts an attempt to replace the shares.", begin).allows_large_body().with_response_fields(STATUS),
         delete("Cancels the attempt.", end),
     ]
 }
 
 /// If there are no recovery shares yet, the request that starts an attempt returns the first ones.
-const fn defer_response_audit([show, begin, end]: [OperationHandler<Serve>; 3]) -> [OperationHandler<Serve>; 3] {
-    [show, begin.audited(AuditMode::AnswerLater), end]
+const fn defer_response_audit(
+    [show, begin, end]: [OperationHandler<HandlerFunctions>; 3],
+) -> [OperationHandler<HandlerFunctions>; 3] {
+    [show, begin.with_audit_mode(AuditMode::AnswerLater), end]
 }
 
-const fn old_share_operations(give: Serve) -> [OperationHandler<Serve>; 1] {
+const fn old_share_operations(give: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
     [update("Adds an old share; the last required share returns the new shares.", give)
-        .answers(DONE)
-        .audited(AuditMode::AnswerLater)]
+        .with_response_fields(DONE)
+        .with_audit_mode(AuditMode::AnswerLater)]
 }
 
-const fn verify_operations(show: Serve, give: Serve, restart: Serve) -> [OperationHandler<Serve>; 3] {
+const fn verification_operations(
+    show: HandlerFunctions,
+    give: HandlerFunctions,
+    restart: HandlerFunctions,
+) -> [OperationHandler<HandlerFunctions>; 3] {
     [
-        read("Returns the state of the verification.", show).answers(VERIFICATION),
-        update("Adds a new share; the last required share makes the new shares valid.", give).answers(VERIFICATION),
-        delete("Discards the new shares received so far and restarts the verification.", restart).answers(VERIFICATION),
+        read("Returns the state of the verification.", show).with_response_fields(VERIFICATION),
+        update("Adds a new share; the last required share makes the new shares valid.", give)
+            .with_response_fields(VERIFICATION),
+        delete("Discards the new shares received so far and restarts the verification.", restart)
+            .with_response_fields(VERIFICATION),
     ]
 }
 
@@ -143,7 +157,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rekey/init",
         about: "An attempt to replace the unseal shares. Only a token with sudo can cancel it; otherwise it expires.",
         fields: INIT_FIELDS,
-        verbs: &make_open_and_bare(init_operations(
+        verbs: &without_token_or_envelope(attempt_operations(
             serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::ReadStatus),
             serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::Begin),
             serve!(cancel_anonymous_attempt, ShareKind::Unseal, RekeyStep::Cancel; unsure cancel_if_no_attempt),
@@ -153,7 +167,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rekey/update",
         about: "Old unseal shares for the attempt to replace them.",
         fields: SHARE_FIELDS,
-        verbs: &make_open_and_bare(old_share_operations(
+        verbs: &without_token_or_envelope(old_share_operations(
             serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::SubmitOldShare),
         )),
     },
@@ -161,7 +175,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rekey/verify",
         about: "Verification of the new unseal shares.",
         fields: SHARE_FIELDS,
-        verbs: &make_open_and_bare(verify_operations(
+        verbs: &without_token_or_envelope(verification_operations(
             serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::ReadVerification),
             serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::SubmitNewShare),
             serve!(cancel_anonymous_attempt, ShareKind::Unseal, RekeyStep::RestartVerification; unsure cancel_if_no_attempt),
@@ -171,7 +185,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rotate/root/init",
         about: "An attempt to replace the unseal shares. Callers without a token cannot see or cancel it.",
         fields: INIT_FIELDS,
-        verbs: &init_operations(
+        verbs: &attempt_operations(
             serve!(serve_with_token, ShareKind::Unseal, RekeyStep::ReadStatus),
             serve!(serve_with_token, ShareKind::Unseal, RekeyStep::Begin),
             serve!(serve_with_token, ShareKind::Unseal, RekeyStep::Cancel),
@@ -187,7 +201,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rotate/root/verify",
         about: "Verification of the new unseal shares.",
         fields: SHARE_FIELDS,
-        verbs: &verify_operations(
+        verbs: &verification_operations(
             serve!(serve_with_token, ShareKind::Unseal, RekeyStep::ReadVerification),
             serve!(serve_with_token, ShareKind::Unseal, RekeyStep::SubmitNewShare),
             serve!(serve_with_token, ShareKind::Unseal, RekeyStep::RestartVerification),
@@ -197,7 +211,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rekey-recovery-key/init",
         about: "An attempt to replace the recovery shares. Only a token with sudo can cancel it; otherwise it expires.",
         fields: INIT_FIELDS,
-        verbs: &make_open_and_bare(init_operations(
+        verbs: &without_token_or_envelope(attempt_operations(
             serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::ReadStatus),
             serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::Begin),
             serve!(cancel_anonymous_attempt, ShareKind::Recovery, RekeyStep::Cancel; unsure cancel_if_no_attempt),
@@ -207,7 +221,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rekey-recovery-key/update",
         about: "Old recovery shares for the attempt to replace them.",
         fields: SHARE_FIELDS,
-        verbs: &make_open_and_bare(old_share_operations(
+        verbs: &without_token_or_envelope(old_share_operations(
             serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::SubmitOldShare),
         )),
     },
@@ -215,7 +229,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rekey-recovery-key/verify",
         about: "Verification of the new recovery shares.",
         fields: SHARE_FIELDS,
-        verbs: &make_open_and_bare(verify_operations(
+        verbs: &without_token_or_envelope(verification_operations(
             serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::ReadVerification),
             serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::SubmitNewShare),
             serve!(cancel_anonymous_attempt, ShareKind::Recovery, RekeyStep::RestartVerification; unsure cancel_if_no_attempt),
@@ -225,7 +239,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rotate/recovery/init",
         about: "An attempt to replace the recovery shares. They exist only if a KMS unseals the cluster.",
         fields: INIT_FIELDS,
-        verbs: &defer_response_audit(init_operations(
+        verbs: &defer_response_audit(attempt_operations(
             serve!(serve_with_token, ShareKind::Recovery, RekeyStep::ReadStatus),
             serve!(serve_with_token, ShareKind::Recovery, RekeyStep::Begin),
             serve!(serve_with_token, ShareKind::Recovery, RekeyStep::Cancel),
@@ -241,7 +255,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rotate/recovery/verify",
         about: "Verification of the new recovery shares.",
         fields: SHARE_FIELDS,
-        verbs: &verify_operations(
+        verbs: &verification_operations(
             serve!(serve_with_token, ShareKind::Recovery, RekeyStep::ReadVerification),
             serve!(serve_with_token, ShareKind::Recovery, RekeyStep::SubmitNewShare),
             serve!(serve_with_token, ShareKind::Recovery, RekeyStep::RestartVerification),
@@ -296,7 +310,7 @@ const TOKEN: Messages = Messages {
     kind: "rotate",
 };
 
-fn words_of(family: AttemptAuth) -> &'static Messages {
+fn messages_for(family: AttemptAuth) -> &'static Messages {
     match family {
         AttemptAuth::Open => &OPEN,
         AttemptAuth::Token => &TOKEN,
@@ -353,7 +367,7 @@ async fn cancel_if_no_attempt(
     step: RekeyStep,
 ) -> Result<Option<Response>> {
     let unsealed = core.node.require_unsealed_active().await?;
-    if has_rekey(core)? {
+    if has_rekey_attempt(core)? {
         return Ok(None);
     }
     run_step_without_envelope(core, &unsealed, request, keys, step).await.map(Some)
@@ -378,14 +392,14 @@ async fn serve_with_token(
             return serve_without_recovery_keys(step, context.request);
         }
         if step == RekeyStep::Begin && current_seal_config(core).await?.threshold == 0 {
-            return begin_recovery(core, context).await;
+            return begin_recovery_rekey(core, context).await;
         }
     }
     let answer = run_step(core, AttemptAuth::Token, keys, step, context.unsealed, context.request).await?;
     Ok(answer.map_or_else(Response::empty, Response::data))
 }
 
-async fn begin_recovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn begin_recovery_rekey(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     match context.authorized.sudo {
         true if context.request.requested_wrap_ttl().is_some() => Err(Error::invalid(
             "the first recovery keys cannot be wrapped: they are valid at once, and lost if the wrapping fails",
@@ -418,7 +432,7 @@ async fn run_step_without_envelope(
         return serve_without_recovery_keys(step, request);
     }
     let answer = run_step(core, AttemptAuth::Open, keys, step, unsealed, request).await?;
-    Ok(answer.map_or_else(Response::empty, bare_response))
+    Ok(answer.map_or_else(Response::empty, response_without_envelope))
 }
 
 async fn run_step(
@@ -432,18 +446,18 @@ async fn run_step(
     match step {
         RekeyStep::ReadStatus => {
             let config = current_seal_config(core).await?;
-            with_rekey(core, family, |attempt| attempt_to_json(family, attempt.as_ref(), &config)).map(Some)
+            with_rekey_attempt(core, family, |attempt| attempt_to_json(family, attempt.as_ref(), &config)).map(Some)
         }
         RekeyStep::Begin => begin_rekey(core, family, keys, request).await.map(Some),
-        RekeyStep::Cancel => with_rekey(core, family, |attempt| *attempt = None).map(|()| None),
+        RekeyStep::Cancel => with_rekey_attempt(core, family, |attempt| *attempt = None).map(|()| None),
         RekeyStep::SubmitOldShare => submit_old_share(core, family, unsealed, request).await.map(Some),
         RekeyStep::ReadVerification => {
-            with_rekey(core, family, |attempt| verification_to_json(family, attempt))?.map(Some)
+            with_rekey_attempt(core, family, |attempt| verification_to_json(family, attempt))?.map(Some)
         }
         RekeyStep::SubmitNewShare => submit_new_share(core, family, unsealed, request).await.map(Some),
         RekeyStep::RestartVerification => {
             let fresh = core.runtime.entropy.uuid();
-            with_rekey(core, family, |attempt| {
+            with_rekey_attempt(core, family, |attempt| {
                 if let Some(held) = attempt.as_mut() {
                     restart_verification(held, fresh);
                 }
@@ -456,21 +470,25 @@ async fn run_step(
 
 /// Returns whether the attempt of callers with a token keeps the old shares until the new ones are verified.
 fn needs_verification(core: &Core) -> Result<bool> {
-    with_rekey(core, AttemptAuth::Token, |attempt| attempt.as_ref().is_none_or(|held| held.purpose.verify))
+    with_rekey_attempt(core, AttemptAuth::Token, |attempt| attempt.as_ref().is_none_or(|held| held.purpose.verify))
 }
 
-fn has_rekey(core: &Core) -> Result<bool> {
-    with_rekey(core, AttemptAuth::Open, |attempt| attempt.is_some())
+fn has_rekey_attempt(core: &Core) -> Result<bool> {
+    with_rekey_attempt(core, AttemptAuth::Open, |attempt| attempt.is_some())
 }
 
-fn with_rekey<T>(core: &Core, family: AttemptAuth, work: impl FnOnce(&mut Option<RekeyAttempt>) -> T) -> Result<T> {
+fn with_rekey_attempt<T>(
+    core: &Core,
+    family: AttemptAuth,
+    work: impl FnOnce(&mut Option<RekeyAttempt>) -> T,
+) -> Result<T> {
     with_attempt(&core.node, core.node.attempts.shares.slot(family), work)
 }
 
 /// Calls `work` with the backup of each set of new shares that waits for verification.
 pub(super) fn with_unverified_backups(core: &Core, mut work: impl FnMut(&mut Option<SharesBackup>)) -> Result<()> {
     for family in [AttemptAuth::Open, AttemptAuth::Token] {
-        with_rekey(core, family, |attempt| {
+        with_rekey_attempt(core, family, |attempt| {
             if let Some(made) = attempt.as_mut().and_then(|held| held.purpose.unverified.as_mut()) {
                 work(&mut made.new.backup);
             }
@@ -488,17 +506,24 @@ async fn begin_rekey(core: &Core, family: AttemptAuth, keys: ShareKind, request:
         ));
     }
     // This check comes before the parsing of the PGP keys, which is slow.
-    if with_rekey(core, family, |attempt| attempt.is_some())? {
-        return Err(Error::invalid(words_of(family).busy));
+    if with_rekey_attempt(core, family, |attempt| attempt.is_some())? {
+        return Err(Error::invalid(messages_for(family).busy));
     }
     let of = match core.node.has_auto_seal().await? && keys == ShareKind::Unseal {
-        true => only_new_key(),
+        true => key_only_params(),
         false => parse_new_shares(core, family, request).await?,
     };
-    begin_attempt(&core.node, core.node.attempts.shares.slot(family), of, request, words_of(family).busy, |attempt| {
-        tracing::warn!(nonce = attempt.nonce, "an attempt to replace the unseal shares was started");
-        attempt_to_json(family, Some(attempt), &config)
-    })
+    begin_attempt(
+        &core.node,
+        core.node.attempts.shares.slot(family),
+        of,
+        request,
+        messages_for(family).busy,
+        |attempt| {
+            tracing::warn!(nonce = attempt.nonce, "an attempt to replace the unseal shares was started");
+            attempt_to_json(family, Some(attempt), &config)
+        },
+    )
 }
 
 /// Creates the first recovery keys. There are no old ones to ask for, so this needs sudo.
@@ -543,10 +568,10 @@ async fn submit_old_share(
     request: &Request,
 ) -> Result<Value> {
     let SubmittedShare { share, nonce } = SubmittedShare::from_request(family, request)?;
-    let (words, config) = (words_of(family), current_seal_config(core).await?);
+    let (words, config) = (messages_for(family), current_seal_config(core).await?);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
     let mut renewed_in = None;
-    let done = with_rekey(core, family, |attempt| {
+    let done = with_rekey_attempt(core, family, |attempt| {
         let Some(held) = attempt.as_mut() else { return Err(Error::invalid(words.none)) };
         if let Some(made) = &held.purpose.unverified {
             return Err(Error::invalid(format!(
@@ -627,9 +652,9 @@ async fn submit_new_share(
     request: &Request,
 ) -> Result<Value> {
     let SubmittedShare { share, nonce } = SubmittedShare::from_request(family, request)?;
-    let words = words_of(family);
+    let words = messages_for(family);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
-    let done = with_rekey(core, family, |attempt| {
+    let done = with_rekey_attempt(core, family, |attempt| {
         let Some(held) = attempt.as_mut() else { return Err(Error::invalid(words.no_attempt)) };
         let Some(made) = &held.purpose.unverified else { return Err(Error::invalid(words.nothing_to_verify)) };
         if made.nonce != nonce {
@@ -708,7 +733,7 @@ const UNKNOWN: &str = "it is unknown whether these shares or the old ones are va
 
 /// Parses a request for new shares. All errors in it are found here, before anybody enters a share.
 async fn parse_new_shares(core: &Core, family: AttemptAuth, request: &Request) -> Result<RekeyParams> {
-    let words = words_of(family);
+    let words = messages_for(family);
     let params = ShareParams::new(
         request.integer("secret_shares")?.unwrap_or(0),
         request.integer("secret_threshold")?.unwrap_or(0),
@@ -731,7 +756,7 @@ async fn parse_new_shares(core: &Core, family: AttemptAuth, request: &Request) -
 }
 
 /// Returns an attempt that replaces the seal key and makes no shares.
-fn only_new_key() -> RekeyParams {
+fn key_only_params() -> RekeyParams {
     let params = ShareParams { shares: 0, threshold: 0 };
     RekeyParams {
         params,
@@ -782,7 +807,7 @@ fn attempt_to_json(family: AttemptAuth, attempt: Option<&RekeyAttempt>, config: 
 
 /// Returns the state of a verification.
 fn verification_to_json(family: AttemptAuth, attempt: &Option<RekeyAttempt>) -> Result<Value> {
-    let held = attempt.as_ref().ok_or_else(|| Error::invalid(words_of(family).nothing_there))?;
+    let held = attempt.as_ref().ok_or_else(|| Error::invalid(messages_for(family).nothing_there))?;
     let made = held.purpose.unverified.as_ref();
     Ok(json!({
         "nonce": made.map_or("", |made| made.nonce.as_str()),

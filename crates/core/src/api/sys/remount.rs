@@ -23,14 +23,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .required(),
         ],
         verbs: &[update("Moves the mount. The move is complete when the answer arrives.", serve!(remount))
-            .answers(&[Field::new("migration_id", FieldKind::Text, "Id of the move.")])
-            .flat()],
+            .with_response_fields(&[Field::new("migration_id", FieldKind::Text, "Id of the move.")])
+            .with_top_level_data()],
     },
     Endpoint {
         path: "remount/status/{migration_id}",
         about: "Status of a move. Only the last move of each mount is stored.",
         fields: &[Field::new("migration_id", FieldKind::Text, "Id from the answer to the move.")],
-        verbs: &[read("Returns the status of the move.", serve!(status)).answers(&[
+        verbs: &[read("Returns the status of the move.", serve!(read_remount_status)).with_response_fields(&[
             Field::new("migration_id", FieldKind::Text, "Id of the move."),
             Field::new("migration_info", FieldKind::Any, "Object with source_mount, target_mount and status."),
         ])],
@@ -67,7 +67,7 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     // The leases must end now: a later revocation by prefix would search for them at the new path.
     crate::api::sys::leases::revoke_mount_leases(context.txn, &id, &from, revocation_cutoff(core));
     tracing::info!(migration_id = id, from, to, "a mount was moved");
-    Ok(Response::data(json!({ "migration_id": id })).flat().warn(QUEUED))
+    Ok(Response::data(json!({ "migration_id": id })).with_top_level_data().warn(QUEUED))
 }
 
 /// Returns the canonical path of a mount.
@@ -95,7 +95,7 @@ fn check_move(from: &str, to: &str) -> Result<()> {
     }
 }
 
-async fn status(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn read_remount_status(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (router, id) = (core.mounts.table(context.unsealed).await?, context.param());
     let mut moves = router
         .all(MountClass::Secret)

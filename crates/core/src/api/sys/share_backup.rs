@@ -2,7 +2,7 @@
 //! encrypted with PGP, in case the answer with the shares is lost. The backup stays until it is deleted or a newer one
 //! replaces it. In a cluster with a KMS the shares are recovery shares, whose backup has two further paths.
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, read, serve};
+use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, delete, read, serve};
 use crate::api::sys::rekey::with_unverified_backups;
 use crate::core::Core;
 use crate::logical::endpoint::OperationHandler;
@@ -16,12 +16,16 @@ const BACKUP: &[Field] = &[
     Field::new("keys", FieldKind::Any, "The encrypted shares in hex, by the fingerprint of their PGP key."),
     Field::new("keys_base64", FieldKind::Any, "The encrypted shares in base64, by the fingerprint of their PGP key."),
 ];
-const VERBS: &[OperationHandler<Serve>] = &[
-    read("Returns the backup of the new unseal shares.", serve!(read_backup)).answers(BACKUP).flat(),
+const VERBS: &[OperationHandler<HandlerFunctions>] = &[
+    read("Returns the backup of the new unseal shares.", serve!(read_backup))
+        .with_response_fields(BACKUP)
+        .with_top_level_data(),
     delete("Deletes the backup of the new unseal shares.", serve!(delete_backup)),
 ];
-const RECOVERY_VERBS: &[OperationHandler<Serve>] = &[
-    read("Returns the backup of the new recovery shares.", serve!(read_recovery_backup)).answers(BACKUP).flat(),
+const RECOVERY_VERBS: &[OperationHandler<HandlerFunctions>] = &[
+    read("Returns the backup of the new recovery shares.", serve!(read_recovery_backup))
+        .with_response_fields(BACKUP)
+        .with_top_level_data(),
     delete("Deletes the backup of the new recovery shares.", serve!(delete_recovery_backup)),
 ];
 
@@ -59,7 +63,7 @@ async fn read_backup(core: &Core, context: &mut EndpointContext<'_>) -> Result<R
         Some(kept) => Some(kept),
         None => settings::get(context.txn, new_shares::NAME).await?,
     };
-    kept.map(|kept| Response::data(kept.to_json()).flat()).ok_or_else(no_backup_error)
+    kept.map(|kept| Response::data(kept.to_json()).with_top_level_data()).ok_or_else(no_backup_error)
 }
 
 async fn delete_backup(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

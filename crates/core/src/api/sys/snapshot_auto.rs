@@ -86,18 +86,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "storage/raft/snapshot-auto/config",
         about: "Schedules of automatic snapshots, which the active node takes.",
         fields: &[],
-        verbs: &[list("Lists the names of the schedules.", serve!(list_schedules)).answers(&[Field::new(
-            "keys",
-            FieldKind::List,
-            "Names of the schedules.",
-        )])],
+        verbs: &[list("Lists the names of the schedules.", serve!(list_schedules))
+            .with_response_fields(&[Field::new("keys", FieldKind::List, "Names of the schedules.")])],
     },
     Endpoint {
         path: "storage/raft/snapshot-auto/config/{name}",
         about: "One schedule of automatic snapshots.",
         fields: FIELDS,
         verbs: &[
-            read("Returns the schedule.", serve!(read_schedule)).answers(FIELDS),
+            read("Returns the schedule.", serve!(read_schedule)).with_response_fields(FIELDS),
             update("Writes the schedule.", serve!(write_schedule)),
             delete("Deletes the schedule and keeps its snapshots.", serve!(delete_schedule)),
         ],
@@ -107,7 +104,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Status of a schedule's snapshots.",
         fields: &[Field::new("name", FieldKind::Text, "Name of the schedule.")],
         verbs: &[read("Returns the status of the last snapshot and the time of the next one.", serve!(read_status))
-            .answers(&[
+            .with_response_fields(&[
                 Field::new("last_snapshot_start", FieldKind::Moment, "When the last snapshot started."),
                 Field::new("last_snapshot_end", FieldKind::Moment, "When the last snapshot was stored and checked."),
                 Field::new(

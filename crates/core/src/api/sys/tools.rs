@@ -1,14 +1,16 @@
 //! `sys/tools/*`: hashes and random bytes.
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, serve, update};
 use crate::backend::tools::{self, ALGORITHM, BYTES, COUNT, FORMAT, HASHED, RANDOM, SOURCE, SUM};
 use crate::core::Core;
 use crate::logical::endpoint::OperationHandler;
 use crate::logical::route::Field;
 use crate::logical::{Response, Result};
 
-const HASH: &[OperationHandler<Serve>] = &[update("Returns the hash of the input.", serve!(hash)).answers(SUM)];
-const DRAW: &[OperationHandler<Serve>] = &[update("Returns random bytes.", serve!(random)).answers(RANDOM)];
+const HASH: &[OperationHandler<HandlerFunctions>] =
+    &[update("Returns the hash of the input.", serve!(hash_input)).with_response_fields(SUM)];
+const DRAW: &[OperationHandler<HandlerFunctions>] =
+    &[update("Returns random bytes.", serve!(generate_random_bytes)).with_response_fields(RANDOM)];
 
 const ALGORITHM_IN_PATH: Field = Field { name: "urlalgorithm", ..ALGORITHM };
 
@@ -35,10 +37,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-async fn hash(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn hash_input(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     tools::hash(context.request, context.params.first().copied())
 }
 
-async fn random(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn generate_random_bytes(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     tools::random(context.request, &context.params, &core.runtime.entropy)
 }

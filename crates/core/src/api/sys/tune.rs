@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, read, serve, update};
 use crate::api::sys::mounts::full_path;
 use crate::core::Core;
 use crate::logical::endpoint::OperationHandler;
@@ -71,10 +71,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-const fn tune_operations(show: Serve, change: Serve) -> [OperationHandler<Serve>; 2] {
+const fn tune_operations(show: HandlerFunctions, change: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 2] {
     [
-        read("Returns the settings. A TTL that is not set has the server's value.", show).answers(CONFIG).flat(),
-        update("Changes the given settings of the mount.", change).flat(),
+        read("Returns the settings. A TTL that is not set has the server's value.", show)
+            .with_response_fields(CONFIG)
+            .with_top_level_data(),
+        update("Changes the given settings of the mount.", change).with_top_level_data(),
     ]
 }
 
@@ -94,7 +96,7 @@ async fn read_tune(core: &Core, context: &mut EndpointContext<'_>, class: MountC
     if mount.external_entropy_access {
         data.insert("external_entropy_access".into(), true.into());
     }
-    Ok(Response { data: Some(data), ..Response::default() }.flat())
+    Ok(Response { data: Some(data), ..Response::default() }.with_top_level_data())
 }
 
 async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
@@ -112,7 +114,7 @@ async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Mount
         }
     }
     tune_ttls(&mut mount, &request.data)?;
-    tune(&mut mount, &request.data)?;
+    apply_tune_settings(&mut mount, &request.data)?;
     if let Some(description) = request.text("description")? {
         mount.description = description;
     }
@@ -161,7 +163,7 @@ pub(super) fn tune_new_mount(core: &Core, mount: &mut Mount, config: &Map<String
     if mount.class == MountClass::Secret {
         config.remove("token_type");
     }
-    tune(mount, &config)
+    apply_tune_settings(mount, &config)
 }
 
 const UPGRADING: &str = "Upgrading mount from version 1 to version 2. This mount will be unavailable for a brief period and will resume service shortly.";
@@ -201,7 +203,7 @@ fn tune_ttls(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
 }
 
 /// Applies the settings that depend only on the mount's record.
-fn tune(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
+fn apply_tune_settings(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
     let fields = wrap_in_request(config);
     for name in LISTS {
         if let Some(list) = fields.list(name)? {

@@ -22,20 +22,20 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Mounts that the caller may use, and mounts that are visible to everybody.",
         fields: &[],
         verbs: &[read("Returns the mounts.", serve!(list_mounts; WithoutToken list_public_mounts))
-            .answers(TABLES)
-            .open()],
+            .with_response_fields(TABLES)
+            .without_authentication()],
     },
     Endpoint {
         path: "internal/ui/mounts/{path...}",
         about: "The mount that serves a path, if the caller may use it.",
         fields: &[Field::new("path", FieldKind::Text, "Any path that the mount serves.")],
-        verbs: &[read("Returns the mount.", serve!(read_mount)).answers(PLACED).any_token()],
+        verbs: &[read("Returns the mount.", serve!(read_mount)).with_response_fields(PLACED).any_token()],
     },
     Endpoint {
         path: "internal/ui/resultant-acl",
         about: "Combined capabilities from all policies of the caller's token.",
         fields: &[],
-        verbs: &[read("Returns the paths and their capabilities.", serve!(resultant_acl)).answers(ACL)],
+        verbs: &[read("Returns the paths and their capabilities.", serve!(resultant_acl)).with_response_fields(ACL)],
     },
     Endpoint {
         path: "internal/ui/namespaces",
@@ -63,7 +63,7 @@ const ACL: &[Field] = &[
 ];
 
 async fn resultant_acl(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    Ok(Response::data(context.authorized.acl.resultant()))
+    Ok(Response::data(context.authorized.acl.to_resultant_acl_json()))
 }
 
 async fn list_namespaces(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {

@@ -23,15 +23,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Details of a wrapping token. No other token is needed.",
         fields: &[TOKEN],
         verbs: &[
-            update("Returns the origin and TTL of the wrapping token.", serve!(openly look_up))
-                .answers(LOOKED_UP)
-                .open(),
+            update("Returns the origin and TTL of the wrapping token.", serve!(openly look_up_wrapping_token))
+                .with_response_fields(LOOKED_UP)
+                .without_authentication(),
             read(
                 "Returns the origin and TTL of the wrapping token that the caller uses as its token.",
-                serve!(openly look_up),
+                serve!(openly look_up_wrapping_token),
             )
-            .answers(LOOKED_UP)
-            .open(),
+            .with_response_fields(LOOKED_UP)
+            .without_authentication(),
         ],
     },
     Endpoint {
@@ -64,7 +64,7 @@ async fn wrap(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(Response { data: Some(context.request.data.clone()), ..Response::default() })
 }
 
-async fn look_up(core: &Core, request: &Request) -> Result<Response> {
+async fn look_up_wrapping_token(core: &Core, request: &Request) -> Result<Response> {
     let unsealed = core.node.require_unsealed_active().await?;
     let mut txn = core.state.begin(&unsealed);
     let (_, entry) = core.wrapping_token(&unsealed, &mut txn, request).await?;

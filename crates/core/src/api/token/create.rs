@@ -107,7 +107,7 @@ fn new_entry(
     orphan: bool,
 ) -> Result<Entry> {
     let (caller, sudo) = (context.authorized.caller()?, context.authorized.sudo);
-    let batch = makes_batch(context, wish, role)?;
+    let batch = should_create_batch(context, wish, role)?;
     let orphan = match role {
         Some(role) => role.orphan,
         None if wish.no_parent && !sudo => {
@@ -143,8 +143,8 @@ fn new_entry(
         metadata: wish.metadata.clone(),
         created: core.runtime.clock.now(),
         explicit_max_ttl: role
-            .map_or(wish.explicit_max_ttl, |role| limit_to_store(wish.explicit_max_ttl, role.explicit_max_ttl)),
-        period: role.map_or(wish.period, |role| limit_to_store(wish.period, role.period)),
+            .map_or(wish.explicit_max_ttl, |role| stored_ttl_limit(wish.explicit_max_ttl, role.explicit_max_ttl)),
+        period: role.map_or(wish.period, |role| stored_ttl_limit(wish.period, role.period)),
         num_uses,
         renewable: !batch && wish.renewable && role.is_none_or(|role| role.renewable),
         namespace: schema::NAMESPACE_ROOT,
@@ -159,7 +159,7 @@ fn new_entry(
 }
 
 /// Returns whether to create a batch token. Refuses options that a batch token cannot have.
-fn makes_batch(context: &EndpointContext<'_>, wish: &CreateTokenParams, role: Option<&Role>) -> Result<bool> {
+fn should_create_batch(context: &EndpointContext<'_>, wish: &CreateTokenParams, role: Option<&Role>) -> Result<bool> {
     let of_the_mount = match context.authorized.mount.tune.get("token_type") {
         Some(crate::mounts::table::TuneValue::Text(name)) => TokenType::parse(name).unwrap_or_default(),
         _ => TokenType::default(),
@@ -293,7 +293,7 @@ impl CreateTokenParams {
 
 /// Returns the limit to store in the token: zero if the request has none. The role's limit is not stored, because each
 /// renewal reads it from the role.
-fn limit_to_store(asked: Duration, roles: Duration) -> Duration {
+fn stored_ttl_limit(asked: Duration, roles: Duration) -> Duration {
     if asked.is_zero() { asked } else { ttl::min_nonzero(asked, roles) }
 }
 

@@ -14,7 +14,7 @@ use crate::token::ttl;
 pub(super) async fn lookup(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (named, warning) = token_in_request(context)?;
     let Some(id) = named else { return lookup_self(core, context).await };
-    match live_token(core, context, &id).await? {
+    match find_valid_token(core, context, &id).await? {
         Some(found) => Ok(with_warning(other_token_response(core, context, &found.entry, &id).await?, warning)),
         None => Err(Error::Forbidden("bad token".into())),
     }

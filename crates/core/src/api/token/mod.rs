@@ -27,13 +27,13 @@ use crate::token_store::{self, batch};
 
 /// Returns all endpoints of the token mount, without their functions.
 pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
-    routes::ENDPOINTS.iter().map(Endpoint::row)
+    routes::ENDPOINTS.iter().map(Endpoint::to_info)
 }
 
 /// Finds the endpoint for a path within the token mount.
 pub(crate) fn find_endpoint(path: &str) -> Option<&'static Endpoint> {
     let (endpoint, params) = Endpoint::find(routes::ENDPOINTS.iter(), path)?;
-    let is_folder = endpoint.verb(Operation::List).is_some();
+    let is_folder = endpoint.find_handler(Operation::List).is_some();
     let is_named = !endpoint.path.contains("{role_name}") || params.first().copied().is_some_and(role::is_valid_name);
     // Only the path of a list may end with a slash.
     (is_named && (is_folder || !path.ends_with('/'))).then_some(endpoint)
@@ -87,7 +87,7 @@ async fn accessor_in_request(core: &Core, context: &EndpointContext<'_>) -> Resu
     }
 }
 
-async fn live_token(core: &Core, context: &mut EndpointContext<'_>, id: &str) -> Result<Option<ValidToken>> {
+async fn find_valid_token(core: &Core, context: &mut EndpointContext<'_>, id: &str) -> Result<Option<ValidToken>> {
     core.access.valid_token_by_id(context.unsealed, context.txn, id).await
 }
 

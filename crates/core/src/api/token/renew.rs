@@ -15,14 +15,14 @@ use crate::token_store;
 /// Serves `renew`.
 pub(super) async fn renew(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (id, warning) = required_token(context)?;
-    let found = live_token(core, context, &id).await?.ok_or_else(token_not_found_error)?;
+    let found = find_valid_token(core, context, &id).await?.ok_or_else(token_not_found_error)?;
     Ok(with_warning(renew_token(core, context, &found.hash, &found.entry, &id).await?, warning))
 }
 
 /// Serves `renew-self`.
 pub(super) async fn renew_self(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let id = context.authorized.caller()?.id.danger_expose_text().to_string();
-    let found = live_token(core, context, &id).await?.ok_or_else(token_not_found_error)?;
+    let found = find_valid_token(core, context, &id).await?.ok_or_else(token_not_found_error)?;
     renew_token(core, context, &found.hash, &found.entry, &id).await
 }
 

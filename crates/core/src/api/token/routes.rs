@@ -203,8 +203,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Properties of a token; by default of the caller's token.",
         fields: &[TOKEN],
         verbs: &[
-            read("Returns the properties of the token.", serve!(lookup::lookup)).answers(SHOWN).timed(LOOKUP),
-            update("Returns the properties of the token.", serve!(lookup::lookup)).answers(SHOWN).timed(LOOKUP),
+            read("Returns the properties of the token.", serve!(lookup::lookup))
+                .with_response_fields(SHOWN)
+                .with_duration_metrics(LOOKUP),
+            update("Returns the properties of the token.", serve!(lookup::lookup))
+                .with_response_fields(SHOWN)
+                .with_duration_metrics(LOOKUP),
         ],
     },
     Endpoint {
@@ -212,8 +216,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Like `lookup`, but with the token in the path, which other systems may log.",
         fields: &[],
         verbs: &[
-            read("Returns the properties of the token.", serve!(lookup::lookup)).answers(SHOWN).timed(LOOKUP),
-            update("Returns the properties of the token.", serve!(lookup::lookup)).answers(SHOWN).timed(LOOKUP),
+            read("Returns the properties of the token.", serve!(lookup::lookup))
+                .with_response_fields(SHOWN)
+                .with_duration_metrics(LOOKUP),
+            update("Returns the properties of the token.", serve!(lookup::lookup))
+                .with_response_fields(SHOWN)
+                .with_duration_metrics(LOOKUP),
         ],
     },
     Endpoint {
@@ -222,11 +230,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[TOKEN],
         verbs: &[
             read("Returns the properties of the caller's token.", serve!(lookup::lookup_self))
-                .answers(SHOWN)
-                .timed(LOOKUP),
+                .with_response_fields(SHOWN)
+                .with_duration_metrics(LOOKUP),
             update("Returns the properties of the caller's token.", serve!(lookup::lookup_self))
-                .answers(SHOWN)
-                .timed(LOOKUP),
+                .with_response_fields(SHOWN)
+                .with_duration_metrics(LOOKUP),
         ],
     },
     Endpoint {
@@ -234,28 +242,32 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Properties of the token with an accessor, without the token itself.",
         fields: &[ACCESSOR],
         verbs: &[update("Returns the properties of the token with this accessor.", serve!(lookup::lookup_accessor))
-            .answers(SHOWN)
-            .timed(LOOKUP)],
+            .with_response_fields(SHOWN)
+            .with_duration_metrics(LOOKUP)],
     },
     Endpoint {
         path: "lookup-accessor/{accessor}",
         about: "Like `lookup-accessor`, but with the accessor in the path.",
         fields: &[],
         verbs: &[update("Returns the properties of the token with this accessor.", serve!(lookup::lookup_accessor))
-            .answers(SHOWN)
-            .timed(LOOKUP)],
+            .with_response_fields(SHOWN)
+            .with_duration_metrics(LOOKUP)],
     },
     Endpoint {
         path: "renew",
         about: "Renewal of a token.",
         fields: &[TOKEN.required(), INCREMENT],
-        verbs: &[update("Renews the token.", serve!(renew::renew)).renews().timed(&[Metric::LeaseRenewToken])],
+        verbs: &[update("Renews the token.", serve!(renew::renew))
+            .renews()
+            .with_duration_metrics(&[Metric::LeaseRenewToken])],
     },
     Endpoint {
         path: "renew/{token}",
         about: "Like `renew`, but with the token in the path, which other systems may log.",
         fields: &[INCREMENT],
-        verbs: &[update("Renews the token.", serve!(renew::renew)).renews().timed(&[Metric::LeaseRenewToken])],
+        verbs: &[update("Renews the token.", serve!(renew::renew))
+            .renews()
+            .with_duration_metrics(&[Metric::LeaseRenewToken])],
     },
     Endpoint {
         path: "renew-self",
@@ -263,7 +275,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[Field::new("token", FieldKind::Text, "Ignored."), INCREMENT],
         verbs: &[update("Renews the caller's token.", serve!(renew::renew_self))
             .renews()
-            .timed(&[Metric::LeaseRenewToken])],
+            .with_duration_metrics(&[Metric::LeaseRenewToken])],
     },
     Endpoint {
         path: "renew-accessor",
@@ -271,19 +283,23 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[ACCESSOR, INCREMENT],
         verbs: &[update("Renews the token with this accessor.", serve!(renew::renew_accessor))
             .renews()
-            .timed(&[Metric::LeaseRenewToken])],
+            .with_duration_metrics(&[Metric::LeaseRenewToken])],
     },
     Endpoint {
         path: "revoke",
         about: "Revocation of a token and its descendants.",
         fields: &[TOKEN.required()],
-        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke)).frees_space().timed(REVOKE)],
+        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke))
+            .frees_space()
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke/{token}",
         about: "Like `revoke`, but with the token in the path, which other systems may log.",
         fields: &[],
-        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke)).frees_space().timed(REVOKE)],
+        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke))
+            .frees_space()
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-self",
@@ -291,7 +307,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[update("Revokes the caller's token and its descendants.", serve!(revoke::revoke_self))
             .frees_space()
-            .timed(REVOKE)],
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-accessor",
@@ -299,7 +315,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[ACCESSOR],
         verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke::revoke_accessor))
             .frees_space()
-            .timed(REVOKE)],
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-accessor/{accessor}",
@@ -307,7 +323,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke::revoke_accessor))
             .frees_space()
-            .timed(REVOKE)],
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-orphan",
@@ -315,7 +331,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[TOKEN.required()],
         verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan))
             .frees_space()
-            .timed(REVOKE_ORPHAN)],
+            .with_duration_metrics(REVOKE_ORPHAN)],
     },
     Endpoint {
         path: "revoke-orphan/{token}",
@@ -323,27 +339,27 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan))
             .frees_space()
-            .timed(REVOKE_ORPHAN)],
+            .with_duration_metrics(REVOKE_ORPHAN)],
     },
     Endpoint {
         path: "accessors",
         about: "Accessors of all tokens. Needs sudo.",
         fields: &[],
-        verbs: &[list("Lists the accessors of all tokens.", serve!(lookup::list_accessors)).answers(KEYS)],
+        verbs: &[list("Lists the accessors of all tokens.", serve!(lookup::list_accessors)).with_response_fields(KEYS)],
     },
     Endpoint {
         path: "roles",
         about: "Names of all token roles.",
         fields: &[],
-        verbs: &[list("Lists the names of the roles.", serve!(roles::list_roles)).answers(KEYS)],
+        verbs: &[list("Lists the names of the roles.", serve!(roles::list_roles)).with_response_fields(KEYS)],
     },
     Endpoint {
         path: "roles/{role_name}",
         about: "A token role, which defines the properties of the tokens that it creates.",
         fields: ROLE,
         verbs: &[
-            read("Returns the role.", serve!(roles::read_role)).answers(ROLE_SHOWN),
-            update("Creates the role, or changes its given fields.", serve!(roles::write_role)).creates(),
+            read("Returns the role.", serve!(roles::read_role)).with_response_fields(ROLE_SHOWN),
+            update("Creates the role, or changes its given fields.", serve!(roles::write_role)).distinguishes_create(),
             delete("Deletes the role.", serve!(roles::delete_role)),
         ],
     },

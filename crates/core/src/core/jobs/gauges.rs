@@ -4,7 +4,7 @@ use crate::core::Core;
 use crate::telemetry::Metric;
 
 pub fn update_gauges(core: &Core) {
-    let (term, last, applied) = core.raft.progress();
+    let (term, last, applied) = core.raft.term_and_indexes();
     let metrics = &core.metrics;
     // `health` also updates the gauges of the audit devices.
     drop(core.auditing.broker.health());
@@ -13,7 +13,7 @@ pub fn update_gauges(core: &Core) {
     if !core.node.is_active() {
         // Only the active node reports these metrics.
         crate::core::jobs::usage::FIGURES.iter().for_each(|figure| metrics.clear(*figure));
-    } else if let Some(leases) = core.raft.state().leases() {
+    } else if let Some(leases) = core.raft.state().lease_count() {
         metrics.set(Metric::Leases, leases as f64);
     }
     metrics.set_flag(Metric::Initialized, core.node.is_initialized_now());
@@ -61,19 +61,19 @@ pub fn update_gauges(core: &Core) {
 /// Updates the gauges about each member of the cluster.
 pub(crate) fn update_peer_gauges(core: &Core) {
     let leads = core.raft.leader_term().is_some();
-    let (term, last, applied) = core.raft.progress();
+    let (term, last, applied) = core.raft.term_and_indexes();
     let own = core.raft.identity().incarnation();
     let mut behind = Vec::new();
     for member in core.raft.members() {
         if member.incarnation == own {
             let label = &[&*member.label];
-            core.metrics.set_for(Metric::PeerTerm, label, term as f64);
-            core.metrics.set_for(Metric::PeerCommitIndex, label, last as f64);
-            core.metrics.set_for(Metric::PeerAppliedIndex, label, applied as f64);
-            core.metrics.set_for(Metric::PeerPending, label, last.saturating_sub(applied) as f64);
+            core.metrics.set_with_labels(Metric::PeerTerm, label, term as f64);
+            core.metrics.set_with_labels(Metric::PeerCommitIndex, label, last as f64);
+            core.metrics.set_with_labels(Metric::PeerAppliedIndex, label, applied as f64);
+            core.metrics.set_with_labels(Metric::PeerPending, label, last.saturating_sub(applied) as f64);
         } else if let Some(lag) = core.raft.lag(member.incarnation).filter(|_| leads) {
             behind.push((vec![member.label], lag as f64));
         }
     }
-    core.metrics.set_all(Metric::FollowerBehind, behind);
+    core.metrics.replace_series(Metric::FollowerBehind, behind);
 }

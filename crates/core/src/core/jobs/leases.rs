@@ -257,7 +257,7 @@ async fn revoke_due_page(
     // The records are read again for the commit, because the engine may take long until then.
     let mut reads = core.state.begin(&unsealed);
     let ids = places.iter().filter_map(|place| keys::parse_schedule_key(place));
-    reads.fetch(ids.map(|(_, _, id)| keys::record_key(id)).collect()).await?;
+    reads.prefetch(ids.map(|(_, _, id)| keys::record_key(id)).collect()).await?;
     let mut endings: BTreeMap<String, DueLease> = BTreeMap::new();
     for place in &places {
         let Some((_, due, id)) = keys::parse_schedule_key(place) else { continue };
@@ -387,7 +387,7 @@ pub(crate) async fn expire_mount_leases(
 
 pub(crate) async fn has_leases(core: &Core, mount: &MountId) -> Result<bool> {
     let left = [Kind::LeaseDue, Kind::LeaseRetry].map(|kind| keys::mount_prefix(kind, mount).to_vec());
-    Ok(core.raft.state().are_empty(vec![left]).await? != [true])
+    Ok(core.raft.state().are_prefixes_empty(vec![left]).await? != [true])
 }
 
 /// Returns how many leases one step ends while requests are being served. Requests wait while the nodes write the step
@@ -458,9 +458,11 @@ pub(crate) async fn revoke_prefix_page(
     let leases = lease::keys::record_key(&mark.prefix);
     let looked_at = match mark.behind.first() {
         Some(kind) if *kind == schema::Kind::Lease as u8 => {
-            expire_leases_below(core, unsealed, &mut txn, &mark, &leases).await?
+            expire_leases_by_prefix(core, unsealed, &mut txn, &mark, &leases).await?
         }
-        _ => Some(revoke_tokens_below(core, unsealed, &mut txn, &mark, page).await?.unwrap_or_else(|| leases.to_vec())),
+        _ => Some(
+            revoke_tokens_by_prefix(core, unsealed, &mut txn, &mark, page).await?.unwrap_or_else(|| leases.to_vec()),
+        ),
     };
     let more = looked_at.is_some();
     match looked_at {
@@ -472,7 +474,7 @@ pub(crate) async fn revoke_prefix_page(
 }
 
 /// Revokes a page of tokens. Returns the last key of the page, or `None` after the last page.
-pub(crate) async fn revoke_tokens_below(
+pub(crate) async fn revoke_tokens_by_prefix(
     core: &Core,
     unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
@@ -502,7 +504,7 @@ pub(crate) async fn revoke_tokens_below(
 }
 
 /// Marks a page of leases as due. Returns the last key of the page, or `None` after the last page.
-pub(crate) async fn expire_leases_below(
+pub(crate) async fn expire_leases_by_prefix(
     core: &Core,
     unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,

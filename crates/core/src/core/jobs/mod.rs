@@ -20,15 +20,15 @@ use crate::core::Core;
 use crate::core::jobs::aliases::hash_alias_keys;
 use crate::core::jobs::key_rotation::rotate_if_due;
 use crate::core::jobs::leases::{finish_prefix_revocations, revoke_due_leases};
-use crate::core::jobs::mounts::{delete_disabled_mounts, tick_backends, upgrade_mounts};
+use crate::core::jobs::mounts::{delete_disabled_mounts, run_periodic_work, upgrade_mounts};
 use crate::core::jobs::rollback::undo_unfinished_changes;
 use crate::core::jobs::tokens::{expire_tokens, finish_orphaning, finish_revocations, finish_tidying};
-use crate::core::jobs::usage::{count_periodically, track_lease_counts};
+use crate::core::jobs::usage::{count_usage_periodically, track_lease_counts};
 use crate::core::jobs::versions::record_version;
 use crate::core::snapshots::schedule::run_schedules;
 use crate::logical::{Error, Result};
 use crate::node::admit::promote_learners;
-use crate::node::autopilot::remove_dead;
+use crate::node::autopilot::remove_dead_member;
 use crate::node::non_voters::restore_non_voters;
 use crate::runtime::failpoint::{mark, mutant};
 use crate::state::UnsealedKeys;
@@ -88,7 +88,7 @@ async fn run_all_jobs(core: &Core, term: u64) {
     let through: BoxFuture<'_, ()> = Box::pin(run_rounds(core, term, JobScope::All));
     let leases: BoxFuture<'_, ()> = Box::pin(revoke_due_leases(core, term));
     let leftovers: BoxFuture<'_, ()> = Box::pin(undo_unfinished_changes(core, term));
-    let usage: BoxFuture<'_, ()> = Box::pin(count_periodically(core));
+    let usage: BoxFuture<'_, ()> = Box::pin(count_usage_periodically(core));
     let lease_counts: BoxFuture<'_, ()> = Box::pin(track_lease_counts(core));
     let snapshots: BoxFuture<'_, ()> = Box::pin(run_schedules(core, term));
     tokio::select! {
@@ -189,7 +189,7 @@ async fn run_round(
         run_steps(core, term, limits.revoke_page, |page| core.access.remove_expired_policies(unsealed, term, page))
             .await,
     );
-    round.add(run_steps(core, term, 1, |_| tick_backends(core, unsealed, term)).await);
+    round.add(run_steps(core, term, 1, |_| run_periodic_work(core, unsealed, term)).await);
     run_membership_jobs(core, unsealed, term, round).await;
     round.add(rotate_if_due(core, unsealed, term).await.map(|()| false));
     round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
@@ -199,8 +199,8 @@ async fn run_round(
 
 async fn run_membership_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: &mut RoundResult) {
     round.add(core.node.finish_removals(unsealed).await);
-    round.add(core.node.sign_for_old_clusters(unsealed).await);
-    round.add(remove_dead(&core.node, unsealed, term).await);
+    round.add(core.node.sign_old_cluster_grants(unsealed).await);
+    round.add(remove_dead_member(&core.node, unsealed, term).await);
     round.add(promote_learners(&core.node, unsealed).await);
     round.add(restore_non_voters(&core.node, unsealed).await);
     // A node takes a new name only while it is alone: other members may know it by the old name, and names must be

@@ -76,7 +76,7 @@ fn begin_upgrade(core: &Core, unsealed: &UnsealedKeys, term: u64, mount: &Versio
 }
 
 /// Takes one step of the periodic work of each mount where it is due. Returns whether there is more to do.
-pub(crate) async fn tick_backends(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
+pub(crate) async fn run_periodic_work(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     let router = core.mounts.table(unsealed).await?;
     let now = core.runtime.clock.boot();
     let (mut busy, mut failure) = (false, None);

@@ -28,7 +28,7 @@ pub(crate) async fn undo_unfinished_changes(core: &Core, term: u64) {
                         busy.push(mount);
                         keys.truncate(limits.intents_page);
                         running.push(Box::pin(async move {
-                            undo_all(core, term, &keys).await;
+                            undo_intents(core, term, &keys).await;
                             mount
                         }));
                     }
@@ -47,7 +47,7 @@ pub(crate) async fn undo_unfinished_changes(core: &Core, term: u64) {
 
 /// Undoes these changes one after the other, and stops at the first failure: the rest probably needs the same service.
 /// The rest is tried before the failed one is retried.
-pub(crate) async fn undo_all(core: &Core, term: u64, keys: &[Bytes]) {
+pub(crate) async fn undo_intents(core: &Core, term: u64, keys: &[Bytes]) {
     for key in keys {
         let undone = async {
             let unsealed = core.node.require_unsealed().await?;

@@ -22,7 +22,7 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &UnsealedKeys, term: u6
     let expired = token_store::list_expired(&mut txn, now, page as u32).await?;
     crate::runtime::delay::hold_point("expired-tokens-listed").await;
     let Some(cubbyholes) = find_cubbyhole_prefix(core, unsealed).await? else { return Ok(false) };
-    txn.fetch(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
+    txn.prefetch(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
     for (at, hash) in &expired {
         tokio::task::yield_now().await;
         match token_store::get(&mut txn, hash).await? {
@@ -74,8 +74,8 @@ pub(crate) async fn finish_revocations(core: &Core, unsealed: &UnsealedKeys, ter
         let children = core.raft.state().keys(&from, &schema::prefix_end(&all), left).await?;
         let hashes: Vec<Hash> = children.iter().filter_map(|key| keys::parse_child(key)).collect();
         let left_behind = hashes.iter().map(|child| cubbyholes.dependent_prefixes(child)).collect();
-        let bare = core.raft.state().are_empty(left_behind).await?;
-        txn.fetch(hashes.iter().map(keys::token).collect()).await?;
+        let bare = core.raft.state().are_prefixes_empty(left_behind).await?;
+        txn.prefetch(hashes.iter().map(keys::token).collect()).await?;
         for (child, is_bare) in hashes.into_iter().zip(bare) {
             txn.delete(keys::child(&hash, &child));
             // Lets requests run between two tokens, not only after a whole page.

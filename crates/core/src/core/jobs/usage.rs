@@ -85,11 +85,11 @@ impl ExpiryHistogram {
 }
 
 /// Counts at regular times. It never returns.
-pub(crate) async fn count_periodically(core: &Core) {
+pub(crate) async fn count_usage_periodically(core: &Core) {
     let Some(period) = core.settings.usage_gauge_period else { return std::future::pending().await };
     tokio::time::sleep(FIRST_COUNT.min(period)).await;
     loop {
-        if let Err(error) = count_all(core).await {
+        if let Err(error) = update_usage_gauges(core).await {
             tracing::debug!(%error, "count of tokens, leases and secrets failed, will retry");
         }
         tokio::time::sleep(period).await;
@@ -138,7 +138,7 @@ async fn count_irrevocable(core: &Core) -> Result<usize> {
     while let Some(page) = pages.keys().await? {
         let mut txn = core.state.begin(&unsealed);
         let ids: Vec<&str> = page.iter().filter_map(|key| Some(lease::keys::parse_schedule_key(key)?.2)).collect();
-        txn.fetch(ids.iter().map(|id| lease::keys::record_key(id)).collect()).await?;
+        txn.prefetch(ids.iter().map(|id| lease::keys::record_key(id)).collect()).await?;
         for id in ids {
             count += usize::from(lease::store::get(&mut txn, id).await?.is_some_and(|lease| lease.is_irrevocable()));
         }
@@ -147,27 +147,29 @@ async fn count_irrevocable(core: &Core) -> Result<usize> {
     Ok(count)
 }
 
-async fn count_all(core: &Core) -> Result<()> {
+async fn update_usage_gauges(core: &Core) -> Result<()> {
     let unsealed = core.node.require_unsealed().await?;
     let router = core.mounts.table(&unsealed).await?;
     let tokens = count_tokens(core, &unsealed).await?;
     let metrics = &core.metrics;
     metrics.set(Metric::TokenCount, tokens.all as f64);
-    metrics.set_all(Metric::TokensByPolicy, tokens.by_policy.into_iter().map(|(name, n)| (vec![name], n as f64)));
-    metrics.set_all(Metric::TokensByTtl, tokens.by_ttl.into_iter().map(|(life, n)| (vec![life.into()], n as f64)));
+    metrics
+        .replace_series(Metric::TokensByPolicy, tokens.by_policy.into_iter().map(|(name, n)| (vec![name], n as f64)));
+    metrics
+        .replace_series(Metric::TokensByTtl, tokens.by_ttl.into_iter().map(|(life, n)| (vec![life.into()], n as f64)));
     let mut by_method: BTreeMap<String, u64> = BTreeMap::new();
     for (login, count) in tokens.by_login {
         let mount = login.and_then(|uuid| router.by_uuid(&uuid));
         *by_method.entry(mount.map_or("token".into(), |mount| mount.record.kind.clone())).or_default() += count;
     }
-    metrics.set_all(Metric::TokensByAuth, by_method.into_iter().map(|(name, n)| (vec![name], n as f64)));
+    metrics.replace_series(Metric::TokensByAuth, by_method.into_iter().map(|(name, n)| (vec![name], n as f64)));
     let mut ends = ExpiryHistogram::new(core.settings.lease_steps, core.runtime.clock.now());
     let of_token = |key: &[u8]| ends.add(token::keys::parse_expiry(key).map(|(at, _)| at));
     for_each_key(core, vec![Kind::TokenExpiry as u8], of_token).await?;
     let of_engine =
         |key: &[u8]| ends.add(lease::keys::parse_schedule_key(key).and_then(|(_, due, _)| due.expiry_time()));
     for_each_key(core, vec![Kind::LeaseDue as u8], of_engine).await?;
-    metrics.set_all(Metric::LeasesByEnd, ends.into_samples());
+    metrics.replace_series(Metric::LeasesByEnd, ends.into_samples());
     let entities = count_keys(core, Kind::Entity).await? as f64;
     metrics.set(Metric::Entities, entities);
     metrics.set(Metric::EntityCount, entities);
@@ -183,12 +185,12 @@ async fn count_all(core: &Core) -> Result<()> {
             if mount.options.get("version").is_some_and(|version| version == "2") {
                 prefix.extend_from_slice(kv2::METADATA.as_bytes());
             }
-            secrets.push((vec![mount.path.clone()], count_prefix(core, prefix).await? as f64));
+            secrets.push((vec![mount.path.clone()], count_keys_with_prefix(core, prefix).await? as f64));
         }
     }
-    metrics.set_all(Metric::KvCount, secrets);
+    metrics.replace_series(Metric::KvCount, secrets);
     let mounts = mounts.into_iter().map(|((name, local), n)| (vec![name.into(), local.to_string()], n as f64));
-    metrics.set_all(Metric::MountEntries, mounts);
+    metrics.replace_series(Metric::MountEntries, mounts);
     Ok(())
 }
 
@@ -210,11 +212,11 @@ async fn count_tokens(core: &Core, unsealed: &UnsealedKeys) -> Result<TokenCount
 /// Returns the number of keys of a kind. For accessors, this is the number of service tokens, including expired tokens
 /// that are not deleted yet.
 pub(crate) async fn count_keys(core: &Core, kind: Kind) -> Result<usize> {
-    count_prefix(core, vec![kind as u8]).await
+    count_keys_with_prefix(core, vec![kind as u8]).await
 }
 
 /// Returns the number of keys with this prefix.
-pub(crate) async fn count_prefix(core: &Core, prefix: Vec<u8>) -> Result<usize> {
+pub(crate) async fn count_keys_with_prefix(core: &Core, prefix: Vec<u8>) -> Result<usize> {
     for_each_key(core, prefix, |_| {}).await
 }
 

@@ -75,7 +75,7 @@ impl StateReader {
                 return Ok(Some(pair));
             }
             let Some(from) = self.from.take() else { return Ok(None) };
-            let page = self.contents.page(from).await?;
+            let page = self.contents.read_page(from).await?;
             self.from = page.last().map(|(key, _)| schema::key_after(key));
             self.page = page.into_iter();
         }

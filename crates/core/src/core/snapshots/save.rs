@@ -61,7 +61,7 @@ pub(crate) async fn send_archive(
         writer.reserve(page.len());
         let write = move || {
             writer.write_state(&page);
-            let part = writer.take();
+            let part = writer.take_output();
             (writer, page, part)
         };
         let written = core.runtime.offload.run(Pool::Compute, write);

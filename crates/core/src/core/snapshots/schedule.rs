@@ -33,7 +33,7 @@ const LOOK_BYTES: u64 = 64 << 20;
 
 /// A stored snapshot.
 struct StoredSnapshot {
-    taken: UnixTime,
+    taken_at: UnixTime,
     name: String,
     size: u64,
 }
@@ -75,11 +75,11 @@ async fn take_due_snapshots(
         }
         let taken = take_snapshot(core, &unsealed, &name, &schedule, start).await;
         let end = core.runtime.clock.now();
-        core.metrics.observe_for(Metric::SnapshotTime, &[&name], end.since(start));
+        core.metrics.observe_with_labels(Metric::SnapshotTime, &[&name], end.since(start));
         let status = match taken {
             Ok((url, warning)) => Status { start, end: Some(end), url, warning, ..Status::default() },
             Err(error) => {
-                core.metrics.add_for(Metric::SnapshotErrors, &[&name], 1);
+                core.metrics.add_with_labels(Metric::SnapshotErrors, &[&name], 1);
                 if throttle.allows(&core.runtime.clock, &name) {
                     tracing::error!(schedule = name, %error, "automated snapshot failed");
                 }
@@ -107,9 +107,9 @@ fn update_gauges(core: &Core, schedules: &[(String, Schedule, Option<Status>)], 
     }
     let interval = |schedule: &Schedule| schedule.interval.as_secs_f64();
     let intervals = schedules.iter().map(|(name, schedule, _)| (vec![name.clone()], interval(schedule)));
-    core.metrics.set_all(Metric::SnapshotInterval, intervals);
-    core.metrics.set_all(Metric::SnapshotFailing, failing);
-    core.metrics.set_all(Metric::SnapshotSuccess, good);
+    core.metrics.replace_series(Metric::SnapshotInterval, intervals);
+    core.metrics.replace_series(Metric::SnapshotFailing, failing);
+    core.metrics.replace_series(Metric::SnapshotSuccess, good);
 }
 
 async fn store_or_defer_status(
@@ -305,9 +305,9 @@ impl Schedule {
             let middle = name.strip_prefix(&self.file_prefix)?.strip_prefix('-')?.strip_suffix(ENDING)?;
             middle.parse().ok().map(UnixTime)
         };
-        let found = files.filter_map(|(name, size)| Some(StoredSnapshot { taken: moment(&name)?, name, size }));
+        let found = files.filter_map(|(name, size)| Some(StoredSnapshot { taken_at: moment(&name)?, name, size }));
         let mut found: Vec<StoredSnapshot> = found.collect();
-        found.sort_by_key(|one| std::cmp::Reverse(one.taken.0));
+        found.sort_by_key(|one| std::cmp::Reverse(one.taken_at.0));
         found
     }
 
@@ -325,7 +325,7 @@ impl Schedule {
             .enumerate()
             .filter(move |(at, old)| {
                 sum = sum.saturating_add(old.size);
-                let age = now.since(old.taken);
+                let age = now.since(old.taken_at);
                 retain > 0 && *at as u64 + 1 >= retain
                     || sum > room
                     || days > 0 && age > Duration::from_secs(days * 24 * 3600)
@@ -364,7 +364,7 @@ mod tests {
         };
         let goes = |schedule: &Schedule, files: Vec<(String, u64)>, room| -> Vec<i64> {
             let kept = schedule.stored_snapshots(files.into_iter());
-            schedule.surplus_snapshots(&kept, room, day(100)).map(|old| old.taken.0 / day(1).0).collect()
+            schedule.surplus_snapshots(&kept, room, day(100)).map(|old| old.taken_at.0 / day(1).0).collect()
         };
         assert_eq!(goes(&schedule, files(&[90, 99, 95, 98]), 1000), [95, 90]);
         assert_eq!(goes(&schedule, files(&[90, 99]), 1000), [0i64; 0]);

@@ -33,7 +33,7 @@ async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
     }
     let file = core.runtime.disk.open(archive, FileOptions::READ).await?;
     let received = receive_archive(core, file.into_stream().map_err(Error::from)).await?;
-    core.raft.initialize(&core.raft.transport().advertised()).await.map_err(Error::Unavailable)?;
+    core.raft.initialize(&core.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
     wait_for_leadership(&core.node).await?;
     // An earlier attempt may have created the cluster already.
     if core.raft.identity().cluster().is_none() {

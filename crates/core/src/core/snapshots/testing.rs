@@ -18,7 +18,7 @@ use crate::telemetry::Metrics;
 pub(super) async fn empty_core() -> Core {
     let (runtime, raft) = testing::empty_node().await;
     let settings = Settings {
-        node: node::testing::settings(&raft.transport().advertised()),
+        node: node::testing::settings(&raft.transport().advertised_address()),
         default_lease_ttl: Duration::from_secs(3600),
         max_lease_ttl: Duration::from_secs(3600),
         user_lockout: BTreeMap::new(),
@@ -39,7 +39,7 @@ pub(super) async fn initialized_core() -> (Core, UnsealedKeys) {
     let core = empty_core().await;
     let request = node::testing::request(&json!({ "secret_shares": 1, "secret_threshold": 1 }));
     node::seal::init::init(&core.node, &request).await.expect("a new cluster");
-    let unsealed = testing::unsealed(&core.runtime);
+    let unsealed = testing::new_unsealed_keys(&core.runtime);
     (core, unsealed)
 }
 

@@ -62,7 +62,7 @@ pub(super) async fn check_rate_limits_early(
         return Ok(Vec::new());
     }
     let Ok(unsealed) = core.node.require_unsealed().await else { return Ok(Vec::new()) };
-    match core.limits.count_without_fields(&unsealed, request, counting).await {
+    match core.limits.count_unparsed_request(&unsealed, request, counting).await {
         Ok(Some(RateDecision::Allowed(headers))) => Ok(headers),
         Ok(Some(RateDecision::Refused { error, audited: true })) => {
             Err(Box::pin(audit_refusal(core, request, error)).await)
@@ -96,7 +96,7 @@ async fn find_operation_spec(core: &Core, request: &Request) -> Option<&'static 
     let unsealed = core.node.require_unsealed().await.ok()?;
     let routed = core.mounts.route_request(&unsealed, request).await.ok()??;
     let row = core.mounts.backend(&routed.mount)?.find(&routed.rest)?;
-    row.verb(request.operation).map(|served| &served.verb)
+    row.find_handler(request.operation).map(|served| &served.verb)
 }
 
 /// Returns the error that the pipeline has for a request without a valid token.

@@ -36,7 +36,7 @@ pub(super) fn is_single_commit(request: &Request, endpoint: Option<BuiltinEndpoi
 }
 
 /// Gets a read index before the request reads anything.
-pub(super) async fn read_index_first(core: &Core, progress: &RequestState) -> Result<ReadProof> {
+pub(super) async fn acquire_read_index(core: &Core, progress: &RequestState) -> Result<ReadProof> {
     match core.state.linearize().await {
         // In an emergency, a node must be able to seal itself without a quorum, based on its own state.
         Err(_) if progress.target.is_for_this_node() && !progress.target.reads_local_data() => {}

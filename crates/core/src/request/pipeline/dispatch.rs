@@ -34,12 +34,12 @@ pub(super) async fn dispatch_and_wrap(
 ) -> Result<AttemptResult> {
     crate::runtime::failpoint::panic_at(&request.path);
     if progress.target.frees_space() {
-        txn.raw_txn().use_reserve();
+        txn.raw_txn().allow_disk_reserve();
     }
     let began = core.runtime.clock.boot();
-    let done = call_endpoint(core, unsealed, txn, &authorized, request, progress, progress.audited()?).await;
+    let done = call_endpoint(core, unsealed, txn, &authorized, request, progress, progress.audit_receipt()?).await;
     let response = if let Ok(NextStep::Respond(response)) = &done { Some(response) } else { None };
-    core.record_request_metrics(request, progress.target.verb, &authorized.mount, began, response);
+    core.record_request_metrics(request, progress.target.operation_spec, &authorized.mount, began, response);
     progress.record_time(core, RequestStep::Engine);
     let next = match done? {
         NextStep::Respond(mut response) => {
@@ -69,9 +69,11 @@ async fn call_endpoint(
         return help(&core.mounts, authorized).map(NextStep::Respond);
     }
     match progress.target.endpoint {
-        Some(found) => Box::pin(api::endpoint::call(core, found, unsealed, txn, authorized, request, told)).await,
+        Some(found) => {
+            Box::pin(api::endpoint::call_builtin(core, found, unsealed, txn, authorized, request, told)).await
+        }
         None => {
-            let Some(row) = progress.target.row else {
+            let Some(row) = progress.target.backend_endpoint else {
                 let backend = core.mounts.backend(mount).ok_or_else(Error::unsupported_path)?;
                 return backend.unknown_path(&authorized.rest, request.operation).map(NextStep::Respond);
             };
@@ -112,13 +114,13 @@ async fn call_endpoint(
                         Box::pin(core.create_lease(unsealed, txn, authorized, request, response, lease)).await?,
                     )
                 }
-                Effect::Ask(question) => NextStep::Ask(Arc::clone(mount), question),
+                Effect::Ask(question) => NextStep::QueryExternal(Arc::clone(mount), question),
                 Effect::Act(intent) => {
                     // A read that creates something in another service returns it with a lease.
                     if request.operation == Operation::Read {
                         Box::pin(check_lease_count(core, unsealed, request, authorized)).await?;
                     }
-                    NextStep::Act(intent)
+                    NextStep::ChangeExternal(intent)
                 }
             })
         }

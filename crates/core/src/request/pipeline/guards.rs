@@ -42,7 +42,7 @@ pub(super) async fn authorize_and_dispatch(
         check_rate_limits(core, unsealed, txn, request, routed.as_ref(), progress).await?;
     }
     if let Some(routed) = routed.as_ref().filter(|_| progress.target.endpoint.is_none()) {
-        progress.target.route(core, routed, request.operation);
+        progress.target.resolve_backend_endpoint(core, routed, request.operation);
     }
     if let Some(routed) = routed.as_ref().filter(|_| progress.target.is_login(request)) {
         let (authorized, mount) = (Ok(core.authorize_anonymous(txn, routed, request)), Some(&routed.mount));
@@ -67,11 +67,14 @@ pub(super) async fn authorize_and_dispatch(
     let free = authorized.is_err() && crate::runtime::failpoint::mutant("free-denied-use");
     // An allowed unwrap needs no separate count of uses: its commit deletes the token together with the wrapped answer.
     let ends_with_it =
-        |caller: &Caller| progress.target.wrapping() != WrappingUse::None && consumes_caller_token(caller, request);
+        |caller: &Caller| progress.target.wrapping_use() != WrappingUse::None && consumes_caller_token(caller, request);
     let free =
         free || progress.target.needs_no_policy() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
     let is_counted = progress.use_consumed && !crate::runtime::failpoint::mutant("use-taken-each-attempt");
-    if !is_counted && !free && consume_token_use(core, unsealed, caller.as_ref(), progress.audited()?, proof).await? {
+    if !is_counted
+        && !free
+        && consume_token_use(core, unsealed, caller.as_ref(), progress.audit_receipt()?, proof).await?
+    {
         progress.use_consumed = true;
         progress.record_time(core, RequestStep::Raft);
         // The count of uses has changed the token's record, so this reads everything again for a complete read set.
@@ -113,7 +116,7 @@ async fn check_access(
     routed: Option<&RouteMatch>,
     progress: &RequestState,
 ) -> Result<(Option<Caller>, Result<AuthorizedRequest>)> {
-    let caller = match progress.target.verb.is_some_and(|verb| verb.needs_operation_token)
+    let caller = match progress.target.operation_spec.is_some_and(|verb| verb.needs_operation_token)
         && core.replication.is_secondary()
     {
         true => match Box::pin(core.authenticate_dr_operator(unsealed, txn, request)).await {
@@ -121,7 +124,9 @@ async fn check_access(
             Err(refusal) => return Ok((None, Err(refusal))),
         },
         false => {
-            core.access.authenticate(unsealed, txn, request, progress.target.wrapping(), progress.use_consumed).await?
+            core.access
+                .authenticate(unsealed, txn, request, progress.target.wrapping_use(), progress.use_consumed)
+                .await?
         }
     };
     let operation = match &caller {
@@ -133,15 +138,23 @@ async fn check_access(
             let contract = progress
                 .target
                 .endpoint
-                .map_or(progress.target.row.map(|row| row.contract()), BuiltinEndpoint::contract);
+                .map_or(progress.target.backend_endpoint.map(|row| row.contract()), BuiltinEndpoint::contract);
             let caseless = match routed.filter(|_| caller.is_some()) {
                 Some(RouteMatch { mount, rest, .. }) => {
                     path_case::caseless_segments(&core.mounts, txn, contract, mount, rest).await?
                 }
                 None => Vec::new(),
             };
-            let (verb, wrapping) = (progress.target.verb, progress.target.wrapping());
-            let asked = AccessRequest { request, operation, verb, wrapping, routed, contract, caseless: &caseless };
+            let (verb, wrapping) = (progress.target.operation_spec, progress.target.wrapping_use());
+            let asked = AccessRequest {
+                request,
+                operation,
+                operation_spec: verb,
+                wrapping,
+                route_match: routed,
+                contract,
+                caseless: &caseless,
+            };
             core.access.authorize(unsealed, txn, caller.clone(), asked).await
         }
         Err(error) => Err(error),
@@ -158,11 +171,12 @@ async fn resolve_write_operation(
     caller: &Caller,
     progress: &RequestState,
 ) -> Result<Operation> {
-    let creates = request.operation == Operation::Update && progress.target.verb.is_some_and(|verb| verb.creates);
+    let creates =
+        request.operation == Operation::Update && progress.target.operation_spec.is_some_and(|verb| verb.creates);
     let Some(RouteMatch { mount, rest, .. }) = routed.filter(|_| creates) else { return Ok(request.operation) };
-    let exists = match (progress.target.endpoint, progress.target.row) {
+    let exists = match (progress.target.endpoint, progress.target.backend_endpoint) {
         (Some(BuiltinEndpoint::Token(Some(endpoint))), _) => token::role_exists(endpoint, txn, rest).await?,
-        (Some(BuiltinEndpoint::Identity(_)), _) => identity::oidc::exists(txn, mount, rest).await?,
+        (Some(BuiltinEndpoint::Identity(_)), _) => identity::oidc::object_exists(txn, mount, rest).await?,
         (None, Some(row)) => {
             let kept = core.mounts.mount_cache(mount);
             let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
@@ -190,7 +204,7 @@ async fn ensure_audited(
     progress: &mut RequestState,
 ) -> Result<()> {
     match authorized {
-        _ if progress.audited.is_some() && !(progress.audited_refusal && authorized.is_ok()) => {}
+        _ if progress.audit_receipt.is_some() && !(progress.audited_refusal && authorized.is_ok()) => {}
         // No entry yet: another node or the next attempt will decide about this request.
         Err(error @ (Error::Standby | Error::Conflict)) => return Err(error.clone()),
         _ => {
@@ -200,7 +214,7 @@ async fn ensure_audited(
             progress.skips_audit = audited.is_err();
             progress.audited_refusal = authorized.is_err();
             progress.record_time(core, RequestStep::Audit);
-            progress.audited = Some(match audited {
+            progress.audit_receipt = Some(match audited {
                 // The audit devices of this node refuse the entry, but those of the active node may accept it.
                 Err(_) if progress.on_standby => return Err(Error::Standby),
                 audited => audited?,

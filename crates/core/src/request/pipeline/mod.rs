@@ -35,7 +35,7 @@ use crate::replication::secondary_error;
 use crate::request::external::NextStep;
 use crate::request::pipeline::admission::check_rate_limits_early;
 use crate::request::pipeline::consistency::{
-    ReadProof, check_reads, ensure_linearizable, has_no_effect, is_single_commit, read_index_first,
+    ReadProof, acquire_read_index, check_reads, ensure_linearizable, has_no_effect, is_single_commit,
 };
 use crate::request::pipeline::dispatch::AttemptResult;
 use crate::request::pipeline::guards::authorize_and_dispatch;
@@ -60,7 +60,7 @@ pub fn process_request<'a>(core: &'a Core, request: &'a Request) -> BoxFuture<'a
 /// Runs a request and reports the time of its parts. An error gets the headers of the rate limits.
 async fn run_and_measure(core: &Core, request: &Request) -> Result<Response> {
     let times = RequestTimes::begin(core.runtime.clock.boot());
-    let mut progress = RequestState { target: Target::of(core, request), times, ..RequestState::default() };
+    let mut progress = RequestState { target: Target::from_request(core, request), times, ..RequestState::default() };
     let synced = core.metrics.total_sync_time();
     let outcome =
         run_and_audit(core, request, &mut progress).await.map_err(|error| core.node.explain_if_removed(error));
@@ -88,19 +88,20 @@ async fn run_and_audit(core: &Core, request: &Request, progress: &mut RequestSta
     let is_silent = open.is_some() && progress.target.audit_mode() == AuditMode::Silent;
     let needs_entry = open.is_some_and(|open| open.access != AnonymousAccess::HandlerDecides) && !is_silent;
     if needs_entry && (progress.target.is_for_this_node() || core.node.is_active()) {
-        progress.audited = Some(Box::pin(core.audit_before_auth(request, progress.target.audit_mode(), None)).await?);
+        progress.audit_receipt =
+            Some(Box::pin(core.audit_before_auth(request, progress.target.audit_mode(), None)).await?);
         progress.record_time(core, RequestStep::Audit);
     }
     let answer = match open {
         // Without this check, a node that has just become active would serve the request without an audit entry.
-        Some(_) if needs_entry && progress.audited.is_none() => {
+        Some(_) if needs_entry && progress.audit_receipt.is_none() => {
             Some(Err(core.node.require_unsealed().await.err().unwrap_or(Error::Standby)))
         }
         Some(_) if !core.replication.is_serving() && !progress.target.is_for_secondary(request) => {
             Some(Err(secondary_error()))
         }
         Some(open) => Box::pin(open.run(progress.target.system_endpoint(), core, request)).await.transpose(),
-        None if progress.target.verb.is_none() && progress.target.path_needs_no_token(request) => {
+        None if progress.target.operation_spec.is_none() && progress.target.path_needs_no_token(request) => {
             Some(Err(Error::Unsupported))
         }
         None => None,
@@ -119,7 +120,8 @@ async fn run_and_audit(core: &Core, request: &Request, progress: &mut RequestSta
         return outcome;
     }
     let has_answer = outcome.is_ok();
-    let outcome = core.audit_outcome(request, progress.target.verb, progress.audited.as_ref(), outcome).await;
+    let outcome =
+        core.audit_outcome(request, progress.target.operation_spec, progress.audit_receipt.as_ref(), outcome).await;
     progress.record_time(core, RequestStep::Audit);
     match outcome {
         // The audit devices of this node refuse the entry, but those of the active node may accept it.
@@ -174,7 +176,7 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
     }
     let proof = match term.filter(|_| is_single_commit(request, progress.target.endpoint)) {
         Some(term) => Ok(ReadProof::ByCommit { term }),
-        None => read_index_first(core, progress).await,
+        None => acquire_read_index(core, progress).await,
     };
     progress.record_time(core, RequestStep::Quorum);
     let mut proof = proof?;
@@ -211,7 +213,7 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
             committed?;
             response
         }
-        NextStep::Ask(mount, question) => {
+        NextStep::QueryExternal(mount, question) => {
             progress.external_questions += 1;
             if progress.external_questions > limits::QUESTIONS_MAX {
                 return Err(Error::Internal("a backend has asked other services too many questions".into()));
@@ -222,7 +224,7 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
             progress.external_answer = Some(told?);
             return Ok(None);
         }
-        NextStep::Act(intent) => {
+        NextStep::ChangeExternal(intent) => {
             let done = Box::pin(core.run_external_change(&unsealed, txn, request, &authorized, intent)).await;
             progress.record_time(core, RequestStep::Outside);
             done?

@@ -21,7 +21,7 @@ pub(super) struct RequestState {
     /// Headers of the answer from the rate limits.
     pub(super) rate_headers: Vec<(&'static str, String)>,
     /// Proof that an audit device has accepted the request's entry.
-    pub(super) audited: Option<AuditReceipt>,
+    pub(super) audit_receipt: Option<AuditReceipt>,
     /// Whether the request gets no further audit entry: no device has accepted the first one, or a rate limit without
     /// audit has refused the request.
     pub(super) skips_audit: bool,
@@ -47,8 +47,8 @@ pub(super) struct RequestState {
 
 impl RequestState {
     /// Returns the proof that an audit device has accepted the request's entry.
-    pub(super) fn audited(&self) -> Result<&AuditReceipt> {
-        self.audited.as_ref().ok_or_else(|| Error::Internal("a request continued without its audit entry".into()))
+    pub(super) fn audit_receipt(&self) -> Result<&AuditReceipt> {
+        self.audit_receipt.as_ref().ok_or_else(|| Error::Internal("a request continued without its audit entry".into()))
     }
 
     /// Adds the time since the last step of the request to this part.

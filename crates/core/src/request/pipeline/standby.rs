@@ -94,7 +94,7 @@ async fn can_any_node_serve(
         return Ok(false);
     }
     let Some(routed) = core.mounts.route_request(unsealed, request).await? else { return Ok(false) };
-    progress.target.route(core, &routed, request.operation);
+    progress.target.resolve_backend_endpoint(core, &routed, request.operation);
     Ok(progress.target.is_for_any_node() && !core.limits.has_rate_limits(unsealed).await?)
 }
 

@@ -17,48 +17,49 @@ pub(super) struct Target {
     /// Endpoint, if it is one of the server's own.
     pub(super) endpoint: Option<BuiltinEndpoint>,
     /// Endpoint, if it belongs to a backend. It is known as soon as the mount is known.
-    pub(super) row: Option<&'static endpoint::Endpoint>,
+    pub(super) backend_endpoint: Option<&'static endpoint::Endpoint>,
     /// Mount of `row`.
     mount: Option<Arc<Mount>>,
     /// Properties of the operation on the endpoint.
-    pub(super) verb: Option<&'static OperationSpec>,
+    pub(super) operation_spec: Option<&'static OperationSpec>,
     /// Whether this node answers with its own view, because the cluster has no quorum.
     is_alone: bool,
 }
 
 impl Target {
-    /// Finds the endpoint of a request to the server's own mounts. [`Target::route`] finds that of a backend.
-    pub(super) fn of(core: &Core, request: &Request) -> Target {
+    /// Finds the endpoint of a request to the server's own mounts. [`Target::resolve_backend_endpoint`] finds that of a backend.
+    pub(super) fn from_request(core: &Core, request: &Request) -> Target {
         let endpoint = api::find_endpoint(&request.path);
         let verb = endpoint.and_then(|endpoint| endpoint.operation_spec(request.operation));
         let is_alone = verb.is_some_and(|verb| verb.alone_too) && core.node.quorum_loss_reason().is_some();
-        Target { endpoint, verb, is_alone, ..Target::default() }
+        Target { endpoint, operation_spec: verb, is_alone, ..Target::default() }
     }
 
     /// Finds the endpoint of a request to a backend. Later calls for the same mount do nothing.
-    pub(super) fn route(&mut self, core: &Core, routed: &RouteMatch, operation: Operation) {
+    pub(super) fn resolve_backend_endpoint(&mut self, core: &Core, routed: &RouteMatch, operation: Operation) {
         if self.mount.as_ref().is_some_and(|mount| Arc::ptr_eq(mount, &routed.mount)) {
             return;
         }
         self.mount = Some(Arc::clone(&routed.mount));
         let Some(backend) = core.mounts.backend(&routed.mount) else { return };
-        self.row = backend.find(&routed.rest);
-        self.verb = self.row.and_then(|row| row.verb(operation)).map(|served| &served.verb);
+        self.backend_endpoint = backend.find(&routed.rest);
+        self.operation_spec =
+            self.backend_endpoint.and_then(|row| row.find_handler(operation)).map(|served| &served.verb);
     }
 
     /// Returns whether the node that gets the request must serve it, even if it is not the active one.
     pub(super) fn is_for_this_node(&self) -> bool {
-        self.is_alone || self.verb.is_some_and(|verb| verb.node == ServingNode::This)
+        self.is_alone || self.operation_spec.is_some_and(|verb| verb.node == ServingNode::This)
     }
 
     /// Returns whether any unsealed node may serve the request.
     pub(super) fn is_for_any_node(&self) -> bool {
-        self.verb.is_some_and(|verb| verb.node == ServingNode::Any)
+        self.operation_spec.is_some_and(|verb| verb.node == ServingNode::Any)
     }
 
     /// Returns whether the request reads information that only this node has.
     pub(super) fn reads_local_data(&self) -> bool {
-        self.verb.is_some_and(|verb| verb.node == ServingNode::This && verb.operation == Operation::Read)
+        self.operation_spec.is_some_and(|verb| verb.node == ServingNode::This && verb.operation == Operation::Read)
     }
 
     /// Returns the endpoint of a request to `sys/`.
@@ -71,7 +72,7 @@ impl Target {
 
     /// Returns the function that serves the request without a check of its token, if there is one.
     pub(super) fn anonymous_handler(&self, request: &Request) -> Option<AnonymousHandler> {
-        self.system_endpoint()?.verb(request.operation)?.serve.open.filter(|open| open.accepts_request(request))
+        self.system_endpoint()?.find_handler(request.operation)?.serve.open.filter(|open| open.accepts_request(request))
     }
 
     /// Returns whether all operations of the path work without a token. Then an unsupported operation is refused
@@ -82,37 +83,37 @@ impl Target {
 
     /// Returns whether the request needs no token but runs in a transaction, like a login.
     pub(super) fn is_login(&self, request: &Request) -> bool {
-        let served = self.system_endpoint().and_then(|endpoint| endpoint.verb(request.operation));
+        let served = self.system_endpoint().and_then(|endpoint| endpoint.find_handler(request.operation));
         let has_function = served.is_some_and(|served| served.serve.open.is_some());
-        self.verb.is_some_and(|verb| verb.access == AccessRule::Open) && !has_function
+        self.operation_spec.is_some_and(|verb| verb.access == AccessRule::Open) && !has_function
     }
 
     /// Returns whether the request deletes data. Such requests are served even if the disk is nearly full, because they
     /// free space and because a revocation cannot wait.
     pub(super) fn frees_space(&self) -> bool {
-        self.verb.is_some_and(|verb| verb.frees_space)
+        self.operation_spec.is_some_and(|verb| verb.frees_space)
     }
 
     /// Returns what the endpoint does with a wrapping token, whatever the operation is.
-    pub(super) fn wrapping(&self) -> WrappingUse {
-        let served = self.system_endpoint().and_then(|endpoint| endpoint.verb(Operation::Update));
+    pub(super) fn wrapping_use(&self) -> WrappingUse {
+        let served = self.system_endpoint().and_then(|endpoint| endpoint.find_handler(Operation::Update));
         served.map_or(WrappingUse::None, |served| served.wrapping)
     }
 
     /// Returns whether a DR secondary serves the request.
     pub(super) fn is_for_secondary(&self, request: &Request) -> bool {
         let reads = request.operation == Operation::Read;
-        self.verb.is_some_and(|verb| verb.on_secondary)
+        self.operation_spec.is_some_and(|verb| verb.on_secondary)
             || reads && crate::runtime::failpoint::mutant("secondary-serves-reads")
     }
 
     pub(super) fn audit_mode(&self) -> AuditMode {
-        self.verb.map_or(AuditMode::Strict, |verb| verb.audit)
+        self.operation_spec.map_or(AuditMode::Strict, |verb| verb.audit)
     }
 
     /// Returns whether any valid token is sufficient, without a policy. The request then does not count as a use of the
     /// token.
     pub(super) fn needs_no_policy(&self) -> bool {
-        self.verb.is_some_and(|verb| matches!(verb.access, AccessRule::AnyToken | AccessRule::Open))
+        self.operation_spec.is_some_and(|verb| matches!(verb.access, AccessRule::AnyToken | AccessRule::Open))
     }
 }

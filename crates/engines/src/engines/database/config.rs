@@ -102,21 +102,21 @@ impl Connection {
     }
 
     /// Returns the maximum number of open sessions.
-    pub fn sessions_max(&self) -> usize {
+    pub fn max_open_sessions(&self) -> usize {
         let asked = self.integer_setting("max_open_connections").and_then(|asked| usize::try_from(asked).ok());
         asked.filter(|asked| *asked > 0).unwrap_or(SESSIONS).min(SESSIONS_MAX)
     }
 
     /// Returns the maximum number of open sessions that are not in use.
-    pub fn idle_max(&self) -> usize {
+    pub fn max_idle_sessions(&self) -> usize {
         match self.integer_setting("max_idle_connections") {
-            None | Some(0) => self.sessions_max(),
+            None | Some(0) => self.max_open_sessions(),
             Some(asked) => usize::try_from(asked).unwrap_or(0),
         }
     }
 
     /// Returns how long a session may be reused; `None` for any time.
-    pub fn lifetime(&self) -> Option<Duration> {
+    pub fn max_session_lifetime(&self) -> Option<Duration> {
         let lifetime = match self.other.get(LIFETIME)? {
             Value::String(text) => duration::parse(text)?,
             number => Duration::from_secs(number.as_u64()?),

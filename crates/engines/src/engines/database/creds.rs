@@ -123,22 +123,22 @@ pub(super) async fn rotate_root(call: Call<'_>, name: &str) -> Result<Effect> {
 }
 
 /// `rotate-role/{name}`: changes the password of a static role.
-pub(super) async fn rotate_static(mut call: Call<'_>, name: &str) -> Result<Effect> {
-    let found: Option<StaticRole> = json::get(call.txn, &role::static_key(name)).await?;
+pub(super) async fn rotate_static_role(mut call: Call<'_>, name: &str) -> Result<Effect> {
+    let found: Option<StaticRole> = json::get(call.txn, &role::static_role_key(name)).await?;
     let role = found.ok_or_else(|| Error::invalid(format!("no static role found for role name {name:?}")))?;
     Ok(Effect::Act(begin_rotation(&mut call, name, &role).await?))
 }
 
 /// Stores the next password of a static role, unless a rotation is under way.
 pub(super) async fn begin_rotation(call: &mut Call<'_>, name: &str, role: &StaticRole) -> Result<ExternalIntent> {
-    let held: StaticPassword = json::get(call.txn, &role::password_key(name)).await?.unwrap_or_default();
+    let held: StaticPassword = json::get(call.txn, &role::static_password_key(name)).await?.unwrap_or_default();
     if held.next.is_none() {
         let policy = match role.password_policy.as_str() {
             "" => config::load(call.txn, &role.database).await?.connection.password_policy,
             own => own.to_string(),
         };
         let next = Some(passwords::generate(call.txn, &policy, call.entropy).await?);
-        json::put(call.txn, &role::password_key(name), &StaticPassword { next, ..held });
+        json::put(call.txn, &role::static_password_key(name), &StaticPassword { next, ..held });
     }
     Ok(ExternalIntent(to_json(&DatabaseTask::RotateStatic { role: name.to_string() })?))
 }
@@ -150,8 +150,8 @@ pub(super) async fn begin_due_rotations(mut call: Call<'_>) -> Result<Vec<Extern
         let names = call.txn.list(role::STATIC_ROLES, &after, call.limits.list_page).await?;
         let Some(last) = names.last().cloned() else { return Ok(due) };
         for name in names {
-            let role: Option<StaticRole> = json::get(call.txn, &role::static_key(&name)).await?;
-            let held: Option<StaticPassword> = json::get(call.txn, &role::password_key(&name)).await?;
+            let role: Option<StaticRole> = json::get(call.txn, &role::static_role_key(&name)).await?;
+            let held: Option<StaticPassword> = json::get(call.txn, &role::static_password_key(&name)).await?;
             let (Some(role), Some(held)) = (role, held) else { continue };
             let is_old = held.rests_until <= call.now && role.is_rotation_due(held.rotated, call.now);
             if held.next.is_some() || !is_old {
@@ -167,7 +167,7 @@ pub(super) async fn begin_due_rotations(mut call: Call<'_>) -> Result<Vec<Extern
                         "could not change the password of a static role, retrying in 5 minutes"
                     );
                     let rests_until = call.now.plus(REST);
-                    json::put(call.txn, &role::password_key(&name), &StaticPassword { rests_until, ..held });
+                    json::put(call.txn, &role::static_password_key(&name), &StaticPassword { rests_until, ..held });
                 }
                 Err(error) => return Err(error),
             }
@@ -180,10 +180,10 @@ pub(super) async fn begin_due_rotations(mut call: Call<'_>) -> Result<Vec<Extern
 }
 
 /// `static-creds/{name}`: returns the password of a static role.
-pub(super) async fn read_static(call: Call<'_>, name: &str) -> Result<Response> {
-    let role: Option<StaticRole> = json::get(call.txn, &role::static_key(name)).await?;
+pub(super) async fn read_static_credentials(call: Call<'_>, name: &str) -> Result<Response> {
+    let role: Option<StaticRole> = json::get(call.txn, &role::static_role_key(name)).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("unknown role: {name}")))?;
-    let held: Option<StaticPassword> = json::get(call.txn, &role::password_key(name)).await?;
+    let held: Option<StaticPassword> = json::get(call.txn, &role::static_password_key(name)).await?;
     let held = held.filter(|held| !held.password.is_empty());
     let held = held.ok_or_else(|| Error::invalid("the password of this role is not set yet"))?;
     let mut shown = json!({
@@ -233,7 +233,7 @@ impl DatabaseTask {
                     tracing::warn!(database, %error, "could not rotate the root password, keeping the one that works");
                     let opening = config::load(outside.data, &database).await?;
                     let root = sessions::find_working_password(outside.runtime, opening).await?;
-                    Ok(vec![build_write(config::root_password_key(&database), &root)])
+                    Ok(vec![build_record_write(config::root_password_key(&database), &root)])
                 }
                 done => done,
             },
@@ -246,15 +246,15 @@ impl DatabaseTask {
                          minutes"
                     );
                     let held: StaticPassword =
-                        json::get(outside.data, &role::password_key(&role)).await?.unwrap_or_default();
+                        json::get(outside.data, &role::static_password_key(&role)).await?.unwrap_or_default();
                     // The first change failed, so the role was never usable: delete it.
                     if held.password.is_empty() {
                         let gone = |key| RecordWrite { key, value: None };
-                        return Ok(vec![gone(role::static_key(&role)), gone(role::password_key(&role))]);
+                        return Ok(vec![gone(role::static_role_key(&role)), gone(role::static_password_key(&role))]);
                     }
                     let rests_until = outside.now.plus(REST);
-                    Ok(vec![build_write(
-                        role::password_key(&role),
+                    Ok(vec![build_record_write(
+                        role::static_password_key(&role),
                         &StaticPassword { next: None, rests_until, ..held },
                     )])
                 }
@@ -306,8 +306,10 @@ impl LeasedUser {
         until: &str,
     ) -> Result<(), DatabaseError> {
         let values = [("name", &*self.username), ("username", &*self.username), ("expiration", until)];
-        sessions::run_statements(outside, &self.database, |kind| statements::fill_or_default(own, usual(kind), &values))
-            .await
+        sessions::run_statements(outside, &self.database, |kind| {
+            statements::fill_statements_or_default(own, usual(kind), &values)
+        })
+        .await
     }
 }
 
@@ -329,7 +331,7 @@ async fn set_root_password(outside: &mut ExternalContext<'_>, database: &str) ->
     let Some(next) = root.next else { return Ok(Vec::new()) };
     set_password(outside, database, &connection, &connection.username, &connection.root_rotation, &next).await?;
     outside.kept.forget(database);
-    Ok(vec![build_write(
+    Ok(vec![build_record_write(
         config::root_password_key(database),
         &RootPassword { password: next, next: None, former: Some(root.password) },
     )])
@@ -341,8 +343,8 @@ async fn set_root_password(outside: &mut ExternalContext<'_>, database: &str) ->
 async fn set_static_password(outside: &mut ExternalContext<'_>, name: &str, is_late: bool) -> Result<Vec<RecordWrite>> {
     let line: Arc<TaskLock> = outside.kept.get_or_default(&format!("line/static/{name}"));
     let _turn = line.lock().await;
-    let role: Option<StaticRole> = json::get(outside.data, &role::static_key(name)).await?;
-    let held: Option<StaticPassword> = json::get(outside.data, &role::password_key(name)).await?;
+    let role: Option<StaticRole> = json::get(outside.data, &role::static_role_key(name)).await?;
+    let held: Option<StaticPassword> = json::get(outside.data, &role::static_password_key(name)).await?;
     let (Some(role), Some(mut held)) = (role, held) else { return Ok(Vec::new()) };
     let is_missed = is_late && !role.window.is_zero() && !held.password.is_empty();
     let is_missed = is_missed && !role.is_rotation_due(held.rotated, outside.now);
@@ -355,11 +357,11 @@ async fn set_static_password(outside: &mut ExternalContext<'_>, name: &str, is_l
     }
     set_password(outside, &role.database, &connection, &role.username, &role.rotation, password).await?;
     Ok(match held.next {
-        None if gave_up => vec![build_write(role::password_key(name), &held)],
+        None if gave_up => vec![build_record_write(role::static_password_key(name), &held)],
         None => Vec::new(),
         Some(password) => {
             let changed = StaticPassword { password, rotated: outside.now, ..StaticPassword::default() };
-            vec![build_write(role::password_key(name), &changed)]
+            vec![build_record_write(role::static_password_key(name), &changed)]
         }
     })
 }
@@ -376,7 +378,7 @@ async fn set_password(
     let (name, told) = (statements::safe_username(kind, username, own)?, password_literal(kind, connection, password));
     let values = [("name", &*name), ("username", &*name), ("password", &*told)];
     let done = sessions::run_statements(outside, database, |kind| {
-        statements::fill_or_default(own, kind.set_password, &values)
+        statements::fill_statements_or_default(own, kind.set_password, &values)
     })
     .await;
     done.map_err(|failure| redact_error(failure, &told))
@@ -396,6 +398,6 @@ fn redact_error(failure: DatabaseError, password: &str) -> Error {
     })
 }
 
-fn build_write<T: Serialize>(key: String, record: &T) -> RecordWrite {
+fn build_record_write<T: Serialize>(key: String, record: &T) -> RecordWrite {
     RecordWrite { key, value: Some(json::encode(record)) }
 }

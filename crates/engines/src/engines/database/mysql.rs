@@ -35,7 +35,7 @@ fn quote(text: &str) -> String {
 }
 
 /// The same defaults under Vault's plugin names for servers with short user names.
-pub(super) const fn with_short_names(name: &'static str) -> DatabaseKind {
+pub(super) const fn kind_with_short_usernames(name: &'static str) -> DatabaseKind {
     let username = r#"{{printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16}}"#;
     DatabaseKind { name, username, username_max: 16, ..KIND }
 }

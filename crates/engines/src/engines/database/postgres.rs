@@ -82,7 +82,7 @@ impl Session {
         let mut last = DatabaseError::Unreachable("connection_url has no host".into());
         for (host, port) in &target.hosts {
             let opened =
-                tokio::time::timeout(share, Session::open_host(runtime, connection, &target, host, *port)).await;
+                tokio::time::timeout(share, Session::connect_to_host(runtime, connection, &target, host, *port)).await;
             let silent = |_| Err(DatabaseError::Unreachable(format!("no answer within {} seconds", share.as_secs())));
             match opened.unwrap_or_else(silent) {
                 Err(failure @ (DatabaseError::Unreachable(_) | DatabaseError::ReadOnly(_))) => last = failure,
@@ -92,7 +92,7 @@ impl Session {
         Err(last)
     }
 
-    async fn open_host(
+    async fn connect_to_host(
         runtime: &Runtime,
         connection: &Connection,
         target: &ConnectTarget,

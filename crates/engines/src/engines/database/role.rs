@@ -145,11 +145,11 @@ pub(super) fn role_key(name: &str) -> String {
     format!("{ROLES}{name}")
 }
 
-pub(super) fn static_key(name: &str) -> String {
+pub(super) fn static_role_key(name: &str) -> String {
     format!("{STATIC_ROLES}{name}")
 }
 
-pub(super) fn password_key(name: &str) -> String {
+pub(super) fn static_password_key(name: &str) -> String {
     format!("static-passwords/{name}")
 }
 
@@ -206,9 +206,9 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Response> {
     }
 }
 
-pub(super) async fn read_static(call: Call<'_>, name: &str) -> Result<Response> {
-    let role: StaticRole = json::get(call.txn, &static_key(name)).await?.ok_or(Error::Absent)?;
-    let held: Option<StaticPassword> = json::get(call.txn, &password_key(name)).await?;
+pub(super) async fn read_static_role(call: Call<'_>, name: &str) -> Result<Response> {
+    let role: StaticRole = json::get(call.txn, &static_role_key(name)).await?.ok_or(Error::Absent)?;
+    let held: Option<StaticPassword> = json::get(call.txn, &static_password_key(name)).await?;
     let held = held.filter(|held| !held.password.is_empty());
     let mut shown = json!({
         "db_name": role.database,
@@ -222,16 +222,16 @@ pub(super) async fn read_static(call: Call<'_>, name: &str) -> Result<Response> 
 }
 
 /// Deletes a static role. The user and its password in the database do not change.
-pub(super) async fn delete_static(call: Call<'_>, name: &str) -> Result<Response> {
-    call.txn.delete(&static_key(name));
-    call.txn.delete(&password_key(name));
+pub(super) async fn delete_static_role(call: Call<'_>, name: &str) -> Result<Response> {
+    call.txn.delete(&static_role_key(name));
+    call.txn.delete(&static_password_key(name));
     Ok(Response::empty())
 }
 
 /// Stores a static role. Changes the password of a new role at once, so that only this server knows it.
-pub(super) async fn write_static(mut call: Call<'_>, name: &str) -> Result<Effect> {
+pub(super) async fn write_static_role(mut call: Call<'_>, name: &str) -> Result<Effect> {
     let request = call.request;
-    let found: Option<StaticRole> = json::get(call.txn, &static_key(name)).await?;
+    let found: Option<StaticRole> = json::get(call.txn, &static_role_key(name)).await?;
     let is_new = found.is_none();
     let before = found.unwrap_or_default();
     let mut role = StaticRole {
@@ -250,7 +250,7 @@ pub(super) async fn write_static(mut call: Call<'_>, name: &str) -> Result<Effec
     let connection = config::load(call.txn, &role.database).await?.connection;
     connection.check_role_allowed(name)?;
     statements::safe_username(sessions::find_kind(&connection.kind)?, &role.username, &role.rotation)?;
-    json::put(call.txn, &static_key(name), &role);
+    json::put(call.txn, &static_role_key(name), &role);
     match is_new {
         false => Ok(empty_effect()),
         true => Ok(Effect::Act(creds::begin_rotation(&mut call, name, &role).await?)),

@@ -6,8 +6,8 @@ use crate::logical::route::{Field, FieldKind};
 
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the connection or role.");
 const PAGE: &[Field] = &[fields::AFTER, fields::LIMIT];
-const fn list_operations(about: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [list(about, serve).answers(&[fields::KEYS])]
+const fn operations_for_list(about: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
+    [list(about, serve).with_response_fields(&[fields::KEYS])]
 }
 const fn crud_operations(
     about: [&'static str; 3],
@@ -15,9 +15,13 @@ const fn crud_operations(
     write: Serve,
     remove: Serve,
 ) -> [OperationHandler<Serve>; 3] {
-    [read(about[0], show).answers(ANY), update(about[1], write).creates_unless(super::exists), delete(about[2], remove)]
+    [
+        read(about[0], show).with_response_fields(ANY),
+        update(about[1], write).with_exists_check(super::exists),
+        delete(about[2], remove),
+    ]
 }
-const fn rotate_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
+const fn operations_for_rotation(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [update("Changes the password of the user.", serve)]
 }
 const ANY: &[Field] = &[Field::new("*", FieldKind::Any, "The stored settings.")];
@@ -38,7 +42,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "config",
         about: "Connections to databases.",
         fields: PAGE,
-        verbs: &list_operations(
+        verbs: &operations_for_list(
             "Lists the names of the connections.",
             serve!(fields::serve_list, (config::CONFIGS), ("")),
         ),
@@ -133,13 +137,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "config/{name}/rotate-root",
         about: "Changes the password of a connection's user. Afterwards only this server knows the password.",
         fields: &[NAME],
-        verbs: &rotate_operations(serve!(creds::rotate_root, 0)),
+        verbs: &operations_for_rotation(serve!(creds::rotate_root, 0)),
     },
     Endpoint {
         path: "rotate-root/{name}",
         about: "Changes the password of a connection's user. Afterwards only this server knows the password.",
         fields: &[NAME],
-        verbs: &rotate_operations(serve!(creds::rotate_root, 0)),
+        verbs: &operations_for_rotation(serve!(creds::rotate_root, 0)),
     },
     Endpoint {
         path: "reset/{name}",
@@ -151,7 +155,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "roles",
         about: "Roles for new database users.",
         fields: PAGE,
-        verbs: &list_operations("Lists the names of the roles.", serve!(fields::serve_list, (role::ROLES), (""))),
+        verbs: &operations_for_list("Lists the names of the roles.", serve!(fields::serve_list, (role::ROLES), (""))),
     },
     Endpoint {
         path: "roles/{name}",
@@ -199,15 +203,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "creds/{name}",
         about: "Credentials of a new database user.",
         fields: &[NAME],
-        verbs: &[
-            read("Creates a database user with a lease.", serve!(creds::create_user, 0)).answers(&[USERNAME, PASSWORD])
-        ],
+        verbs: &[read("Creates a database user with a lease.", serve!(creds::create_user, 0))
+            .with_response_fields(&[USERNAME, PASSWORD])],
     },
     Endpoint {
         path: "static-roles",
         about: "Static roles: existing database users.",
         fields: PAGE,
-        verbs: &list_operations(
+        verbs: &operations_for_list(
             "Lists the names of the static roles.",
             serve!(fields::serve_list, (role::STATIC_ROLES), ("")),
         ),
@@ -249,33 +252,34 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 "Creates the static role, or changes the given fields.",
                 "Deletes the static role.",
             ],
-            serve!(role::read_static, 0),
-            serve!(role::write_static, 0),
-            serve!(role::delete_static, 0),
+            serve!(role::read_static_role, 0),
+            serve!(role::write_static_role, 0),
+            serve!(role::delete_static_role, 0),
         ),
     },
     Endpoint {
         path: "static-creds/{name}",
         about: "Credentials of a static role.",
         fields: &[NAME],
-        verbs: &[read("Returns the user name and the current password.", serve!(creds::read_static, 0)).answers(&[
-            USERNAME,
-            PASSWORD,
-            Field::new("last_vault_rotation", FieldKind::Moment, "Time of the last rotation."),
-            Field::new("rotation_period", FieldKind::Integer, "Seconds between two rotations."),
-            Field::new("rotation_schedule", FieldKind::Text, "Rotation schedule, if there is no period."),
-            Field::new(
-                "rotation_window",
-                FieldKind::Integer,
-                "Seconds after a scheduled time in which the rotation may start.",
-            ),
-            Field::new("ttl", FieldKind::Integer, "Seconds until the next rotation."),
-        ])],
+        verbs: &[read("Returns the user name and the current password.", serve!(creds::read_static_credentials, 0))
+            .with_response_fields(&[
+                USERNAME,
+                PASSWORD,
+                Field::new("last_vault_rotation", FieldKind::Moment, "Time of the last rotation."),
+                Field::new("rotation_period", FieldKind::Integer, "Seconds between two rotations."),
+                Field::new("rotation_schedule", FieldKind::Text, "Rotation schedule, if there is no period."),
+                Field::new(
+                    "rotation_window",
+                    FieldKind::Integer,
+                    "Seconds after a scheduled time in which the rotation may start.",
+                ),
+                Field::new("ttl", FieldKind::Integer, "Seconds until the next rotation."),
+            ])],
     },
     Endpoint {
         path: "rotate-role/{name}",
         about: "Changes the password of a static role now.",
         fields: &[NAME],
-        verbs: &rotate_operations(serve!(creds::rotate_static, 0)),
+        verbs: &operations_for_rotation(serve!(creds::rotate_static_role, 0)),
     },
 ];

@@ -48,9 +48,9 @@ pub(super) enum Protocol {
 static KINDS: &[DatabaseKind] = &[
     postgres::KIND,
     mysql::KIND,
-    mysql::with_short_names("mysql-aurora-database-plugin"),
-    mysql::with_short_names("mysql-rds-database-plugin"),
-    mysql::with_short_names("mysql-legacy-database-plugin"),
+    mysql::kind_with_short_usernames("mysql-aurora-database-plugin"),
+    mysql::kind_with_short_usernames("mysql-rds-database-plugin"),
+    mysql::kind_with_short_usernames("mysql-legacy-database-plugin"),
 ];
 
 /// Returns the kind of database with this plugin name.
@@ -114,7 +114,7 @@ struct SessionPool {
 
 impl SessionPool {
     fn new(connection: Connection) -> SessionPool {
-        let room = Semaphore::new(connection.sessions_max());
+        let room = Semaphore::new(connection.max_open_sessions());
         SessionPool { connection, idle: Mutex::default(), permits: room }
     }
 
@@ -130,7 +130,8 @@ impl SessionPool {
             let Some(IdleSession { mut session, opened }) = idle else {
                 return Ok((open_session(runtime, opening).await?, now));
             };
-            let is_old = self.connection.lifetime().is_some_and(|lifetime| now.saturating_sub(opened) >= lifetime);
+            let is_old =
+                self.connection.max_session_lifetime().is_some_and(|lifetime| now.saturating_sub(opened) >= lifetime);
             if is_old {
                 continue;
             }
@@ -168,7 +169,7 @@ impl SessionPool {
                 }
                 done => {
                     let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-                    if idle.len() < self.connection.idle_max() {
+                    if idle.len() < self.connection.max_idle_sessions() {
                         idle.push(IdleSession { session, opened });
                     }
                     return done;

@@ -107,7 +107,7 @@ pub(super) fn fill_placeholders(statements: &[String], values: &[(&str, &str)]) 
 }
 
 /// Does the same as [`fill_placeholders`], but uses the statement `usual` if the list is empty.
-pub(super) fn fill_or_default(statements: &[String], usual: &str, values: &[(&str, &str)]) -> String {
+pub(super) fn fill_statements_or_default(statements: &[String], usual: &str, values: &[(&str, &str)]) -> String {
     if statements.is_empty() {
         fill_placeholders(&[usual.to_string()], values)
     } else {

@@ -9,10 +9,10 @@ use x509_cert::Certificate;
 use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::pkix::NameConstraints;
 
-use super::certificate::{Urls, encoding_error, key_id, serial_text};
+use super::certificate::{Urls, encoding_error, format_serial_bytes, key_id};
 use super::key_pair::{PkiKeyPair, RsaSignatureForm};
 use crate::backend::{MountTxn, json};
-use crate::engines::transit::pem_text;
+use crate::engines::transit::encode_pem;
 use crate::limits;
 use crate::logical::{Error, Result};
 
@@ -129,7 +129,7 @@ impl Issuer {
 
     /// Returns the certificate in PEM, without the last line end.
     pub fn pem(&self) -> String {
-        pem_text("CERTIFICATE", &self.der()).trim_end().to_string()
+        encode_pem("CERTIFICATE", &self.der()).trim_end().to_string()
     }
 
     /// Returns the signature form for CRLs. Only RSA keys have a choice.
@@ -347,7 +347,7 @@ pub(super) fn subject_key_id(certificate: &x509_cert::TbsCertificate) -> Vec<u8>
 
 /// Returns the serial number of a certificate in the API's format.
 pub(super) fn format_serial(certificate: &Certificate) -> String {
-    serial_text(certificate.tbs_certificate.serial_number.as_bytes())
+    format_serial_bytes(certificate.tbs_certificate.serial_number.as_bytes())
 }
 
 fn check_name(what: &str, name: &str) -> Result<()> {

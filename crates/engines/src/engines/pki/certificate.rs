@@ -310,7 +310,7 @@ fn encode_unix_seconds(second: i64) -> Result<Time> {
 }
 
 /// Formats a serial number as the API does: `1a:2b:...`.
-pub(super) fn serial_text(serial: &[u8]) -> String {
+pub(super) fn format_serial_bytes(serial: &[u8]) -> String {
     // DER adds a zero in front if the first bit is set. It is not part of the number.
     let serial = if serial.len() > 1 && serial[0] == 0 { &serial[1..] } else { serial };
     serial.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")

@@ -4,21 +4,21 @@ use serde_json::{Map, Value, json};
 
 use super::authority::Authority;
 use super::issuers::update_urls;
-use super::role::merge;
+use super::role::merge_request_fields;
 use crate::backend::Call;
 use crate::limits;
 use crate::logical::{Error, Operation, Response, Result};
 
 /// Changes the default issuer to the given one, or else to the issuer named `next`.
-pub(super) async fn replace_root(call: Call<'_>) -> Result<Response> {
+pub(super) async fn replace_default_issuer(call: Call<'_>) -> Result<Response> {
     let reference = call.request.text("default")?.unwrap_or_else(|| "next".into());
     let mut authority = Authority::load(call.txn).await?;
     authority.default_issuer = authority.issuer(&reference)?.0.to_string();
     authority.store(call.txn);
-    Ok(Response::data(issuers_json(&authority)))
+    Ok(Response::data(issuer_settings_json(&authority)))
 }
 
-fn issuers_json(authority: &Authority) -> Value {
+fn issuer_settings_json(authority: &Authority) -> Value {
     json!({ "default": authority.default_issuer, "default_follows_latest_issuer": authority.follows_latest })
 }
 
@@ -56,8 +56,8 @@ pub(super) async fn serve(call: Call<'_>, what: &str) -> Result<Response> {
                 authority.cluster_aia_path = url("aia_path")?.unwrap_or(authority.cluster_aia_path);
             }
             _ => {
-                let mut fields = crl_json(&authority);
-                merge(&mut fields, request)?;
+                let mut fields = crl_settings_json(&authority);
+                merge_request_fields(&mut fields, request)?;
                 for field in ["expiry", "auto_rebuild_grace_period", "delta_rebuild_interval", "ocsp_expiry"] {
                     if fields[field].as_str().and_then(crate::duration::parse).is_none() {
                         return Err(Error::invalid(format!("given {field} could not be decoded")));
@@ -87,7 +87,7 @@ pub(super) async fn serve(call: Call<'_>, what: &str) -> Result<Response> {
         authority.store(call.txn);
     }
     let shown = match what {
-        "issuers" => issuers_json(&authority),
+        "issuers" => issuer_settings_json(&authority),
         "keys" => json!({ "default": authority.default_key }),
         "urls" => json!({
             "issuing_certificates": authority.urls.issuing,
@@ -97,12 +97,12 @@ pub(super) async fn serve(call: Call<'_>, what: &str) -> Result<Response> {
             "enable_templating": authority.url_templates,
         }),
         "cluster" => json!({ "path": authority.cluster_path, "aia_path": authority.cluster_aia_path }),
-        _ => Value::Object(crl_json(&authority)),
+        _ => Value::Object(crl_settings_json(&authority)),
     };
     Ok(Response { warnings, ..Response::data(shown) })
 }
 
-fn crl_json(authority: &Authority) -> Map<String, Value> {
+fn crl_settings_json(authority: &Authority) -> Map<String, Value> {
     let shown = serde_json::to_value(&authority.crl).unwrap_or_default();
     shown.as_object().cloned().unwrap_or_default()
 }

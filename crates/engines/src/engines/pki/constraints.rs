@@ -120,10 +120,10 @@ fn intersect_subtrees(one: Vec<GeneralSubtree>, other: Vec<GeneralSubtree>) -> R
     };
     let mut common = [alone(&other, &one), alone(&one, &other)].concat();
     for (one, other) in other.iter().flat_map(|other| one.iter().map(move |one| (one, other))) {
-        let narrower = if covers(&other.base, &one.base) {
+        let narrower = if includes_names(&other.base, &one.base) {
             Some(one)
         } else {
-            Some(other).filter(|_| covers(&one.base, &other.base))
+            Some(other).filter(|_| includes_names(&one.base, &other.base))
         };
         common.extend(narrower.filter(|name| !common.contains(name)).cloned());
     }
@@ -153,7 +153,7 @@ pub(super) fn remove_forbidden_names(
     for name in names {
         match &name {
             GeneralName::DnsName(text) | GeneralName::Rfc822Name(text)
-                if !above.iter().all(|limits| permits(limits, &name)) =>
+                if !above.iter().all(|limits| permits_name(limits, &name)) =>
             {
                 forbidden.push(text.to_string());
             }
@@ -176,17 +176,17 @@ pub(super) fn remove_forbidden_names(
 }
 
 /// Returns whether a CA with these constraints may issue certificates for a host name or an email address.
-fn permits(limits: &NameConstraints, name: &GeneralName) -> bool {
+fn permits_name(limits: &NameConstraints, name: &GeneralName) -> bool {
     // `None` if there are no constraints for this kind of names.
     let is_among = |subtrees: &Option<Vec<GeneralSubtree>>| {
         let alike = subtrees.iter().flatten().filter(|subtree| discriminant(&subtree.base) == discriminant(name));
-        alike.map(|subtree| covers(&subtree.base, name)).reduce(|one, other| one || other)
+        alike.map(|subtree| includes_names(&subtree.base, name)).reduce(|one, other| one || other)
     };
     is_among(&limits.permitted_subtrees) != Some(false) && is_among(&limits.excluded_subtrees) != Some(true)
 }
 
 /// Returns whether the names of `outer` include those of `inner`.
-fn covers(outer: &GeneralName, inner: &GeneralName) -> bool {
+fn includes_names(outer: &GeneralName, inner: &GeneralName) -> bool {
     let lower = |text: &x509_cert::der::asn1::Ia5String| text.to_string().to_ascii_lowercase();
     match (outer, inner) {
         (GeneralName::DnsName(outer), GeneralName::DnsName(inner)) => {
@@ -222,7 +222,7 @@ mod tests {
     use crate::backend::testing::request;
     use crate::logical::Operation::Update;
 
-    fn permitted(kind: &str, names: &[&str]) -> Constraints {
+    fn constraints_permitting(kind: &str, names: &[&str]) -> Constraints {
         let body = json!({ format!("permitted_{kind}"): names });
         Constraints::from_request(&request(Update, "", body)).expect("names")
     }
@@ -245,46 +245,52 @@ mod tests {
             ("ip_ranges", &["2001:db8::/33"], &["2001:db8::/32"], &["2001:db8::/33"]),
         ];
         for (kind, asked, own, common) in all {
-            let asked = permitted(kind, asked).permitted;
+            let asked = constraints_permitting(kind, asked).permitted;
             let asked = NameConstraints { permitted_subtrees: Some(asked), excluded_subtrees: None };
-            let found = permitted(kind, own).merge_csr_constraints(asked).ok().map(|found| found.permitted);
-            assert_eq!(found, Some(permitted(kind, common).permitted).filter(|_| !common.is_empty()), "{kind} {own:?}");
+            let found =
+                constraints_permitting(kind, own).merge_csr_constraints(asked).ok().map(|found| found.permitted);
+            assert_eq!(
+                found,
+                Some(constraints_permitting(kind, common).permitted).filter(|_| !common.is_empty()),
+                "{kind} {own:?}"
+            );
         }
     }
 
     #[test]
     fn kinds_that_only_one_side_restricts_stay_restricted() {
         let asked = NameConstraints {
-            permitted_subtrees: Some(permitted("ip_ranges", &["10.0.0.0/8"]).permitted),
-            excluded_subtrees: Some(permitted("dns_domains", &["bad.org"]).permitted),
+            permitted_subtrees: Some(constraints_permitting("ip_ranges", &["10.0.0.0/8"]).permitted),
+            excluded_subtrees: Some(constraints_permitting("dns_domains", &["bad.org"]).permitted),
         };
-        let found = permitted("dns_domains", &["a.org"]).merge_csr_constraints(asked).expect("constraints");
+        let found =
+            constraints_permitting("dns_domains", &["a.org"]).merge_csr_constraints(asked).expect("constraints");
         assert_eq!((found.permitted.len(), found.excluded.len()), (2, 1));
     }
 
     #[test]
     fn a_name_needs_the_permission_of_all_constraints_for_its_kind() {
         let limits = NameConstraints {
-            permitted_subtrees: Some(permitted("dns_domains", &["a.org", ".b.org"]).permitted),
-            excluded_subtrees: Some(permitted("dns_domains", &["x.a.org"]).permitted),
+            permitted_subtrees: Some(constraints_permitting("dns_domains", &["a.org", ".b.org"]).permitted),
+            excluded_subtrees: Some(constraints_permitting("dns_domains", &["x.a.org"]).permitted),
         };
         for (name, is_permitted) in
             [("a.org", true), ("c.A.org", true), ("x.a.org", false), ("b.org", false), ("c.b.org", true), ("a", false)]
         {
-            assert_eq!(permits(&limits, &parse_domain(name).expect("a name")), is_permitted, "{name}");
+            assert_eq!(permits_name(&limits, &parse_domain(name).expect("a name")), is_permitted, "{name}");
         }
-        assert!(permits(&limits, &parse_mailbox("ann@c.org").expect("a mailbox")));
+        assert!(permits_name(&limits, &parse_mailbox("ann@c.org").expect("a mailbox")));
         let limits = NameConstraints {
-            permitted_subtrees: Some(permitted("email_addresses", &["a.org"]).permitted),
+            permitted_subtrees: Some(constraints_permitting("email_addresses", &["a.org"]).permitted),
             excluded_subtrees: None,
         };
-        assert!(permits(&limits, &parse_mailbox("ann@a.org").expect("a mailbox")));
-        assert!(!permits(&limits, &parse_mailbox("ann@c.org").expect("a mailbox")));
+        assert!(permits_name(&limits, &parse_mailbox("ann@a.org").expect("a mailbox")));
+        assert!(!permits_name(&limits, &parse_mailbox("ann@c.org").expect("a mailbox")));
     }
 
     #[test]
     fn domains_that_release_d7c4f37_accepts_are_accepted() {
-        let names = permitted("dns_domains", &["*.example.com", "a b", "_x"]).permitted;
+        let names = constraints_permitting("dns_domains", &["*.example.com", "a b", "_x"]).permitted;
         let texts = names.iter().map(|name| match &name.base {
             GeneralName::DnsName(name) => name.to_string(),
             other => panic!("{other:?}"),

@@ -101,7 +101,7 @@ impl CrlKind {
 ///
 /// # Errors
 /// 400 if the CRL has the maximum number of entries.
-pub(super) async fn check_space(txn: &mut dyn MountTxn, authority: &Authority, issuer: &str) -> Result<()> {
+pub(super) async fn check_entry_limit(txn: &mut dyn MountTxn, authority: &Authority, issuer: &str) -> Result<()> {
     let path = format!("{LISTS}{issuer}");
     let mut lists: IssuerCrls = json::get(txn, &path).await?.unwrap_or_default();
     let most = limits::PKI_REVOKED as u64;
@@ -268,7 +268,7 @@ async fn build(
     }
     let next = now.plus(crate::duration::parse(&settings.expiry).unwrap_or(Duration::from_secs(72 * 3600)));
     let mut signed = Ok(Vec::new());
-    call.offload.in_place(revoked.len() > 1000, || {
+    call.offload.run_on_this_thread(revoked.len() > 1000, || {
         signed = sign(authority, id, issuer, CrlContent { number, base, revoked, now, next, more: Vec::new() });
     });
     let der = signed?;

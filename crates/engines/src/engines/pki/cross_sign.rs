@@ -21,7 +21,7 @@ use super::crl;
 use super::issuers::find_signing_issuer;
 use super::key_pair::{self, RsaSignatureForm, pem_body};
 use crate::backend::{Call, der};
-use crate::engines::transit::pem_text;
+use crate::engines::transit::encode_pem;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::{Pool, UnixTime};
 
@@ -69,7 +69,7 @@ pub(super) async fn sign_self_issued(call: Call<'_>, reference: &str) -> Result<
     };
     let signed = if key.pair.kind.is_rsa() { call.offload.run(Pool::Compute, sign).await } else { sign() }?;
     Ok(Response::data(json!({
-        "certificate": pem_text("CERTIFICATE", &signed).trim_end(),
+        "certificate": encode_pem("CERTIFICATE", &signed).trim_end(),
         "issuing_ca": issuer.pem(),
     })))
 }
@@ -163,7 +163,7 @@ fn sign_crl(
     }
     let (id, issuer) = authority.issuer(reference)?;
     let content = crl::CrlContent { number, base, revoked, now: call.now, next: call.now.plus(life), more };
-    let text = pem_text("X509 CRL", &crl::sign(authority, id, issuer, content)?);
+    let text = encode_pem("X509 CRL", &crl::sign(authority, id, issuer, content)?);
     Ok(Response::data(json!({ "crl": if form == "der" { pem_body(&text) } else { text } })))
 }
 

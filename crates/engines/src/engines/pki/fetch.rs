@@ -7,7 +7,7 @@ use super::crl::{self, CrlKind};
 use super::issuers::authority_key_id;
 use super::store;
 use crate::backend::Call;
-use crate::engines::transit::pem_text;
+use crate::engines::transit::encode_pem;
 use crate::logical::{Error, RawBody, Response, Result};
 
 const DER: &str = "application/pkix-cert";
@@ -26,7 +26,7 @@ fn issuer_file_response(issuer: &Issuer, in_pem: bool) -> Response {
 }
 
 /// Returns the default issuer's certificate as a file; empty if there is none.
-pub(super) async fn default_issuer_file(call: Call<'_>, in_pem: bool) -> Result<Response> {
+pub(super) async fn read_default_issuer_file(call: Call<'_>, in_pem: bool) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
     match authority.default_issuer.is_empty() {
         true => Ok(file_response(if in_pem { PEM } else { DER }, Vec::new(), 204)),
@@ -35,21 +35,21 @@ pub(super) async fn default_issuer_file(call: Call<'_>, in_pem: bool) -> Result<
 }
 
 /// Returns the default issuer's certificate and its chain; empty if there is none.
-pub(super) async fn chain_file(call: Call<'_>) -> Result<Response> {
+pub(super) async fn read_chain_file(call: Call<'_>) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
     match authority.default_issuer.is_empty() {
         true => Ok(file_response(PEM, Vec::new(), 204)),
-        false => Ok(file_response(PEM, default_chain(&authority)?.into_bytes(), 200)),
+        false => Ok(file_response(PEM, default_chain_pem(&authority)?.into_bytes(), 200)),
     }
 }
 
-fn default_chain(authority: &Authority) -> Result<String> {
+fn default_chain_pem(authority: &Authority) -> Result<String> {
     let (id, _) = authority.issuer("default")?;
     let chain = authority.chain(id)?;
     Ok(chain.iter().map(|issuer| issuer.pem()).collect::<Vec<_>>().join("\n"))
 }
 
-pub(super) async fn issuer_file(call: Call<'_>, reference: &str, in_pem: bool) -> Result<Response> {
+pub(super) async fn read_issuer_file(call: Call<'_>, reference: &str, in_pem: bool) -> Result<Response> {
     Ok(issuer_file_response(Authority::load(call.txn).await?.issuer(reference)?.1, in_pem))
 }
 
@@ -78,25 +78,25 @@ pub(super) async fn rotate_crls(mut call: Call<'_>, which: CrlKind) -> Result<Re
 
 pub(super) async fn read_crl(mut call: Call<'_>, issuer: &str, which: CrlKind) -> Result<Response> {
     let der = crl::load_or_rebuild(&mut call, issuer, which, false).await?;
-    Ok(Response::data(json!({ "crl": pem_text("X509 CRL", &der) })))
+    Ok(Response::data(json!({ "crl": encode_pem("X509 CRL", &der) })))
 }
 
 pub(super) async fn read_crl_file(mut call: Call<'_>, issuer: &str, which: CrlKind, in_pem: bool) -> Result<Response> {
     let der = crl::load_or_rebuild(&mut call, issuer, which, false).await?;
     Ok(match in_pem {
-        true => file_response("application/x-pem-file", pem_text("X509 CRL", &der).trim_end().into(), 200),
+        true => file_response("application/x-pem-file", encode_pem("X509 CRL", &der).trim_end().into(), 200),
         false => file_response("application/pkix-crl", der, 200),
     })
 }
 
 /// Returns a certificate by its serial number, or the default issuer's, as a file.
-pub(super) async fn certificate_file(call: Call<'_>, serial: &str, in_pem: bool) -> Result<Response> {
+pub(super) async fn read_certificate_file(call: Call<'_>, serial: &str, in_pem: bool) -> Result<Response> {
     let der = match serial {
         "ca" => Authority::load(call.txn).await?.issuer("default")?.1.der(),
         serial => store::get(call.txn, &store::normalize_serial(serial)).await?.ok_or(Error::Absent)?.der(),
     };
     Ok(match in_pem {
-        true => file_response(PEM, pem_text("CERTIFICATE", &der).trim_end().into(), 200),
+        true => file_response(PEM, encode_pem("CERTIFICATE", &der).trim_end().into(), 200),
         false => file_response(DER, der, 200),
     })
 }
@@ -111,11 +111,11 @@ pub(super) async fn read_certificate(mut call: Call<'_>, serial: &str) -> Result
             key_id = authority_key_id(&issuer.der());
             issuer.pem()
         }
-        "ca_chain" => default_chain(&Authority::load(call.txn).await?)?,
+        "ca_chain" => default_chain_pem(&Authority::load(call.txn).await?)?,
         "crl" | "delta-crl" => {
             let which = if serial == "crl" { CrlKind::Complete } else { CrlKind::Delta };
             let der = crl::load_or_rebuild(&mut call, "default", which, false).await?;
-            pem_text("X509 CRL", &der).trim_end().to_string()
+            encode_pem("X509 CRL", &der).trim_end().to_string()
         }
         serial => return store::read(call, serial).await,
     };

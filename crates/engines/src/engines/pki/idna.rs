@@ -38,7 +38,7 @@ fn encode_punycode(label: &str) -> String {
                 delta += 1;
             }
             if *found == letter {
-                push_number(&mut text, delta, bias);
+                push_punycode_number(&mut text, delta, bias);
                 bias = adapt_bias(delta, written + 1, written == plain);
                 (delta, written) = (0, written + 1);
             }
@@ -50,7 +50,7 @@ fn encode_punycode(label: &str) -> String {
 }
 
 /// Writes a number with digits of variable weight.
-fn push_number(text: &mut String, mut number: u32, bias: u32) {
+fn push_punycode_number(text: &mut String, mut number: u32, bias: u32) {
     let digit = |value: u32| char::from_digit(if value < 26 { value + 10 } else { value - 26 }, BASE).unwrap_or('0');
     for step in (BASE..).step_by(BASE as usize) {
         let threshold = step.saturating_sub(bias).clamp(1, DIGIT_MAX);

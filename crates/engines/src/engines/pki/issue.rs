@@ -22,7 +22,7 @@ use super::issuers::{
     sign_certificate,
 };
 use super::key_pair::{self, PkiKeyPair, RsaSignatureForm};
-use super::role::{Role, merge};
+use super::role::{Role, merge_request_fields};
 use super::subject::{self, ValidityBounds, requested_validity};
 use super::{names, parse_csr_field, policy, store};
 use crate::backend::{Call, NewLease, json};
@@ -114,7 +114,7 @@ fn unrestricted_role(request: &Request, role: Role) -> Result<Role> {
     ] {
         fields.insert(name.into(), value);
     }
-    merge(&mut fields, request)?;
+    merge_request_fields(&mut fields, request)?;
     let read: Role = serde_json::from_value(fields.into()).map_err(|error| Error::invalid(error.to_string()))?;
     Ok(Role {
         allow_any_name: true,
@@ -236,7 +236,7 @@ async fn build_certificate(mut call: Call<'_>, wanted: IssueParams<'_>) -> Resul
         // A CSR may have a serial number that the role does not allow. The certificate then has none.
         None => csr
             .filter(|_| role.serial_number_source != "json")
-            .and_then(|csr| subject_part(csr, SERIAL))
+            .and_then(|csr| subject_attribute(csr, SERIAL))
             .filter(allows_serial),
     };
     let user_ids = request.list("user_ids")?.unwrap_or_default();
@@ -353,10 +353,10 @@ pub(super) fn key_type_and_bits(public: &SubjectPublicKeyInfoOwned) -> (&'static
 
 /// Returns the common name of a CSR.
 pub(super) fn common_name(csr: &CertReq) -> Option<String> {
-    subject_part(csr, COMMON_NAME)
+    subject_attribute(csr, COMMON_NAME)
 }
 
-fn subject_part(csr: &CertReq, oid: ObjectIdentifier) -> Option<String> {
+fn subject_attribute(csr: &CertReq, oid: ObjectIdentifier) -> Option<String> {
     let mut parts = csr.info.subject.0.iter().flat_map(|part| part.0.iter());
     let name = parts.rfind(|part| part.oid == oid)?;
     String::from_utf8(name.value.value().to_vec()).ok().filter(|name| !name.is_empty())

@@ -12,7 +12,7 @@ use x509_cert::request::{CertReq, CertReqInfo, ExtensionReq};
 use super::authority::{Authority, Issuer, Key, USAGES, format_serial, subject_key_id};
 use super::certificate::{
     CaConstraint as Kind, CertificateContent, Signer, Urls, ValidityPeriod, encode_alt_names, encode_extension,
-    encoding_error, format_unix_seconds, issue, key_id, serial_text,
+    encoding_error, format_serial_bytes, format_unix_seconds, issue, key_id,
 };
 use super::constraints::{Constraints, remove_forbidden_names};
 use super::key_pair::{self, PkiKeyPair, RsaSignatureForm, kind_name, pem_body};
@@ -20,7 +20,7 @@ use super::role::Role;
 use super::subject::{self, ValidityBounds, requested_validity};
 use super::{crl, csr_extensions, names, parse_csr_field, store};
 use crate::backend::Call;
-use crate::engines::transit::pem_text;
+use crate::engines::transit::encode_pem;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::{Pool, UnixTime};
 
@@ -66,7 +66,7 @@ pub(super) async fn generate_intermediate(mut call: Call<'_>, exported: &str) ->
     let mut authority = Authority::load(call.txn).await?;
     let (id, pair) = find_or_generate_key(&mut call, &mut authority, exported).await?;
     let mut asked = Vec::new();
-    let names = encode_alt_names(&subject::parse_alt_names(request, common_name(request)?)?)?;
+    let names = encode_alt_names(&subject::parse_alt_names(request, common_name_for_alt_names(request)?)?)?;
     if !names.is_empty() {
         asked.push(encode_extension(&SubjectAltName(names), false)?);
     }
@@ -90,7 +90,7 @@ pub(super) async fn generate_intermediate(mut call: Call<'_>, exported: &str) ->
     let form = parse_signature_form(request)?;
     let text = info.to_der().map_err(encoding_error)?;
     let csr = CertReq { info, algorithm: pair.algorithm(form)?, signature: pair.sign(&text, form)? };
-    let csr = pem_text("CERTIFICATE REQUEST", &csr.to_der().map_err(encoding_error)?);
+    let csr = encode_pem("CERTIFICATE REQUEST", &csr.to_der().map_err(encoding_error)?);
     let csr = if parse_format(request)? == "der" { pem_body(&csr) } else { csr.trim_end().to_string() };
     let mut answer = Map::from_iter([("csr".to_string(), json!(csr))]);
     add_key_fields(&mut answer, request, &authority, &id, exported == "exported")?;
@@ -135,9 +135,9 @@ pub(super) async fn import(call: Call<'_>, text: &str, with_keys: bool) -> Resul
     }
     authority.store(call.txn);
     Ok(Response::data(json!({
-        "imported_issuers": list_or_null(&issuers),
-        "imported_keys": list_or_null(&keys),
-        "existing_issuers": list_or_null(&known),
+        "imported_issuers": json_array_or_null(&issuers),
+        "imported_keys": json_array_or_null(&keys),
+        "existing_issuers": json_array_or_null(&known),
         "existing_keys": null,
         "mapping": mapping,
     })))
@@ -236,13 +236,13 @@ fn issuer_response(authority: &Authority, reference: &str) -> Result<Response> {
         "issuer_name": issuer.name,
         "key_id": issuer.key,
         "certificate": format!("{}\n", issuer.pem()),
-        "manual_chain": list_or_null(&issuer.manual_chain),
+        "manual_chain": json_array_or_null(&issuer.manual_chain),
         "ca_chain": chain,
         "leaf_not_after_behavior": issuer.leaf_not_after,
         "usage": usage.join(","),
         "revocation_signature_algorithm": match authority.keys.get(&issuer.key) {
             Some(_) if !issuer.list_algorithm.is_empty() => issuer.list_algorithm.as_str(),
-            Some(key) => signature_name(&key.pair),
+            Some(key) => signature_algorithm_name(&key.pair),
             None => "",
         },
         "revoked": issuer.revoked.is_some(),
@@ -320,7 +320,7 @@ fn parse_crl_algorithm(request: &Request, authority: &Authority, own: &str) -> R
     let key = authority.issuers.get(own).and_then(|issuer| authority.keys.get(&issuer.key));
     let key =
         key.ok_or_else(|| Error::field(FIELD, "the issuer cannot sign CRLs: its private key is not stored here"))?;
-    let usual = [signature_name(&key.pair)];
+    let usual = [signature_algorithm_name(&key.pair)];
     let possible = if key.pair.kind.is_rsa() { &RSA[..] } else { &usual[..] };
     let found = possible.iter().find(|name| name.eq_ignore_ascii_case(&given));
     let wrong = || Error::field(FIELD, &format!("expected an algorithm of the issuer's key: {}", possible.join(", ")));
@@ -438,7 +438,7 @@ pub(super) async fn read_key(call: Call<'_>, reference: &str) -> Result<Response
         "key_id": id,
         "key_name": key.name,
         "key_type": kind_name(key.pair.kind),
-        "subject_key_id": serial_text(&key_id(&key.pair.public_key_info()?)),
+        "subject_key_id": format_serial_bytes(&key_id(&key.pair.public_key_info()?)),
     })))
 }
 
@@ -547,7 +547,7 @@ pub(super) fn certificate_to_json(
 ) -> Result<Map<String, Value>> {
     let der = certificate.to_der().map_err(encoding_error)?;
     let write = |der: &[u8], is_der: bool| {
-        let text = pem_text("CERTIFICATE", der);
+        let text = encode_pem("CERTIFICATE", der);
         if is_der { pem_body(&text) } else { text.trim_end().to_string() }
     };
     let is_der = parse_format(request)? == "der";
@@ -569,7 +569,7 @@ pub(super) fn authority_key_id(certificate: &[u8]) -> String {
     let certificate = Certificate::from_der(certificate).ok();
     let found = certificate.and_then(|it| it.tbs_certificate.get::<AuthorityKeyIdentifier>().ok().flatten());
     let id = found.and_then(|(_, found)| found.key_identifier);
-    id.map(|id| serial_text(id.as_bytes())).unwrap_or_default()
+    id.map(|id| format_serial_bytes(id.as_bytes())).unwrap_or_default()
 }
 
 pub(super) fn parse_format(request: &Request) -> Result<String> {
@@ -669,7 +669,7 @@ fn build_ca_content(
     let usages = subject::parse_key_usages(&request.list("key_usage")?.unwrap_or_default());
     Ok(CertificateContent {
         subject: subject::ca_subject(request)?.to_name()?,
-        names: subject::parse_alt_names(request, common_name(request)?)?,
+        names: subject::parse_alt_names(request, common_name_for_alt_names(request)?)?,
         public,
         life,
         usages: KeyUsages::KeyCertSign | KeyUsages::CRLSign | usages & KeyUsages::DigitalSignature,
@@ -684,7 +684,7 @@ fn build_ca_content(
 }
 
 /// Returns the common name if it also becomes an alternative name.
-fn common_name(request: &Request) -> Result<Option<String>> {
+fn common_name_for_alt_names(request: &Request) -> Result<Option<String>> {
     let is_excluded = request.flag("exclude_cn_from_sans")?.unwrap_or(false);
     let name = request.text("common_name")?.filter(|_| !is_excluded).unwrap_or_default();
     Ok(names::common_name_as_alt_name(&Role::default(), &name))
@@ -735,12 +735,12 @@ pub(super) fn update_urls(request: &Request, own: Urls, are_templates: bool) -> 
     Ok(urls)
 }
 
-fn list_or_null(list: &[String]) -> Value {
+fn json_array_or_null(list: &[String]) -> Value {
     if list.is_empty() { Value::Null } else { json!(list) }
 }
 
 /// Returns Go's name of a key's signature algorithm.
-fn signature_name(pair: &PkiKeyPair) -> &'static str {
+fn signature_algorithm_name(pair: &PkiKeyPair) -> &'static str {
     match pair.kind {
         kind if kind.is_rsa() => "SHA256WithRSA",
         crate::engines::transit::KeyKind::Ed25519 => "Ed25519",

@@ -14,7 +14,7 @@ pub(super) use crate::backend::signature::is_signed;
 use crate::backend::signature::{
     ECDSA_SHA256, ECDSA_SHA384, ECDSA_SHA512, ED25519, RSA_PSS, RSA_SHA256, RSA_SHA384, RSA_SHA512,
 };
-use crate::engines::transit::{KeyKind, KeyVersion, pem_text, read_pem};
+use crate::engines::transit::{KeyKind, KeyVersion, encode_pem, read_pem};
 use crate::logical::{Error, Result};
 use crate::runtime::{Entropy, UnixTime};
 
@@ -101,7 +101,7 @@ impl PkiKeyPair {
     /// Returns the private key in PEM, or in base64 of DER; in PKCS #8 or in the older format of its type.
     pub fn export_private_key(&self, pkcs8: bool, der: bool) -> Result<String> {
         let text = match pkcs8 || self.kind == KeyKind::Ed25519 {
-            true => pem_text("PRIVATE KEY", self.version.to_import_format(self.kind).danger_expose()),
+            true => encode_pem("PRIVATE KEY", self.version.to_import_format(self.kind).danger_expose()),
             false => self.version.export_private_key(self.kind)?,
         };
         Ok(if der { pem_body(&text) } else { text.trim_end().to_string() })

@@ -50,7 +50,7 @@ impl Backend for Pki {
     }
 
     fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(store::revoke_leased(secret, call))
+        Box::pin(store::revoke_leased_certificate(secret, call))
     }
 
     fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
@@ -68,7 +68,7 @@ async fn import(call: Call<'_>, field: &'static str, with_keys: bool) -> Result<
 async fn serve_settings(call: Call<'_>, what: &str) -> Result<Response> {
     match what {
         "acme" => acme::config(call).await,
-        "auto-tidy" => tidy::configure(call).await,
+        "auto-tidy" => tidy::serve_auto_tidy_config(call).await,
         "issuers" | "keys" | "urls" | "crl" | "cluster" => config::serve(call, what).await,
         _ => Err(Error::Unsupported),
     }

@@ -40,18 +40,18 @@ fn allows_common_name(role: &Role, name: &str) -> bool {
     let has = |way: &str| role.cn_validations.iter().any(|given| given.eq_ignore_ascii_case(way));
     // A role that names neither kind allows both.
     let (own, other) = if name.contains('@') { ("email", "hostname") } else { ("hostname", "email") };
-    has("disabled") || (has(own) || !has(other)) && allows(role, name)
+    has("disabled") || (has(own) || !has(other)) && allows_host_or_email(role, name)
 }
 
 /// # Errors
 /// 400 if the role does not allow this host name.
-pub(super) fn allows_name(role: &Role, name: &str) -> Result<()> {
+pub(super) fn check_host_name(role: &Role, name: &str) -> Result<()> {
     check_alt_name(role, &GeneralName::DNSName(name))
 }
 
 /// # Errors
 /// 400 if the role does not allow this address.
-pub(super) fn allows_address(role: &Role, address: IpAddr) -> Result<()> {
+pub(super) fn check_ip_address(role: &Role, address: IpAddr) -> Result<()> {
     match address {
         IpAddr::V4(address) => check_alt_name(role, &GeneralName::IPAddress(&address.octets())),
         IpAddr::V6(address) => check_alt_name(role, &GeneralName::IPAddress(&address.octets())),
@@ -62,10 +62,12 @@ fn check_alt_name(role: &Role, name: &GeneralName<'_>) -> Result<()> {
     let refuse = |text: String| Err(Error::invalid(text));
     match name {
         // With `@`, only the end of the name would be compared with the role's domains.
-        GeneralName::DNSName(name) if !allows(role, name) || name.contains('@') && !role.allow_any_name => {
+        GeneralName::DNSName(name)
+            if !allows_host_or_email(role, name) || name.contains('@') && !role.allow_any_name =>
+        {
             refuse(format!("subject alternate name {name} not allowed by this role"))
         }
-        GeneralName::RFC822Name(name) if !allows(role, name) => {
+        GeneralName::RFC822Name(name) if !allows_host_or_email(role, name) => {
             refuse(format!("email address {name} not allowed by this role"))
         }
         GeneralName::URI(name) if !role.allowed_uri_sans.iter().any(|pattern| matches_glob(pattern, name)) => {
@@ -109,7 +111,7 @@ fn check_alt_name(role: &Role, name: &GeneralName<'_>) -> Result<()> {
 }
 
 /// Returns whether a role allows a host name or email address.
-fn allows(role: &Role, name: &str) -> bool {
+fn allows_host_or_email(role: &Role, name: &str) -> bool {
     let name = to_ascii(name).to_ascii_lowercase();
     let (is_mail, host) = match name.split_once('@') {
         Some((user, host)) if !user.is_empty() => (true, host),
@@ -157,7 +159,7 @@ pub(super) fn common_name_as_alt_name(role: &Role, common_name: &str) -> Option<
     let host = name.strip_prefix("*.").unwrap_or(&name);
     // `_` is not allowed in host names, but certificates for such hosts need the name. A role that allows the common name
     // only as such still issues the certificate.
-    let is_name = name.contains('@') || is_host(host) && (!host.contains('_') || allows(role, &name));
+    let is_name = name.contains('@') || is_host(host) && (!host.contains('_') || allows_host_or_email(role, &name));
     is_name.then_some(name)
 }
 
@@ -229,17 +231,23 @@ mod tests {
             ("u@example.com", false),
             ("", false),
         ] {
-            assert_eq!(allows(&role, name), allowed, "{name}");
+            assert_eq!(allows_host_or_email(&role, name), allowed, "{name}");
         }
         let bare = Role { allow_bare_domains: true, allow_subdomains: false, ..role.clone() };
-        assert!(allows(&bare, "example.com") && allows(&bare, "u@example.com") && !allows(&bare, "a.example.com"));
+        assert!(
+            allows_host_or_email(&bare, "example.com")
+                && allows_host_or_email(&bare, "u@example.com")
+                && !allows_host_or_email(&bare, "a.example.com")
+        );
         let other = Role { allowed_domains: vec!["Bücher.example".into()], ..bare.clone() };
-        assert!(allows(&other, "xn--bcher-kva.example") && allows(&other, "bücher.example"));
+        assert!(
+            allows_host_or_email(&other, "xn--bcher-kva.example") && allows_host_or_email(&other, "bücher.example")
+        );
         let strict = Role { allow_wildcard_certificates: false, allow_localhost: false, ..role };
-        assert!(!allows(&strict, "*.example.com") && !allows(&strict, "localhost"));
+        assert!(!allows_host_or_email(&strict, "*.example.com") && !allows_host_or_email(&strict, "localhost"));
         let globs =
             Role { allowed_domains: vec!["ftp*.example.com".into()], allow_glob_domains: true, ..Role::default() };
-        assert!(allows(&globs, "ftp12.example.com") && !allows(&globs, "www.example.com"));
+        assert!(allows_host_or_email(&globs, "ftp12.example.com") && !allows_host_or_email(&globs, "www.example.com"));
     }
 
     #[test]
@@ -253,20 +261,20 @@ mod tests {
             ("ann@mail.example.com", true),
             ("ann@a.all.example.com", true),
         ] {
-            assert_eq!(allows(&role, name), allowed, "{name}");
+            assert_eq!(allows_host_or_email(&role, name), allowed, "{name}");
         }
     }
 
     #[test]
     fn a_name_cannot_hide_another_one() {
         let role = Role { allowed_domains: vec!["example.com".into()], allow_subdomains: true, ..Role::default() };
-        assert!(allows_name(&role, "a.example.com").is_ok());
+        assert!(check_host_name(&role, "a.example.com").is_ok());
         for name in ["bank.test\0@a.example.com", "bank.test@a.example.com"] {
-            assert!(allows_name(&role, name).is_err(), "{name}");
+            assert!(check_host_name(&role, name).is_err(), "{name}");
         }
         let lax = Role { enforce_hostnames: false, ..role };
         for name in ["bank.test\0.example.com", "bank.test\0@a.example.com", "ann@bank.test@a.example.com"] {
-            assert!(!allows(&lax, name), "{name}");
+            assert!(!allows_host_or_email(&lax, name), "{name}");
         }
     }
 }

@@ -12,7 +12,7 @@ use x509_ocsp::{
 };
 
 use super::authority::Authority;
-use super::certificate::{encode_extension, encode_octets, encoding_error, key_id, serial_text};
+use super::certificate::{encode_extension, encode_octets, encoding_error, format_serial_bytes, key_id};
 use super::key_pair::RsaSignatureForm;
 use super::{crl, store};
 use crate::backend::{Call, der};
@@ -48,7 +48,8 @@ async fn build_response(call: &mut Call<'_>, request: OcspRequest) -> Result<Ocs
     // Without a lifetime, newer information is always available (RFC 6960, section 2.4).
     let next = (!life.is_zero()).then(|| encode_time(call.now.plus(life))).transpose()?;
     let now = encode_time(call.now)?;
-    let issuers = authority.issuers.iter().map(|(id, issuer)| Ok((id, issuer, name_and_key(&issuer.certificate()?)?)));
+    let issuers =
+        authority.issuers.iter().map(|(id, issuer)| Ok((id, issuer, issuer_name_and_key(&issuer.certificate()?)?)));
     let issuers = issuers.collect::<Result<Vec<_>>>()?;
     let (mut responses, mut signer) = (Vec::new(), None);
     for asked in &request.tbs_request.request_list {
@@ -65,7 +66,7 @@ async fn build_response(call: &mut Call<'_>, request: OcspRequest) -> Result<Ocs
             return Ok(OcspResponse::unauthorized());
         };
         signer = Some(id);
-        let serial = serial_text(asked.req_cert.serial_number.as_bytes());
+        let serial = format_serial_bytes(asked.req_cert.serial_number.as_bytes());
         let stored = store::get(call.txn, &serial).await?;
         let own = stored.as_ref().map(|stored| stored.find_issuer_id(&authority)).transpose()?;
         let is_other = own.is_some_and(|own| !same.iter().any(|id| *id == own));
@@ -110,7 +111,7 @@ async fn build_response(call: &mut Call<'_>, request: OcspRequest) -> Result<Ocs
 }
 
 /// Returns the parts of an issuer by whose hashes a request names it.
-fn name_and_key(issuer: &x509_cert::Certificate) -> Result<(Vec<u8>, Vec<u8>)> {
+fn issuer_name_and_key(issuer: &x509_cert::Certificate) -> Result<(Vec<u8>, Vec<u8>)> {
     let tbs = &issuer.tbs_certificate;
     Ok((
         tbs.subject.to_der().map_err(encoding_error)?,

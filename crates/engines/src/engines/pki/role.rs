@@ -153,7 +153,7 @@ impl Role {
         let Value::Object(mut fields) = self.to_json() else {
             return Err(Error::Internal("the role is not an object".into()));
         };
-        merge(&mut fields, request)?;
+        merge_request_fields(&mut fields, request)?;
         let mut role: Role = serde_json::from_value(Value::Object(fields))
             .map_err(|error| Error::invalid(format!("invalid role: {error}")))?;
         if role.ttl > 0 && role.max_ttl > 0 && role.ttl > role.max_ttl {
@@ -211,7 +211,7 @@ impl Role {
 }
 
 /// Overwrites fields with those of the request, each converted to its existing type.
-pub(super) fn merge(fields: &mut Map<String, Value>, request: &Request) -> Result<()> {
+pub(super) fn merge_request_fields(fields: &mut Map<String, Value>, request: &Request) -> Result<()> {
     for (name, value) in fields.iter_mut() {
         if request.data.get(name).is_none_or(Value::is_null) {
             continue;

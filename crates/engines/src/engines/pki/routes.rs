@@ -31,25 +31,25 @@ const OWN: &[Endpoint] = &[
         path: "root/generate/{exported}",
         about: ROOT,
         fields: AUTHORITY,
-        verbs: &update_operations("Creates a root CA.", serve!(issuers::generate_root, 0)),
+        verbs: &operations_for_update("Creates a root CA.", serve!(issuers::generate_root, 0)),
     },
     Endpoint {
         path: "root/rotate/{exported}",
         about: ROOT,
         fields: AUTHORITY,
-        verbs: &update_operations("Creates a root CA.", serve!(issuers::generate_root, 0)),
+        verbs: &operations_for_update("Creates a root CA.", serve!(issuers::generate_root, 0)),
     },
     Endpoint {
         path: "issuers/generate/root/{exported}",
         about: ROOT,
         fields: AUTHORITY,
-        verbs: &update_operations("Creates a root CA.", serve!(issuers::generate_root, 0)),
+        verbs: &operations_for_update("Creates a root CA.", serve!(issuers::generate_root, 0)),
     },
     Endpoint {
         path: "intermediate/generate/{exported}",
         about: INTERMEDIATE,
         fields: AUTHORITY,
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Creates a key and a CSR for an intermediate CA.",
             serve!(issuers::generate_intermediate, 0),
         ),
@@ -58,7 +58,7 @@ const OWN: &[Endpoint] = &[
         path: "issuers/generate/intermediate/{exported}",
         about: INTERMEDIATE,
         fields: AUTHORITY,
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Creates a key and a CSR for an intermediate CA.",
             serve!(issuers::generate_intermediate, 0),
         ),
@@ -69,19 +69,19 @@ const OWN: &[Endpoint] = &[
         fields: &[Field::new("certificate", FieldKind::Text, "The certificate and its chain, PEM.")
             .required()
             .user_data()],
-        verbs: &update_operations("Imports the CA certificates.", serve!(super::import, ("certificate"), (false))),
+        verbs: &operations_for_update("Imports the CA certificates.", serve!(super::import, ("certificate"), (false))),
     },
     Endpoint {
         path: "issuers/import/cert",
         about: "Imports CA certificates.",
         fields: &[BUNDLE],
-        verbs: &update_operations("Imports the CA certificates.", serve!(super::import, ("pem_bundle"), (false))),
+        verbs: &operations_for_update("Imports the CA certificates.", serve!(super::import, ("pem_bundle"), (false))),
     },
     Endpoint {
         path: "issuers/import/bundle",
         about: "Imports CA certificates with their private keys.",
         fields: &[BUNDLE],
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Imports the CA certificates and private keys.",
             serve!(super::import, ("pem_bundle"), (true)),
         ),
@@ -90,7 +90,7 @@ const OWN: &[Endpoint] = &[
         path: "config/ca",
         about: "Imports CA certificates with their private keys.",
         fields: &[BUNDLE],
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Imports the CA certificates and private keys.",
             serve!(super::import, ("pem_bundle"), (true)),
         ),
@@ -99,7 +99,7 @@ const OWN: &[Endpoint] = &[
         path: "root/sign-intermediate",
         about: SIGNS_AUTHORITY,
         fields: joined![SIGNING_AUTHORITY, &[ONLY_DEFAULT_ISSUER]],
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Issues the certificate of an intermediate CA.",
             serve!(issuers::sign_intermediate_with_default),
         ),
@@ -108,7 +108,7 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/sign-intermediate",
         about: SIGNS_AUTHORITY,
         fields: SIGNING_AUTHORITY,
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Issues the certificate of an intermediate CA.",
             serve!(issuers::sign_intermediate, 0),
         ),
@@ -117,7 +117,7 @@ const OWN: &[Endpoint] = &[
         path: "root/sign-self-issued",
         about: SIGNS_ROOT,
         fields: joined![SIGNING_ROOT, &[ONLY_DEFAULT_ISSUER]],
-        verbs: &[update_operations(
+        verbs: &[operations_for_update(
             "Cross-signs a root certificate.",
             serve!(cross_sign::sign_self_issued_with_default),
         )[0]
@@ -127,13 +127,13 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/sign-self-issued",
         about: SIGNS_ROOT,
         fields: SIGNING_ROOT,
-        verbs: &update_operations("Cross-signs a root certificate.", serve!(cross_sign::sign_self_issued, 0)),
+        verbs: &operations_for_update("Cross-signs a root certificate.", serve!(cross_sign::sign_self_issued, 0)),
     },
     Endpoint {
         path: "intermediate/cross-sign",
         about: CROSS,
         fields: AUTHORITY,
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Creates a CSR for an existing key.",
             serve!(issuers::generate_intermediate, ("existing")),
         ),
@@ -148,25 +148,25 @@ const OWN: &[Endpoint] = &[
         path: "root/replace",
         about: "Changes the default issuer.",
         fields: &[Field::new("default", FieldKind::Text, "Id or name of the new default issuer; default `next`.")],
-        verbs: &[update("Sets the default issuer.", serve!(config::replace_root)).answers(ANY)],
+        verbs: &[update("Sets the default issuer.", serve!(config::replace_default_issuer)).with_response_fields(ANY)],
     },
     Endpoint {
         path: "issuers",
         about: "Issuers: the CAs of this mount.",
         fields: &[],
-        verbs: &[list("Lists the issuers.", serve!(issuers::list)).answers(&[NAMES, INFO])],
+        verbs: &[list("Lists the issuers.", serve!(issuers::list)).with_response_fields(&[NAMES, INFO])],
     },
     Endpoint {
         path: "keys",
         about: "Private keys of the issuers.",
         fields: &[],
-        verbs: &[list("Lists the keys.", serve!(issuers::list_keys)).answers(&[NAMES, INFO])],
+        verbs: &[list("Lists the keys.", serve!(issuers::list_keys)).with_response_fields(&[NAMES, INFO])],
     },
     Endpoint {
         path: "keys/generate/internal",
         about: "Creates a private key without an issuer.",
         fields: &[KEY_NAME, KEY_TYPE, KEY_BITS],
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Creates a key and keeps its private part secret.",
             serve!(issuers::generate_key, (false)),
         ),
@@ -175,7 +175,7 @@ const OWN: &[Endpoint] = &[
         path: "keys/generate/exported",
         about: "Creates a private key without an issuer, and returns it.",
         fields: &[KEY_NAME, KEY_TYPE, KEY_BITS],
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Creates a key and returns its private part. It is not shown again.",
             serve!(issuers::generate_key, (true)),
         ),
@@ -184,38 +184,38 @@ const OWN: &[Endpoint] = &[
         path: "keys/import",
         about: "Imports a private key without a certificate.",
         fields: &[BUNDLE, KEY_NAME],
-        verbs: &update_operations("Imports the private key.", serve!(issuers::import_key)),
+        verbs: &operations_for_update("Imports the private key.", serve!(issuers::import_key)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/revoke",
         about: "Revokes an issuer, so that it issues no more certificates.",
         fields: &[],
-        verbs: &[update("Revokes the issuer.", serve!(issuers::revoke, 0)).frees_space().answers(ANY)],
+        verbs: &[update("Revokes the issuer.", serve!(issuers::revoke, 0)).frees_space().with_response_fields(ANY)],
     },
     Endpoint {
         path: "issuer/{issuer_ref}/json",
         about: "The certificate of an issuer.",
         fields: &[],
         verbs: &[read("Returns the certificate and its chain.", serve!(fetch::read_issuer, 0))
-            .answers(&[
+            .with_response_fields(&[
                 Field::new("certificate", FieldKind::Text, "The certificate, PEM."),
                 Field::new("ca_chain", FieldKind::List, "The certificate and its chain, PEM."),
                 Field::new("issuer_id", FieldKind::Text, "Id of the issuer."),
                 Field::new("issuer_name", FieldKind::Text, "Name of the issuer."),
             ])
-            .open()],
+            .without_authentication()],
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl",
         about: REVOKED,
         fields: &[],
-        verbs: &read_crl_operations(serve!(fetch::read_crl, 0, (CrlKind::Complete))),
+        verbs: &operations_for_crl_read(serve!(fetch::read_crl, 0, (CrlKind::Complete))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/delta",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &read_crl_operations(serve!(fetch::read_crl, 0, (CrlKind::Delta))),
+        verbs: &operations_for_crl_read(serve!(fetch::read_crl, 0, (CrlKind::Delta))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/delta/der",
@@ -239,7 +239,7 @@ const OWN: &[Endpoint] = &[
             NEXT,
             LIST_FORMAT,
         ],
-        verbs: &sign_crl_operations(serve!(cross_sign::resign_crls, 0)),
+        verbs: &operations_for_crl_signing(serve!(cross_sign::resign_crls, 0)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-revocation-list",
@@ -257,25 +257,25 @@ const OWN: &[Endpoint] = &[
             NEXT,
             LIST_FORMAT,
         ],
-        verbs: &sign_crl_operations(serve!(cross_sign::sign_requested_crl, 0)),
+        verbs: &operations_for_crl_signing(serve!(cross_sign::sign_requested_crl, 0)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/issue/{role}",
         about: ISSUE,
         fields: ISSUING,
-        verbs: &update_operations("Creates a key and issues its certificate.", serve!(issue::issue, 1, [0])),
+        verbs: &operations_for_update("Creates a key and issues its certificate.", serve!(issue::issue, 1, [0])),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign/{role}",
         about: SIGN,
         fields: SIGNING,
-        verbs: &update_operations("Issues a certificate for a CSR.", serve!(issue::sign, 1, [0])),
+        verbs: &operations_for_update("Issues a certificate for a CSR.", serve!(issue::sign, 1, [0])),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-verbatim",
         about: VERBATIM,
         fields: SIGNING,
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Issues a certificate for a CSR, with all its names.",
             serve!(issue::sign_verbatim, [1], [0]),
         ),
@@ -284,7 +284,7 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/sign-verbatim/{role}",
         about: VERBATIM,
         fields: SIGNING,
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Issues a certificate for a CSR, with all its names.",
             serve!(issue::sign_verbatim, [1], [0]),
         ),
@@ -293,13 +293,13 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/der",
         about: "The certificate of an issuer.",
         fields: &[],
-        verbs: &certificate_file_operations(DER, serve!(fetch::issuer_file, 0, (false))),
+        verbs: &certificate_file_operations(DER, serve!(fetch::read_issuer_file, 0, (false))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/pem",
         about: "The certificate of an issuer.",
         fields: &[],
-        verbs: &certificate_file_operations(PEM, serve!(fetch::issuer_file, 0, (true))),
+        verbs: &certificate_file_operations(PEM, serve!(fetch::read_issuer_file, 0, (true))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/der",
@@ -351,13 +351,15 @@ const OWN: &[Endpoint] = &[
             OCSP_URLS,
         ],
         verbs: &[
-            read("Returns the certificate and settings of the issuer.", serve!(issuers::read, 0)).answers(ANY),
+            read("Returns the certificate and settings of the issuer.", serve!(issuers::read, 0))
+                .with_response_fields(ANY),
             update(
                 "Changes the issuer. Missing fields are reset to their defaults.",
                 serve!(issuers::update, 0, (false)),
             )
-            .answers(ANY),
-            patch("Changes the given fields of the issuer.", serve!(issuers::update, 0, (true))).answers(ANY),
+            .with_response_fields(ANY),
+            patch("Changes the given fields of the issuer.", serve!(issuers::update, 0, (true)))
+                .with_response_fields(ANY),
             delete("Deletes the issuer. Its key is kept.", serve!(issuers::delete, 0)),
         ],
     },
@@ -366,8 +368,8 @@ const OWN: &[Endpoint] = &[
         about: "A private key, by its id, by its name, or as `default`.",
         fields: &[KEY_NAME],
         verbs: &[
-            read("Returns the name and type of the key.", serve!(issuers::read_key, 0)).answers(ANY),
-            update("Changes the name of the key.", serve!(issuers::update_key, 0)).answers(ANY),
+            read("Returns the name and type of the key.", serve!(issuers::read_key, 0)).with_response_fields(ANY),
+            update("Changes the name of the key.", serve!(issuers::update_key, 0)).with_response_fields(ANY),
             delete("Deletes the key, unless an issuer uses it.", serve!(issuers::delete_key, 0)),
         ],
     },
@@ -390,16 +392,16 @@ const OWN: &[Endpoint] = &[
         path: "roles",
         about: "Roles for issuing certificates.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the names of the roles.", serve!(super::list_roles)).answers(&[NAMES])],
+        verbs: &[list("Lists the names of the roles.", serve!(super::list_roles)).with_response_fields(&[NAMES])],
     },
     Endpoint {
         path: "roles/{name}",
         about: "A role: the rules for its certificates.",
         fields: setting_fields::ROLE,
         verbs: &[
-            read("Returns the role.", serve!(super::read_role, 0)).answers(ANY),
-            update("Creates or replaces the role.", serve!(super::write_role, 0)).answers(ANY),
-            patch("Changes the given fields of the role.", serve!(super::patch_role, 0)).answers(ANY),
+            read("Returns the role.", serve!(super::read_role, 0)).with_response_fields(ANY),
+            update("Creates or replaces the role.", serve!(super::write_role, 0)).with_response_fields(ANY),
+            patch("Changes the given fields of the role.", serve!(super::patch_role, 0)).with_response_fields(ANY),
             delete("Deletes the role.", serve!(super::delete_role, 0)),
         ],
     },
@@ -407,19 +409,19 @@ const OWN: &[Endpoint] = &[
         path: "issue/{role}",
         about: ISSUE,
         fields: ISSUING,
-        verbs: &update_operations("Creates a key and issues its certificate.", serve!(issue::issue, 0, (None))),
+        verbs: &operations_for_update("Creates a key and issues its certificate.", serve!(issue::issue, 0, (None))),
     },
     Endpoint {
         path: "sign/{role}",
         about: SIGN,
         fields: SIGNING,
-        verbs: &update_operations("Issues a certificate for a CSR.", serve!(issue::sign, 0, (None))),
+        verbs: &operations_for_update("Issues a certificate for a CSR.", serve!(issue::sign, 0, (None))),
     },
     Endpoint {
         path: "sign-verbatim",
         about: VERBATIM,
         fields: SIGNING,
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Issues a certificate for a CSR, with all its names.",
             serve!(issue::sign_verbatim, [0], (None)),
         ),
@@ -428,7 +430,7 @@ const OWN: &[Endpoint] = &[
         path: "sign-verbatim/{role}",
         about: VERBATIM,
         fields: SIGNING,
-        verbs: &update_operations(
+        verbs: &operations_for_update(
             "Issues a certificate for a CSR, with all its names.",
             serve!(issue::sign_verbatim, [0], (None)),
         ),
@@ -437,29 +439,29 @@ const OWN: &[Endpoint] = &[
         path: "certs",
         about: "Issued certificates.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the serial numbers of issued certificates.", serve!(store::list)).answers(&[NAMES])],
+        verbs: &[list("Lists the serial numbers of issued certificates.", serve!(store::list))
+            .with_response_fields(&[NAMES])],
     },
     Endpoint {
         path: "certs/detailed",
         about: "Issued certificates with details.",
         fields: &[AFTER, LIMIT],
         verbs: &[list("Lists issued certificates with names, keys and validity.", serve!(store::list_detailed))
-            .answers(&[NAMES, INFO])],
+            .with_response_fields(&[NAMES, INFO])],
     },
     Endpoint {
         path: "certs/revoked",
         about: REVOKED,
         fields: &[AFTER, LIMIT],
-        verbs: &[
-            list("Lists the serial numbers of revoked certificates.", serve!(store::list_revoked)).answers(&[NAMES])
-        ],
+        verbs: &[list("Lists the serial numbers of revoked certificates.", serve!(store::list_revoked))
+            .with_response_fields(&[NAMES])],
     },
     Endpoint {
         path: "cert/{serial}",
         about: "A certificate by its serial number, or `ca`, `ca_chain` or `crl`.",
         fields: &[],
         verbs: &[read("Returns the certificate.", serve!(fetch::read_certificate, 0))
-            .answers(&[
+            .with_response_fields(&[
                 Field::new("certificate", FieldKind::Text, "The certificate, PEM."),
                 Field::new(
                     "revocation_time",
@@ -470,37 +472,37 @@ const OWN: &[Endpoint] = &[
                 Field::new("issuer_id", FieldKind::Text, "Id of the issuer, if the certificate is revoked."),
                 Field::new("authority_key_id", FieldKind::Text, "Id of the issuer's key, in hexadecimal digits."),
             ])
-            .open()],
+            .without_authentication()],
     },
     Endpoint {
         path: "cert/{serial}/raw",
         about: "A certificate by its serial number.",
         fields: &[],
-        verbs: &certificate_file_operations(DER, serve!(fetch::certificate_file, 0, (false))),
+        verbs: &certificate_file_operations(DER, serve!(fetch::read_certificate_file, 0, (false))),
     },
     Endpoint {
         path: "cert/{serial}/raw/pem",
         about: "A certificate by its serial number.",
         fields: &[],
-        verbs: &certificate_file_operations(PEM, serve!(fetch::certificate_file, 0, (true))),
+        verbs: &certificate_file_operations(PEM, serve!(fetch::read_certificate_file, 0, (true))),
     },
     Endpoint {
         path: "ca",
         about: "The certificate of the default issuer.",
         fields: &[],
-        verbs: &certificate_file_operations(DER, serve!(fetch::default_issuer_file, (false))),
+        verbs: &certificate_file_operations(DER, serve!(fetch::read_default_issuer_file, (false))),
     },
     Endpoint {
         path: "ca/pem",
         about: "The certificate of the default issuer.",
         fields: &[],
-        verbs: &certificate_file_operations(PEM, serve!(fetch::default_issuer_file, (true))),
+        verbs: &certificate_file_operations(PEM, serve!(fetch::read_default_issuer_file, (true))),
     },
     Endpoint {
         path: "ca_chain",
         about: "The certificate of the default issuer, with its chain.",
         fields: &[],
-        verbs: &certificate_file_operations(PEM, serve!(fetch::chain_file)),
+        verbs: &certificate_file_operations(PEM, serve!(fetch::read_chain_file)),
     },
     Endpoint {
         path: "crl",
@@ -530,13 +532,13 @@ const OWN: &[Endpoint] = &[
         path: "crl/rotate",
         about: REVOKED,
         fields: &[],
-        verbs: &rotate_crl_operations(serve!(fetch::rotate_crls, (CrlKind::Complete))),
+        verbs: &operations_for_crl_rotation(serve!(fetch::rotate_crls, (CrlKind::Complete))),
     },
     Endpoint {
         path: "crl/rotate-delta",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &rotate_crl_operations(serve!(fetch::rotate_crls, (CrlKind::Delta))),
+        verbs: &operations_for_crl_rotation(serve!(fetch::rotate_crls, (CrlKind::Delta))),
     },
     Endpoint {
         path: "revoke",
@@ -545,7 +547,7 @@ const OWN: &[Endpoint] = &[
             Field::new("serial_number", FieldKind::Text, "Serial number of the certificate."),
             Field::new("certificate", FieldKind::Text, "The certificate in PEM, instead of the serial number."),
         ],
-        verbs: &revoke_operations(serve!(store::revoke, (false))),
+        verbs: &operations_for_revocation(serve!(store::revoke, (false))),
     },
     Endpoint {
         path: "revoke-with-key",
@@ -555,7 +557,7 @@ const OWN: &[Endpoint] = &[
             Field::new("certificate", FieldKind::Text, "The certificate in PEM, instead of the serial number."),
             Field::new("private_key", FieldKind::Text, "Private key of the certificate, PEM.").required().secret(),
         ],
-        verbs: &revoke_operations(serve!(store::revoke, (true))),
+        verbs: &operations_for_revocation(serve!(store::revoke, (true))),
     },
     Endpoint {
         path: "ocsp",
@@ -565,16 +567,16 @@ const OWN: &[Endpoint] = &[
             "Answers an OCSP request in DER, sent as application/ocsp-request.",
             serve!(super::serve_ocsp),
         )
-        .open()
-        .file(OCSP_ANSWER)],
+        .without_authentication()
+        .with_file_response(OCSP_ANSWER)],
     },
     Endpoint {
         path: "ocsp/{req...}",
         about: OCSP,
         fields: &[],
         verbs: &[read("Answers an OCSP request in base64.", serve!(super::serve_ocsp_in_path, 0))
-            .open()
-            .file(OCSP_ANSWER)],
+            .without_authentication()
+            .with_file_response(OCSP_ANSWER)],
     },
     Endpoint {
         path: "tidy",
@@ -591,30 +593,33 @@ const OWN: &[Endpoint] = &[
         path: "tidy-status",
         about: "State of the last tidy operation.",
         fields: &[],
-        verbs: &[read("Returns the state of the last tidy operation.", serve!(tidy::status)).answers(ANY)],
+        verbs: &[read("Returns the state of the last tidy operation.", serve!(tidy::status)).with_response_fields(ANY)],
     },
     Endpoint {
         path: "tidy-cancel",
         about: "Cancels the running tidy operation.",
         fields: &[],
-        verbs: &[update("Cancels the running tidy operation.", serve!(tidy::cancel)).answers(ANY)],
+        verbs: &[update("Cancels the running tidy operation.", serve!(tidy::cancel)).with_response_fields(ANY)],
     },
 ];
 
 const fn certificate_file_operations(media: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
     // Without an issuer, the answer is empty.
-    [read("Returns the certificate as a file.", serve).open().file(media).may_be_empty()]
+    [read("Returns the certificate as a file.", serve)
+        .without_authentication()
+        .with_file_response(media)
+        .may_be_empty()]
 }
 const fn crl_file_operations(media: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [read("Returns the CRL as a file.", serve).open().file(media).may_be_empty()]
+    [read("Returns the CRL as a file.", serve).without_authentication().with_file_response(media).may_be_empty()]
 }
 const DER: &str = "application/pkix-cert";
 const PEM: &str = "application/pem-certificate-chain";
 const CRL_DER: &str = "application/pkix-crl";
 const CRL_PEM: &str = "application/x-pem-file";
 
-const fn update_operations(about: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [update(about, serve).answers(ANY)]
+const fn operations_for_update(about: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
+    [update(about, serve).with_response_fields(ANY)]
 }
 
 const ROOT: &str =
@@ -635,20 +640,20 @@ const SIGNS_ROOT: &str =
 
 const ANY: &[Field] = &[Field::new("*", FieldKind::Any, "All fields of the result.")];
 
-const fn read_crl_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [read("Returns the CRL.", serve).answers(CRL).open()]
+const fn operations_for_crl_read(serve: Serve) -> [OperationHandler<Serve>; 1] {
+    [read("Returns the CRL.", serve).with_response_fields(CRL).without_authentication()]
 }
 const CRL: &[Field] = &[Field::new("crl", FieldKind::Text, "The CRL, PEM.")];
-const fn sign_crl_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [update("Signs the CRL and returns it. It is not stored.", serve).answers(SIGNED_LIST)]
+const fn operations_for_crl_signing(serve: Serve) -> [OperationHandler<Serve>; 1] {
+    [update("Signs the CRL and returns it. It is not stored.", serve).with_response_fields(SIGNED_LIST)]
 }
 const SIGNED_LIST: &[Field] = &[Field::new("crl", FieldKind::Text, "The signed CRL.")];
-const fn rotate_crl_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [read("Rebuilds the CRLs of all issuers.", serve).answers(ROTATED)]
+const fn operations_for_crl_rotation(serve: Serve) -> [OperationHandler<Serve>; 1] {
+    [read("Rebuilds the CRLs of all issuers.", serve).with_response_fields(ROTATED)]
 }
 const ROTATED: &[Field] = &[Field::new("success", FieldKind::Flag, "Always true.")];
-const fn revoke_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [update("Revokes the certificate.", serve).answers(REVOCATION).frees_space()]
+const fn operations_for_revocation(serve: Serve) -> [OperationHandler<Serve>; 1] {
+    [update("Revokes the certificate.", serve).with_response_fields(REVOCATION).frees_space()]
 }
 const REVOCATION: &[Field] = &[
     Field::new("revocation_time", FieldKind::Integer, "Revocation time, in seconds since 1970."),

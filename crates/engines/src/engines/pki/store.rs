@@ -16,7 +16,7 @@ use super::crl;
 use super::issuers::authority_key_id;
 use super::key_pair::PkiKeyPair;
 use crate::backend::{Call, MountTxn, fields, json};
-use crate::engines::transit::pem_text;
+use crate::engines::transit::encode_pem;
 use crate::limits;
 use crate::logical::{Error, Response, Result};
 use crate::runtime::UnixTime;
@@ -78,7 +78,7 @@ pub(super) async fn list_revoked(call: Call<'_>) -> Result<Response> {
 /// Lists certificates with names, keys and validity.
 pub(super) async fn list_detailed(call: Call<'_>) -> Result<Response> {
     let (after, limit) = fields::parse_page_params(call.request)?;
-    let numbers = fields::list(call.txn, CERTS, "", &after, limit.min(limits::LIST_PAGE)).await?;
+    let numbers = fields::list_names(call.txn, CERTS, "", &after, limit.min(limits::LIST_PAGE)).await?;
     let mut info = Map::new();
     for number in &numbers {
         let Some(stored) = get(call.txn, number).await? else { continue };
@@ -152,7 +152,7 @@ impl StoredCertificate {
     }
 
     fn pem(&self) -> String {
-        pem_text("CERTIFICATE", &self.der()).trim_end().to_string()
+        encode_pem("CERTIFICATE", &self.der()).trim_end().to_string()
     }
 }
 
@@ -212,19 +212,19 @@ pub(super) async fn revoke(call: Call<'_>, with_key: bool) -> Result<Response> {
             return Err(Error::invalid("provided private key does not match certificate's public key"));
         }
     }
-    revoke_stored(call.txn, &authority, &number, stored, call.now).await
+    revoke_stored_certificate(call.txn, &authority, &number, stored, call.now).await
 }
 
 /// Revokes the certificate of a lease that ended. Does nothing if the certificate is no longer stored.
-pub(super) async fn revoke_leased(secret: &Value, call: Call<'_>) -> Result<()> {
+pub(super) async fn revoke_leased_certificate(secret: &Value, call: Call<'_>) -> Result<()> {
     let number = secret["serial_number"].as_str().unwrap_or_default();
     let Some(stored) = get(call.txn, number).await? else { return Ok(()) };
     let authority = Authority::load(call.txn).await?;
-    revoke_stored(call.txn, &authority, number, stored, call.now).await.map(drop)
+    revoke_stored_certificate(call.txn, &authority, number, stored, call.now).await.map(drop)
 }
 
 /// Revokes a certificate, unless it is revoked or expired already.
-pub(super) async fn revoke_stored(
+pub(super) async fn revoke_stored_certificate(
     txn: &mut dyn MountTxn,
     authority: &Authority,
     number: &str,
@@ -236,7 +236,7 @@ pub(super) async fn revoke_stored(
     if stored.revoked.is_none() && !is_over {
         let changed = StoredCertificate { revoked: Some(now), ..stored.clone() };
         let lists = authority.crl_id(changed.find_issuer_id(authority)?)?;
-        crl::check_space(txn, authority, &lists).await?;
+        crl::check_entry_limit(txn, authority, &lists).await?;
         crl::add_revocation(txn, &lists, number, now, changed.not_after).await?;
         json::put(txn, &format!("{CERTS}{number}"), &changed);
     }

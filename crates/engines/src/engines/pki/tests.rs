@@ -8,7 +8,7 @@ use super::*;
 use crate::backend::Effect;
 use crate::backend::json::{decode, encode};
 use crate::backend::testing::TestMount;
-use crate::engines::transit::pem_text;
+use crate::engines::transit::encode_pem;
 use crate::logical::Operation::{Delete, Update};
 
 fn response_data(result: Result<Response>) -> Value {
@@ -230,7 +230,7 @@ fn an_intermediate_issues_under_a_root() {
     let mut csr = pem_to_der(&made["csr"]);
     let last = csr.len() - 1;
     csr[last] ^= 1;
-    let forged = json!({ "csr": pem_text("CERTIFICATE REQUEST", &csr), "common_name": "Sub CA" });
+    let forged = json!({ "csr": encode_pem("CERTIFICATE REQUEST", &csr), "common_name": "Sub CA" });
     assert_eq!(error_message(root.update("root/sign-intermediate", forged)), "request signature invalid");
     // A CSR for a CA gets a certificate that is not for a CA.
     let verbatim = response_data(root.update("sign-verbatim", json!({ "csr": made["csr"], "ttl": "1h" })));
@@ -253,7 +253,7 @@ fn build_csr(subject: Value, extensions: Vec<x509_cert::ext::Extension>) -> Stri
     let form = key_pair::RsaSignatureForm::default();
     let signature = pair.sign(&info.to_der().expect("DER"), form).expect("a signature");
     let csr = CertReq { info, algorithm: pair.algorithm(form).expect("an algorithm"), signature };
-    pem_text("CERTIFICATE REQUEST", &csr.to_der().expect("DER"))
+    encode_pem("CERTIFICATE REQUEST", &csr.to_der().expect("DER"))
 }
 
 fn domain(name: &str) -> x509_cert::ext::pkix::constraints::name::GeneralSubtree {
@@ -638,7 +638,7 @@ fn a_ca_gets_the_limits_and_key_usages_of_the_request() {
     assert_eq!(id.0.as_bytes(), [1, 2, 0xab]);
     let root = response_data(mount.read("issuer/root/json", json!({})));
     let (root, shown) = (read(&root).tbs_certificate, signed["authority_key_id"].as_str().expect("an id").to_string());
-    assert_eq!(shown, certificate::serial_text(&authority::subject_key_id(&root)));
+    assert_eq!(shown, certificate::format_serial_bytes(&authority::subject_key_id(&root)));
     let mut strict = body;
     strict["enforce_leaf_not_after_behavior"] = json!(true);
     assert!(error_message(mount.update("issuer/root/sign-intermediate", strict)).contains("beyond the expiration"));
@@ -682,7 +682,7 @@ fn a_root_names_its_own_key_as_that_of_its_issuer() {
     let root = json!({ "common_name": "Root CA", "key_type": "ec", "ttl": "9h", "skid": "0102" });
     let root = response_data(mount.update("root/generate/internal", root));
     let read = x509_cert::Certificate::from_der(&pem_to_der(&root["certificate"])).expect("a certificate");
-    let own = certificate::serial_text(&authority::subject_key_id(&read.tbs_certificate));
+    let own = certificate::format_serial_bytes(&authority::subject_key_id(&read.tbs_certificate));
     assert_eq!(issuers::authority_key_id(&pem_to_der(&root["certificate"])), own);
 }
 
@@ -787,18 +787,19 @@ fn an_imported_rsa_key_may_have_another_length() {
 
 #[test]
 fn large_sets_in_der_are_refused_before_parsing() {
-    use crate::backend::der::testing::{element, name};
+    use crate::backend::der::testing::{encode_element, encode_single_set_name};
     let mut mount = mount();
     let base64 = |bytes: Vec<u8>| base64::Engine::encode(&base64::engine::general_purpose::STANDARD, bytes);
     let mut ocsp = |members| {
-        let requestor = element(0xa1, &element(0xa4, &name(members)));
-        let request = element(0x30, &element(0x30, &[requestor, element(0x30, &[])].concat()));
+        let requestor = encode_element(0xa1, &encode_element(0xa4, &encode_single_set_name(members)));
+        let request = encode_element(0x30, &encode_element(0x30, &[requestor, encode_element(0x30, &[])].concat()));
         let answer = mount.update("ocsp", json!({ "req": base64(request) })).expect("an answer").raw.expect("a file");
         x509_ocsp::OcspResponse::from_der(&answer.body).expect("a response").response_status
     };
     assert_eq!(ocsp(3), x509_ocsp::OcspResponseStatus::Unauthorized);
     assert_eq!(ocsp(1000), x509_ocsp::OcspResponseStatus::MalformedRequest);
-    let hostile = element(0x30, &element(0x30, &[element(2, &[0]), name(1000)].concat()));
+    let hostile =
+        encode_element(0x30, &encode_element(0x30, &[encode_element(2, &[0]), encode_single_set_name(1000)].concat()));
     for (path, field, label) in [
         ("sign/web", "csr", "CERTIFICATE REQUEST"),
         ("sign-verbatim", "csr", "CERTIFICATE REQUEST"),
@@ -807,7 +808,7 @@ fn large_sets_in_der_are_refused_before_parsing() {
         ("revoke", "certificate", "CERTIFICATE"),
         ("issuers/import/cert", "pem_bundle", "CERTIFICATE"),
     ] {
-        let error = error_message(mount.update(path, json!({ field: pem_text(label, &hostile) })));
+        let error = error_message(mount.update(path, json!({ field: encode_pem(label, &hostile) })));
         assert!(error.contains("sets have more than 256 members"), "{path}: {error}");
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::authority::Authority;
-use super::role::merge;
+use super::role::merge_request_fields;
 use super::{acme, crl, store};
 use crate::backend::{Call, MountTxn, json};
 use crate::logical::{Error, Operation, Request, Response, Result};
@@ -117,7 +117,7 @@ fn update_options(own: &Options, request: &Request) -> Result<Options> {
     let Value::Object(mut fields) = serde_json::to_value(own).map_err(unread)? else {
         return Err(Error::Internal("the settings are not an object".into()));
     };
-    merge(&mut fields, request)?;
+    merge_request_fields(&mut fields, request)?;
     for field in ["safety_buffer", "revoked_safety_buffer", "issuer_safety_buffer", "acme_account_safety_buffer"] {
         if fields.get(field).and_then(Value::as_u64) == Some(0) {
             return Err(Error::invalid(format!("{field} must be greater than zero")));
@@ -145,7 +145,7 @@ pub(super) async fn begin(mut call: Call<'_>) -> Result<Response> {
     let mut run = TidyRun::new(options, call.now);
     // Finish small parts, of one page, at once.
     for _ in 0..run.left.len() {
-        if !run.advance(&mut call).await? {
+        if !run.tidy_next_page(&mut call).await? {
             break;
         }
     }
@@ -161,7 +161,7 @@ impl TidyRun {
     }
 
     /// Tidies one page. Returns whether this finished a part.
-    async fn advance(&mut self, call: &mut Call<'_>) -> Result<bool> {
+    async fn tidy_next_page(&mut self, call: &mut Call<'_>) -> Result<bool> {
         let Some(part) = self.left.first().copied() else { return Ok(true) };
         let buffer = Duration::from_secs(match part {
             TidyPart::Certificates => self.options.safety_buffer,
@@ -172,7 +172,7 @@ impl TidyRun {
         let (removed, next) = match part {
             TidyPart::Certificates => crl::tidy(call, store::CERTS, &self.after, buffer).await?,
             TidyPart::Revoked => crl::tidy(call, crl::REVOKED, &self.after, buffer).await?,
-            TidyPart::Issuers => (remove_issuers(call, buffer).await?, None),
+            TidyPart::Issuers => (remove_expired_issuers(call, buffer).await?, None),
             TidyPart::Acme => acme::tidy(call, &self.after, buffer).await?,
         };
         match part {
@@ -250,7 +250,7 @@ fn run_to_json(run: &TidyRun) -> Value {
 }
 
 /// Returns or changes `config/auto-tidy`.
-pub(super) async fn configure(call: Call<'_>) -> Result<Response> {
+pub(super) async fn serve_auto_tidy_config(call: Call<'_>) -> Result<Response> {
     let mut auto: Options = json::get(call.txn, AUTO).await?.unwrap_or_default();
     if call.request.operation != Operation::Read {
         auto = update_options(&auto, call.request)?;
@@ -280,13 +280,13 @@ pub(super) async fn run_step(mut call: Call<'_>) -> Result<bool> {
             TidyRun::new(auto, call.now)
         }
     };
-    run.advance(&mut call).await?;
+    run.tidy_next_page(&mut call).await?;
     json::put(call.txn, RUN, &run);
     Ok(run.finished.is_none())
 }
 
 /// Removes issuers that ended more than `buffer` ago. Their keys are kept.
-async fn remove_issuers(call: &mut Call<'_>, buffer: Duration) -> Result<usize> {
+async fn remove_expired_issuers(call: &mut Call<'_>, buffer: Duration) -> Result<usize> {
     let mut authority = Authority::load(call.txn).await?;
     let now = Duration::from_secs(u64::try_from(call.now.seconds()).unwrap_or(0));
     let mut over = Vec::new();

@@ -11,7 +11,7 @@ use x509_parser::public_key::PublicKey as Parsed;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 use crate::backend::{MountTxn, json};
-use crate::engines::transit::{KeyKind, KeyVersion, signing_pair};
+use crate::engines::transit::{KeyKind, KeyVersion, signing_key_pair};
 use crate::logical::{Error, Result};
 
 /// Issuers of the mount, and the id of the default one.
@@ -72,7 +72,7 @@ impl Issuer {
 
     /// Returns the key for signing. Only RSA keys have a choice of the hash.
     pub fn signer(&self, hash: HashAlg) -> Result<Signer> {
-        let pair = signing_pair(self.kind, &self.version, hash == HashAlg::Sha512)?;
+        let pair = signing_key_pair(self.kind, &self.version, hash == HashAlg::Sha512)?;
         Ok(Signer { kind: self.kind, public: public_key_data(self.kind, &self.version)?, pair, hash })
     }
 }

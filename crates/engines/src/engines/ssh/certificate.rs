@@ -26,7 +26,10 @@ pub(super) async fn sign(mut call: Call<'_>, role: &str) -> Result<Response> {
     let key = PublicKey::from_openssh(text.trim());
     let key = key.map_err(|error| Error::invalid(format!("failed to parse public_key as SSH key: {error}")))?;
     check_key(&role, key.key_data())?;
-    Ok(Response { data: Some(certify(&mut call, &role, key.key_data().clone()).await?), ..Response::default() })
+    Ok(Response {
+        data: Some(build_certificate(&mut call, &role, key.key_data().clone()).await?),
+        ..Response::default()
+    })
 }
 
 /// Creates a key and issues its certificate.
@@ -39,7 +42,7 @@ pub(super) async fn issue(mut call: Call<'_>, role: &str) -> Result<Response> {
     let version = generate_key(&mut call, kind).await?;
     let key = public_key_data(kind, &version)?;
     check_key(&role, &key)?;
-    let mut answer = certify(&mut call, &role, key).await?;
+    let mut answer = build_certificate(&mut call, &role, key).await?;
     answer.insert("private_key".into(), json!(export_private_key(kind, &version)?));
     let name = if kind.is_rsa() {
         "rsa"
@@ -97,7 +100,7 @@ fn check_key(role: &Role, key: &KeyData) -> Result<()> {
 }
 
 /// Issues the certificate, if the role allows the requested content.
-async fn certify(call: &mut Call<'_>, role: &Role, key: KeyData) -> Result<Map<String, serde_json::Value>> {
+async fn build_certificate(call: &mut Call<'_>, role: &Role, key: KeyData) -> Result<Map<String, serde_json::Value>> {
     let request = call.request;
     let (cert_type, is_host) = match request.text("cert_type")?.as_deref() {
         None | Some("user") => (CertType::User, false),
@@ -252,7 +255,7 @@ pub(super) fn parse_private_key(call: &Call<'_>, text: &str) -> Result<(KeyKind,
         }
         _ => return Err(invalid()),
     };
-    Ok((kind, KeyVersion::from_private(kind, private, call.entropy, call.now)?))
+    Ok((kind, KeyVersion::from_private_key(kind, private, call.entropy, call.now)?))
 }
 
 /// Encodes an RSA key as PKCS #1.

@@ -235,7 +235,7 @@ async fn delete_role(call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 async fn list_roles(call: Call<'_>) -> Result<Response> {
-    let names = fields::list(call.txn, ROLES, "", "", limits::LIST_PAGE).await?;
+    let names = fields::list_names(call.txn, ROLES, "", "", limits::LIST_PAGE).await?;
     let mut info = Map::new();
     for name in &names {
         let Some(role) = json::get::<Role>(call.txn, &format!("{ROLES}{name}")).await? else { continue };

@@ -107,12 +107,12 @@ pub(super) async fn remove_zero_address_role(txn: &mut dyn MountTxn, name: &str)
 }
 
 /// Lists the roles that create passwords for a host.
-pub(super) async fn lookup(call: Call<'_>) -> Result<Response> {
+pub(super) async fn list_roles_for_host(call: Call<'_>) -> Result<Response> {
     let ip = call.request.text("ip")?.filter(|ip| !ip.is_empty()).ok_or_else(|| Error::invalid("Missing ip"))?;
     let address: IpAddr = ip.parse().map_err(|_| Error::invalid(format!("Invalid IP {ip:?}")))?;
     let for_all = zero_address_roles(call.txn).await?;
     let mut serving = Vec::new();
-    for name in fields::list(call.txn, ROLES, "", "", limits::LIST_PAGE).await.unwrap_or_default() {
+    for name in fields::list_names(call.txn, ROLES, "", "", limits::LIST_PAGE).await.unwrap_or_default() {
         let role: Option<Role> = json::get(call.txn, &format!("{ROLES}{name}")).await?;
         if role.is_some_and(|role| allows_address(&role, address, for_all.contains(&name))) {
             serving.push(name);

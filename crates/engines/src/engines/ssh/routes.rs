@@ -19,8 +19,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[
             read("Returns the public key of the default issuer.", serve!(super::read_issuer, ("default")))
-                .answers(ISSUER),
-            update("Creates or imports the key of the default issuer.", serve!(super::set_ca)).answers(ISSUER),
+                .with_response_fields(ISSUER),
+            update("Creates or imports the key of the default issuer.", serve!(super::set_ca))
+                .with_response_fields(ISSUER),
             delete("Deletes all issuers.", serve!(super::delete_all_issuers)),
         ],
     },
@@ -28,7 +29,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "issuers",
         about: "Issuers: the keys that sign certificates.",
         fields: &[],
-        verbs: &[list("Lists the issuers.", serve!(super::list_issuers)).answers(&[NAMES, INFO])],
+        verbs: &[list("Lists the issuers.", serve!(super::list_issuers)).with_response_fields(&[NAMES, INFO])],
     },
     Endpoint { path: "issuers/import", about: "Adds an issuer.", fields: KEY, verbs: ADDS },
     Endpoint { path: "issuers/import/{issuer_name}", about: "Adds an issuer with a name.", fields: KEY, verbs: ADDS },
@@ -43,8 +44,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "An issuer, by its id, by its name, or as `default`.",
         fields: &[NAME],
         verbs: &[
-            read("Returns the public key of the issuer.", serve!(super::read_issuer, 0)).answers(ISSUER),
-            update("Changes the name of the issuer.", serve!(super::rename_issuer, 0)).answers(ISSUER),
+            read("Returns the public key of the issuer.", serve!(super::read_issuer, 0)).with_response_fields(ISSUER),
+            update("Changes the name of the issuer.", serve!(super::rename_issuer, 0)).with_response_fields(ISSUER),
             delete("Deletes the issuer.", serve!(super::delete_issuer, 0)),
         ],
     },
@@ -60,8 +61,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[DEFAULT.required()],
         verbs: &[
             read("Returns the id of the default issuer.", serve!(super::serve_default_issuer, (false)))
-                .answers(&[DEFAULT]),
-            update("Changes the default issuer.", serve!(super::serve_default_issuer, (true))).answers(&[DEFAULT]),
+                .with_response_fields(&[DEFAULT]),
+            update("Changes the default issuer.", serve!(super::serve_default_issuer, (true)))
+                .with_response_fields(&[DEFAULT]),
         ],
     },
     Endpoint {
@@ -69,7 +71,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Roles that create passwords for all hosts, regardless of their address ranges.",
         fields: &[ROLES.required()],
         verbs: &[
-            read("Returns the names of the roles.", serve!(otp::read_zero_address)).answers(&[ROLES]),
+            read("Returns the names of the roles.", serve!(otp::read_zero_address)).with_response_fields(&[ROLES]),
             update("Replaces the list of roles.", serve!(otp::write_zero_address)),
             delete("Clears the list of roles.", serve!(otp::delete_zero_address)),
         ],
@@ -79,20 +81,24 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Host keys from old versions of Vault. This server has none.",
         fields: &[],
         verbs: &[delete("Does nothing: this server stores no host keys.", serve!(super::tidy_keys))
-            .answers(&[Field::new("message", FieldKind::Text, "States that there was nothing to remove.")])],
+            .with_response_fields(&[Field::new(
+                "message",
+                FieldKind::Text,
+                "States that there was nothing to remove.",
+            )])],
     },
     Endpoint {
         path: "roles",
         about: "Roles for certificates and one-time passwords.",
         fields: &[],
-        verbs: &[list("Lists the roles.", serve!(super::list_roles)).answers(&[NAMES, INFO])],
+        verbs: &[list("Lists the roles.", serve!(super::list_roles)).with_response_fields(&[NAMES, INFO])],
     },
     Endpoint {
         path: "roles/{role}",
         about: "A role: rules for certificates or for one-time passwords.",
         fields: ROLE,
         verbs: &[
-            read("Returns the role.", serve!(super::read_role, 0)).answers(&[Field::new(
+            read("Returns the role.", serve!(super::read_role, 0)).with_response_fields(&[Field::new(
                 "*",
                 FieldKind::Any,
                 "The rules of the role.",
@@ -113,38 +119,42 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             OPTIONS,
             EXTENSIONS,
         ],
-        verbs: &[update("Issues a certificate for the public key.", serve!(certificate::sign, 0)).answers(SIGNED)],
+        verbs: &[update("Issues a certificate for the public key.", serve!(certificate::sign, 0))
+            .with_response_fields(SIGNED)],
     },
     Endpoint {
         path: "issue/{role}",
         about: "Creates a key and issues its certificate.",
         fields: &[KEY_TYPE, KEY_BITS, TYPE, ID, PRINCIPALS, TTL, OPTIONS, EXTENSIONS],
-        verbs: &[update("Creates a key and issues its certificate.", serve!(certificate::issue, 0)).answers(SIGNED)],
+        verbs: &[update("Creates a key and issues its certificate.", serve!(certificate::issue, 0))
+            .with_response_fields(SIGNED)],
     },
     Endpoint {
         path: "creds/{role}",
         about: "One-time passwords for a login on a host.",
         fields: &[IP.required(), USER],
-        verbs: &[update("Creates a one-time password with a lease.", serve!(super::issue_otp, 0)).answers(&[
-            Field::new("key", FieldKind::Text, "The one-time password."),
-            Field::new("key_type", FieldKind::Text, "Always `otp`."),
-            IP,
-            USER,
-            Field::new("port", FieldKind::Integer, "Port of the host's SSH server."),
-        ])],
+        verbs: &[update("Creates a one-time password with a lease.", serve!(super::issue_otp, 0))
+            .with_response_fields(&[
+                Field::new("key", FieldKind::Text, "The one-time password."),
+                Field::new("key_type", FieldKind::Text, "Always `otp`."),
+                IP,
+                USER,
+                Field::new("port", FieldKind::Integer, "Port of the host's SSH server."),
+            ])],
     },
     Endpoint {
         path: "lookup",
         about: "Finds roles by host.",
         fields: &[IP.required()],
-        verbs: &[update("Lists the roles that create passwords for the host.", serve!(otp::lookup)).answers(&[ROLES])],
+        verbs: &[update("Lists the roles that create passwords for the host.", serve!(otp::list_roles_for_host))
+            .with_response_fields(&[ROLES])],
     },
     Endpoint {
         path: "verify",
         about: "Checks a one-time password. Used by hosts, without a token.",
         fields: &[Field::new("otp", FieldKind::Text, "The one-time password.").required().secret()],
         verbs: &[update("Returns the user of the password, and deletes the password.", serve!(otp::verify))
-            .answers(&[
+            .with_response_fields(&[
                 IP,
                 USER,
                 Field::new("role_name", FieldKind::Text, "The role that created the password."),
@@ -154,7 +164,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                     "`verify-echo-response`, if the password is `verify-echo-request`.",
                 ),
             ])
-            .open()],
+            .without_authentication()],
     },
 ];
 
@@ -164,9 +174,9 @@ const ISSUER: &[Field] = &[
     Field::new("public_key", FieldKind::Text, "The public key, one line in the OpenSSH format."),
 ];
 const ADDS: &[OperationHandler<Serve>] =
-    &[update("Creates or imports the key of the issuer.", serve!(super::import, [0])).answers(ISSUER)];
+    &[update("Creates or imports the key of the issuer.", serve!(super::import, [0])).with_response_fields(ISSUER)];
 const fn public_key_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [read("Returns the public key as a file.", serve).open().file("text/plain")]
+    [read("Returns the public key as a file.", serve).without_authentication().with_file_response("text/plain")]
 }
 const SIGNED: &[Field] = &[
     Field::new("signed_key", FieldKind::Text, "The certificate, one line in the OpenSSH format."),

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::key::{BackupInfo, Key, is_valid_name, storage_key};
 use super::key_cache;
 use super::kind::KeyKind;
-use super::version::{KeyVersion, encode_ecdsa_private, pem_text, signing_curve};
+use super::version::{KeyVersion, encode_ecdsa_private, encode_pem, signing_curve};
 use crate::backend::tools::decode_base64;
 use crate::backend::{Call, rsa};
 use crate::logical::{Error, Response, Result};
@@ -101,7 +101,7 @@ fn encode_backup(key: &Key, name: &str, for_openbao: bool) -> Result<Value> {
             "archive_min_version": key.min_available,
             "min_available_version": key.min_available,
             "deletion_allowed": key.deletable,
-            "type": key.kind.backup_number(for_openbao),
+            "type": key.kind.backup_type_number(for_openbao),
             "backup_info": moment(key.backed_up),
             "restore_info": moment(key.restored),
             "allow_plaintext_backup": key.plaintext_backup,
@@ -239,10 +239,10 @@ fn decode_version(kind: KeyKind, text: &Value) -> Option<KeyVersion> {
         Secret::new(bytes("key")?)
     };
     let chain = text["certificate_chain"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let chain = chain.iter().map(|der| Some(pem_text("CERTIFICATE", &STANDARD.decode(der.as_str()?).ok()?)));
+    let chain = chain.iter().map(|der| Some(encode_pem("CERTIFICATE", &STANDARD.decode(der.as_str()?).ok()?)));
     let certificates = chain.collect::<Option<String>>()?;
     if !private.is_empty() || !kind.can_sign() {
-        return Some(KeyVersion { hmac, certificates, ..KeyVersion::with_private(kind, private, created)? });
+        return Some(KeyVersion { hmac, certificates, ..KeyVersion::without_hmac_key(kind, private, created)? });
     }
     // Only the public key was imported.
     let public = text["public_key"].as_str().filter(|public| !public.is_empty())?;

@@ -8,14 +8,14 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::key::Key;
 use super::key_cache;
 use super::kind::KeyKind;
-use super::version::{KeyVersion, pem_text};
+use super::version::{KeyVersion, encode_pem};
 use crate::backend::Call;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Pool;
 
 /// Creates a CSR, with the names and extensions of a template if one is given.
 pub(super) async fn create_csr(mut call: Call<'_>, name: &str) -> Result<Response> {
-    let key = signing_key(&mut call, name).await?;
+    let key = load_signing_key(&mut call, name).await?;
     let template = call.request.text("csr")?.filter(|text| !text.is_empty());
     let params = match template {
         Some(text) => {
@@ -35,9 +35,9 @@ pub(super) async fn create_csr(mut call: Call<'_>, name: &str) -> Result<Respons
     let version = key.versions.get(&number).ok_or_else(|| failed("no such key version".into()))?.clone();
     let kind = key.kind;
     let make = move || {
-        let pair = signing_pair(kind, &version, false)?;
+        let pair = signing_key_pair(kind, &version, false)?;
         let made = params.serialize_request(&pair).map_err(|error| failed(error.to_string()))?;
-        Ok::<_, Error>(pem_text("CERTIFICATE REQUEST", made.der()))
+        Ok::<_, Error>(encode_pem("CERTIFICATE REQUEST", made.der()))
     };
     let csr = if kind.is_rsa() { call.offload.run(Pool::Compute, make).await? } else { make()? };
     Ok(Response::data(json!({ "name": name, "type": kind.name(), "csr": csr })))
@@ -45,7 +45,7 @@ pub(super) async fn create_csr(mut call: Call<'_>, name: &str) -> Result<Respons
 
 /// Stores a certificate chain with a version of the key. The key's own certificate is first.
 pub(super) async fn set_certificate(mut call: Call<'_>, name: &str) -> Result<Response> {
-    let mut key = Key::clone(&*signing_key(&mut call, name).await?);
+    let mut key = Key::clone(&*load_signing_key(&mut call, name).await?);
     let text = call.request.text("certificate_chain")?.unwrap_or_default();
     let unread = || Error::invalid("could not decode a PEM block in the certificate chain");
     let blocks = pem::parse_many(&text).map_err(|_| unread())?;
@@ -77,7 +77,7 @@ pub(super) async fn set_certificate(mut call: Call<'_>, name: &str) -> Result<Re
     if !is_own {
         return Err(failed("the first certificate does not belong to this key"));
     }
-    version.certificates = blocks.iter().map(|block| pem_text("CERTIFICATE", block.contents())).collect();
+    version.certificates = blocks.iter().map(|block| encode_pem("CERTIFICATE", block.contents())).collect();
     let shown = version.certificates.clone();
     key.store(call.txn, name);
     Ok(Response::data(json!({ "name": name, "type": kind.name(), "certificate_chain": shown })))
@@ -85,7 +85,7 @@ pub(super) async fn set_certificate(mut call: Call<'_>, name: &str) -> Result<Re
 
 /// Returns a version of the key in the form that signs certificates and CSRs. `is_long` makes an RSA key sign with SHA-512
 /// instead of SHA-256.
-pub(in crate::engines) fn signing_pair(kind: KeyKind, version: &KeyVersion, is_long: bool) -> Result<KeyPair> {
+pub(in crate::engines) fn signing_key_pair(kind: KeyKind, version: &KeyVersion, is_long: bool) -> Result<KeyPair> {
     let algorithm: &'static SignatureAlgorithm = match kind {
         KeyKind::Ed25519 => &rcgen::PKCS_ED25519,
         KeyKind::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
@@ -102,7 +102,7 @@ pub(in crate::engines) fn signing_pair(kind: KeyKind, version: &KeyVersion, is_l
     pair.map_err(|_| Error::Internal(format!("a stored key of type {} is invalid", kind.name())))
 }
 
-async fn signing_key(call: &mut Call<'_>, name: &str) -> Result<std::sync::Arc<Key>> {
+async fn load_signing_key(call: &mut Call<'_>, name: &str) -> Result<std::sync::Arc<Key>> {
     let missing = || Error::invalid(format!("key with provided name '{name}' not found"));
     let key = key_cache::load(call, name).await?.ok_or_else(missing)?;
     key.check_usable()?;

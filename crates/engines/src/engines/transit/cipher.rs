@@ -94,13 +94,13 @@ pub(super) fn decrypt(kind: KeyKind, version: &KeyVersion, how: CipherParams<'_>
 fn derive_cipher_keys(kind: KeyKind, version: &KeyVersion, how: CipherParams<'_>) -> (Secret, Option<Secret>) {
     let Some(context) = how.context else { return (version.private.clone(), None) };
     let length = kind.key_len();
-    let derived = derive(&version.private, context, if how.convergent { length + 32 } else { length });
+    let derived = derive_key_bytes(&version.private, context, if how.convergent { length + 32 } else { length });
     let (key, rest) = derived.danger_expose().split_at(length);
     (Secret::new(key.to_vec()), how.convergent.then(|| Secret::new(rest.to_vec())))
 }
 
 /// Derives `length` bytes from a key and a context.
-pub(super) fn derive(key: &Secret, context: &[u8], length: usize) -> Secret {
+pub(super) fn derive_key_bytes(key: &Secret, context: &[u8], length: usize) -> Secret {
     let mut derived = vec![0; length];
     let expanded = Hkdf::<Sha256>::new(None, key.danger_expose()).expand(context, &mut derived);
     expanded.expect("HKDF gives up to 8160 bytes");

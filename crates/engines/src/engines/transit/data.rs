@@ -24,7 +24,7 @@ pub(super) async fn encrypt(mut call: Call<'_>, name: &str) -> Result<Response> 
     let found = key_cache::load(&mut call, name).await?;
     let kind = found.as_ref().map_or(KeyKind::Aes256, |key| key.kind);
     let items = Items::from_request(call.request, kind)?;
-    if !items.is_batch() && is_missing(&call, "plaintext") {
+    if !items.is_batch() && is_field_missing(&call, "plaintext") {
         return Err(Error::invalid("missing plaintext to encrypt"));
     }
     let key = match found {
@@ -65,7 +65,7 @@ pub(super) async fn rewrap(mut call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 /// Creates a data key and returns it encrypted; also in plain text, if the path says so.
-pub(super) async fn data_key(mut call: Call<'_>, form: &str, name: &str) -> Result<Response> {
+pub(super) async fn generate_data_key(mut call: Call<'_>, form: &str, name: &str) -> Result<Response> {
     if !["plaintext", "wrapped"].contains(&form) {
         return Err(Error::invalid("Invalid path, must be 'plaintext' or 'wrapped'"));
     }
@@ -91,9 +91,9 @@ pub(super) async fn data_key(mut call: Call<'_>, form: &str, name: &str) -> Resu
 
 /// Returns the key and the items of a request with ciphertexts.
 async fn load_ciphertext_items(call: &mut Call<'_>, name: &str) -> Result<(Arc<Key>, (Items, KeyKind))> {
-    let is_batch = !is_missing(call, "batch_input");
-    if !is_batch && is_missing(call, "ciphertext") {
-        return Err(missing_ciphertext());
+    let is_batch = !is_field_missing(call, "batch_input");
+    if !is_batch && is_field_missing(call, "ciphertext") {
+        return Err(missing_ciphertext_error());
     }
     let key = key_cache::load(call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
     check_can_encrypt(&key, "decryption")?;
@@ -137,7 +137,7 @@ fn encrypt_item(key: &Key, item: &Item, version: i64, text: &[u8], entropy: &Ent
 
 /// Decrypts the ciphertext of an item.
 fn decrypt_item(key: &Key, item: &Item) -> Result<Secret> {
-    let sealed = item.text("ciphertext")?.filter(|text| !text.is_empty()).ok_or_else(missing_ciphertext)?;
+    let sealed = item.text("ciphertext")?.filter(|text| !text.is_empty()).ok_or_else(missing_ciphertext_error)?;
     let (context, associated) = (item.context(key)?, associated_data(key, item)?);
     let (_, version, sealed) = versioned_text::decode(TextKind::Ciphertext, key, sealed)?;
     let unread = |_| Error::invalid("invalid ciphertext: could not decode base64");
@@ -164,10 +164,10 @@ fn check_can_encrypt(key: &Key, what: &str) -> Result<()> {
     key.check_usable().map(drop)
 }
 
-fn is_missing(call: &Call<'_>, field: &str) -> bool {
+fn is_field_missing(call: &Call<'_>, field: &str) -> bool {
     call.request.data.get(field).is_none_or(Value::is_null)
 }
 
-fn missing_ciphertext() -> Error {
+fn missing_ciphertext_error() -> Error {
     Error::invalid("missing ciphertext to decrypt")
 }

@@ -20,7 +20,7 @@ use crate::runtime::Pool;
 use crate::secret::Secret;
 
 /// Returns the public key for wrapping keys to import. Creates it on the first request.
-pub(super) async fn wrapping_key(mut call: Call<'_>) -> Result<Response> {
+pub(super) async fn read_wrapping_key(mut call: Call<'_>) -> Result<Response> {
     let key = load_wrapping_key(&mut call).await?;
     Ok(Response::data(json!({ "public_key": key.export_public_key(KeyKind::Rsa4096) })))
 }
@@ -31,7 +31,7 @@ pub(super) async fn import(mut call: Call<'_>, name: &str) -> Result<Response> {
         None => KeyKind::Aes256,
         Some(text) => KeyKind::from_name(&text).ok_or_else(|| Error::invalid(format!("unknown key type: {text}")))?,
     };
-    hash_function(request)?;
+    parse_oaep_hash(request)?;
     if key_cache::load(&mut call, name).await?.is_some() {
         let text = "the import path cannot be used with an existing key; use import-version to rotate an existing \
                     imported key";
@@ -58,7 +58,7 @@ pub(super) async fn import(mut call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Imports a new version, or the private key of a version that has only a public key.
 pub(super) async fn import_version(mut call: Call<'_>, name: &str) -> Result<Response> {
-    hash_function(call.request)?;
+    parse_oaep_hash(call.request)?;
     let found = key_cache::load(&mut call, name).await?;
     let missing =
         || Error::invalid(format!("no key found with name {name}; to import a new key, use the import/ endpoint"));
@@ -120,9 +120,9 @@ pub(super) async fn derive_key(mut call: Call<'_>, name: &str) -> Result<Respons
         let text = format!("base private key type {} does not match peer public key curve", base.kind.name());
         Error::invalid(text)
     };
-    let agreed = |shared: &[u8]| Ok(cipher::derive(&Secret::new(shared.to_vec()), b"", kind.key_len()));
+    let agreed = |shared: &[u8]| Ok(cipher::derive_key_bytes(&Secret::new(shared.to_vec()), b"", kind.key_len()));
     let shared = agreement::agree(&own, UnparsedPublicKey::new(curve, peer.contents()), wrong(), agreed)?;
-    let first = KeyVersion::from_private(kind, shared, call.entropy, call.now)?;
+    let first = KeyVersion::from_private_key(kind, shared, call.entropy, call.now)?;
     let key = Key { imported: Some(false), ..Key::new(kind, false, false, first)? };
     key.store(call.txn, name);
     Ok(Response::empty())
@@ -143,7 +143,7 @@ async fn read_imported_version(call: &mut Call<'_>, kind: KeyKind) -> Result<Key
             KeyVersion::import(kind, key, call.entropy, call.now).map_err(importing)
         }
         (None, Some(public)) if kind.can_sign() => {
-            KeyVersion::from_public(kind, &public, call.entropy, call.now).map_err(importing)
+            KeyVersion::from_public_pem(kind, &public, call.entropy, call.now).map_err(importing)
         }
         (Some(_), Some(_)) => {
             Err(Error::invalid("only one of the following fields, ciphertext and public_key, can be set"))
@@ -158,7 +158,7 @@ async fn unwrap_key(call: &mut Call<'_>, wrapped: &[u8]) -> Result<Secret> {
     if wrapped.len() <= OUTER {
         return Err(Error::invalid("provided ciphertext is too short"));
     }
-    let (own, hash) = (load_wrapping_key(call).await?, hash_function(call.request)?);
+    let (own, hash) = (load_wrapping_key(call).await?, parse_oaep_hash(call.request)?);
     let wrapped = wrapped.to_vec();
     let unwrap = move || {
         let failed = |_| Error::invalid("could not decrypt the key: wrap it for the wrapping_key of this mount");
@@ -187,7 +187,7 @@ async fn load_wrapping_key(call: &mut Call<'_>) -> Result<KeyVersion> {
 }
 
 /// Returns the OAEP hash function that the request names.
-fn hash_function(request: &Request) -> Result<&'static OaepAlgorithm> {
+fn parse_oaep_hash(request: &Request) -> Result<&'static OaepAlgorithm> {
     match request.text("hash_function")?.as_deref() {
         None | Some("SHA256") => Ok(&OAEP_SHA256_MGF1SHA256),
         Some("SHA1") => Ok(&OAEP_SHA1_MGF1SHA1),

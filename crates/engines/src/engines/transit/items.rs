@@ -88,7 +88,7 @@ impl Items {
     ) -> Result<Response> {
         let Items { items, is_batch, partial } = self;
         let cost = move |item: &Item| item.size_in_bytes() + beside;
-        let done = match Offload::is_short(items.iter().map(cost).sum()) {
+        let done = match Offload::is_small_input(items.iter().map(cost).sum()) {
             true => items.iter().map(|item| (item.reference(), work(item))).collect(),
             false => process_in_chunks(items, offload, cost, work).await,
         };
@@ -183,7 +183,7 @@ impl Item {
     pub fn context(&self, key: &Key) -> Result<Option<Vec<u8>>> {
         let context = self.base64_field("context")?;
         match key.derived {
-            true => context.filter(|context| !context.is_empty()).map(Some).ok_or_else(missing_context),
+            true => context.filter(|context| !context.is_empty()).map(Some).ok_or_else(missing_context_error),
             false => Ok(None),
         }
     }
@@ -212,7 +212,7 @@ impl Item {
 }
 
 /// Returns the error for a derived key without a context.
-pub(super) fn missing_context() -> Error {
+pub(super) fn missing_context_error() -> Error {
     Error::invalid("missing 'context' for key derivation: this key requires a context")
 }
 

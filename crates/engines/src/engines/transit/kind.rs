@@ -77,7 +77,7 @@ impl KeyKind {
     }
 
     /// Returns the number of the type in a backup for Vault or for OpenBao.
-    pub fn backup_number(self, for_openbao: bool) -> u64 {
+    pub fn backup_type_number(self, for_openbao: bool) -> u64 {
         if self == KeyKind::Hmac && !for_openbao { HMAC_AT_VAULT } else { self.table_entry().2 }
     }
 

@@ -26,10 +26,10 @@ use crate::backend::tools;
 use crate::backend::{Backend, Call};
 use crate::logical::{Response, Result, pattern};
 
-pub(super) use certificates::signing_pair;
+pub(super) use certificates::signing_key_pair;
 pub use export::wrap_key;
 pub(super) use kind::KeyKind;
-pub(super) use version::{KeyVersion, encode_ecdsa_private, pem_text, read_pem};
+pub(super) use version::{KeyVersion, encode_ecdsa_private, encode_pem, read_pem};
 
 pub struct Transit;
 

@@ -12,7 +12,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "keys",
         about: "Named encryption and signing keys.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the names of the keys.", serve!(keys::list)).answers(&[NAMES]).any_node()],
+        verbs: &[list("Lists the names of the keys.", serve!(keys::list)).with_response_fields(&[NAMES]).any_node()],
     },
     Endpoint {
         path: "keys/{name}",
@@ -32,8 +32,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             CONTEXT,
         ],
         verbs: &[
-            read("Returns the settings, versions and public keys.", serve!(keys::read, 0)).answers(SHOWN).any_node(),
-            update("Creates the key. An existing key is not changed.", serve!(keys::create, 0)).answers(SHOWN),
+            read("Returns the settings, versions and public keys.", serve!(keys::read, 0))
+                .with_response_fields(SHOWN)
+                .any_node(),
+            update("Creates the key. An existing key is not changed.", serve!(keys::create, 0))
+                .with_response_fields(SHOWN),
             delete("Deletes the key, if its settings allow it.", serve!(keys::delete, 0)),
         ],
     },
@@ -52,20 +55,22 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             PLAINTEXT_BACKUP,
             ROTATION,
         ],
-        verbs: &[update("Changes the given settings of the key.", serve!(keys::configure, 0)).answers(SHOWN)],
+        verbs: &[
+            update("Changes the given settings of the key.", serve!(keys::configure, 0)).with_response_fields(SHOWN)
+        ],
     },
     Endpoint {
         path: "keys/{name}/rotate",
         about: "Rotates a key.",
         fields: &[],
         verbs: &[update("Creates a new version of the key, which becomes the default.", serve!(keys::rotate, 0))
-            .answers(SHOWN)],
+            .with_response_fields(SHOWN)],
     },
     Endpoint {
         path: "keys/{name}/trim",
         about: "Deletes old versions of a key.",
         fields: &[Field::new("min_available_version", FieldKind::Integer, "Oldest version to keep.").required()],
-        verbs: &[update("Deletes old versions of the key.", serve!(keys::trim, 0)).answers(SHOWN)],
+        verbs: &[update("Deletes old versions of the key.", serve!(keys::trim, 0)).with_response_fields(SHOWN)],
     },
     Endpoint {
         path: "keys/{name}/import",
@@ -107,13 +112,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Soft-deletes the key: it is kept, but cannot be used.",
             serve!(keys::mark_deleted, 0, (true)),
         )
-        .answers(SHOWN)],
+        .with_response_fields(SHOWN)],
     },
     Endpoint {
         path: "keys/{name}/soft-delete-restore",
         about: "Restores a soft-deleted key.",
         fields: &[],
-        verbs: &[update("Restores the soft-deleted key.", serve!(keys::mark_deleted, 0, (false))).answers(SHOWN)],
+        verbs: &[update("Restores the soft-deleted key.", serve!(keys::mark_deleted, 0, (false)))
+            .with_response_fields(SHOWN)],
     },
     Endpoint {
         path: "keys/{name}/csr",
@@ -122,9 +128,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("csr", FieldKind::Text, "A CSR in PEM, whose names and extensions are copied."),
             Field::new("version", FieldKind::Integer, "Version of the key; default: the latest."),
         ],
-        verbs: &[
-            update("Creates a CSR for the key.", serve!(certificates::create_csr, 0)).answers(&[NAME, KIND, CSR_TEXT])
-        ],
+        verbs: &[update("Creates a CSR for the key.", serve!(certificates::create_csr, 0))
+            .with_response_fields(&[NAME, KIND, CSR_TEXT])],
     },
     Endpoint {
         path: "keys/{name}/set-certificate",
@@ -134,7 +139,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("version", FieldKind::Integer, "Version of the key; default: the latest."),
         ],
         verbs: &[update("Stores the certificate chain of the key.", serve!(certificates::set_certificate, 0))
-            .answers(&[NAME, KIND, CHAIN])],
+            .with_response_fields(&[NAME, KIND, CHAIN])],
     },
     Endpoint {
         path: "derive-key/{name}",
@@ -154,35 +159,32 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "wrapping_key",
         about: "The public key for wrapping keys to import.",
         fields: &[],
-        verbs: &[read("Returns the wrapping key.", serve!(import::wrapping_key)).answers(&[Field::new(
-            "public_key",
-            FieldKind::Text,
-            "The public key, PEM.",
-        )])],
+        verbs: &[read("Returns the wrapping key.", serve!(import::read_wrapping_key))
+            .with_response_fields(&[Field::new("public_key", FieldKind::Text, "The public key, PEM.")])],
     },
     Endpoint {
         path: "export/{type}/{name}",
         about: "Exports all versions of a key.",
         fields: &[],
-        verbs: &export_operations(serve!(export::export, 0, 1, [2])),
+        verbs: &operations_for_export(serve!(export::export, 0, 1, [2])),
     },
     Endpoint {
         path: "export/{type}/{name}/{version}",
         about: "Exports one version of a key.",
         fields: &[],
-        verbs: &export_operations(serve!(export::export, 0, 1, [2])),
+        verbs: &operations_for_export(serve!(export::export, 0, 1, [2])),
     },
     Endpoint {
         path: "byok-export/{destination}/{source}",
         about: "Exports all versions of a key, encrypted for the import of another server.",
         fields: &[],
-        verbs: &export_operations(serve!(export::export_wrapped, 0, 1, [2])),
+        verbs: &operations_for_export(serve!(export::export_wrapped, 0, 1, [2])),
     },
     Endpoint {
         path: "byok-export/{destination}/{source}/{version}",
         about: "Exports one version of a key, encrypted for the import of another server.",
         fields: &[],
-        verbs: &export_operations(serve!(export::export_wrapped, 0, 1, [2])),
+        verbs: &operations_for_export(serve!(export::export_wrapped, 0, 1, [2])),
     },
     Endpoint {
         path: "encrypt/{name}",
@@ -199,8 +201,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             PADDING,
         ],
         verbs: &[update("Encrypts the text. Creates the key if it does not exist.", serve!(data::encrypt, 0))
-            .creates_unless(keys::exists)
-            .answers(CIPHERTEXTS)
+            .with_exists_check(keys::exists)
+            .with_response_fields(CIPHERTEXTS)
             .any_node()],
     },
     Endpoint {
@@ -208,7 +210,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Decrypts ciphertexts with a key.",
         fields: &[CIPHERTEXT, CONTEXT, ASSOCIATED, BATCH, PARTIAL, PADDING],
         verbs: &[update("Decrypts the text.", serve!(data::decrypt, 0))
-            .answers(&[Field::new("plaintext", FieldKind::Text, "The text, base64."), RESULTS])
+            .with_response_fields(&[Field::new("plaintext", FieldKind::Text, "The text, base64."), RESULTS])
             .any_node()],
     },
     Endpoint {
@@ -219,7 +221,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Encrypts the text again with the latest version, without returning it.",
             serve!(data::rewrap, 0),
         )
-        .answers(CIPHERTEXTS)
+        .with_response_fields(CIPHERTEXTS)
         .any_node()],
     },
     Endpoint {
@@ -234,9 +236,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[update(
             "Returns a new data key, encrypted; with `plaintext` also unencrypted.",
-            serve!(data::data_key, 0, 1),
+            serve!(data::generate_data_key, 0, 1),
         )
-        .answers(&[CIPHERTEXT, KEY_VERSION, Field::new("plaintext", FieldKind::Text, "The data key, base64.")])
+        .with_response_fields(&[
+            CIPHERTEXT,
+            KEY_VERSION,
+            Field::new("plaintext", FieldKind::Text, "The data key, base64."),
+        ])
         .any_node()],
     },
     Endpoint { path: "sign/{name}", about: "Signs inputs with a key.", fields: SIGNING, verbs: SIGNS },
@@ -304,7 +310,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Server that will restore an HMAC key: `vault` (the default) or `openbao`. Holdfast reads both.",
         )
         .one_of(&["vault", "openbao"])],
-        verbs: &[read("Returns the backup of the key.", serve!(backup::backup, 0)).answers(&[BACKED_UP])],
+        verbs: &[read("Returns the backup of the key.", serve!(backup::backup, 0)).with_response_fields(&[BACKED_UP])],
     },
     Endpoint {
         path: "restore",
@@ -323,8 +329,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Settings for all keys of the mount.",
         fields: &[UPSERT],
         verbs: &[
-            read("Returns the settings for all keys.", serve!(config::read_keys)).answers(&[UPSERT]),
-            update("Changes the settings for all keys.", serve!(config::set_keys)).answers(&[UPSERT]),
+            read("Returns the settings for all keys.", serve!(config::read_keys_config))
+                .with_response_fields(&[UPSERT]),
+            update("Changes the settings for all keys.", serve!(config::write_keys_config))
+                .with_response_fields(&[UPSERT]),
         ],
     },
     Endpoint {
@@ -332,18 +340,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Size of the key cache. It is stored, but has no effect.",
         fields: &[SIZE],
         verbs: &[
-            read("Returns the size of the cache.", serve!(config::read_cache)).answers(&[SIZE]),
-            update("Changes the size of the cache.", serve!(config::set_cache)).answers(&[SIZE]),
+            read("Returns the size of the cache.", serve!(config::read_cache_config)).with_response_fields(&[SIZE]),
+            update("Changes the size of the cache.", serve!(config::write_cache_config)).with_response_fields(&[SIZE]),
         ],
     },
 ];
 
 const HASHES: &[OperationHandler<Serve>] =
-    &[update("Returns the hash of the input.", serve!(super::hash, [0])).answers(tools::SUM)];
+    &[update("Returns the hash of the input.", serve!(super::hash, [0])).with_response_fields(tools::SUM)];
 const DRAWS: &[OperationHandler<Serve>] =
-    &[update("Returns random bytes.", serve!(super::random, [0], [1])).answers(tools::RANDOM)];
-const fn export_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [read("Returns the versions of the key, if its settings allow it.", serve).answers(EXPORTED)]
+    &[update("Returns random bytes.", serve!(super::random, [0], [1])).with_response_fields(tools::RANDOM)];
+const fn operations_for_export(serve: Serve) -> [OperationHandler<Serve>; 1] {
+    [read("Returns the versions of the key, if its settings allow it.", serve).with_response_fields(EXPORTED)]
 }
 const EXPORTED: &[Field] = &[
     Field::new("name", FieldKind::Text, "Name of the key."),
@@ -352,7 +360,7 @@ const EXPORTED: &[Field] = &[
 ];
 const CIPHERTEXTS: &[Field] = &[CIPHERTEXT, KEY_VERSION, RESULTS];
 const SIGNS: &[OperationHandler<Serve>] = &[update("Signs the input.", serve!(signing::sign, 0, [1]))
-    .answers(&[
+    .with_response_fields(&[
         Field::new("signature", FieldKind::Text, "The signature, with the version of the key in front."),
         KEY_VERSION,
         Field::new("public_key", FieldKind::Text, "Public key, if the key is derived."),
@@ -373,7 +381,10 @@ const SIGNING: &[Field] = &[
     SIGNATURE_CONTEXT,
 ];
 const VERIFIES: &[OperationHandler<Serve>] = &[update("Checks signatures or HMACs.", serve!(signing::verify, 0, [1]))
-    .answers(&[Field::new("valid", FieldKind::Flag, "Whether the signature or HMAC is valid for this input."), RESULTS])
+    .with_response_fields(&[
+        Field::new("valid", FieldKind::Flag, "Whether the signature or HMAC is valid for this input."),
+        RESULTS,
+    ])
     .any_node()];
 const VERIFYING: &[Field] = &[
     INPUT,
@@ -390,7 +401,10 @@ const VERIFYING: &[Field] = &[
     SIGNATURE_CONTEXT,
 ];
 const HMACS: &[OperationHandler<Serve>] = &[update("Returns the HMAC of the input.", serve!(signing::hmac, 0, [1]))
-    .answers(&[Field::new("hmac", FieldKind::Text, "The HMAC, with the version of the key in front."), RESULTS])
+    .with_response_fields(&[
+        Field::new("hmac", FieldKind::Text, "The HMAC, with the version of the key in front."),
+        RESULTS,
+    ])
     .any_node()];
 const HMACING: &[Field] = &[INPUT, OLD_ALGORITHM, VERSION, BATCH];
 

@@ -182,7 +182,7 @@ fn ed25519_signing_key(version: &KeyVersion, context: Option<&[u8]>) -> Result<S
         Some(_) if version.private.is_empty() => {
             return Err(Error::invalid("cannot derive a key: only the public key of this version was imported"));
         }
-        Some(context) => cipher::derive(&version.private, context, 32),
+        Some(context) => cipher::derive_key_bytes(&version.private, context, 32),
         None => version.private.clone(),
     };
     let seed = seed.danger_expose().first_chunk::<32>();

@@ -6,7 +6,7 @@ use super::cipher::{self, CipherParams};
 use super::hash::Hash;
 use super::kind::KeyKind;
 use super::signature::{self, Marshaling, Padding, SaltLength, SignatureForm};
-use super::version::{KeyVersion, pem_text};
+use super::version::{KeyVersion, encode_pem};
 use crate::runtime::{Entropy, UnixTime};
 use crate::secret::Secret;
 
@@ -42,7 +42,8 @@ fn ciphers_open_what_is_right_alone() {
             let kind = kinds.into_iter().find(|kind| kind.key_len() * 8 == group.key_size);
             let Some(kind) = kind.filter(|_| group.nonce_size == nonce_size && group.tag_size == 128) else { continue };
             for test in group.tests {
-                let key = KeyVersion::with_private(kind, Secret::new(test.key.to_vec()), UnixTime(0)).expect("a key");
+                let key =
+                    KeyVersion::without_hmac_key(kind, Secret::new(test.key.to_vec()), UnixTime(0)).expect("a key");
                 let how = CipherParams { associated: &test.aad, ..CipherParams::default() };
                 let opened = cipher::decrypt(kind, &key, how, &[&test.nonce[..], &test.ct, &test.tag].concat());
                 let is_right = opened.is_ok_and(|text| text.constant_time_eq(&test.pt));
@@ -62,7 +63,8 @@ fn rsa_opens_what_is_right_alone() {
         (rsa_oaep::TestName::Rsa4096Sha256Mgf1Sha256, KeyKind::Rsa4096),
     ] {
         for group in rsa_oaep::TestSet::load(name).expect("vectors").test_groups {
-            let key = KeyVersion::with_private(kind, Secret::new(group.pkcs8.to_vec()), UnixTime(0)).expect("a key");
+            let key =
+                KeyVersion::without_hmac_key(kind, Secret::new(group.pkcs8.to_vec()), UnixTime(0)).expect("a key");
             // The API does not support labels.
             for test in group.tests.into_iter().filter(|test| test.label.is_empty()) {
                 let opened = cipher::decrypt(kind, &key, CipherParams::default(), &test.ct);
@@ -80,8 +82,8 @@ fn rsa_opens_what_is_right_alone() {
 
 /// Returns a key with only its public key.
 fn public_only_version(kind: KeyKind, der: &[u8]) -> KeyVersion {
-    let text = pem_text("PUBLIC KEY", der);
-    KeyVersion::from_public(kind, &text, &Entropy::seeded_u64(1), UnixTime(0)).expect("a public key")
+    let text = encode_pem("PUBLIC KEY", der);
+    KeyVersion::from_public_pem(kind, &text, &Entropy::seeded_u64(1), UnixTime(0)).expect("a public key")
 }
 
 fn hash(of: HashFunction) -> Hash {

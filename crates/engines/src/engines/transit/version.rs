@@ -78,15 +78,15 @@ impl KeyVersion {
                 Secret::new(key)
             }
         };
-        KeyVersion::from_private(kind, private, entropy, now)
+        KeyVersion::from_private_key(kind, private, entropy, now)
     }
 
     /// Creates a version from a private key in the format of [`KeyVersion::private`].
     ///
     /// # Errors
     /// 400 if the key does not have this type.
-    pub fn from_private(kind: KeyKind, private: Secret, entropy: &Entropy, now: UnixTime) -> Result<KeyVersion> {
-        let made = KeyVersion::with_private(kind, private, now);
+    pub fn from_private_key(kind: KeyKind, private: Secret, entropy: &Entropy, now: UnixTime) -> Result<KeyVersion> {
+        let made = KeyVersion::without_hmac_key(kind, private, now);
         let made = made.ok_or_else(|| Error::invalid(format!("the key is not of type {}", kind.name())))?;
         match kind {
             KeyKind::Hmac => Ok(KeyVersion { hmac: made.private.clone(), ..made }),
@@ -95,7 +95,7 @@ impl KeyVersion {
     }
 
     /// Creates a version without a key for HMACs. Returns `None` if the private key does not have this type.
-    pub fn with_private(kind: KeyKind, private: Secret, created: UnixTime) -> Option<KeyVersion> {
+    pub fn without_hmac_key(kind: KeyKind, private: Secret, created: UnixTime) -> Option<KeyVersion> {
         let public = derive_public_key(kind, &private)?;
         let (hmac, certificates, read, checks) = Default::default();
         Some(KeyVersion { created, private, public, hmac, certificates, parsed_private: read, parsed_public: checks })
@@ -120,14 +120,14 @@ impl KeyVersion {
             let text = format!("invalid key size {} bytes for key type {}", private.len(), kind.name());
             return Err(Error::invalid(text));
         }
-        KeyVersion::from_private(kind, private, entropy, now)
+        KeyVersion::from_private_key(kind, private, entropy, now)
     }
 
     /// Imports a public key in PEM.
     ///
     /// # Errors
     /// 400 if the key does not have this type.
-    pub fn from_public(kind: KeyKind, text: &str, entropy: &Entropy, now: UnixTime) -> Result<KeyVersion> {
+    pub fn from_public_pem(kind: KeyKind, text: &str, entropy: &Entropy, now: UnixTime) -> Result<KeyVersion> {
         let wrong = || Error::invalid(format!("error parsing public key: it is not a key of type {}", kind.name()));
         let block = pem::parse(text).map_err(|_| Error::invalid("error parsing public key: it is not PEM"))?;
         let info = block.into_contents();
@@ -214,13 +214,13 @@ impl KeyVersion {
         let unread = || Error::Internal(format!("a stored key of type {} is invalid", kind.name()));
         if kind.is_rsa() {
             let info = pkcs8::PrivateKeyInfo::try_from(self.private.danger_expose()).map_err(|_| unread())?;
-            return Ok(pem_text("RSA PRIVATE KEY", info.private_key));
+            return Ok(encode_pem("RSA PRIVATE KEY", info.private_key));
         }
         if kind.is_ecdsa() {
             let pair = EcdsaKeyPair::from_pkcs8(signing_curve(kind), self.private.danger_expose());
             let pair = pair.map_err(|_| unread())?;
             let der: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().map_err(|_| unread())?;
-            return Ok(pem_text("EC PRIVATE KEY", der.as_ref()).trim_end().to_string());
+            return Ok(encode_pem("EC PRIVATE KEY", der.as_ref()).trim_end().to_string());
         }
         Ok(STANDARD.encode(self.private.danger_expose()))
     }
@@ -230,7 +230,7 @@ impl KeyVersion {
         match kind {
             KeyKind::Ed25519 => STANDARD.encode(&self.public),
             _ if self.public.is_empty() => String::new(),
-            _ => pem_text("PUBLIC KEY", &self.public),
+            _ => encode_pem("PUBLIC KEY", &self.public),
         }
     }
 }
@@ -316,7 +316,7 @@ fn rsa_size(kind: KeyKind) -> KeySize {
 }
 
 /// Formats PEM with Unix line ends.
-pub(in crate::engines) fn pem_text(label: &str, der: &[u8]) -> String {
+pub(in crate::engines) fn encode_pem(label: &str, der: &[u8]) -> String {
     let block = pem::Pem::new(label, der);
     pem::encode_config(&block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF))
 }

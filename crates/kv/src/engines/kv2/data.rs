@@ -96,7 +96,7 @@ fn add_version(call: Call<'_>, path: &str, config: &Config, mut metadata: Metada
     let number = (metadata.current + u64::from(!mutant("version-reused"))).max(1);
     let version = Version {
         created: call.now,
-        deleted: config.delete_after(&metadata).map(|after| call.now.plus(after)),
+        deleted: config.version_lifetime(&metadata).map(|after| call.now.plus(after)),
         destroyed: false,
     };
     let shown = metadata.version_json(number, &version);

@@ -75,7 +75,7 @@ pub(super) async fn list(call: Call<'_>, folder: &str) -> Result<Response> {
 /// Lists keys and folders, with the metadata of each key.
 pub(super) async fn list_detailed(call: Call<'_>, folder: &str) -> Result<Response> {
     let (after, limit) = fields::parse_page_params(call.request)?;
-    let keys = fields::list(call.txn, METADATA, folder, &after, limit).await?;
+    let keys = fields::list_names(call.txn, METADATA, folder, &after, limit).await?;
     let folder = folder.trim_end_matches('/');
     let mut info = Map::new();
     for key in &keys {

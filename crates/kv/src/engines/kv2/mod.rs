@@ -44,7 +44,7 @@ fn strip_trailing_slash(path: &str) -> &str {
 }
 
 /// Changes the given settings of the mount.
-async fn configure(call: Call<'_>) -> Result<Response> {
+async fn write_config(call: Call<'_>) -> Result<Response> {
     let mut config = Config::load(call.txn).await?;
     if let Some(max_versions) = record::parse_max_versions(call.request)? {
         config.max_versions = max_versions;

@@ -76,12 +76,12 @@ impl Config {
             "max_versions": self.max_versions,
             "cas_required": self.cas_required,
             "metadata_cas_required": self.metadata_cas_required,
-            "delete_version_after": duration_text(self.delete_version_after),
+            "delete_version_after": format_duration(self.delete_version_after),
         })
     }
 
     /// Returns how long a version of this key lives: the shorter of the key's and the mount's time.
-    pub fn delete_after(&self, metadata: &Metadata) -> Option<Duration> {
+    pub fn version_lifetime(&self, metadata: &Metadata) -> Option<Duration> {
         let seconds = match (self.delete_version_after, metadata.delete_version_after) {
             (..0, _) => 0,
             (0, key) => key,
@@ -137,7 +137,7 @@ impl Metadata {
             "current_metadata_version": self.metadata_version,
             "current_version": self.current,
             "custom_metadata": self.custom_json(),
-            "delete_version_after": duration_text(self.delete_version_after),
+            "delete_version_after": format_duration(self.delete_version_after),
             "max_versions": self.max_versions,
             "metadata_cas_required": self.metadata_cas_required,
             "oldest_version": self.oldest,
@@ -192,7 +192,7 @@ pub(super) fn store_data(txn: &mut dyn MountTxn, path: &str, number: u64, data: 
 }
 
 /// Writes the data of a version that is already encoded.
-pub(super) fn store_object(txn: &mut dyn MountTxn, path: &str, number: u64, object: &[u8]) {
+pub(super) fn store_encoded_data(txn: &mut dyn MountTxn, path: &str, number: u64, object: &[u8]) {
     txn.put(&data_key(path, number), object);
 }
 
@@ -245,7 +245,7 @@ fn malformed_record_error(key: &str) -> Error {
     Error::Internal(format!("the record {key:?} is missing or of an unknown format"))
 }
 
-fn duration_text(seconds: i64) -> String {
+fn format_duration(seconds: i64) -> String {
     match u64::try_from(seconds) {
         Ok(seconds) => crate::duration::format_like_go(Duration::from_secs(seconds)),
         Err(_) => format!("-{}", crate::duration::format_like_go(Duration::from_secs(seconds.unsigned_abs()))),

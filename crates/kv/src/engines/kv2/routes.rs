@@ -1,4 +1,4 @@
-use super::{configure, data, metadata, read_config, versions};
+use super::{data, metadata, read_config, versions, write_config};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
 use crate::logical::endpoint::{delete, list, patch, read, update};
@@ -10,13 +10,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Settings that apply to all keys of the mount.",
         fields: &[MAX_VERSIONS, CAS_REQUIRED, META_CAS_REQUIRED, DELETE_AFTER],
         verbs: &[
-            read("Returns the settings of the mount.", serve!(read_config)).answers(&[
+            read("Returns the settings of the mount.", serve!(read_config)).with_response_fields(&[
                 MAX_VERSIONS,
                 CAS_REQUIRED,
                 META_CAS_REQUIRED,
                 DELETE_AFTER_SHOWN,
             ]),
-            update("Changes the given settings of the mount.", serve!(configure)),
+            update("Changes the given settings of the mount.", serve!(write_config)),
         ],
     },
     Endpoint {
@@ -34,13 +34,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[
             read("Returns a version of the secret; by default the latest.", serve!(data::read, 0))
-                .answers(&[SECRET, VERSION_METADATA])
+                .with_response_fields(&[SECRET, VERSION_METADATA])
                 .any_node(),
             update("Writes a new version of the secret.", serve!(data::write, 0))
-                .creates_unless(metadata::exists)
-                .answers(VERSION_ANSWER),
+                .with_exists_check(metadata::exists)
+                .with_response_fields(VERSION_ANSWER),
             patch("Writes a new version: the latest with a JSON merge patch applied.", serve!(data::patch, 0))
-                .answers(VERSION_ANSWER),
+                .with_response_fields(VERSION_ANSWER),
             delete("Deletes the latest version. It can be restored.", serve!(versions::delete_latest, 0)),
         ],
     },
@@ -81,30 +81,31 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[
             read("Returns the settings, custom metadata and versions of the secret.", serve!(metadata::read, 0))
-                .answers(METADATA_ANSWER)
+                .with_response_fields(METADATA_ANSWER)
                 .any_node(),
             update(
                 "Changes settings and replaces the custom metadata; creates the secret if it does not exist.",
                 serve!(metadata::write, 0),
             )
-            .creates_unless(metadata::exists),
+            .with_exists_check(metadata::exists),
             patch("Changes settings and custom metadata by a JSON merge patch.", serve!(metadata::patch, 0)),
             delete("Deletes the secret with all its versions. They cannot be restored.", serve!(metadata::delete, 0)),
-            list("Lists secrets and folders.", serve!(metadata::list, 0)).answers(&[KEYS]).any_node(),
+            list("Lists secrets and folders.", serve!(metadata::list, 0)).with_response_fields(&[KEYS]).any_node(),
         ],
     },
     Endpoint {
         path: "detailed-metadata/{path...}",
         about: "Lists secrets with their metadata.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists secrets and folders, with metadata.", serve!(metadata::list_detailed, 0)).answers(&[
-            KEYS,
-            Field::new(
-                "key_info",
-                FieldKind::Any,
-                "The metadata of each secret, by name; an empty object for a folder.",
-            ),
-        ])],
+        verbs: &[list("Lists secrets and folders, with metadata.", serve!(metadata::list_detailed, 0))
+            .with_response_fields(&[
+                KEYS,
+                Field::new(
+                    "key_info",
+                    FieldKind::Any,
+                    "The metadata of each secret, by name; an empty object for a folder.",
+                ),
+            ])],
     },
     Endpoint {
         path: "subkeys/{path...}",
@@ -113,8 +114,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             VERSION,
             Field::new("depth", FieldKind::Integer, "Number of levels to return; 0, the default, returns all."),
         ],
-        verbs: &[read("Returns a version with null for each value.", serve!(data::subkeys, 0))
-            .answers(&[Field::new("subkeys", FieldKind::Any, "The object without its values."), VERSION_METADATA])],
+        verbs: &[read("Returns a version with null for each value.", serve!(data::subkeys, 0)).with_response_fields(
+            &[Field::new("subkeys", FieldKind::Any, "The object without its values."), VERSION_METADATA],
+        )],
     },
 ];
 

@@ -6,7 +6,7 @@ use crate::runtime::UnixTime;
 
 /// Writes a stored object of KV version 1 as the data of a key's first version.
 pub fn put_data(txn: &mut dyn MountTxn, path: &str, object: &[u8]) {
-    record::store_object(txn, path, FIRST, object);
+    record::store_encoded_data(txn, path, FIRST, object);
 }
 
 /// Writes the metadata of a key that has only its first version.

@@ -31,7 +31,7 @@ pub(super) async fn undelete(call: Call<'_>, path: &str) -> Result<Response> {
     let path = fields::check_write_path(path)?;
     let numbers = parse_version_numbers(call.request, "No version number provided")?;
     let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
-    let after = Config::load(call.txn).await?.delete_after(&metadata);
+    let after = Config::load(call.txn).await?.version_lifetime(&metadata);
     Ok(update_versions(call, path, metadata, &numbers, |version, now| {
         if !version.destroyed {
             version.deleted = after.map(|after| now.plus(after));

@@ -196,7 +196,7 @@ static ENDPOINTS: &[Endpoint] = &[
         path: "keys",
         about: "Keys for one-time passwords.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the names of the keys.", serve!(list_keys)).answers(&[NAMES])],
+        verbs: &[list("Lists the names of the keys.", serve!(list_keys)).with_response_fields(&[NAMES])],
     },
     Endpoint {
         path: "keys/{name}",
@@ -226,9 +226,9 @@ static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[
             read("Returns the settings of the key, without its secret.", serve!(read_key, 0))
-                .answers(&[ACCOUNT, ISSUER, ALGORITHM, DIGITS, PERIOD]),
+                .with_response_fields(&[ACCOUNT, ISSUER, ALGORITHM, DIGITS, PERIOD]),
             update("Imports a key, or creates one and returns it. It is not shown again.", serve!(create_key, 0))
-                .answers(&[
+                .with_response_fields(&[
                     Field::new("url", FieldKind::Text, "URL for authenticator apps."),
                     Field::new("barcode", FieldKind::Text, "The URL as a QR code: a PNG in base64."),
                 ])
@@ -241,17 +241,14 @@ static ENDPOINTS: &[Endpoint] = &[
         about: "One-time passwords of a key.",
         fields: &[Field::new("code", FieldKind::Text, "The code to check.").required()],
         verbs: &[
-            read("Returns the current code.", serve!(generate_code, 0)).answers(&[
+            read("Returns the current code.", serve!(generate_code, 0)).with_response_fields(&[
                 Field::new("code", FieldKind::Text, "The code."),
                 Field::new("generated", FieldKind::Integer, "Time when the code was created, in seconds since 1970."),
                 Field::new("expire_time", FieldKind::Integer, "Time when the code expires, in seconds since 1970."),
                 Field::new("period", FieldKind::Text, "Time for which a code is valid."),
             ]),
-            update("Checks a code. Each code is accepted once.", serve!(validate_code, 0)).answers(&[Field::new(
-                "valid",
-                FieldKind::Flag,
-                "Whether the code is valid.",
-            )]),
+            update("Checks a code. Each code is accepted once.", serve!(validate_code, 0))
+                .with_response_fields(&[Field::new("valid", FieldKind::Flag, "Whether the code is valid.")]),
         ],
     },
 ];

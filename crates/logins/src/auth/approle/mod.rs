@@ -93,7 +93,7 @@ impl Backend for AppRole {
     ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(async move {
             let role: Role = roles::load_for_renewal(call.txn, remembered, "role_name").await?;
-            Ok(role.token.renewal())
+            Ok(role.token.renewal_limits())
         })
     }
 

@@ -29,7 +29,7 @@ pub(super) struct Role {
 
 impl Role {
     /// Without any constraint everybody who knows the role id could log in.
-    fn check_constraint(&self) -> Result<()> {
+    fn check_has_constraint(&self) -> Result<()> {
         let is_open = self.secret_id_bound_cidrs.is_empty() && self.token.bound_cidrs.is_empty();
         match is_open && !self.bind_secret_id {
             true => Err(Error::invalid("at least one constraint should be enabled on the role")),
@@ -66,7 +66,7 @@ impl roles::Role for Role {
             call.txn.delete(&key::role_id_key(&salt.hash(&role.role_id)));
         }
         call.txn.delete(&roles::storage_key::<Role>(name));
-        secret_id::mark_deleted(call.txn, &role);
+        secret_id::mark_role_deleted(call.txn, &role);
         Ok(())
     }
 }
@@ -159,8 +159,8 @@ fn apply_fields(role: &mut Role, request: &Request, is_new: bool) -> Result<()> 
         }
         role.role_id = id;
     }
-    role.token.take_by_either_name(request, &["period", "policies"])?;
-    role.check_constraint()
+    role.token.apply_fields_with_legacy_names(request, &["period", "policies"])?;
+    role.check_has_constraint()
 }
 
 /// Resets one setting to its default.
@@ -181,7 +181,7 @@ pub(super) async fn reset_setting(call: Call<'_>, name: &str, field: &str) -> Re
         "token_no_default_policy" => role.token.no_default_policy = false,
         _ => return Err(Error::Unsupported),
     }
-    role.check_constraint()?;
+    role.check_has_constraint()?;
     roles::put(call.txn, &name, &role);
     Ok(Response::empty())
 }

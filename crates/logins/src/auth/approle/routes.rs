@@ -104,7 +104,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "login",
         about: "Logs a program in.",
         fields: &[Field::new("role_id", FieldKind::Text, "The id of the role.").required(), SECRET],
-        verbs: &[update("Returns a token.", serve!(log_in)).open()],
+        verbs: &[update("Returns a token.", serve!(log_in)).without_authentication()],
     },
     roles::list_endpoint::<Role>("role"),
     Endpoint {
@@ -118,7 +118,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "The id that identifies the role in a login.",
         fields: &[NAME, ROLE_ID],
         verbs: &[
-            read("Returns the role id.", serve!(role::read_role_id, 0)).answers(&[ROLE_ID]),
+            read("Returns the role id.", serve!(role::read_role_id, 0)).with_response_fields(&[ROLE_ID]),
             update("Changes the role id.", serve!(role::write_setting, 0, (&[ROLE_ID.name]))),
         ],
     },
@@ -127,15 +127,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "The secret ids of a role.",
         fields: &[NAME, METADATA, CIDRS, TOKEN_CIDRS, USES, TTL, AFTER, LIMIT],
         verbs: &[
-            update("Creates a secret id.", serve!(secret_id::create, 0)).answers(CREATED),
-            list("Lists the accessors of the secret ids.", serve!(secret_id::list, 0)).answers(&[KEYS]),
+            update("Creates a secret id.", serve!(secret_id::create, 0)).with_response_fields(CREATED),
+            list("Lists the accessors of the secret ids.", serve!(secret_id::list, 0)).with_response_fields(&[KEYS]),
         ],
     },
     Endpoint {
         path: "role/{role_name}/custom-secret-id",
         about: "Creates a secret id with a value that the caller chooses.",
         fields: &[NAME, SECRET.required(), METADATA, CIDRS, TOKEN_CIDRS, USES, TTL],
-        verbs: &[update("Creates the secret id.", serve!(secret_id::create_custom, 0)).answers(CREATED)],
+        verbs: &[update("Creates the secret id.", serve!(secret_id::create_custom, 0)).with_response_fields(CREATED)],
     },
     Endpoint {
         path: "role/{role_name}/secret-id/lookup",
@@ -145,7 +145,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Returns the properties of the secret id.",
             serve!(secret_id::look_up, 0, (LookupBy::SecretId)),
         )
-        .answers(FOUND)
+        .with_response_fields(FOUND)
         .may_be_empty()],
     },
     Endpoint {
@@ -165,7 +165,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Returns the properties of the secret id.",
             serve!(secret_id::look_up, 0, (LookupBy::Accessor)),
         )
-        .answers(FOUND)
+        .with_response_fields(FOUND)
         .may_be_empty()],
     },
     Endpoint {

@@ -249,7 +249,7 @@ fn secret_id_to_json(secret: &SecretId) -> Value {
 }
 
 /// Marks the secret ids of a deleted role for deletion by the periodic work.
-pub(super) fn mark_deleted(txn: &mut dyn MountTxn, role: &Role) {
+pub(super) fn mark_role_deleted(txn: &mut dyn MountTxn, role: &Role) {
     txn.put(&format!("{DELETED_ROLES}{}", role.uuid), b"");
 }
 

@@ -107,7 +107,7 @@ impl Config {
     }
 
     /// Returns the settings with the defaults for those of `config/client`.
-    fn with_default_client(self) -> Config {
+    fn with_default_client_settings(self) -> Config {
         let Config { iam_alias, iam_metadata, ec2_alias, ec2_metadata, .. } = self;
         Config { iam_alias, iam_metadata, ec2_alias, ec2_metadata, ..Config::default() }
     }
@@ -123,14 +123,14 @@ pub(super) async fn load(txn: &mut dyn MountTxn) -> Result<Config> {
 }
 
 /// The record also has the settings of `config/identity`, so the client exists if one of its own settings is set.
-pub(super) fn client_exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
+pub(super) fn client_config_exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
     Box::pin(async move {
         let config = load(call.txn).await?;
-        Ok(config.clone().with_default_client() != config)
+        Ok(config.clone().with_default_client_settings() != config)
     })
 }
 
-pub(super) async fn read_client(call: Call<'_>) -> Result<Response> {
+pub(super) async fn read_client_config(call: Call<'_>) -> Result<Response> {
     let config = load(call.txn).await?;
     Ok(Response::data(json!({
         "access_key": config.access_key,
@@ -145,7 +145,7 @@ pub(super) async fn read_client(call: Call<'_>) -> Result<Response> {
     })))
 }
 
-pub(super) async fn write_client(call: Call<'_>) -> Result<Response> {
+pub(super) async fn write_client_config(call: Call<'_>) -> Result<Response> {
     let request = call.request;
     let mut config = load(call.txn).await?;
     for (field, text) in [
@@ -181,13 +181,13 @@ pub(super) async fn write_client(call: Call<'_>) -> Result<Response> {
     Ok(Response::empty())
 }
 
-pub(super) async fn delete_client(call: Call<'_>) -> Result<Response> {
-    let config = load(call.txn).await?.with_default_client();
+pub(super) async fn delete_client_config(call: Call<'_>) -> Result<Response> {
+    let config = load(call.txn).await?.with_default_client_settings();
     record::put(call.txn, KEY, &config);
     Ok(Response::empty())
 }
 
-pub(super) async fn read_identity(call: Call<'_>) -> Result<Response> {
+pub(super) async fn read_identity_config(call: Call<'_>) -> Result<Response> {
     let config = load(call.txn).await?;
     Ok(Response::data(json!({
         "iam_alias": config.iam_alias,
@@ -197,7 +197,7 @@ pub(super) async fn read_identity(call: Call<'_>) -> Result<Response> {
     })))
 }
 
-pub(super) async fn write_identity(call: Call<'_>) -> Result<Response> {
+pub(super) async fn write_identity_config(call: Call<'_>) -> Result<Response> {
     let request = call.request;
     let mut config = load(call.txn).await?;
     if let Some(alias) = request.text("iam_alias")? {

@@ -53,7 +53,7 @@ impl Backend for Aws {
             // The role's bound principals may have changed since the login.
             let whole_arn = remembered.get("whole_arn").map(String::as_str);
             match role.allows(&Caller { canonical: of("canonical_arn"), unique_id: of("unique_id"), whole_arn }) {
-                true => Ok(role.token.renewal()),
+                true => Ok(role.token.renewal_limits()),
                 false => Err(Error::invalid("the role does not allow this IAM principal any more")),
             }
         })

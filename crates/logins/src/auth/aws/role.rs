@@ -138,7 +138,7 @@ async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect
         }
         None => {}
     }
-    role.token.take_by_either_name(request, &OLDER)?;
+    role.token.apply_fields_with_legacy_names(request, &OLDER)?;
     let is_unknown = |arn: &&String| !arn.ends_with('*') && !role.unique_ids.contains_key(*arn);
     let unknown: Vec<String> = match role.resolve_aws_unique_ids {
         true => role.bound_iam_principal_arn.iter().filter(is_unknown).cloned().collect(),

@@ -150,16 +150,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("identity", FieldKind::Text, EC2_LOGIN),
             Field::new("signature", FieldKind::Text, EC2_LOGIN),
         ],
-        verbs: &[update("Returns a token.", serve!(log_in)).open()],
+        verbs: &[update("Returns a token.", serve!(log_in)).without_authentication()],
     },
     Endpoint {
         path: "config/client",
         about: "How the server asks AWS.",
         fields: joined![CLIENT_FIELDS, NO_ROTATION, WORKLOAD_IDENTITY],
         verbs: &[
-            read("Returns the settings.", serve!(config::read_client)).answers(CLIENT_FIELDS),
-            update("Changes the given settings.", serve!(config::write_client)).creates_unless(config::client_exists),
-            delete("Resets the settings to their defaults.", serve!(config::delete_client)),
+            read("Returns the settings.", serve!(config::read_client_config)).with_response_fields(CLIENT_FIELDS),
+            update("Changes the given settings.", serve!(config::write_client_config))
+                .with_exists_check(config::client_config_exists),
+            delete("Resets the settings to their defaults.", serve!(config::delete_client_config)),
         ],
     },
     Endpoint {
@@ -167,24 +168,25 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "The alias and the metadata of callers.",
         fields: IDENTITY_FIELDS,
         verbs: &[
-            read("Returns the settings.", serve!(config::read_identity)).answers(IDENTITY_FIELDS),
-            update("Changes the given settings.", serve!(config::write_identity)),
+            read("Returns the settings.", serve!(config::read_identity_config)).with_response_fields(IDENTITY_FIELDS),
+            update("Changes the given settings.", serve!(config::write_identity_config)),
         ],
     },
     Endpoint {
         path: "config/sts",
         about: "Other accounts of AWS.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the numbers of the accounts.", serve!(accounts::list)).answers(&[KEYS])],
+        verbs: &[list("Lists the numbers of the accounts.", serve!(accounts::list)).with_response_fields(&[KEYS])],
     },
     Endpoint {
         path: "config/sts/{account_id}",
         about: "The IAM role that the server assumes to ask AWS IAM about users and roles of another account.",
         fields: ACCOUNT_FIELDS,
         verbs: &[
-            read("Returns the settings of the account.", serve!(accounts::read, 0)).answers(ACCOUNT_FIELDS),
+            read("Returns the settings of the account.", serve!(accounts::read, 0))
+                .with_response_fields(ACCOUNT_FIELDS),
             update("Adds an account, or changes the given settings.", serve!(accounts::write, 0))
-                .creates_unless(accounts::exists),
+                .with_exists_check(accounts::exists),
             delete("Deletes the settings of the account.", serve!(accounts::delete, 0)),
         ],
     },

@@ -56,7 +56,7 @@ pub(super) async fn read(mut call: Call<'_>, name: &str) -> Result<Response> {
     let lists = crl_store::load_all(&mut call).await?;
     let crl = lists.by_name.get(&name).ok_or_else(|| Error::invalid(format!("no such CRL {name}")))?;
     let mut serials = Map::new();
-    call.offload.in_place(crl.revoked.len() > 1000, || {
+    call.offload.run_on_this_thread(crl.revoked.len() > 1000, || {
         serials.extend(crl.revoked.keys().map(|serial| (BigUint::from_bytes_be(serial).to_string(), json!({}))));
     });
     let mut shown = Map::from_iter([("serials".to_string(), Value::Object(serials))]);

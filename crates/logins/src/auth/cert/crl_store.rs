@@ -58,7 +58,7 @@ impl CrlParts {
         format!("{PARTS}{}/{number}", self.id)
     }
 
-    async fn load_joined(&self, txn: &mut dyn MountTxn) -> Result<Bytes> {
+    async fn load_and_join_parts(&self, txn: &mut dyn MountTxn) -> Result<Bytes> {
         let mut der = Vec::new();
         for number in 0..self.count {
             // Another request has replaced the list since its record was read.
@@ -98,7 +98,7 @@ pub(super) async fn load_all(call: &mut Call<'_>) -> Result<Arc<CrlSet>> {
     for name in call.txn.list(LISTS, "", LISTS_MAX).await? {
         let Some(mut der) = call.txn.get(&format!("{LISTS}{name}")).await? else { continue };
         if let Some(parts) = CrlParts::from_record(&der)? {
-            der = parts.load_joined(call.txn).await?;
+            der = parts.load_and_join_parts(call.txn).await?;
             lists.part_ids.insert(parts.id);
         }
         let crl = call.offload.compute(der.len(), move || Crl::parse(&der)).await;

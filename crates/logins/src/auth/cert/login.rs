@@ -96,5 +96,5 @@ pub(super) async fn renew(mut call: Call<'_>, remembered: &BTreeMap<String, Stri
             Some(told) => ocsp::check_responses(&role, chain, told, call.now)?,
         }
     }
-    Ok(role.token.renewal())
+    Ok(role.token.renewal_limits())
 }

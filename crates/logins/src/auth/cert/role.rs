@@ -107,7 +107,7 @@ fn apply_fields(role: &mut Role, name: &str, request: &Request) -> Result<()> {
     if let Some(ttl) = request.duration("lease")? {
         role.token.ttl = ttl;
     }
-    role.token.take_by_either_name(request, &OLDER)?;
+    role.token.apply_fields_with_legacy_names(request, &OLDER)?;
     if role.certificate.trim().is_empty() {
         return Err(Error::invalid("failed to parse certificate: the field \"certificate\" is missing"));
     }

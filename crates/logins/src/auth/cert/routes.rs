@@ -110,14 +110,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             FieldKind::Text,
             "The name of the role; by default the first role that accepts the certificate.",
         )],
-        verbs: &[update("Returns a token.", serve!(log_in)).open()],
+        verbs: &[update("Returns a token.", serve!(log_in)).without_authentication()],
     },
     Endpoint {
         path: "config",
         about: "Settings of the whole mount.",
         fields: CONFIG_FIELDS,
         verbs: &[
-            read("Returns the settings.", serve!(config::read)).answers(CONFIG_FIELDS),
+            read("Returns the settings.", serve!(config::read)).with_response_fields(CONFIG_FIELDS),
             update("Changes the given settings.", serve!(config::write)),
         ],
     },
@@ -133,7 +133,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "crls",
         about: "All lists of revoked certificates.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the names of the revocation lists.", serve!(crl::list)).answers(&[KEYS])],
+        verbs: &[list("Lists the names of the revocation lists.", serve!(crl::list)).with_response_fields(&[KEYS])],
     },
     Endpoint {
         path: "crls/{name}",
@@ -149,10 +149,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ),
         ],
         verbs: &[
-            read("Returns the serial numbers of the revoked certificates.", serve!(crl::read, 0)).answers(&[
-                Field::new("serials", FieldKind::Any, "An object whose names are the serial numbers."),
-                Field::new("url", FieldKind::Text, "The URL from which the server fetches the list, if it has one."),
-            ]),
+            read("Returns the serial numbers of the revoked certificates.", serve!(crl::read, 0)).with_response_fields(
+                &[
+                    Field::new("serials", FieldKind::Any, "An object whose names are the serial numbers."),
+                    Field::new(
+                        "url",
+                        FieldKind::Text,
+                        "The URL from which the server fetches the list, if it has one.",
+                    ),
+                ],
+            ),
             update("Creates or replaces the list.", serve!(crl::write, 0)),
             delete("Deletes the list.", serve!(crl::delete, 0)),
         ],

@@ -149,7 +149,7 @@ fn a_single_trusted_certificate_is_compared_byte_by_byte() {
     assert!(log_in(&mut mount, &ca, params).is_err());
 }
 
-fn with_serial(serial: u64) -> CertificateParams {
+fn client_params_with_serial(serial: u64) -> CertificateParams {
     let mut params = client_params("a");
     params.serial_number = Some(serial.into());
     params
@@ -197,7 +197,10 @@ async fn a_list_with_a_url_is_fetched_again() {
     mount.external_reply = Some(mount.query_external(&question, &runtime).await.unwrap());
     mount.update("crls/ca", asked).unwrap();
     mount.external_reply = None;
-    assert!(log_in(&mut mount, &ca, with_serial(12)).is_err() && log_in(&mut mount, &ca, with_serial(13)).is_ok());
+    assert!(
+        log_in(&mut mount, &ca, client_params_with_serial(12)).is_err()
+            && log_in(&mut mount, &ca, client_params_with_serial(13)).is_ok()
+    );
     assert_eq!(mount.read("crls/ca", json!({})).unwrap().data.unwrap()["url"], "http://ca.test/list");
 
     let newer = build_crl(&ca, &[12, 13], 2023, 2033);
@@ -219,8 +222,8 @@ async fn a_list_with_a_url_is_fetched_again() {
         assert_eq!((due.len(), mount.due_intents().unwrap().len()), (1, 0), "one fetch at a time");
         mount.undo(&due[0], &runtime).await.unwrap();
         mount.tick().unwrap();
-        assert_eq!(log_in(&mut mount, &ca, with_serial(13)).is_err(), is_revoked, "{status}");
-        assert!(log_in(&mut mount, &ca, with_serial(12)).is_err());
+        assert_eq!(log_in(&mut mount, &ca, client_params_with_serial(13)).is_err(), is_revoked, "{status}");
+        assert!(log_in(&mut mount, &ca, client_params_with_serial(12)).is_err());
     }
     assert!(!mount.keys().iter().any(|key| key.starts_with("crl-fetched/")));
     mount.update("crls/ca", json!({"crl": build_crl(&ca, &[], 2023, 2033)})).unwrap();
@@ -260,17 +263,17 @@ fn a_revoked_certificate_does_not_log_in() {
     let ca = new_root_ca("ca");
     let mut mount = mount(&ca, json!({}));
     let list = |ca: &CertifiedIssuer<'static, KeyPair>| build_crl(ca, &[13], 2023, 2033);
-    assert!(log_in(&mut mount, &ca, with_serial(13)).is_ok());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(13)).is_ok());
     // A list of another CA says nothing about this certificate.
     mount.update("crls/other", json!({"crl": list(&new_root_ca("other"))})).unwrap();
-    assert!(log_in(&mut mount, &ca, with_serial(13)).is_ok());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(13)).is_ok());
     mount.update("crls/own", json!({"crl": list(&ca)})).unwrap();
-    assert!(log_in(&mut mount, &ca, with_serial(13)).is_err());
-    assert!(log_in(&mut mount, &ca, with_serial(14)).is_ok());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(13)).is_err());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(14)).is_ok());
     let shown = mount.read("crls/own", json!({})).unwrap().data.unwrap();
     assert_eq!(shown["serials"], json!({"13": {}}));
     mount.run(Operation::Delete, "crls/own", json!({})).unwrap();
-    assert!(log_in(&mut mount, &ca, with_serial(13)).is_ok());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(13)).is_ok());
 }
 
 #[test]
@@ -279,17 +282,17 @@ fn every_list_of_a_ca_counts() {
     let mut mount = mount(&ca, json!({}));
     mount.update("crls/a", json!({"crl": build_crl(&ca, &[], 2023, 2033)})).unwrap();
     mount.update("crls/b", json!({"crl": build_crl(&ca, &[200], 2023, 2033)})).unwrap();
-    assert!(log_in(&mut mount, &ca, with_serial(200)).is_err());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(200)).is_err());
     // A list whose distribution point is not the certificate's.
     let point = |url: &str| rcgen::CrlDistributionPoint { uris: vec![url.to_string()] };
     let mut list = crl_params(&[14], 2023, 2033);
     list.issuing_distribution_point =
         Some(rcgen::CrlIssuingDistributionPoint { distribution_point: point("http://a.test"), scope: None });
     mount.update("crls/a", json!({"crl": list.signed_by(&ca).unwrap().pem().unwrap()})).unwrap();
-    let mut params = with_serial(14);
+    let mut params = client_params_with_serial(14);
     params.crl_distribution_points = vec![point("http://b.test")];
     assert!(log_in(&mut mount, &ca, params).is_err());
-    assert!(log_in(&mut mount, &ca, with_serial(15)).is_ok());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(15)).is_ok());
     assert_eq!(mount.needed_version(), 0, "older nodes read these lists");
 }
 
@@ -301,7 +304,7 @@ fn a_list_may_spell_its_ca_differently() {
         (list.issuer, list.crl_extensions) = ("CN=CA".parse().unwrap(), None);
     });
     mount.update("crls/a", json!({"crl": list})).unwrap();
-    assert!(log_in(&mut mount, &ca, with_serial(200)).is_err());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(200)).is_err());
 }
 
 #[test]
@@ -336,7 +339,7 @@ fn a_list_of_a_former_key_does_not_shut_out_the_new_one() {
     let mut mount = TestMount::new(Cert);
     mount.update("certs/a", json!({"certificate": old.pem() + &new.pem()})).unwrap();
     let issued = |serial: u64, year: i32| {
-        let mut params = with_serial(serial);
+        let mut params = client_params_with_serial(serial);
         (params.not_before, params.use_authority_key_identifier_extension) = (date_time_ymd(year, 1, 1), true);
         params
     };
@@ -372,7 +375,10 @@ fn delta_lists_count_and_indirect_lists_are_refused() {
         list.crl_extensions.as_mut().unwrap().push(critical_extension("2.5.29.27", &[2, 1, 1]))
     });
     mount.update("crls/delta", json!({"crl": delta})).unwrap();
-    assert!(log_in(&mut mount, &ca, with_serial(13)).is_err() && log_in(&mut mount, &ca, with_serial(14)).is_ok());
+    assert!(
+        log_in(&mut mount, &ca, client_params_with_serial(13)).is_err()
+            && log_in(&mut mount, &ca, client_params_with_serial(14)).is_ok()
+    );
     assert_eq!(mount.needed_version(), 4, "older nodes would refuse all logins");
     let indirect = modify_crl(&list, |list| {
         let other_issuer = critical_extension("2.5.29.29", &[0x30, 3, 0x82, 1, b'a']);
@@ -409,8 +415,8 @@ async fn a_list_of_100_000_entries_is_fetched_and_stored_in_parts() {
     mount.external_reply = None;
     assert_eq!(mount.needed_version(), 4);
     assert!(mount.keys().iter().all(|key| mount.stored_value(key).unwrap().len() < crate::limits::ENTRY_BYTES_MAX));
-    assert!(log_in(&mut mount, &ca, with_serial(100_000)).is_err());
-    assert!(log_in(&mut mount, &ca, with_serial(100_001)).is_ok());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(100_000)).is_err());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(100_001)).is_ok());
 
     let parts = |mount: &TestMount<Cert>| mount.keys().iter().filter(|key| key.starts_with("crl-part/")).count();
     let count = parts(&mount);
@@ -424,7 +430,7 @@ async fn a_list_of_100_000_entries_is_fetched_and_stored_in_parts() {
     mount.tick().unwrap();
     assert_eq!(parts(&mount), count);
     mount.restart();
-    assert!(log_in(&mut mount, &ca, with_serial(100_001)).is_err());
+    assert!(log_in(&mut mount, &ca, client_params_with_serial(100_001)).is_err());
     mount.run(Operation::Delete, "crls/ca", json!({})).unwrap();
     assert_eq!(parts(&mount), 0);
     let refused = mount.update("crls/a", json!({"crl": "x".repeat(crate::limits::CERT_CRL_BYTES + 1)})).unwrap_err();

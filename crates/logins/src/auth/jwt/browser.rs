@@ -87,7 +87,7 @@ async fn load_oidc_role(call: &mut Call<'_>, name: &str) -> Result<Role> {
 }
 
 /// Returns the address of the provider's login page.
-pub(super) async fn auth_url(mut call: Call<'_>) -> Result<Effect> {
+pub(super) async fn build_auth_url(mut call: Call<'_>) -> Result<Effect> {
     let config = load_oidc_config(&mut call).await?;
     let text = |field: &str| Ok::<_, Error>(call.request.text(field)?.unwrap_or_default());
     let (name, redirect_uri, client_nonce) = (text("role")?, text("redirect_uri")?, text("client_nonce")?);
@@ -177,7 +177,7 @@ pub(super) async fn handle_form_post(mut call: Call<'_>) -> Result<Response> {
 }
 
 /// Completes a login with the code that the provider gave to the browser.
-pub(super) async fn callback(mut call: Call<'_>) -> Result<Effect> {
+pub(super) async fn handle_callback(mut call: Call<'_>) -> Result<Effect> {
     let config = load_oidc_config(&mut call).await?;
     let text = |field: &str| Ok::<_, Error>(call.request.text(field)?.unwrap_or_default());
     let (state, code, client_nonce) = (text("state")?, text("code")?, text("client_nonce")?);
@@ -279,7 +279,7 @@ fn check_id_token(
 pub(super) async fn query_provider(question: &Value, outside: ExternalContext<'_>) -> Result<Value> {
     let http = keys::build_http_client(question, &outside);
     let text = |name: &str| question[name].as_str().unwrap_or_default();
-    let provider = keys::discover(&http, text("provider")).await?;
+    let provider = keys::fetch_discovery_document(&http, text("provider")).await?;
     if question.get("form").is_none() {
         return Ok(provider);
     }
@@ -296,7 +296,7 @@ pub(super) async fn query_provider(question: &Value, outside: ExternalContext<'_
     let mut answer = http.send(build_token_request(&tokens_at, code, client, secret, by_header).map_err(failed)?).await;
     // Some providers do not decode the id and the secret in the header. The code stays valid: the provider has not come to
     // it yet.
-    if by_header && takes("client_secret_post") && answer.as_ref().is_ok_and(refuses_client) {
+    if by_header && takes("client_secret_post") && answer.as_ref().is_ok_and(is_client_refused) {
         answer = http.send(build_token_request(&tokens_at, code, client, secret, false).map_err(failed)?).await;
     }
     let answer = answer.map_err(failed)?;
@@ -382,7 +382,7 @@ fn build_token_request(
 }
 
 /// Whether the provider does not accept the server's own id and secret.
-fn refuses_client(answer: &BufferedResponse) -> bool {
+fn is_client_refused(answer: &BufferedResponse) -> bool {
     let said: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     answer.status == http::StatusCode::UNAUTHORIZED || !answer.status.is_success() && said["error"] == "invalid_client"
 }

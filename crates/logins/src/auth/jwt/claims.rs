@@ -97,7 +97,7 @@ pub(super) fn claim_strings(claim: Option<&Value>) -> Vec<String> {
 }
 
 /// The metadata that the role takes from the claims.
-pub(super) fn map_to_metadata(claims: &Map<String, Value>, role: &Role) -> Result<BTreeMap<String, String>> {
+pub(super) fn claims_to_metadata(claims: &Map<String, Value>, role: &Role) -> Result<BTreeMap<String, String>> {
     let mut metadata = BTreeMap::new();
     for (claim, name) in &role.claim_mappings {
         match find_claim(claims, claim) {

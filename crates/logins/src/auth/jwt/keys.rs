@@ -107,7 +107,7 @@ pub(super) fn mark_as_login_query(mut question: Value) -> Value {
 }
 
 /// The reason in the answer to [`mark_as_login_query`] why there are no newer keys.
-pub(super) fn fetch_error(told: &Value, question: &Value) -> Option<Error> {
+pub(super) fn error_from_fetch(told: &Value, question: &Value) -> Option<Error> {
     let reason = told[FAILED].as_str().filter(|_| told[ASKED] == *question)?;
     Some(Error::Unavailable(reason.to_string()))
 }
@@ -131,7 +131,7 @@ pub(super) fn build_http_client(question: &Value, outside: &ExternalContext<'_>)
 }
 
 /// The configuration of an OpenID issuer.
-pub(super) async fn discover(http: &Http, issuer: &str) -> Result<Value> {
+pub(super) async fn fetch_discovery_document(http: &Http, issuer: &str) -> Result<Value> {
     // The configuration has the URL as the client wrote it, since tools such as Terraform compare both.
     let issuer = issuer.trim_end_matches('/');
     let found = fetch_json(http, &format!("{issuer}/.well-known/openid-configuration")).await?;
@@ -225,7 +225,7 @@ async fn fetch_key_set(question: &Value, http: &Http) -> Result<Vec<Value>> {
     let url = match question["url"].as_str() {
         Some(url) => url.to_string(),
         None => {
-            let found = discover(http, question["issuer"].as_str().unwrap_or_default()).await?;
+            let found = fetch_discovery_document(http, question["issuer"].as_str().unwrap_or_default()).await?;
             let url = found["jwks_uri"].as_str();
             url.ok_or_else(|| Error::invalid("the issuer's configuration has no jwks_uri"))?.to_string()
         }

@@ -46,7 +46,7 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
         (Some(question), told) => {
             match keys::cached_keys(call.kept, &question, parse_header(&token)?.key_id.as_deref(), call.now) {
                 Some(fetched) => verify_with_fetched_keys(&token, &config, &fetched)?,
-                None => match told.and_then(|told| keys::fetch_error(told, &question)) {
+                None => match told.and_then(|told| keys::error_from_fetch(told, &question)) {
                     Some(error) => return Err(error),
                     None => return Ok(Effect::Ask(keys::mark_as_login_query(question))),
                 },
@@ -107,7 +107,7 @@ pub(super) fn build_login(claims: &Map<String, Value>, role: Role, name: String)
             Some(_) => return Err(invalid_claims(&format!("claim {claim:?} is neither a text nor a list"))),
         },
     };
-    let mut metadata = claims::map_to_metadata(claims, &role)?;
+    let mut metadata = claims::claims_to_metadata(claims, &role)?;
     metadata.insert("role".into(), name.clone());
     Ok(Effect::Login(Box::new(Login {
         alias: Some(Alias { name: user.clone(), metadata: metadata.clone() }),

@@ -63,7 +63,7 @@ impl Backend for Jwt {
     ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(async move {
             let role: Role = roles::load_for_renewal(call.txn, remembered, "role").await?;
-            Ok(role.token.renewal())
+            Ok(role.token.renewal_limits())
         })
     }
 }

@@ -192,5 +192,5 @@ fn apply_fields(role: &mut Role, request: &Request) -> Result<()> {
     if let Some((name, _)) = role.bound_claims.iter().find(|(_, values)| !values.iter().all(is_simple)) {
         return Err(Error::field("bound_claims", &format!("{name:?} is neither a simple value nor a list of them")));
     }
-    role.token.take_by_either_name(request, &OLDER)
+    role.token.apply_fields_with_legacy_names(request, &OLDER)
 }

@@ -117,7 +117,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("role", FieldKind::Text, "The name of the role; by default the configured default_role."),
             Field::new("jwt", FieldKind::Text, "The signed token.").required().secret(),
         ],
-        verbs: &[update("Returns a token.", serve!(log_in)).open()],
+        verbs: &[update("Returns a token.", serve!(log_in)).without_authentication()],
     },
     Endpoint {
         path: "oidc/auth_url",
@@ -132,9 +132,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 "A secret of the client, which must be sent again to `oidc/callback`.",
             ),
         ],
-        verbs: &[update("Returns the address of the provider's login page.", serve!(browser::auth_url))
-            .answers(&[Field::new("auth_url", FieldKind::Text, "The address of the provider's login page.")])
-            .open()],
+        verbs: &[update("Returns the address of the provider's login page.", serve!(browser::build_auth_url))
+            .with_response_fields(&[Field::new(
+                "auth_url",
+                FieldKind::Text,
+                "The address of the provider's login page.",
+            )])
+            .without_authentication()],
     },
     Endpoint {
         path: "oidc/callback",
@@ -152,12 +156,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("error_description", FieldKind::Text, "The same reason in words."),
         ],
         verbs: &[
-            read("Returns a token.", serve!(browser::callback)).open(),
+            read("Returns a token.", serve!(browser::handle_callback)).without_authentication(),
             update(
                 "With `oidc_response_mode=form_post`, takes the provider's form, and sends the browser to the console.",
                 serve!(browser::handle_form_post),
             )
-            .open(),
+            .without_authentication(),
         ],
     },
     Endpoint {
@@ -165,7 +169,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "The issuer whose tokens are trusted.",
         fields: CONFIG_FIELDS,
         verbs: &[
-            read("Returns the configuration without secrets.", serve!(config::read)).answers(CONFIG_FIELDS),
+            read("Returns the configuration without secrets.", serve!(config::read))
+                .with_response_fields(CONFIG_FIELDS),
             update("Replaces the configuration.", serve!(config::write)),
         ],
     },

@@ -368,7 +368,7 @@ fn tokens_may_be_signed_with_es512() {
     }
 }
 
-fn config(mount: &mut TestMount<Jwt>) {
+fn write_config(mount: &mut TestMount<Jwt>) {
     mount.external_reply = Some(json!({"keys": []}));
     mount.update("config", json!({"jwks_url": "http://issuer.test/keys", "bound_issuer": "us"})).unwrap();
     mount.update("role/ci", role()).unwrap();
@@ -404,7 +404,7 @@ async fn logins_go_on_while_the_issuer_is_away() {
     let current = Arc::clone(&status);
     let web = FakeWebServer::new(move |_| make_response(current.load(Ordering::Relaxed), &keys));
     let (mut mount, runtime) = (TestMount::new(Jwt), web.runtime());
-    config(&mut mount);
+    write_config(&mut mount);
     assert_eq!(log_in_with(&mut mount, &issuer, &runtime).await, (true, Ok(())));
     status.store(503, Ordering::Relaxed);
     // Only one login in a while waits for an attempt to reach the issuer.
@@ -444,7 +444,7 @@ async fn withdrawn_keys_are_not_used() {
             make_response(status, body)
         });
         let (mut mount, runtime) = (TestMount::new(Jwt), web.runtime());
-        config(&mut mount);
+        write_config(&mut mount);
         assert_eq!(log_in_with(&mut mount, &issuer, &runtime).await, (true, Ok(())));
         mount.now = mount.now.plus(Duration::from_secs(2 * 3600));
         *current.lock().unwrap() = (status, body.clone());

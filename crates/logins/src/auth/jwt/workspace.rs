@@ -106,7 +106,7 @@ impl Settings {
         let body = encode_form(&[("assertion", assertion), ("grant_type", grant.into())]);
         let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
         let request = Request::new(Method::POST, url, Bytes::from(body)).with_header(CONTENT_TYPE, kind);
-        let answer = send_for_json(http, request).await?;
+        let answer = send_and_parse_json(http, request).await?;
         let token = answer["access_token"].as_str().map(str::to_string);
         token.ok_or_else(|| Error::Unavailable("Google returned no token for its directory".into()))
     }
@@ -118,7 +118,7 @@ impl Settings {
         };
         let request = Request::get(format!("{endpoint}/admin/directory/v1/{path}?{}", encode_form(query)));
         let request = request.with_secret(AUTHORIZATION, &format!("Bearer {token}")).map_err(unreachable_error)?;
-        send_for_json(http, request).await
+        send_and_parse_json(http, request).await
     }
 
     /// The e-mail addresses of the user's groups.
@@ -189,7 +189,7 @@ async fn read_key_file(runtime: &Runtime, path: &Path) -> io::Result<Bytes> {
     }
 }
 
-async fn send_for_json(http: &Http, request: Request) -> Result<Value> {
+async fn send_and_parse_json(http: &Http, request: Request) -> Result<Value> {
     let answer = http.send(request).await.map_err(unreachable_error)?;
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     if answer.status.is_success() {

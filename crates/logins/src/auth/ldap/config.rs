@@ -238,7 +238,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
     data.insert("connection_timeout".into(), json!(config.connection_timeout.as_secs()));
     data.insert("request_timeout".into(), json!(config.request_timeout.as_secs()));
     data.insert("max_page_size".into(), config.max_page_size.into());
-    config.token.show(&mut data);
+    config.token.add_to_json(&mut data);
     data.values_mut().for_each(private_keys::remove_recursively);
     Ok(Response { data: Some(data), ..Response::default() })
 }
@@ -268,7 +268,7 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     }
     // As Vault shows it. The names of attributes are the same in capitals.
     config.userattr = config.userattr.to_lowercase();
-    config.token.take(request)?;
+    config.token.apply_fields(request)?;
     config.check()?;
     let given = |field: &str| request.data.contains_key(field);
     if given("tls_min_version") || given("tls_max_version") {

@@ -193,14 +193,14 @@ impl LdapConnection {
         dereference: u32,
     ) -> Result<Vec<SearchEntry>> {
         let mut found = Vec::new();
-        let mut page = self.page.map(|entries| Page { entries, cookie: Vec::new() });
+        let mut page = self.page.map(|entries| PageRequest { entries, cookie: Vec::new() });
         loop {
             match self.search_page(search, scope, dereference, page.as_ref(), &mut found).await? {
                 PageEnd::Complete => return Ok(found),
-                PageEnd::More(cookie) => page = page.map(|page| Page { cookie, ..page }),
+                PageEnd::More(cookie) => page = page.map(|page| PageRequest { cookie, ..page }),
                 PageEnd::TooMany => {
                     found.clear();
-                    page = Some(Page { entries: PAGE_ENTRIES, cookie: Vec::new() });
+                    page = Some(PageRequest { entries: PAGE_ENTRIES, cookie: Vec::new() });
                 }
             }
         }
@@ -211,7 +211,7 @@ impl LdapConnection {
         search: &Search<'_>,
         scope: SearchScope,
         dereference: u32,
-        page: Option<&Page>,
+        page: Option<&PageRequest>,
         found: &mut Vec<SearchEntry>,
     ) -> Result<PageEnd> {
         let filter = super::filter::parse(search.filter)
@@ -229,7 +229,7 @@ impl LdapConnection {
                 encode_sequence(0x30, &[encode_value(4, search.attribute.as_bytes())]),
             ],
         );
-        let id = self.send(request, page.map(Page::paging_control)).await.map_err(unavailable_error)?;
+        let id = self.send(request, page.map(PageRequest::paging_control)).await.map_err(unavailable_error)?;
         loop {
             let Message { request_id: of, tag, content, controls } = self.receive().await.map_err(unavailable_error)?;
             match tag {
@@ -331,14 +331,14 @@ impl LdapConnection {
 }
 
 /// A part of a search.
-struct Page {
+struct PageRequest {
     /// Maximum number of entries.
     entries: u32,
     /// The directory's mark for the place where the page begins; empty for the first page.
     cookie: Vec<u8>,
 }
 
-impl Page {
+impl PageRequest {
     fn paging_control(&self) -> Vec<u8> {
         let value = encode_sequence(0x30, &[encode_integer(2, self.entries), ber::encode_value(4, &self.cookie)]);
         encode_sequence(0x30, &[ber::encode_value(4, PAGES), ber::encode_value(4, &value)])

@@ -105,7 +105,7 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
         return Err(Error::invalid("the owner of this token cannot log in at the LDAP directory any more"));
     }
     let login = build_login(call.txn, config, name, answer).await?;
-    let renewal = login.token.renewal();
+    let renewal = login.token.renewal_limits();
     Ok(RenewalLimits { login: Some(Box::new(login)), ..renewal })
 }
 
@@ -183,7 +183,7 @@ async fn check_user(
     let holds = match password {
         // A directory may treat an empty name with any password as an anonymous login.
         Some(password) => !dn.is_empty() && directory.bind(&dn, password).await?,
-        None => user.is_some() && !is_blocked(&mut directory, &search, dereference).await?,
+        None => user.is_some() && !is_account_blocked(&mut directory, &search, dereference).await?,
     };
     if !holds {
         return Ok(UserLookup { found, ..UserLookup::default() });
@@ -245,7 +245,7 @@ fn build_user_filter(config: &Config, username: &str, by_search: bool) -> Result
 }
 
 /// Whether the account is disabled or locked. With a password this check is not needed, since the login fails.
-async fn is_blocked(directory: &mut LdapConnection, user: &Search<'_>, dereference: u32) -> Result<bool> {
+async fn is_account_blocked(directory: &mut LdapConnection, user: &Search<'_>, dereference: u32) -> Result<bool> {
     let search = Search { base: user.base, filter: user.filter, attribute: ACCOUNT_CONTROL };
     let found = directory.search(&search, dereference).await?;
     let mut controls = found.iter().flat_map(|user| &user.values).filter_map(|value| value.parse::<u32>().ok());

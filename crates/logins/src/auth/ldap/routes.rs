@@ -124,14 +124,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "login/{username}",
         about: "Logs a user of the directory in.",
         fields: &[Field::new("password", FieldKind::Text, "The user's password in the directory.").required().secret()],
-        verbs: &[update("Returns a token.", serve!(log_in, 0)).open()],
+        verbs: &[update("Returns a token.", serve!(log_in, 0)).without_authentication()],
     },
     Endpoint {
         path: "config",
         about: "The LDAP directory, and the settings of the tokens.",
         fields: joined![CONFIG_FIELDS, &[OLD_GROUP_NAMES, ROOT_ROTATION[0], ROOT_ROTATION[1], ROOT_ROTATION[2]]],
         verbs: &[
-            read("Returns the configuration without passwords.", serve!(config::read)).answers(CONFIG_FIELDS),
+            read("Returns the configuration without passwords.", serve!(config::read))
+                .with_response_fields(CONFIG_FIELDS),
             update("Changes the given settings.", serve!(config::write)),
         ],
     },
@@ -140,7 +141,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "All users with policies or further groups.",
         fields: &[AFTER, LIMIT],
         verbs: &[list("Lists the names of the users.", serve!(mappings::list, (mappings::MappingKind::User)))
-            .answers(&[KEYS])],
+            .with_response_fields(&[KEYS])],
     },
     Endpoint {
         path: "users/{name}",
@@ -148,7 +149,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[NAME, USER_FIELDS[0], USER_FIELDS[1]],
         verbs: &[
             read("Returns the policies and groups.", serve!(mappings::read, 0, (mappings::MappingKind::User)))
-                .answers(USER_FIELDS),
+                .with_response_fields(USER_FIELDS),
             update(
                 "Adds a user, or changes the given fields.",
                 serve!(mappings::write, 0, (mappings::MappingKind::User)),
@@ -161,7 +162,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "All groups with policies.",
         fields: &[AFTER, LIMIT],
         verbs: &[list("Lists the names of the groups.", serve!(mappings::list, (mappings::MappingKind::Group)))
-            .answers(&[KEYS])],
+            .with_response_fields(&[KEYS])],
     },
     Endpoint {
         path: "groups/{name}",
@@ -169,7 +170,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[NAME, POLICIES],
         verbs: &[
             read("Returns the policies.", serve!(mappings::read, 0, (mappings::MappingKind::Group)))
-                .answers(&[POLICIES]),
+                .with_response_fields(&[POLICIES]),
             update(
                 "Adds a group, or changes its policies.",
                 serve!(mappings::write, 0, (mappings::MappingKind::Group)),

@@ -57,7 +57,7 @@ impl ChainState {
         let mut next = self.clone();
         let mut out = Vec::with_capacity(lines.iter().map(|line| line.len() + chain::TAIL_BYTES).sum());
         for line in lines {
-            next.link = chain::append(&mut out, &next.link, line);
+            next.link = chain::append_linked_line(&mut out, &next.link, line);
             next.unsigned += 1;
         }
         if next.unsigned >= CHECKPOINT_LINES || lines.is_empty() {
@@ -68,7 +68,7 @@ impl ChainState {
             if let Some(checkpoint) = checkpoint {
                 let entry = entry::notice_line(now, "checkpoint", "sys/audit", Some(&checkpoint));
                 let line = [self.prefix.as_bytes(), &entry, b"\n"].concat();
-                next.link = chain::append(&mut out, &next.link, &line);
+                next.link = chain::append_linked_line(&mut out, &next.link, &line);
                 next.unsigned = 0;
             }
         }

@@ -139,7 +139,7 @@ impl LogFile {
     }
 
     /// Checks that the file can be opened and that its disk has free space.
-    pub(super) async fn check(&mut self, now: UnixTime) -> io::Result<()> {
+    pub(super) async fn check_writable(&mut self, now: UnixTime) -> io::Result<()> {
         self.open().await?;
         self.rotate_if_due(0, now).await;
         self.open().await?;
@@ -351,7 +351,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_device_never_cuts_off_the_entry_of_another() {
-        let (folder, disk) = (tempfile::tempdir().expect("a folder"), Runtime::real().disk.for_logs());
+        let (folder, disk) = (tempfile::tempdir().expect("a folder"), Runtime::real().disk.for_audit_logs());
         let path = folder.path().join("audit.log");
         let open = || disk.open_log(&path, LogFileOptions { mode: None, follow_link: true });
         let (one, other) = (open().await.expect("a log"), open().await.expect("the same"));

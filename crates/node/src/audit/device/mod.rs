@@ -38,7 +38,7 @@ pub(super) struct Device {
     signer: SignerSlot,
     shared: Arc<DeviceState>,
     /// Shared by all devices that use the same task.
-    open: Arc<CloseGuard>,
+    close_guard: Arc<CloseGuard>,
 }
 
 /// Stops a device's task after the last reference to the device is dropped.
@@ -120,7 +120,7 @@ struct Queue {
 struct DeviceState {
     queue: Mutex<Queue>,
     /// Wakes the device's task.
-    wake: Notify,
+    wakeup: Notify,
     path: String,
     metrics: Metrics,
 }
@@ -140,7 +140,7 @@ impl Device {
         signer.set(Some(&salt).filter(|_| signs));
         let path = definition.path.clone();
         let shared =
-            Arc::new(DeviceState { queue: Mutex::default(), wake: Notify::new(), path, metrics: metrics.clone() });
+            Arc::new(DeviceState { queue: Mutex::default(), wakeup: Notify::new(), path, metrics: metrics.clone() });
         let sink = Sink::new(&options, &signer, runtime);
         let at = sink.address();
         let at = if at.is_empty() { at } else { at + ": " };
@@ -157,7 +157,7 @@ impl Device {
         };
         tokio::spawn(writer.run());
         let open = Arc::new(CloseGuard(Arc::clone(&shared)));
-        Device { number, definition, options, redactor, salt, signer, shared, open }
+        Device { number, definition, options, redactor, salt, signer, shared, close_guard: open }
     }
 
     /// Returns whether this device has the wanted definition and options.
@@ -172,8 +172,8 @@ impl Device {
         let redactor = Redactor::new(&salt, &options);
         let signer = self.signer.clone();
         signer.set(Some(&salt).filter(|_| signs));
-        let (shared, open) = (Arc::clone(&self.shared), Arc::clone(&self.open));
-        Device { number, definition, options, redactor, salt, signer, shared, open }
+        let (shared, open) = (Arc::clone(&self.shared), Arc::clone(&self.close_guard));
+        Device { number, definition, options, redactor, salt, signer, shared, close_guard: open }
     }
 
     /// Queues an entry for the device. Never waits.
@@ -189,7 +189,7 @@ impl Device {
         queue.bytes += text.len();
         queue.lines.push_back(QueuedLine { text, ack: vote });
         drop(queue);
-        self.shared.wake.notify_one();
+        self.shared.wakeup.notify_one();
     }
 
     /// Returns whether the device hangs and its queue is nearly full. The caller can then skip building the entry,
@@ -206,7 +206,7 @@ impl Device {
     /// Reopens the device's file.
     pub(super) fn reopen(&self) {
         self.shared.lock().reopen = true;
-        self.shared.wake.notify_one();
+        self.shared.wakeup.notify_one();
     }
 
     /// Shortens the pause before the next try of a device in trouble, because no other device accepts entries.
@@ -214,7 +214,7 @@ impl Device {
         let mut queue = self.shared.lock();
         if queue.failure.is_some() {
             queue.needed = true;
-            self.shared.wake.notify_one();
+            self.shared.wakeup.notify_one();
         }
     }
 
@@ -244,7 +244,7 @@ impl Device {
 impl Drop for CloseGuard {
     fn drop(&mut self) {
         self.0.lock().closed = true;
-        self.0.wake.notify_one();
+        self.0.wakeup.notify_one();
     }
 }
 
@@ -336,10 +336,10 @@ impl Writer {
             }
             let now = self.runtime.clock.boot();
             if in_trouble || checked.is_none_or(|checked| now.saturating_sub(checked) >= CHECK_PAUSE) {
-                self.check().await;
+                self.check_writable().await;
                 checked = Some(now);
             }
-            let _ = tokio::time::timeout(CHECK_PAUSE, self.shared.wake.notified()).await;
+            let _ = tokio::time::timeout(CHECK_PAUSE, self.shared.wakeup.notified()).await;
         }
     }
 
@@ -442,7 +442,7 @@ impl Writer {
             tokio::select! {
                 biased;
                 () = &mut pause => return,
-                () = self.shared.wake.notified() => {}
+                () = self.shared.wakeup.notified() => {}
             }
             let mut queue = self.shared.lock();
             if queue.closed {
@@ -458,10 +458,10 @@ impl Writer {
     }
 
     /// Checks that the device could write.
-    async fn check(&mut self) {
+    async fn check_writable(&mut self) {
         let waits_for_ever = self.sink.is_uncancellable();
         let result = {
-            let mut check = std::pin::pin!(self.sink.check(self.runtime.clock.now()));
+            let mut check = std::pin::pin!(self.sink.check_writable(self.runtime.clock.now()));
             match tokio::time::timeout(self.deadline, &mut check).await {
                 Ok(result) => result,
                 Err(_) => {
@@ -478,7 +478,7 @@ impl Writer {
             Err(error) => {
                 self.shared.mark_failed(error.to_string());
                 self.wait_before_retry(RETRY_PAUSE).await;
-                self.shared.wake.notify_one();
+                self.shared.wakeup.notify_one();
             }
         }
     }
@@ -498,7 +498,7 @@ impl Sink {
         match &options.target {
             Target::File(file) => {
                 let chained = options.chain.then(|| ChainState::new(signer.clone(), &options.prefix));
-                Sink::File(LogFile::new(runtime.disk.for_logs(), file, chained))
+                Sink::File(LogFile::new(runtime.disk.for_audit_logs(), file, chained))
             }
             Target::StandardOutput => Sink::Standard(runtime.offload.clone(), false),
             Target::StandardError => Sink::Standard(runtime.offload.clone(), true),
@@ -532,9 +532,9 @@ impl Sink {
     }
 
     /// Checks that lines could be written, without writing one.
-    async fn check(&mut self, now: UnixTime) -> io::Result<()> {
+    async fn check_writable(&mut self, now: UnixTime) -> io::Result<()> {
         match self {
-            Sink::File(file) => file.check(now).await,
+            Sink::File(file) => file.check_writable(now).await,
             Sink::Socket(socket, _) => socket.connect().await,
             Sink::Standard(..) | Sink::Discard => Ok(()),
         }

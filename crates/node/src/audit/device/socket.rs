@@ -69,7 +69,7 @@ impl Socket {
         let opened = match &self.address {
             Address::Tcp(address) => net.connect(address).await.map(Connection::Stream),
             Address::Tls(address, target) => connect_tls(&self.runtime, address, target).await.map(Connection::Stream),
-            Address::Udp(address) => net.datagrams(address).await.map(Connection::Datagrams),
+            Address::Udp(address) => net.connect_datagram(address).await.map(Connection::Datagrams),
             Address::Unix(paths) => return connect_unix(net, paths).await,
         };
         opened.map_err(|error| add_address(&self.address(), &error))
@@ -143,7 +143,7 @@ async fn connect_tls(runtime: &Runtime, address: &str, target: &TlsTarget) -> io
 async fn connect_unix(net: &Network, paths: &[PathBuf]) -> io::Result<Connection> {
     let (mut kind, mut reasons) = (io::ErrorKind::NotFound, Vec::new());
     for path in paths {
-        let mut failed = match net.datagrams_unix(path).await {
+        let mut failed = match net.connect_unix_datagram(path).await {
             Ok(datagrams) => return Ok(Connection::Datagrams(datagrams)),
             Err(error) => error,
         };

@@ -28,7 +28,7 @@ const REMOVED_CHECK: Duration = Duration::from_millis(200);
 /// Runs until the node stops: applies seal records, asks the KMS for the key, and unseals the node as soon as possible.
 pub async fn run_seal_driver(node: Node) {
     record_startup_seal(&node).await;
-    let (mut life, mut asking, mut leader) = (SealState::default(), KmsFetch::default(), node.raft.changes());
+    let (mut life, mut asking, mut leader) = (SealState::default(), KmsFetch::default(), node.raft.watch_leadership());
     loop {
         if node.is_self_removed() {
             node.wipe_after_removal();

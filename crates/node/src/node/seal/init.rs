@@ -12,7 +12,7 @@ use crate::barrier::Txn;
 use crate::logical::{Error, Request, Response, Result};
 use crate::mounts::table::{Mount, MountClass};
 use crate::node::Node;
-use crate::node::seal::bare_response;
+use crate::node::seal::response_without_envelope;
 use crate::policy::builtin;
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};
@@ -72,7 +72,7 @@ pub async fn init(node: &Node, request: &Request) -> Result<Response> {
     let copies = initial_key_copies(node, &seals).await?;
     // Shares that were entered to join another cluster do not belong to this one.
     node.unsealing.drop_shares();
-    node.raft.initialize(&node.raft.transport().advertised()).await.map_err(Error::Unavailable)?;
+    node.raft.initialize(&node.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
     wait_for_leadership(node).await?;
     let (name, now, entropy) = (&node.settings.cluster_name, node.runtime.clock.now(), &node.runtime.entropy);
     let made = match (copies, params) {
@@ -94,7 +94,9 @@ pub async fn init(node: &Node, request: &Request) -> Result<Response> {
     }
     tracing::info!("security barrier initialized, vault is sealed");
     if seals.is_empty() {
-        return Ok(bare_response(json!({ "keys": keys, "keys_base64": keys_base64, "root_token": root_token })));
+        return Ok(response_without_envelope(
+            json!({ "keys": keys, "keys_base64": keys_base64, "root_token": root_token }),
+        ));
     }
     node.seals.wake();
     let none: [&str; 0] = [];
@@ -103,7 +105,7 @@ pub async fn init(node: &Node, request: &Request) -> Result<Response> {
         answer["recovery_keys"] = json!(keys);
         answer["recovery_keys_base64"] = json!(keys_base64);
     }
-    Ok(bare_response(answer))
+    Ok(response_without_envelope(answer))
 }
 
 /// Creates the id of the new cluster and its seal key, with a copy encrypted by each seal in the configuration.
@@ -131,7 +133,7 @@ pub(crate) async fn initial_key_copies(
 }
 
 pub async fn wait_for_leadership(node: &Node) -> Result<()> {
-    let mut changes = node.raft.changes();
+    let mut changes = node.raft.watch_leadership();
     let lead = async {
         while node.raft.leader_term().is_none() {
             changes.changed().await;

@@ -52,7 +52,7 @@ impl Keys {
     }
 
     /// Stores the secrets after an unseal. The next request checks whether a seal record was applied in the meantime.
-    fn unseal(&self, secrets: Secrets) {
+    fn store_secrets(&self, secrets: Secrets) {
         *self.secrets.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(secrets));
         self.written.fetch_add(1, Ordering::SeqCst);
     }
@@ -174,7 +174,7 @@ impl Node {
         for figure in [Metric::PreSeal, Metric::Seal, Metric::SealInternal] {
             self.metrics.observe(figure, self.runtime.clock.boot().saturating_sub(began));
         }
-        self.raft.set_fit(false, true);
+        self.raft.set_leader_eligibility(false, true);
         tracing::info!(why, "vault is sealed");
         self.runtime.trace.event("core", format_args!("sealed"));
     }
@@ -229,6 +229,6 @@ impl Node {
     pub(crate) fn install_keys(&self, keyring: Keyring, secrets: Secrets) {
         self.barrier.unseal(keyring);
         self.metrics.set_cluster(&secrets.cluster.cluster_name);
-        self.keys.unseal(secrets);
+        self.keys.store_secrets(secrets);
     }
 }

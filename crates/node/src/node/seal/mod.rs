@@ -83,13 +83,13 @@ async fn propose_until_sealed(node: &Node, id: [u8; 16]) {
     };
     tokio::select! {
         biased;
-        () = wait_for_record(node, id) => {}
+        () = wait_for_seal_record(node, id) => {}
         () = repeated => {}
     }
 }
 
 /// Waits until this node has applied the seal record with this id.
-async fn wait_for_record(node: &Node, id: [u8; 16]) {
+async fn wait_for_seal_record(node: &Node, id: [u8; 16]) {
     while !matches!(node.seal_record().await, Ok(Some(record)) if record.id == id) {
         tokio::time::sleep(PAUSE).await;
     }
@@ -163,7 +163,7 @@ pub async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Response> 
     let config = node.seal_config().await?;
     let unsealed = node.cached_secrets();
     let (progress, nonce) = node.unsealing.progress();
-    let (kind, recovers, migrates) = node.seal_kind(config.as_ref())?;
+    let (kind, recovers, migrates) = node.seal_status_fields(config.as_ref())?;
     let mut status = json!({
         "type": kind,
         "initialized": config.is_some(),
@@ -194,11 +194,11 @@ pub async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Response> 
         status["warnings"] = json!(pending);
         status["pending"] = json!(true);
     }
-    Ok(bare_response(status))
+    Ok(response_without_envelope(status))
 }
 
 /// Returns a response that has only this body, without the usual envelope.
-pub fn bare_response(body: Value) -> Response {
+pub fn response_without_envelope(body: Value) -> Response {
     let mut bytes = body.to_string().into_bytes();
     bytes.push(b'\n');
     let raw = RawBody { content_type: "application/json", body: bytes.into(), status: 200 };

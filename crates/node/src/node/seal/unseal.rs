@@ -432,7 +432,7 @@ async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
     let Some(stored) = node.raft.state().get(&key_of_record).await? else { return Ok(true) };
     let record: plain::SealRecord = codec::decode(&key_of_record, &stored.value)?;
     let known = node.unsealing.shares_position();
-    let is_later = stored.revision > known.committed && !node.raft.log_contained(known.log, stored.revision);
+    let is_later = stored.revision > known.committed && !node.raft.log_contained_entry(known.log, stored.revision);
     if is_later && !crate::runtime::failpoint::mutant("old-shares-lift-seal") {
         node.unsealing.drop_key();
         mark("sealed-after-shares");
@@ -476,7 +476,7 @@ async fn unseal_with_root_key(node: &Node, root: &RootKey) -> Result<()> {
     if node.cached_secrets().is_some() {
         tracing::info!("vault is unsealed");
         node.runtime.trace.event("core", format_args!("unsealed"));
-        node.raft.set_fit(true, true);
+        node.raft.set_leader_eligibility(true, true);
     }
     Ok(())
 }

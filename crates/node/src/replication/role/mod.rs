@@ -105,7 +105,7 @@ pub(super) struct SecondaryFaults {
 /// The facts that decide about the role.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RoleInputs<'a> {
-    pub standing: &'a DrState,
+    pub dr_state: &'a DrState,
     /// The later reign that a claim has proved to this node since the last change of the mode.
     pub claimed: Option<u64>,
     pub link: PrimaryLink,
@@ -172,11 +172,11 @@ impl<'a> RoleInputs<'a> {
     /// Returns the facts of a site that knows nothing about other sites and has no fault.
     pub fn new(standing: &'a DrState, claimed: Option<u64>) -> RoleInputs<'a> {
         let (contact, faults) = (PrimaryContact::default(), SecondaryFaults::default());
-        RoleInputs { standing, claimed, link: PrimaryLink::None, has_former: false, contact, faults }
+        RoleInputs { dr_state: standing, claimed, link: PrimaryLink::None, has_former: false, contact, faults }
     }
 
     pub fn role(&self) -> SiteRole {
-        let standing = self.standing;
+        let standing = self.dr_state;
         match (standing.mode, standing.source, standing.followed) {
             (Mode::Disabled, ..) => SiteRole::Disabled,
             (Mode::Primary, ..) if self.claimed.is_some() => SiteRole::Overruled,
@@ -204,7 +204,7 @@ impl<'a> RoleInputs<'a> {
     /// Returns the highest reign that this node knows.
     pub fn latest_reign(&self) -> u64 {
         let heard = self.claimed.max(self.contact.news.map(|news| news.reign));
-        self.standing.reign.max(heard.unwrap_or(0))
+        self.dr_state.reign.max(heard.unwrap_or(0))
     }
 
     /// Returns the later reign to which this site yields, if the claim of `rival` is news of one.
@@ -232,7 +232,7 @@ impl<'a> RoleInputs<'a> {
 
     /// Returns the reason why this cluster would misread its copy.
     pub fn version_obstacle(&self) -> Option<String> {
-        let (needed, version) = self.faults.lacks_version.filter(|_| self.standing.has_copy)?;
+        let (needed, version) = self.faults.lacks_version.filter(|_| self.dr_state.has_copy)?;
         Some(format!(
             "the primary's data needs version {needed} of the cluster, and this one has {version}: upgrade its nodes"
         ))
@@ -267,7 +267,7 @@ impl<'a> RoleInputs<'a> {
             SiteRole::Following if self.contact.is_refused => {
                 PromotionVerdict::NeedsForce("the primary refuses this secondary, so it may still serve")
             }
-            _ if self.standing.followed.is_some_and(|followed| followed.diverged) => {
+            _ if self.dr_state.followed.is_some_and(|followed| followed.diverged) => {
                 PromotionVerdict::NeedsForce("its data differs from the primary's, and is not mended yet")
             }
             _ if self.faults.has_retired_shares => PromotionVerdict::NeedsForce(RETIRED_SHARES),
@@ -311,7 +311,7 @@ impl<'a> RoleInputs<'a> {
 
     fn is_superseded(&self, others: SiteReplies) -> bool {
         match self.role() {
-            SiteRole::Demoted => others.claimed > self.standing.reign,
+            SiteRole::Demoted => others.claimed > self.dr_state.reign,
             role => role == SiteRole::Superseded,
         }
     }

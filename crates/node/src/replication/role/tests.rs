@@ -33,7 +33,7 @@ enum Event {
 
 #[derive(Clone, Debug, Default)]
 struct Site {
-    standing: DrState,
+    dr_state: DrState,
     /// One bit for each write that the site has.
     writes: u8,
     link: PrimaryLink,
@@ -44,38 +44,38 @@ struct Site {
     secondaries: BTreeSet<usize>,
     /// The reign of the site's own claim, or 0.
     claim: u64,
-    news: Option<ReignReport>,
+    reign_report: Option<ReignReport>,
     /// Whether the site was told of a demotion or a later reign, and has not received all writes since.
     is_warned: bool,
 }
 
 impl Site {
-    fn facts(&self) -> RoleInputs<'_> {
-        let contact = PrimaryContact { silence: SILENCE, is_refused: false, news: self.news };
+    fn role_inputs(&self) -> RoleInputs<'_> {
+        let contact = PrimaryContact { silence: SILENCE, is_refused: false, news: self.reign_report };
         RoleInputs {
             link: self.link,
             has_former: self.former.is_some(),
             contact,
-            ..RoleInputs::new(&self.standing, None)
+            ..RoleInputs::new(&self.dr_state, None)
         }
     }
 
     fn is_serving(&self) -> bool {
-        self.facts().role().is_serving()
+        self.role_inputs().role().is_serving()
     }
 
     fn change_mode(&mut self, change: &ModeTransition) {
         let id = LogId { leader_id: 1.into(), index: 1 };
-        self.standing =
-            self.standing.after_transition(change, id, SetHash::default()).expect("the mode allows the change");
+        self.dr_state =
+            self.dr_state.after_transition(change, id, SetHash::default()).expect("the mode allows the change");
     }
 
     fn own_reign(&self) -> Option<u64> {
-        self.standing.source.map(|source| source.start.position.reign)
+        self.dr_state.source.map(|source| source.start.position.reign)
     }
 
     fn report(&self) -> ReignReport {
-        ReignReport { reign: self.standing.reign, is_demoted: !self.is_serving() }
+        ReignReport { reign: self.dr_state.reign, is_demoted: !self.is_serving() }
     }
 
     fn admits(&self, other: usize) -> bool {
@@ -121,13 +121,13 @@ impl Model {
                 world.written += 1;
             }
             (Event::Demote, true) => {
-                world.sites[at].change_mode(&ModeTransition::Demote { reign: site.standing.reign })
+                world.sites[at].change_mode(&ModeTransition::Demote { reign: site.dr_state.reign })
             }
             (Event::Exchange, _) => world.exchange_claims(at),
             (Event::Promote { force, is_cut }, false) => world.promote(at, force, is_cut)?,
             (Event::Join(primary), false) if self.sites[primary].is_serving() => world.join(at, primary),
             (Event::Forget, false) if site.link == PrimaryLink::Known => {
-                world.sites[at].change_mode(&ModeTransition::Demote { reign: site.standing.reign });
+                world.sites[at].change_mode(&ModeTransition::Demote { reign: site.dr_state.reign });
                 world.sites[at].link = PrimaryLink::Forgotten;
                 world.sites[at].predecessors.clear();
             }
@@ -139,7 +139,7 @@ impl Model {
     }
 
     fn join(&mut self, at: usize, primary: usize) {
-        let reign = self.sites[primary].standing.reign;
+        let reign = self.sites[primary].dr_state.reign;
         self.sites[primary].secondaries.insert(at);
         self.sites[primary].former.take_if(|former| *former == at);
         self.sites[primary].predecessors.remove(&at);
@@ -147,21 +147,28 @@ impl Model {
         let mut predecessors = site.replaced_primaries();
         predecessors.remove(&primary);
         site.change_mode(&ModeTransition::Join { set: "set".into(), reign, has_same_root: true });
-        let (standing, writes, is_warned) = (site.standing.clone(), site.writes, site.is_warned);
-        *site =
-            Site { standing, writes, is_warned, link: PrimaryLink::Known, primary, predecessors, ..Site::default() };
+        let (standing, writes, is_warned) = (site.dr_state.clone(), site.writes, site.is_warned);
+        *site = Site {
+            dr_state: standing,
+            writes,
+            is_warned,
+            link: PrimaryLink::Known,
+            primary,
+            predecessors,
+            ..Site::default()
+        };
     }
 
     fn pull(&mut self, at: usize, gets_writes: bool) {
         let primary = self.sites[self.sites[at].primary].clone();
         let (site, reign) = (&mut self.sites[at], primary.own_reign().expect("it has secondaries"));
-        let (news, is_replaced) = (primary.report(), primary.standing.reign > reign);
-        site.news = site.news.max(Some(news));
+        let (news, is_replaced) = (primary.report(), primary.dr_state.reign > reign);
+        site.reign_report = site.reign_report.max(Some(news));
         if gets_writes {
             let (position, is_final) = (Position { reign, term: 1, index: 1 }, news.is_demoted && !is_replaced);
             let followed = FollowProgress { position, is_final, diverged: false, current_at: None };
-            (site.standing, site.writes, site.is_warned) =
-                (site.standing.with_progress(followed), primary.writes, false);
+            (site.dr_state, site.writes, site.is_warned) =
+                (site.dr_state.with_progress(followed), primary.writes, false);
         }
         site.is_warned |= is_replaced || news.is_demoted && site.writes != primary.writes;
     }
@@ -178,7 +185,7 @@ impl Model {
             let others = self.sites[at].peers().into_iter().filter(|other| *other != replaced);
             let serving = others.map(|other| &self.sites[other]).filter(|peer| peer.is_serving() && peer.admits(at));
             let presses =
-                self.sites[at].facts().should_send_claim(reign, serving.map(|peer| peer.standing.reign).max());
+                self.sites[at].role_inputs().should_send_claim(reign, serving.map(|peer| peer.dr_state.reign).max());
             if presses && self.sites[replaced].is_serving() && self.sites[replaced].secondaries.contains(&at) {
                 self.deliver_claim(at, replaced, reign.max(self.sites[at].claim), true);
             }
@@ -187,7 +194,9 @@ impl Model {
 
     fn deliver_claim(&mut self, from: usize, to: usize, reign: u64, is_serving: bool) {
         let was_secondary = self.sites[to].secondaries.contains(&from);
-        if let Some(reign) = self.sites[to].facts().superseding_reign(RivalClaim { reign, is_serving, was_secondary }) {
+        if let Some(reign) =
+            self.sites[to].role_inputs().superseding_reign(RivalClaim { reign, is_serving, was_secondary })
+        {
             let has_successor = SITES.into_iter().any(|other| other != to && self.sites[other].is_serving());
             assert!(has_successor, "a claim stops the last site that serves: {self:#?}");
             self.sites[to].change_mode(&ModeTransition::Demote { reign });
@@ -197,7 +206,7 @@ impl Model {
 
     fn promote(&mut self, at: usize, force: bool, is_cut: bool) -> Option<()> {
         let (mut site, mut others) = (self.sites[at].clone(), SiteReplies::default());
-        let is_promised = site.facts().promotion_obstacle().is_none();
+        let is_promised = site.role_inputs().promotion_obstacle().is_none();
         let mut reign = 0;
         others.is_complete = site.link == PrimaryLink::Known || site.own_reign().is_some();
         // The writes of the sites that could tell this one of them.
@@ -217,11 +226,11 @@ impl Model {
             if !is_cut {
                 (others.has_answer, others.claimed) = (true, others.claimed.max(peer.claim));
                 others.has_primary |= peer.is_serving();
-                reign = reign.max(peer.standing.reign);
-                site.news = site.news.max(is_primary.then(|| peer.report()));
+                reign = reign.max(peer.dr_state.reign);
+                site.reign_report = site.reign_report.max(is_primary.then(|| peer.report()));
             }
         }
-        let facts = site.facts();
+        let facts = site.role_inputs();
         let verdict = facts.promotion_verdict(others);
         assert!(!is_cut || is_promised == (verdict == PromotionVerdict::Allowed), "the status is wrong: {self:#?}");
         if matches!(verdict, PromotionVerdict::Impossible(_)) || force == (verdict == PromotionVerdict::Allowed) {
@@ -236,7 +245,8 @@ impl Model {
         let reign = facts.latest_reign().max(reign) + 1;
         site.change_mode(&ModeTransition::Promote { reign });
         let former = (site.link == PrimaryLink::Known).then_some(site.primary).or(site.former);
-        self.sites[at] = Site { former, claim: reign, link: PrimaryLink::None, news: None, is_warned: false, ..site };
+        self.sites[at] =
+            Site { former, claim: reign, link: PrimaryLink::None, reign_report: None, is_warned: false, ..site };
         Some(())
     }
 
@@ -268,7 +278,7 @@ fn all_orders_of_events_keep_the_rules() {
             next.extend(after.filter(|world| seen.insert(*blake3::hash(format!("{world:?}").as_bytes()).as_bytes())));
         }
         next.iter().for_each(Model::assert_settles);
-        roles.extend(next.iter().flat_map(|world| &world.sites).map(|site| site.facts().role().name()));
+        roles.extend(next.iter().flat_map(|world| &world.sites).map(|site| site.role_inputs().role().name()));
         worlds = next;
     }
     let reached = ["demoted", "detached", "draining", "final", "following", "joining", "primary", "superseded"];
@@ -280,7 +290,7 @@ fn a_secondary_that_still_receives_waits_for_silence() {
     let world = Model::new();
     let verdict = |silence| {
         let contact = PrimaryContact { silence, ..PrimaryContact::default() };
-        RoleInputs { contact, ..world.sites[1].facts() }.promotion_verdict(SiteReplies::default())
+        RoleInputs { contact, ..world.sites[1].role_inputs() }.promotion_verdict(SiteReplies::default())
     };
     assert!(matches!(verdict(SILENCE - Duration::from_millis(1)), PromotionVerdict::AwaitsSilence(_)));
     assert_eq!(verdict(SILENCE), PromotionVerdict::Allowed);
@@ -290,7 +300,7 @@ fn a_secondary_that_still_receives_waits_for_silence() {
 fn a_secondary_that_heard_of_a_demotion_waits_for_the_last_writes() {
     let events = [(0, Event::Write), (0, Event::Demote), (1, Event::Hear)];
     let world = events.into_iter().try_fold(Model::new(), |world, (at, event)| world.after_event(at, event)).unwrap();
-    let facts = world.sites[1].facts();
+    let facts = world.sites[1].role_inputs();
     assert!(matches!(
         facts.promotion_verdict(SiteReplies { has_answer: true, ..SiteReplies::default() }),
         PromotionVerdict::AwaitsWrites(_)
@@ -323,7 +333,7 @@ fn the_status_names_each_fault() {
         (SecondaryFaults { lacks_audit: true, ..none }, "audit"),
         (SecondaryFaults { has_retired_shares: true, ..none }, "retired shares"),
     ] {
-        let reason = RoleInputs { faults, ..world.sites[1].facts() }.promotion_obstacle().unwrap_or_default();
+        let reason = RoleInputs { faults, ..world.sites[1].role_inputs() }.promotion_obstacle().unwrap_or_default();
         assert!(reason.contains(words), "{words}: {reason}");
     }
 }
@@ -331,6 +341,6 @@ fn the_status_names_each_fault() {
 #[test]
 fn a_claim_stops_a_node_before_the_demotion_is_committed() {
     let world = Model::new();
-    assert_eq!(RoleInputs::new(&world.sites[0].standing, Some(2)).role(), SiteRole::Overruled);
+    assert_eq!(RoleInputs::new(&world.sites[0].dr_state, Some(2)).role(), SiteRole::Overruled);
     assert!(!SiteRole::Overruled.is_serving());
 }

@@ -56,7 +56,7 @@ impl GoogleKms {
     async fn call(&self, operation: &str, key: &str, body: &Value) -> Result<Value, KmsError> {
         let url = format!("{}/v1/{}:{operation}", self.endpoint, check_path_segment(key)?);
         for is_last in [false, true] {
-            let token = Zeroizing::new(format!("Bearer {}", self.tokens.get().await?.danger_expose_text()));
+            let token = Zeroizing::new(format!("Bearer {}", self.tokens.access_token().await?.danger_expose_text()));
             let request = Request::json(&url, body).with_secret(http::header::AUTHORIZATION, &token)?;
             let answer = self.http.send(request).await?;
             match answer.status.as_u16() {

@@ -50,16 +50,16 @@ impl Transit {
     /// Sends a request. A standby that does not forward requests returns the address of the active node.
     async fn send(&self, path: &str, body: Value) -> Result<BufferedResponse, KmsError> {
         let url = format!("{}/v1/{path}", self.options.address);
-        let answer = self.http.send(self.request(&url, &body).await?).await?;
+        let answer = self.http.send(self.build_request(&url, &body).await?).await?;
         let location = answer.headers.get(http::header::LOCATION).and_then(|value| value.to_str().ok());
         let scheme = |url: &str| url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
         match location.filter(|to| answer.status.as_u16() == 307 && scheme(to) == scheme(&url)) {
-            Some(active) => Ok(self.http.send(self.request(active, &body).await?).await?),
+            Some(active) => Ok(self.http.send(self.build_request(active, &body).await?).await?),
             None => Ok(answer),
         }
     }
 
-    async fn request(&self, url: &str, body: &Value) -> Result<Request, KmsError> {
+    async fn build_request(&self, url: &str, body: &Value) -> Result<Request, KmsError> {
         let token = self.options.token.get(&self.runtime.disk).await?;
         let token = token.danger_expose_text().trim();
         let mut request = Request::json(url, body)

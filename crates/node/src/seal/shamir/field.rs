@@ -5,8 +5,8 @@
 pub(super) fn multiply(a: u8, b: u8) -> u8 {
     let (mut a, mut product) = (a, 0);
     for bit in 0..8 {
-        product ^= a & mask(b >> bit & 1);
-        a = (a << 1) ^ (0x1b & mask(a >> 7));
+        product ^= a & bit_to_mask(b >> bit & 1);
+        a = (a << 1) ^ (0x1b & bit_to_mask(a >> 7));
     }
     product
 }
@@ -36,7 +36,7 @@ pub(super) fn weights_at_zero(xs: &[u8]) -> Vec<u8> {
 }
 
 /// Returns all ones if `bit` is 1, all zeros if it is 0.
-fn mask(bit: u8) -> u8 {
+fn bit_to_mask(bit: u8) -> u8 {
     0u8.wrapping_sub(bit)
 }
 

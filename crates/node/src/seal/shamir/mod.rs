@@ -70,7 +70,7 @@ pub fn combine(parts: &[Secret]) -> Result<Secret, ShamirError> {
 fn distinct_points(count: u8, entropy: &Entropy) -> Vec<u8> {
     let mut points: Vec<u8> = (1..=255).collect();
     for n in 0..usize::from(count) {
-        let other = n + entropy.below((points.len() - n) as u64) as usize;
+        let other = n + entropy.random_below((points.len() - n) as u64) as usize;
         points.swap(n, other);
     }
     points.truncate(usize::from(count));
@@ -168,7 +168,7 @@ mod tests {
             let mut parts = split(&secret, shares, threshold, &entropy).unwrap();
             prop_assert_eq!(parts.len(), usize::from(shares));
             for n in 0..parts.len() {
-                let other = n + entropy.below((parts.len() - n) as u64) as usize;
+                let other = n + entropy.random_below((parts.len() - n) as u64) as usize;
                 parts.swap(n, other);
             }
             let enough = combine(&parts[..usize::from(threshold)]).unwrap();

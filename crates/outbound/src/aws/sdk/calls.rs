@@ -13,7 +13,7 @@ use aws_smithy_types::timeout::TimeoutConfig;
 use zeroize::Zeroizing;
 
 use super::credentials::SESSION_NAME;
-use super::{Client, behavior_version, causes};
+use super::{Client, behavior_version, error_chain};
 use crate::aws::{Endpoint, Error, KeyState, Keys, Refusal};
 use crate::outbound::{TransportError, response_excerpt};
 use crate::runtime::UnixTime;
@@ -30,7 +30,7 @@ impl Client {
         plain: &[u8],
         context: (&str, &str),
     ) -> Result<(String, Vec<u8>), Error> {
-        let (config, identity) = self.call_config(to).await?;
+        let (config, identity) = self.build_call_config(to).await?;
         let call = aws_sdk_kms::Client::new(&config).encrypt().key_id(key).plaintext(Blob::new(plain));
         let answer = Box::pin(call.encryption_context(context.0, context.1).send()).await;
         let answer = answer.map_err(|error| from_sdk_error(&error, identity))?;
@@ -51,7 +51,7 @@ impl Client {
         ciphertext: &[u8],
         context: (&str, &str),
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let (config, identity) = self.call_config(to).await?;
+        let (config, identity) = self.build_call_config(to).await?;
         let call = aws_sdk_kms::Client::new(&config).decrypt().key_id(key).ciphertext_blob(Blob::new(ciphertext));
         let answer = Box::pin(call.encryption_context(context.0, context.1).send()).await;
         let answer = answer.map_err(|error| from_sdk_error(&error, identity))?;
@@ -66,7 +66,7 @@ impl Client {
     /// # Errors
     /// As [`Client::encrypt`].
     pub async fn describe_key(&self, to: &Endpoint, key: &str) -> Result<KeyState, Error> {
-        let (config, identity) = self.call_config(to).await?;
+        let (config, identity) = self.build_call_config(to).await?;
         let answer = Box::pin(aws_sdk_kms::Client::new(&config).describe_key().key_id(key).send()).await;
         let key = answer
             .map_err(|error| from_sdk_error(&error, identity))?
@@ -83,7 +83,7 @@ impl Client {
     /// # Errors
     /// If there are no credentials, or if STS refuses or does not answer.
     pub async fn assume_role(&self, to: &Endpoint, role: &str, external_id: Option<&str>) -> Result<Keys, Error> {
-        let (config, identity) = self.call_config(to).await?;
+        let (config, identity) = self.build_call_config(to).await?;
         let call = aws_sdk_sts::Client::new(&config).assume_role().role_arn(role).role_session_name(SESSION_NAME);
         let answer = Box::pin(call.set_external_id(external_id.map(str::to_string)).send()).await;
         let keys = answer.map_err(|error| from_sdk_error(&error, identity))?.credentials;
@@ -97,7 +97,7 @@ impl Client {
 
     /// Returns the settings of one call, and the source of its credentials. Retries, caches and timers of the crates are
     /// off: they draw random numbers without `Runtime`, and the callers have their own.
-    async fn call_config(&self, to: &Endpoint) -> Result<(SdkConfig, String), Error> {
+    async fn build_call_config(&self, to: &Endpoint) -> Result<(SdkConfig, String), Error> {
         let found = self.credentials().await?;
         let config = SdkConfig::builder()
             .behavior_version(behavior_version())
@@ -121,7 +121,7 @@ where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
     let Some(answer) = error.raw_response() else {
-        return no_response_error(causes(error).last().map(ToString::to_string).unwrap_or_default());
+        return no_response_error(error_chain(error).last().map(ToString::to_string).unwrap_or_default());
     };
     let status = answer.status().as_u16();
     match error.code() {

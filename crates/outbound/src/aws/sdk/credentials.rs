@@ -22,7 +22,7 @@ use aws_smithy_runtime_api::client::dns::{DnsFuture, ResolveDns, ResolveDnsError
 use aws_types::os_shim_internal::{Env, Fs};
 
 use super::endpoints::{EndpointVariant, choose_variant};
-use super::{Client, causes, is_valid_header_value};
+use super::{Client, error_chain, is_valid_header_value};
 use crate::aws::{DEFAULT_REGION, Error, Service};
 
 #[derive(Clone)]
@@ -111,7 +111,7 @@ impl Client {
     /// Returns the role of the container, or else of the machine.
     async fn host_credentials(&self) -> Result<SourcedCredentials, Error> {
         let container = ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
-        if container.iter().any(|name| self.variable(name).is_some()) {
+        if container.iter().any(|name| self.env_variable(name).is_some()) {
             let source = "the container's role".into();
             return match self.lenient_container_credentials().await {
                 Some(found) => Ok(SourcedCredentials { credentials: found?, source }),
@@ -146,9 +146,9 @@ impl Client {
                 "the configuration",
             ),
             None => (
-                self.variable("AWS_ACCESS_KEY_ID")?,
-                self.variable("AWS_SECRET_ACCESS_KEY")?,
-                self.variable("AWS_SESSION_TOKEN"),
+                self.env_variable("AWS_ACCESS_KEY_ID")?,
+                self.env_variable("AWS_SECRET_ACCESS_KEY")?,
+                self.env_variable("AWS_SESSION_TOKEN"),
                 "the environment",
             ),
         };
@@ -185,19 +185,18 @@ impl Client {
         match provider.provide_credentials().await {
             // A profile without credentials gives no reason. With a reason it is incomplete, such as a role without its source.
             Err(CredentialsError::CredentialsNotLoaded(_)) if self.configured_profile().is_none() => Ok(None),
-            Err(error @ CredentialsError::CredentialsNotLoaded(_)) if causes(&error).count() == 1 => Ok(None),
+            Err(error @ CredentialsError::CredentialsNotLoaded(_)) if error_chain(&error).count() == 1 => Ok(None),
             result => attach_source(result, format!("the AWS profile {name:?}")).map(Some),
         }
     }
 
     async fn web_identity_credentials(&self) -> Result<Option<SourcedCredentials>, Error> {
         let options = &self.options;
-        let file = self.option_or_variable(&options.web_identity_token_file, "AWS_WEB_IDENTITY_TOKEN_FILE");
-        let (Some(file), Some(role)) = (file, self.option_or_variable(&options.role_arn, "AWS_ROLE_ARN")) else {
+        let file = self.option_or_env(&options.web_identity_token_file, "AWS_WEB_IDENTITY_TOKEN_FILE");
+        let (Some(file), Some(role)) = (file, self.option_or_env(&options.role_arn, "AWS_ROLE_ARN")) else {
             return Ok(None);
         };
-        let session =
-            self.option_or_variable(&options.role_session_name, "AWS_ROLE_SESSION_NAME").unwrap_or(SESSION_NAME);
+        let session = self.option_or_env(&options.role_session_name, "AWS_ROLE_SESSION_NAME").unwrap_or(SESSION_NAME);
         let identity = StaticConfiguration {
             web_identity_token_file: file.into(),
             role_arn: role.into(),
@@ -211,7 +210,7 @@ impl Client {
     }
 
     fn container_provider(&self) -> EcsCredentialsProvider {
-        EcsCredentialsProvider::builder().configure(&self.direct.to_provider_config()).dns(OnlyLocalhost).build()
+        EcsCredentialsProvider::builder().configure(&self.direct.to_provider_config()).dns(LocalhostResolver).build()
     }
 
     fn imds_provider(&self) -> ImdsCredentialsProvider {
@@ -248,13 +247,13 @@ fn attach_source(result: Result<Credentials, CredentialsError>, source: String) 
     match result {
         Ok(credentials) => Ok(SourcedCredentials { credentials, source }),
         Err(error) => {
-            let passes = !causes(&error).any(needs_operator);
+            let passes = !error_chain(&error).any(is_permanent_failure);
             Err(Error::Credentials { text: format!("{source}: {}", format_causes(&error)), passes })
         }
     }
 }
 
-fn needs_operator(error: &(dyn std::error::Error + 'static)) -> bool {
+fn is_permanent_failure(error: &(dyn std::error::Error + 'static)) -> bool {
     use CredentialsError::{CredentialsNotLoaded, InvalidConfiguration, NonRecoverable, SourceExpired};
     // Errors of the network are texts, so an I/O error is that of a file.
     error.is::<std::io::Error>()
@@ -272,7 +271,7 @@ fn permanent_error(text: String) -> Error {
 /// crates' debug output, which contains answers, nor the output of a `credential_process`.
 fn format_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut texts: Vec<String> =
-        causes(error).filter(|cause| !cause.is::<CredentialsError>()).map(|cause| cause.to_string()).collect();
+        error_chain(error).filter(|cause| !cause.is::<CredentialsError>()).map(|cause| cause.to_string()).collect();
     texts.dedup();
     let text = texts.join(": ");
     let text = text.split(". Stderr: ").next().unwrap_or_default();
@@ -282,9 +281,9 @@ fn format_causes(error: &(dyn std::error::Error + 'static)) -> String {
 /// The container's provider accepts a host without TLS only if its addresses are local. `Runtime` cannot list the
 /// addresses of a name, so only `localhost` passes.
 #[derive(Debug)]
-struct OnlyLocalhost;
+struct LocalhostResolver;
 
-impl ResolveDns for OnlyLocalhost {
+impl ResolveDns for LocalhostResolver {
     fn resolve_dns<'a>(&'a self, name: &'a str) -> DnsFuture<'a> {
         DnsFuture::ready(match name {
             "localhost" => Ok(vec![Ipv4Addr::LOCALHOST.into()]),

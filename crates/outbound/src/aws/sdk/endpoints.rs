@@ -65,7 +65,7 @@ impl Client {
     pub(super) fn custom_url(&self, settings: &SdkConfig, service: Service) -> Option<String> {
         let key = ServiceConfigKey::builder().service_id(service.id()).env("AWS_ENDPOINT_URL").profile("endpoint_url");
         let url = settings.service_config()?.load_config(key.build().ok()?)?;
-        let is_own = self.variable(&format!("AWS_ENDPOINT_URL_{}", service.id())).is_some()
+        let is_own = self.env_variable(&format!("AWS_ENDPOINT_URL_{}", service.id())).is_some()
             || settings.endpoint_url() != Some(url.as_str());
         (!url.is_empty() && (is_own || service == Service::Sts)).then_some(url)
     }

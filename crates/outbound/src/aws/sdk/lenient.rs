@@ -24,7 +24,7 @@ impl Client {
     /// Returns the file of credentials in the syntax of AWS's tools: without indents and stray lines, and without the
     /// word `profile` before a name.
     pub(super) async fn normalized_credentials_file(&self) -> Option<EnvConfigFiles> {
-        let at_home = || Some(Path::new(self.variable("HOME")?).join(".aws/credentials"));
+        let at_home = || Some(Path::new(self.env_variable("HOME")?).join(".aws/credentials"));
         let text = self.read_file(&self.configured_credentials_file().map(PathBuf::from).or_else(at_home)?).await?;
         let lines = text.lines().map(str::trim).filter(|line| line.starts_with('[') || line.contains('='));
         let lines: Vec<String> = lines.map(|line| line.replacen("[profile ", "[", 1)).collect();
@@ -34,16 +34,16 @@ impl Client {
     /// Asks the container's agent if one of its variables is empty, or its token ends with a line break. Otherwise
     /// returns `None`, and the provider of `aws-config` can ask.
     pub(super) async fn lenient_container_credentials(&self) -> Option<Result<Credentials, Error>> {
-        let token = match self.variable(TOKEN_FILE) {
+        let token = match self.env_variable(TOKEN_FILE) {
             Some(file) => self.read_file(Path::new(file)).await?,
-            None => Zeroizing::new(self.variable(TOKEN).unwrap_or_default().to_string()),
+            None => Zeroizing::new(self.env_variable(TOKEN).unwrap_or_default().to_string()),
         };
         if ![RELATIVE_URI, TOKEN_FILE].into_iter().any(|name| self.is_variable_empty(name)) && !token.ends_with('\n') {
             return None;
         }
-        let relative = self.variable(RELATIVE_URI).map(|path| format!("http://169.254.170.2{path}"));
+        let relative = self.env_variable(RELATIVE_URI).map(|path| format!("http://169.254.170.2{path}"));
         let url =
-            relative.or_else(|| self.variable(FULL_URI).map(String::from)).filter(|url| may_receive_token(url))?;
+            relative.or_else(|| self.env_variable(FULL_URI).map(String::from)).filter(|url| may_receive_token(url))?;
         let asked = self.fetch_container_credentials(url, token.trim()).await;
         Some(asked.map_err(|text| Error::Credentials { text: format!("the container's role: {text}"), passes: true }))
     }

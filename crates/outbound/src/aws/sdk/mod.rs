@@ -90,7 +90,7 @@ impl Client {
     /// Returns the region of the options, else of the environment, else of the profile, else of the machine.
     pub async fn region(&self) -> Option<String> {
         let named =
-            self.option_or_variable(&self.options.region, "AWS_REGION").or_else(|| self.variable("AWS_DEFAULT_REGION"));
+            self.option_or_env(&self.options.region, "AWS_REGION").or_else(|| self.env_variable("AWS_DEFAULT_REGION"));
         if let Some(region) = named {
             return Some(region.to_string());
         }
@@ -141,20 +141,20 @@ impl Client {
     }
 
     /// An empty variable counts as missing, because templates of deployments leave such variables behind.
-    fn variable(&self, name: &str) -> Option<&str> {
+    fn env_variable(&self, name: &str) -> Option<&str> {
         self.env.get(name).map(String::as_str).filter(|text| !text.is_empty())
     }
 
-    fn option_or_variable<'a>(&'a self, option: &'a Option<String>, variable: &str) -> Option<&'a str> {
-        option.as_deref().filter(|text| !text.is_empty()).or_else(|| self.variable(variable))
+    fn option_or_env<'a>(&'a self, option: &'a Option<String>, variable: &str) -> Option<&'a str> {
+        option.as_deref().filter(|text| !text.is_empty()).or_else(|| self.env_variable(variable))
     }
 
     fn is_imds_enabled(&self) -> bool {
-        !self.variable("AWS_EC2_METADATA_DISABLED").is_some_and(|text| text.eq_ignore_ascii_case("true"))
+        !self.env_variable("AWS_EC2_METADATA_DISABLED").is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
     fn configured_profile(&self) -> Option<&str> {
-        self.option_or_variable(&self.options.profile, "AWS_PROFILE")
+        self.option_or_env(&self.options.profile, "AWS_PROFILE")
     }
 
     fn profile_name(&self) -> &str {
@@ -162,13 +162,13 @@ impl Client {
     }
 
     fn configured_credentials_file(&self) -> Option<&str> {
-        self.option_or_variable(&self.options.credentials_file, FILE_VARIABLE)
+        self.option_or_env(&self.options.credentials_file, FILE_VARIABLE)
     }
 
     /// A file that the options name must exist. AWS's tools accept a missing file in the variable.
     fn profile_files(&self) -> EnvConfigFiles {
         let files = EnvConfigFiles::builder().include_default_config_file(true);
-        match self.configured_credentials_file().filter(|file| Some(*file) != self.variable(FILE_VARIABLE)) {
+        match self.configured_credentials_file().filter(|file| Some(*file) != self.env_variable(FILE_VARIABLE)) {
             Some(file) => files.with_file(EnvConfigFileKind::Credentials, file).build(),
             None => files.include_default_credentials_file(true).build(),
         }
@@ -178,7 +178,7 @@ impl Client {
 const FILE_VARIABLE: &str = "AWS_SHARED_CREDENTIALS_FILE";
 
 /// Returns an error and its causes, the outermost first.
-fn causes<'a>(
+fn error_chain<'a>(
     error: &'a (dyn std::error::Error + 'static),
 ) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
     std::iter::successors(Some(error), |error| error.source())

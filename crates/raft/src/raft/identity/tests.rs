@@ -17,10 +17,10 @@ async fn every_start_raises_the_counter_and_keeps_the_incarnation() {
     let (_guard, path) = directory();
     let runtime = Runtime::real();
     let first = Identity::open(&runtime, &path, None, "n").await.unwrap();
-    assert_eq!(first.counter(), 1);
+    assert_eq!(first.start_count(), 1);
     first.join_cluster(cluster(&first)).await.unwrap();
     let second = Identity::open(&runtime, &path, None, "renamed").await.unwrap();
-    assert_eq!(second.counter(), 2);
+    assert_eq!(second.start_count(), 2);
     assert_eq!((second.incarnation(), second.public_key()), (first.incarnation(), first.public_key()));
     assert_eq!(second.cluster(), first.cluster());
     assert_eq!(second.label(), "renamed");
@@ -40,7 +40,7 @@ async fn a_start_fails_if_its_counter_cannot_be_stored() {
     let error = Identity::open(&runtime, &path, None, "n").await.unwrap_err();
     assert!(matches!(error, IdentityError::Io { .. }), "{error}");
     runtime.disk.remove_all(&obstacle).await.unwrap();
-    assert_eq!(Identity::open(&runtime, &path, None, "n").await.unwrap().counter(), 2);
+    assert_eq!(Identity::open(&runtime, &path, None, "n").await.unwrap().start_count(), 2);
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn an_emptied_directory_is_a_new_incarnation_even_if_its_key_is_elsewhere(
     let second = Identity::open(&runtime, &path, Some(&key_path), "n").await.unwrap();
     assert_ne!(first.incarnation(), second.incarnation());
     assert_ne!(first.public_key(), second.public_key());
-    assert_eq!(second.counter(), 1);
+    assert_eq!(second.start_count(), 1);
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn reset_creates_a_new_incarnation() {
     assert_ne!(before, (identity.incarnation(), identity.public_key()));
     assert_eq!(identity.cluster(), None);
     let again = Identity::open(&runtime, &path, None, "n").await.unwrap();
-    assert_eq!((again.incarnation(), again.counter()), (identity.incarnation(), 2));
+    assert_eq!((again.incarnation(), again.start_count()), (identity.incarnation(), 2));
 }
 
 #[tokio::test]
@@ -101,14 +101,14 @@ async fn a_program_that_does_not_support_the_clusters_version_is_refused() {
         )
     };
     assert!(read().await.is_ok());
-    identity.need_version(KNOWN).await.unwrap();
+    identity.require_cluster_version(KNOWN).await.unwrap();
     assert!(matches!(read().await, Err(NodeFileError::Format { format: NEWEST, newest: 1 })));
-    identity.need_version(FIRST).await.unwrap();
+    identity.require_cluster_version(FIRST).await.unwrap();
     identity.reset().await.unwrap();
     let again = Identity::open(&runtime, &path, None, "n").await.unwrap();
     assert!(read().await.is_err(), "the version never falls, neither at a start nor with a new incarnation");
 
-    again.need_version(KNOWN + 1).await.unwrap();
+    again.require_cluster_version(KNOWN + 1).await.unwrap();
     let error = Identity::open(&runtime, &path, None, "n").await.unwrap_err();
     assert!(error.to_string().ends_with("start the release that last used this data, or a newer one"), "{error}");
 }

@@ -35,7 +35,7 @@ pub struct LatencyStats {
 
 impl Latency {
     /// Calls `observer` with each duration from now on. Only the first observer is kept.
-    pub fn observe(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
+    pub fn set_observer(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
         let _ = self.observer.set(Observer(Box::new(observer)));
     }
 
@@ -89,6 +89,13 @@ const BUCKETS: usize = 26;
 impl Latency {
     pub fn figures(&self) -> LatencyStats {
         self.stats()
+    }
+}
+
+#[doc(hidden)]
+impl Latency {
+    pub fn observe(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
+        self.set_observer(observer)
     }
 }
 

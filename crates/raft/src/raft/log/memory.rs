@@ -215,7 +215,7 @@ impl LogMemory {
             }
             items.extend(self.queue.pop_front());
         }
-        self.drop_truncated();
+        self.drop_truncated_locations();
         items
     }
 
@@ -276,7 +276,7 @@ impl LogMemory {
 
     /// Makes the log begin after `applied`, the last entry of a snapshot, unless the log contains the same entry.
     /// Otherwise its entries are older than the snapshot or contradict it.
-    pub(super) fn start_after(&mut self, applied: LogId) {
+    pub(super) fn start_after_snapshot(&mut self, applied: LogId) {
         let is_there = self.entry_location(applied.index).is_some_and(|slot| slot.term == applied.leader_id.term);
         if !is_there && self.first <= applied.index {
             self.truncate(self.purged);
@@ -295,7 +295,7 @@ impl LogMemory {
     }
 
     /// Returns the segment that contains a position, and the offset in its file.
-    pub(super) fn locate(&self, position: u64) -> Option<(&Segment, u64)> {
+    pub(super) fn find_segment(&self, position: u64) -> Option<(&Segment, u64)> {
         let (base, segment) = self.segments.range(..=position).next_back()?;
         Some((segment, position - base))
     }
@@ -325,7 +325,7 @@ impl LogMemory {
     }
 
     /// Removes the positions of entries that were truncated in memory while their group was being written.
-    fn drop_truncated(&mut self) {
+    fn drop_truncated_locations(&mut self) {
         for item in &self.queue {
             if let QueueItem::Truncate(after) = item {
                 self.in_flight = self.in_flight.min(next_index(*after));

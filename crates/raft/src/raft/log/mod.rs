@@ -259,8 +259,8 @@ impl Log {
     /// Makes the log begin after `applied`, the last entry in the state, unless it contains that entry or begins
     /// later. Call this right after [`Log::open`]: the power may have failed after a snapshot was installed, but
     /// before the log was purged.
-    pub(super) fn start_after(&self, applied: LogId) {
-        self.shared.update_memory(|memory| memory.start_after(applied));
+    pub(super) fn start_after_snapshot(&self, applied: LogId) {
+        self.shared.update_memory(|memory| memory.start_after_snapshot(applied));
     }
 
     /// Waits until the entries up to `index` are durable. If the log ends earlier, waits for all items that were
@@ -304,7 +304,7 @@ impl Log {
 
     /// Returns the duration of the current disk operation; zero if there is none. The time includes suspends of the
     /// machine.
-    pub fn stuck_for(&self) -> Duration {
+    pub fn current_io_duration(&self) -> Duration {
         let since = self.shared.memory().busy_since;
         since.map_or(Duration::ZERO, |since| self.shared.clock.boot().saturating_sub(since))
     }
@@ -319,7 +319,7 @@ impl Log {
 
     /// Calls `observer`, which must not block, with the duration of each sync.
     pub fn observe_syncs(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
-        self.shared.syncs.observe(observer);
+        self.shared.syncs.set_observer(observer);
     }
 
     pub fn sync_latency(&self) -> LatencyStats {
@@ -394,13 +394,13 @@ impl LogInner {
         let wanted = if self.space.load(Ordering::Relaxed) { reserve } else { reserve + reserve / 4 };
         // If free space cannot be read, writes are not refused.
         if let Ok(free) = self.disk.free_space(&self.dir).await {
-            self.set_space(free >= wanted);
+            self.set_has_space(free >= wanted);
             self.reserve.store(free >= reserve / 2, Ordering::Relaxed);
             self.free.store(free, Ordering::Relaxed);
         }
     }
 
-    fn set_space(&self, has_space: bool) {
+    fn set_has_space(&self, has_space: bool) {
         if self.space.swap(has_space, Ordering::Relaxed) != has_space {
             self.trace(format_args!("space={has_space}"));
             if !has_space && self.throttle.allows(&self.clock, "space") {
@@ -482,5 +482,12 @@ impl Log {
 
     pub fn syncs(&self) -> LatencyStats {
         self.sync_latency()
+    }
+}
+
+#[doc(hidden)]
+impl Log {
+    pub fn stuck_for(&self) -> Duration {
+        self.current_io_duration()
     }
 }

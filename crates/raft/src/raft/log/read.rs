@@ -76,7 +76,7 @@ fn plan_read(
             break;
         }
         taken += slot.len as usize;
-        let (segment, offset) = memory.locate(slot.position).ok_or_else(missing)?;
+        let (segment, offset) = memory.find_segment(slot.position).ok_or_else(missing)?;
         match spans.last_mut() {
             Some(span) if span.can_include(segment, offset, slot.len) => {
                 span.len = offset + u64::from(slot.len) - span.offset;

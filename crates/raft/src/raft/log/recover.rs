@@ -59,7 +59,7 @@ pub(super) async fn recover(disk: &Disk, dir: &Path) -> Result<Option<RecoveredL
             SegmentHealth::Damaged(damage) => return Err(damage),
         }
     }
-    replay.check_complete(dir)?;
+    replay.check_no_missing_entries(dir)?;
     let closed = EndMarker::read(disk, dir).await.map_err(|error| OpenError::io(dir, error))?;
     replay.check_end(closed, tail.as_ref().map(|(walked, _)| walked), dir)?;
     for path in &surplus {
@@ -251,7 +251,7 @@ impl LogReplay {
     }
 
     /// Checks that no entry is missing, except purged ones.
-    fn check_complete(&self, dir: &Path) -> Result<(), OpenError> {
+    fn check_no_missing_entries(&self, dir: &Path) -> Result<(), OpenError> {
         let from = next_index(self.state.purged);
         if from < self.first {
             return Err(OpenError::Missing { dir: dir.to_path_buf(), from, to: self.first - 1 });
@@ -289,7 +289,7 @@ impl LogReplay {
         if let Some(segment) = self.segments.get_mut(&walked.base) {
             segment.file = file.clone();
         }
-        // All slots are after the purge point: `check_complete` has checked one side, `purge` the other.
+        // All slots are after the purge point: `check_no_missing_entries` has checked one side, `purge` the other.
         let mut memory = LogMemory::from_recovered(self.state.purged, self.slots);
         (memory.vote, memory.committed) = (self.state.vote, self.state.committed);
         memory.voted = memory.vote;
@@ -317,7 +317,7 @@ impl SegmentScan {
         is_last: bool,
         before: Option<&SegmentScan>,
     ) -> SegmentHealth {
-        let mark = self.highest_later_mark(replay.log, bytes);
+        let mark = self.highest_mark_after_damage(replay.log, bytes);
         if self.has_head {
             let (offset, _) = self.stop_reason();
             let was_synced = mark.is_some_and(|mark| mark > self.base + offset);
@@ -343,7 +343,7 @@ impl SegmentScan {
     }
 
     /// Returns the highest mark in the groups after the first unreadable one.
-    fn highest_later_mark(&self, log: Option<u64>, bytes: &Bytes) -> Option<u64> {
+    fn highest_mark_after_damage(&self, log: Option<u64>, bytes: &Bytes) -> Option<u64> {
         let len = bytes.len() as u64;
         (self.end + ALIGN..len)
             .step_by(ALIGN as usize)

@@ -33,12 +33,12 @@ pub(super) struct SpareSegment {
 }
 
 /// Starts to prepare the next segment while the current one is written.
-pub(super) fn prepare_in_background(disk: &Disk, dir: &Path, len: u64) -> oneshot::Receiver<io::Result<SpareSegment>> {
+pub(super) fn spawn_spare_creation(disk: &Disk, dir: &Path, len: u64) -> oneshot::Receiver<io::Result<SpareSegment>> {
     let (sender, receiver) = oneshot::channel();
     let (disk, dir) = (disk.clone(), dir.to_path_buf());
     tokio::spawn(async move {
         // If the log was closed meanwhile, nobody receives the segment.
-        let _ = sender.send(prepare_spare(&disk, &dir, len).await);
+        let _ = sender.send(create_spare_segment(&disk, &dir, len).await);
     });
     receiver
 }
@@ -46,7 +46,7 @@ pub(super) fn prepare_in_background(disk: &Disk, dir: &Path, len: u64) -> onesho
 /// Creates a file of `len` zeros. The zeros are written to the disk: on most file systems the first write to a block
 /// that is only reserved changes metadata, and each commit would then cost a second write to the file system's
 /// journal.
-pub(super) async fn prepare_spare(disk: &Disk, dir: &Path, len: u64) -> io::Result<SpareSegment> {
+pub(super) async fn create_spare_segment(disk: &Disk, dir: &Path, len: u64) -> io::Result<SpareSegment> {
     let len = frame::align(len);
     let path = spare_path(dir);
     // Creates a new file each time: an earlier attempt may still be writing to the old one.

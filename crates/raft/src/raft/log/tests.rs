@@ -188,7 +188,7 @@ fn a_failed_sync_faults_the_log_permanently() {
         );
         tokio::time::timeout(Duration::from_millis(20), acknowledged).await.expect_err("never acknowledged");
         tokio::time::timeout(Duration::from_millis(20), later).await.expect_err("never acknowledged");
-        assert_eq!(log.stuck_for(), Duration::ZERO);
+        assert_eq!(log.current_io_duration(), Duration::ZERO);
         log.shutdown().await;
     });
 }

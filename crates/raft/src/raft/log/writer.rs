@@ -64,7 +64,7 @@ impl Writer {
 
     /// Writes until the log is closed or faulted.
     pub(super) async fn run(mut self) {
-        self.prepare_spare();
+        self.prepare_spare_segment();
         loop {
             let (items, committed, closing) = {
                 let mut memory = self.shared.memory();
@@ -82,7 +82,7 @@ impl Writer {
             } else if closing {
                 return self.close().await;
             } else {
-                self.mark_end().await && self.write_end_marker().await
+                self.write_durability_mark().await && self.write_end_marker().await
             };
             if !goes_on {
                 return;
@@ -94,7 +94,7 @@ impl Writer {
     /// Marks the end of the log and closes it.
     async fn close(mut self) {
         if self.unmarked || self.shared.memory().committed_changed {
-            self.mark_end().await;
+            self.write_durability_mark().await;
         }
         self.write_end_marker().await;
         if let Some(spare) = self.spare.take() {
@@ -115,7 +115,7 @@ impl Writer {
 
     /// Writes a group that marks the group before it as durable. Without the mark, damage to the last group would
     /// look like a torn write. Needed only when the log is idle: any later group contains such a mark.
-    async fn mark_end(&mut self) -> bool {
+    async fn write_durability_mark(&mut self) -> bool {
         let committed = self.shared.memory().take_committed();
         let written = self.write(Vec::new(), committed).await;
         self.unmarked = false;
@@ -151,7 +151,7 @@ impl Writer {
                     self.needed = self.mark;
                 }
                 self.complete_group(written);
-                self.remove_purged().await;
+                self.remove_purged_segments().await;
                 true
             }
             Err(WriteFault(reason)) => {
@@ -199,7 +199,7 @@ impl Writer {
 
     /// Continues in a new segment that has space for a group of `len` bytes.
     async fn roll_segment(&mut self, len: u64) -> Result<(), WriteFault> {
-        let spare = self.take_spare(len).await?;
+        let spare = self.take_spare_segment(len).await?;
         let (base, sequence) = (self.tail.base + self.tail.end, self.tail.sequence + 1);
         self.tail = begin_segment(&self.shared.disk, &self.shared.dir, spare, sequence, base, &self.tail)
             .await
@@ -211,12 +211,12 @@ impl Writer {
             memory.spare_bytes = 0;
         }
         self.shared.trace(format_args!("segment sequence={sequence} at={base}"));
-        self.prepare_spare();
+        self.prepare_spare_segment();
         Ok(())
     }
 
     /// Returns the prepared file, or creates one now. Waits while the disk is full; the log has not been changed yet.
-    async fn take_spare(&mut self, len: u64) -> Result<SpareSegment, WriteFault> {
+    async fn take_spare_segment(&mut self, len: u64) -> Result<SpareSegment, WriteFault> {
         let wanted = len + HEAD_ROOM;
         let prepared = match self.spare.take() {
             Some(receiver) => receiver.await.ok(),
@@ -232,19 +232,19 @@ impl Writer {
                 Some(Err(error)) if !segment::is_disk_full(&error) => return Err(self.to_fault("new segment", &error)),
                 Some(Err(error)) if self.shared.memory().closing => return Err(self.to_fault("new segment", &error)),
                 Some(Err(_)) => {
-                    self.shared.set_space(false);
+                    self.shared.set_has_space(false);
                     tokio::time::sleep(self.shared.options.space_interval).await;
                 }
                 None => {}
             }
             let len = wanted.max(self.shared.options.segment_bytes);
-            made = Some(segment::prepare_spare(&self.shared.disk, &self.shared.dir, len).await);
+            made = Some(segment::create_spare_segment(&self.shared.disk, &self.shared.dir, len).await);
         }
     }
 
-    fn prepare_spare(&mut self) {
+    fn prepare_spare_segment(&mut self) {
         let len = self.shared.options.segment_bytes;
-        self.spare = Some(segment::prepare_in_background(&self.shared.disk, &self.shared.dir, len));
+        self.spare = Some(segment::spawn_spare_creation(&self.shared.disk, &self.shared.dir, len));
         self.shared.memory().spare_bytes = len;
     }
 
@@ -267,7 +267,7 @@ impl Writer {
     }
 
     /// Removes files that contain only purged entries. If that fails, the next start removes them.
-    async fn remove_purged(&self) {
+    async fn remove_purged_segments(&self) {
         let removed = self.shared.memory().take_purged_segments(self.tail.state.purged);
         if removed.is_empty() {
             return;
@@ -343,7 +343,7 @@ impl TailSegment {
 
     /// Creates the first segment of a new log.
     pub(super) async fn create(disk: &Disk, dir: &Path, log: u64, len: u64) -> std::io::Result<TailSegment> {
-        let spare = segment::prepare_spare(disk, dir, len).await?;
+        let spare = segment::create_spare_segment(disk, dir, len).await?;
         let before = TailSegment {
             log,
             sequence: 0,

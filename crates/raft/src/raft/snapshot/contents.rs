@@ -35,7 +35,7 @@ impl CheckpointReader {
     }
 
     /// Returns the pairs from `from` on, in order, that fit into a page; empty if there are no more.
-    pub async fn page(&self, from: Vec<u8>) -> io::Result<Vec<Pair>> {
+    pub async fn read_page(&self, from: Vec<u8>) -> io::Result<Vec<Pair>> {
         let engine = self.engine.clone();
         let read = move || {
             let (mut pairs, mut bytes) = (Vec::new(), 0);
@@ -89,7 +89,7 @@ impl CheckpointReader {
 
     /// Passes key, revision and value of the pairs in `from..to` to `visit`, until that returns `Break`. `to` is `None`
     /// for the end of all keys. Returns `found`, in which `visit` collects its results.
-    pub async fn fold<T: Send + 'static>(
+    pub async fn scan_range<T: Send + 'static>(
         &self,
         (from, to): (Bytes, Option<Bytes>),
         mut found: T,
@@ -156,5 +156,21 @@ impl CheckpointReader {
 
     pub fn forget_extent(&self) {
         self.reset_state_size()
+    }
+}
+
+#[doc(hidden)]
+impl CheckpointReader {
+    pub async fn fold<T: Send + 'static>(
+        &self,
+        (from, to): (Bytes, Option<Bytes>),
+        found: T,
+        visit: impl Fn(&mut T, &[u8], u64, &[u8]) -> ControlFlow<()> + Send + 'static,
+    ) -> io::Result<T> {
+        self.scan_range((from, to), found, visit).await
+    }
+
+    pub async fn page(&self, from: Vec<u8>) -> io::Result<Vec<Pair>> {
+        self.read_page(from).await
     }
 }

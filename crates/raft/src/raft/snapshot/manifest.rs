@@ -85,7 +85,7 @@ impl Manifest {
         self.meta.snapshot_meta()
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub fn total_bytes(&self) -> u64 {
         self.files.iter().fold(0, |sum, file| sum.saturating_add(file.len))
     }
 
@@ -97,6 +97,14 @@ impl Manifest {
 const FORMAT: u8 = 1;
 const MAX_FILES: usize = 100_000;
 const MAX_NAME: usize = 64;
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Manifest {
+    pub fn bytes(&self) -> u64 {
+        self.total_bytes()
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -123,7 +123,7 @@ impl Checkpoint {
 
 impl fmt::Debug for Checkpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Checkpoint at {} ({} bytes)", self.0.manifest.meta.index(), self.0.manifest.bytes())
+        write!(f, "Checkpoint at {} ({} bytes)", self.0.manifest.meta.index(), self.0.manifest.total_bytes())
     }
 }
 

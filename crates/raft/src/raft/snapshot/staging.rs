@@ -78,7 +78,7 @@ impl IncomingSnapshot {
 
     async fn check_space(&self) -> Result<(), StagingError> {
         let path = self.directory.clone();
-        let needed = self.manifest.bytes() - self.had.iter().sum::<u64>() + DISK_RESERVE;
+        let needed = self.manifest.total_bytes() - self.had.iter().sum::<u64>() + DISK_RESERVE;
         match self.disk.free_space(&path).await {
             Ok(free) if free < needed => Err(StagingError::Space { path, needed, free }),
             // If free space cannot be read, the snapshot is not refused.
@@ -125,12 +125,12 @@ impl IncomingSnapshot {
     }
 
     /// Returns the files that are not complete, each with the offset of the next chunk.
-    pub fn missing(&self) -> Vec<(String, u64)> {
+    pub fn incomplete_files(&self) -> Vec<(String, u64)> {
         let files = self.manifest.files.iter().zip(&self.had);
         files.filter(|(file, had)| **had < file.len).map(|(file, had)| (file.name.clone(), *had)).collect()
     }
 
-    /// Writes the next chunk of a file: at the offset that [`IncomingSnapshot::missing`] returned, at most [`MAX_CHUNK`] bytes.
+    /// Writes the next chunk of a file: at the offset that [`IncomingSnapshot::incomplete_files`] returned, at most [`MAX_CHUNK`] bytes.
     /// A chunk that was received before is ignored.
     ///
     /// # Errors
@@ -228,3 +228,11 @@ async fn remove(disk: &Disk, path: &Path, is_dir: bool) -> io::Result<()> {
 
 /// Directory of transfers in a data directory.
 const STAGING: &str = "staging";
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl IncomingSnapshot {
+    pub fn missing(&self) -> Vec<(String, u64)> {
+        self.incomplete_files()
+    }
+}

@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use super::{Checkpoint, CheckpointOrigin, FileEntry, Manifest, hash_file};
 use crate::raft::state::StateMeta;
-use crate::raft::state::engine::{Engine, checkpoint_meta, is_checkpoint_file, is_immutable};
+use crate::raft::state::engine::{Engine, checkpoint_meta, is_checkpoint_file, is_immutable_file};
 use crate::raft::state::generations::StateDirs;
 use crate::raft::state::size::SizeCounter;
 use crate::runtime::delay::hold_point;
@@ -63,7 +63,7 @@ impl CheckpointStore {
         // A checkpoint that is newer than the state comes from an interrupted installation, not from this generation.
         if let Some(manifest) = newest.as_ref().map(Checkpoint::manifest).filter(|found| found.meta.index() <= applied)
         {
-            for file in manifest.files.iter().filter(|file| is_immutable(&file.name)) {
+            for file in manifest.files.iter().filter(|file| is_immutable_file(&file.name)) {
                 hashes.insert((generation, file.name.clone()), (file.len, file.hash));
             }
         }
@@ -114,7 +114,7 @@ impl CheckpointStore {
         let checkpoint = Checkpoint::new(self.home.disk.clone(), files_dir, manifest, CheckpointOrigin::Built, counted);
         hold_point("checkpoint").await;
         self.register(&checkpoint);
-        self.remove_unused().await;
+        self.remove_unused_checkpoints().await;
         Ok(checkpoint)
     }
 
@@ -125,7 +125,7 @@ impl CheckpointStore {
             Some((known_len, hash)) if known_len == len => Ok(hash),
             _ => {
                 let hash = hash_file(&self.home.disk, &directory.join(name), len).await?;
-                if is_immutable(name) {
+                if is_immutable_file(name) {
                     self.stored.lock().unwrap_or_else(PoisonError::into_inner).hashes.insert(key, (len, hash));
                 }
                 Ok(hash)
@@ -150,7 +150,7 @@ impl CheckpointStore {
         kept.hashes.retain(|(_, name), _| checkpoint.manifest().files.iter().any(|file| file.name == *name));
     }
 
-    async fn remove_unused(&self) {
+    async fn remove_unused_checkpoints(&self) {
         let unused: Vec<Checkpoint> = {
             let mut kept = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
             let (unused, used) = std::mem::take(&mut kept.older).into_iter().partition(Checkpoint::is_last_handle);

@@ -120,7 +120,7 @@ impl Applier<'_> {
         {
             return Ok(Outcome::Conflict { key: Bytes::new() });
         }
-        if let Some(refusal) = body.as_ref().ok().and_then(|body| self.check_copy_write(body)) {
+        if let Some(refusal) = body.as_ref().ok().and_then(|body| self.refuse_secondary_write(body)) {
             return Ok(refusal);
         }
         match body {
@@ -133,7 +133,7 @@ impl Applier<'_> {
             Ok(CommandBody::Turn(turn)) => self.apply_mode_change(id, *turn),
             Ok(CommandBody::Follow(follow)) => self.apply_follow(id, *follow),
             // The state machine itself applies a copy whose checks hold.
-            Ok(CommandBody::Adopt(_)) => Ok(sites::conflict()),
+            Ok(CommandBody::Adopt(_)) => Ok(sites::conflict_outcome()),
             // The state machine applies a restore of the current epoch itself, so there can be none here.
             Ok(CommandBody::Restore { .. }) => Err(io::Error::other("a restore among other commands")),
             // A newer release can read this command and applies it. If this node continued without it, its state

@@ -319,6 +319,6 @@ pub(crate) fn is_checkpoint_file(kind: EngineKind, name: &str) -> bool {
 
 /// Returns whether a file of this name never changes after it was written, so that its hash can be reused within a
 /// generation.
-pub(crate) fn is_immutable(name: &str) -> bool {
+pub(crate) fn is_immutable_file(name: &str) -> bool {
     name.ends_with(".sst")
 }

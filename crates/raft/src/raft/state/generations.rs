@@ -73,7 +73,7 @@ impl StateDirs {
         self.disk.create_dir_all(&self.state_dir()).await.map_err(io)?;
         self.disk.create_dir_all(&self.snapshots_dir()).await.map_err(io)?;
         self.disk.sync_dir(&self.directory).await.map_err(io)?;
-        let opened = match self.read_current().await? {
+        let opened = match self.read_current_generation().await? {
             Some(generation) => {
                 let path = self.generation_dir(generation);
                 let opened = Engine::open(self, &path).await;
@@ -92,7 +92,7 @@ impl StateDirs {
     async fn create(&self, generation: u64) -> io::Result<Engine> {
         let directory = self.create_generation_dir(generation).await?;
         let engine = Engine::create(self, &directory).await?;
-        self.set_current(generation).await?;
+        self.set_current_generation(generation).await?;
         Ok(engine)
     }
 
@@ -105,7 +105,7 @@ impl StateDirs {
     }
 
     /// Durably makes `generation` the current one. The caller must first sync its files.
-    pub(crate) async fn set_current(&self, generation: u64) -> io::Result<()> {
+    pub(crate) async fn set_current_generation(&self, generation: u64) -> io::Result<()> {
         self.disk.sync_dir(&self.generation_dir(generation)).await?;
         self.disk.sync_dir(&self.state_dir()).await?;
         let line = format!("{} {generation}", self.kind.name());
@@ -113,14 +113,14 @@ impl StateDirs {
         self.disk.replace(&self.current_file(), Bytes::from(line)).await
     }
 
-    async fn read_current(&self) -> Result<Option<u64>, OpenError> {
+    async fn read_current_generation(&self) -> Result<Option<u64>, OpenError> {
         let path = self.current_file();
         let bytes = match self.disk.read_if_exists(&path).await {
             Ok(Some(bytes)) => bytes,
             Ok(None) => return Ok(None),
             Err(source) => return Err(OpenError::Io { path, source }),
         };
-        match parse_current(&bytes) {
+        match parse_current_file(&bytes) {
             Ok((kind, generation)) if kind == self.kind.name() => Ok(Some(generation)),
             Ok((kind, _)) => Err(OpenError::Engine { path, found: kind.to_string(), wanted: self.kind.name() }),
             Err(reason) => Err(OpenError::Current { path, reason }),
@@ -152,7 +152,7 @@ impl StateDirs {
 }
 
 /// Parses `<engine> <generation> <CRC32C of the text before, in hex>\n`.
-fn parse_current(bytes: &[u8]) -> Result<(&str, u64), &'static str> {
+fn parse_current_file(bytes: &[u8]) -> Result<(&str, u64), &'static str> {
     let text = std::str::from_utf8(bytes).map_err(|_| "it is not text")?;
     let line = text.strip_suffix('\n').ok_or("its line is incomplete")?;
     let (line, crc) = line.rsplit_once(' ').ok_or("it has no checksum")?;
@@ -175,16 +175,16 @@ mod tests {
     fn current_decodes_to_the_encoded_generation() {
         let line = b"rocksdb 12";
         let text = format!("rocksdb 12 {:08x}\n", crc32c::crc32c(line));
-        assert_eq!(parse_current(text.as_bytes()), Ok(("rocksdb", 12)));
-        assert!(parse_current(text.replace("12", "13").as_bytes()).is_err());
-        assert!(parse_current(b"").is_err());
+        assert_eq!(parse_current_file(text.as_bytes()), Ok(("rocksdb", 12)));
+        assert!(parse_current_file(text.replace("12", "13").as_bytes()).is_err());
+        assert!(parse_current_file(b"").is_err());
     }
 
     proptest! {
         #[test]
         fn no_bytes_panic(bytes: Vec<u8>, text: String) {
-            let _ = parse_current(&bytes);
-            let _ = parse_current(text.as_bytes());
+            let _ = parse_current_file(&bytes);
+            let _ = parse_current_file(text.as_bytes());
         }
     }
 }

@@ -25,14 +25,14 @@ const MAGIC: &[u8; 8] = b"hfstate\x01";
 const PIECE: usize = 256 * 1024;
 
 #[derive(Clone, Default)]
-struct Image {
+struct StateImage {
     data: BTreeMap<Bytes, VersionedValue>,
     meta: StateMeta,
 }
 
 /// The state in memory.
 #[derive(Default)]
-pub(crate) struct MemoryEngine(RwLock<Arc<Image>>);
+pub(crate) struct MemoryEngine(RwLock<Arc<StateImage>>);
 
 impl MemoryEngine {
     /// Reads the image in `directory`.
@@ -44,7 +44,7 @@ impl MemoryEngine {
         Ok(MemoryEngine(RwLock::new(Arc::new(image))))
     }
 
-    fn image(&self) -> Arc<Image> {
+    fn image(&self) -> Arc<StateImage> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -122,7 +122,7 @@ fn put_pair(bytes: &mut Vec<u8>, key: &[u8], found: &VersionedValue) {
     bytes.extend_from_slice(&found.value);
 }
 
-fn decode(bytes: &[u8]) -> Result<Image, &'static str> {
+fn decode(bytes: &[u8]) -> Result<StateImage, &'static str> {
     let (body, hash) = bytes.split_last_chunk::<32>().ok_or("the image is truncated")?;
     if blake3::hash(body).as_bytes() != hash {
         return Err("the image is damaged: its hash does not match");
@@ -138,7 +138,7 @@ fn decode(bytes: &[u8]) -> Result<Image, &'static str> {
         let key = Bytes::copy_from_slice(take_bytes(&mut rest, key)?);
         data.insert(key, VersionedValue { revision, value: Bytes::copy_from_slice(take_bytes(&mut rest, value)?) });
     }
-    Ok(Image { data, meta })
+    Ok(StateImage { data, meta })
 }
 
 fn take_bytes<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], &'static str> {

@@ -66,7 +66,7 @@ impl State {
     /// # Errors
     /// If the engine has an I/O error; the node is then faulted.
     pub async fn get(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
-        if let Some(found) = self.get_now(key) {
+        if let Some(found) = self.get_cached(key) {
             return found;
         }
         let key = Bytes::copy_from_slice(key);
@@ -80,7 +80,7 @@ impl State {
 
     /// Returns the value of `key`, if no disk access is needed: returns at once, on any thread. `None` means that only
     /// [`State::get`] can answer.
-    pub fn get_now(&self, key: &[u8]) -> Option<io::Result<Option<VersionedValue>>> {
+    pub fn get_cached(&self, key: &[u8]) -> Option<io::Result<Option<VersionedValue>>> {
         if misses_cache() {
             return None;
         }
@@ -102,7 +102,7 @@ impl State {
 
     /// Returns for each list of prefixes whether no key begins with any of them. All lists are read from the same
     /// commit.
-    pub async fn are_empty<const N: usize>(&self, lists: Vec<[Vec<u8>; N]>) -> io::Result<Vec<bool>> {
+    pub async fn are_prefixes_empty<const N: usize>(&self, lists: Vec<[Vec<u8>; N]>) -> io::Result<Vec<bool>> {
         self.read(move |engine| {
             let is_used = |prefix: &Vec<u8>| -> io::Result<bool> {
                 Ok(!engine.keys(prefix, &schema::prefix_end(prefix), 1)?.is_empty())
@@ -143,7 +143,7 @@ impl State {
 
     /// Returns the number of leases, including those of tokens, once [`State::count_leases`] has counted all. Later
     /// writes update it.
-    pub fn leases(&self) -> Option<u64> {
+    pub fn lease_count(&self) -> Option<u64> {
         self.shared.leases.total()
     }
 
@@ -283,5 +283,20 @@ impl State {
 
     pub async fn turned(&self, turn: u64) {
         self.wait_for_mode_change(turn).await
+    }
+}
+
+#[doc(hidden)]
+impl State {
+    pub fn get_now(&self, key: &[u8]) -> Option<io::Result<Option<VersionedValue>>> {
+        self.get_cached(key)
+    }
+
+    pub async fn are_empty<const N: usize>(&self, lists: Vec<[Vec<u8>; N]>) -> io::Result<Vec<bool>> {
+        self.are_prefixes_empty(lists).await
+    }
+
+    pub fn leases(&self) -> Option<u64> {
+        self.lease_count()
     }
 }

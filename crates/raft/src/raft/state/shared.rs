@@ -127,7 +127,7 @@ impl StateInner {
     /// Makes a commit that is already in the engine visible to readers. The listeners are called first: a view that
     /// is read at the new index must already be marked as outdated. A view that is rebuilt between the commit and the
     /// listener is only rebuilt twice.
-    pub(crate) fn publish<'a>(&self, meta: &StateMeta, site: Site, keys: impl Iterator<Item = &'a Bytes>) {
+    pub(crate) fn publish_commit<'a>(&self, meta: &StateMeta, site: Site, keys: impl Iterator<Item = &'a Bytes>) {
         let listeners = self.listeners.read().unwrap_or_else(PoisonError::into_inner).clone();
         for key in keys {
             listeners.iter().for_each(|listener| listener(Some(key)));

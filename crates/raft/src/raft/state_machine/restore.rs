@@ -95,7 +95,7 @@ impl StateMachine {
         let engine = Engine::create(&self.home, &directory).await?;
         let kept = match &restore.origin {
             RestoreOrigin::Archive { foreign } => self.preserved_records(*foreign).await?,
-            RestoreOrigin::Primary(adopt) => self.site_records_after(adopt).await?,
+            RestoreOrigin::Primary(adopt) => self.site_records_for_copy(adopt).await?,
         };
         let mut meta = StateMeta {
             applied: Some(entry.log_id),
@@ -119,11 +119,11 @@ impl StateMachine {
             }),
             _ => {}
         }
-        Ok(restore::restore_result(index))
+        Ok(restore::applied_restore_result(index))
     }
 
     /// Returns the records that the site has beside the new copy.
-    async fn site_records_after(&self, adopt: &InstallCopy) -> io::Result<BTreeMap<Bytes, Bytes>> {
+    async fn site_records_for_copy(&self, adopt: &InstallCopy) -> io::Result<BTreeMap<Bytes, Bytes>> {
         let engine = self.engine.clone();
         let own = self.home.offload.run(Pool::State, move || read_site_records(&engine)).await?;
         let mut own: BTreeMap<Bytes, Bytes> = own.into_iter().map(|(key, found)| (key, found.value)).collect();
@@ -193,7 +193,7 @@ impl StateMachine {
             }
             let at_end = offset >= len;
             if at_end || mark_if("restore-second-commit", bytes >= self.home.limits.restore_commit_bytes) {
-                unflushed += self.commit_restored(engine, std::mem::take(&mut changes), meta).await?;
+                unflushed += self.commit_restored_records(engine, std::mem::take(&mut changes), meta).await?;
                 bytes = 0;
             }
             if at_end || unflushed >= self.home.limits.restore_flush_bytes && !engine.never_blocks() {
@@ -214,7 +214,12 @@ impl StateMachine {
         }
     }
 
-    async fn commit_restored(&self, engine: &Engine, changes: Changes, meta: &mut StateMeta) -> io::Result<u64> {
+    async fn commit_restored_records(
+        &self,
+        engine: &Engine,
+        changes: Changes,
+        meta: &mut StateMeta,
+    ) -> io::Result<u64> {
         let written = super::estimate_commit_bytes(&changes, 1);
         let (engine, mut next) = (engine.clone(), meta.clone());
         let work = move || {

@@ -184,7 +184,7 @@ pub(super) fn admit(
     }
     let version = (rules.cluster_version)();
     if knows < version {
-        return Err(HelloReply::Refused(format_too_old(knows, version)));
+        return Err(HelloReply::Refused(format_version_refusal(knows, version)));
     }
     let peer = |label: &str| PeerInfo {
         incarnation,
@@ -274,7 +274,7 @@ fn store_addresses(introduction: &Introduction, book: &AddressBook, cluster: &Cl
 }
 
 /// Checks the answering node too: that this node connected to it does not mean that its directory is not a copy.
-pub(super) fn check_acceptor(
+pub(super) fn check_accepting_node(
     welcome: &Introduction,
     proven: PublicKey,
     cluster: &Cluster,
@@ -288,7 +288,7 @@ pub(super) fn check_acceptor(
 }
 
 /// Returns the message for a node that cannot read the data formats of this cluster.
-pub(super) fn format_too_old(knows: u32, version: u32) -> String {
+pub(super) fn format_version_refusal(knows: u32, version: u32) -> String {
     format!(
         "the cluster is at version {version}; the connecting node supports only {knows}: start a newer release on it"
     )

@@ -46,7 +46,7 @@ impl Fixture {
             label: "b".into(),
             introduction: Introduction {
                 incarnation: self.theirs.incarnation(),
-                start: StartInfo { counter: self.theirs.counter(), nonce: self.theirs.nonce(), term: 0 },
+                start: StartInfo { counter: self.theirs.start_count(), nonce: self.theirs.nonce(), term: 0 },
                 last_log: None,
                 fitness: FitnessReport::default(),
                 card: Some(SignedPeer { grant, record }),

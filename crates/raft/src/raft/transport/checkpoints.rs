@@ -91,7 +91,7 @@ impl SnapshotSink<Checkpoint> for CheckpointReceiver {
             let length = |file: &str| begun.manifest().files.iter().find(|entry| entry.name == file);
             let gap =
                 |(file, from): (String, u64)| length(&file).map(|entry| MissingRange { from, to: entry.len, file });
-            let gaps = begun.missing().into_iter().filter_map(gap).collect();
+            let gaps = begun.incomplete_files().into_iter().filter_map(gap).collect();
             *staging = Some(begun);
             Ok(gaps)
         })

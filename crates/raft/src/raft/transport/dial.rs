@@ -162,7 +162,7 @@ impl Transport {
         let version = self.peer_table().cluster_version;
         if purpose == ConnectionPurpose::Member && knows < version {
             // The peer would misread data of versions that it does not support.
-            return Err(DialError::Refused(admission::format_too_old(knows, version)));
+            return Err(DialError::Refused(admission::format_version_refusal(knows, version)));
         }
         if purpose == ConnectionPurpose::Member {
             self.peer_table().refusals.remove(address);
@@ -189,7 +189,7 @@ impl Transport {
                 if expected.is_some_and(|expected| expected != theirs.incarnation) {
                     return Err(DialError::Refused("another incarnation answered".into()));
                 }
-                admission::check_acceptor(&theirs, key, &cluster, &self.0.book).map_err(DialError::Refused)?;
+                admission::check_accepting_node(&theirs, key, &cluster, &self.0.book).map_err(DialError::Refused)?;
                 Ok(*theirs)
             }
             HelloReply::Retry(reason) if reason == admission::ITSELF => {

@@ -62,7 +62,7 @@ impl MessageKind {
 
     /// Returns the number of the queue for messages of this kind. Messages of one lane keep their order. Lanes take
     /// turns, chunk by chunk, so a long message delays only its own lane.
-    pub(super) fn lane(self) -> usize {
+    pub(super) fn queue_index(self) -> usize {
         match self {
             MessageKind::Append => 1,
             MessageKind::Forward
@@ -150,7 +150,7 @@ mod tests {
     fn numbers_are_unique_and_known() {
         for kind in ALL {
             assert_eq!(MessageKind::from_u8(kind as u8), Some(kind));
-            assert!(kind.lane() < LANES);
+            assert!(kind.queue_index() < LANES);
         }
         assert_eq!(MessageKind::from_u8(0), None);
     }

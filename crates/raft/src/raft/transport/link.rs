@@ -76,7 +76,7 @@ impl PeerLink {
     }
 
     /// Returns the connection, whether it accepts requests or not.
-    pub(super) fn any_mux(&self) -> Option<Mux> {
+    pub(super) fn mux_even_if_closing(&self) -> Option<Mux> {
         self.state().mux.clone()
     }
 
@@ -93,7 +93,7 @@ impl PeerLink {
 
     /// Returns the next step to get a connection. `record` is the order of the newest address record. If it is newer
     /// than the record of the last attempt, this node connects immediately, even after failures.
-    fn next_step(&self, record: (u64, u64)) -> ConnectStep {
+    fn next_connect_step(&self, record: (u64, u64)) -> ConnectStep {
         let mut state = self.state();
         if let Some(mux) = state.mux.clone().filter(Mux::is_usable) {
             return ConnectStep::Use(mux);
@@ -161,7 +161,7 @@ impl Transport {
             return Err(not_sent("this node is stopping".into()));
         }
         let link = self.link(peer);
-        let receiver = match link.next_step(self.0.book.record_order(peer)) {
+        let receiver = match link.next_connect_step(self.0.book.record_order(peer)) {
             ConnectStep::Use(mux) => return Ok(mux),
             ConnectStep::Fail(reason) => return Err(not_sent(reason)),
             ConnectStep::Wait(receiver, first) => {
@@ -198,7 +198,7 @@ impl Transport {
             }
             for peer in members {
                 let link = self.link(peer);
-                if let ConnectStep::Wait(_, true) = link.next_step(self.0.book.record_order(peer)) {
+                if let ConnectStep::Wait(_, true) = link.next_connect_step(self.0.book.record_order(peer)) {
                     self.dial_in_background(link);
                 }
             }

@@ -346,13 +346,13 @@ impl Transport {
     }
 
     /// Returns the address that this node sends to other nodes as its own.
-    pub fn advertised(&self) -> String {
+    pub fn advertised_address(&self) -> String {
         self.peer_table().advertised_address().1
     }
 
     /// Sets the data about the log for hellos: the last log id, and the term of the vote that was on disk when the
     /// process started. That term never falls, so a lower one in a later start reveals a rolled-back disk.
-    pub fn set_log_facts(&self, term_at_start: u64, last_log: Option<LogId>) {
+    pub fn set_log_position(&self, term_at_start: u64, last_log: Option<LogId>) {
         let mut facts = self.peer_table();
         (facts.term, facts.last_log) = (term_at_start, last_log);
     }
@@ -411,7 +411,7 @@ impl Transport {
     }
 
     fn muxes(&self) -> Vec<Mux> {
-        let mut muxes: Vec<Mux> = self.links().values().filter_map(|link| link.any_mux()).collect();
+        let mut muxes: Vec<Mux> = self.links().values().filter_map(|link| link.mux_even_if_closing()).collect();
         muxes.extend(self.0.accepted.muxes().into_values().flatten());
         muxes
     }
@@ -495,5 +495,16 @@ pub use self::{
 impl Transport {
     pub fn card(&self) -> Option<SignedPeer> {
         self.signed_peer()
+    }
+}
+
+#[doc(hidden)]
+impl Transport {
+    pub fn advertised(&self) -> String {
+        self.advertised_address()
+    }
+
+    pub fn set_log_facts(&self, term_at_start: u64, last_log: Option<LogId>) {
+        self.set_log_position(term_at_start, last_log)
     }
 }

@@ -139,7 +139,7 @@ impl Mux {
         };
         let mut pending =
             PendingCall { mux: self.clone(), id, kind, receiver, since: self.elapsed_nanos(), done: false };
-        if !self.push(kind, id, 0, body, room) {
+        if !self.queue_message(kind, id, 0, body, room) {
             pending.done = true;
             return Err(CallError::NotSent("the connection was closed".into()));
         }
@@ -148,7 +148,7 @@ impl Mux {
 
     /// Sends a message that has no answer.
     pub(super) fn notify(&self, kind: MessageKind, body: Bytes) {
-        self.push(kind, 0, ONE_WAY, body, None);
+        self.queue_message(kind, 0, ONE_WAY, body, None);
     }
 
     /// Answers a request.
@@ -157,7 +157,7 @@ impl Mux {
             true => (flags, body),
             false => (FAILED, Bytes::from_static(b"the answer is too long")),
         };
-        self.push(kind, id, RESPONSE | flags, body, None);
+        self.queue_message(kind, id, RESPONSE | flags, body, None);
     }
 
     /// Closes the connection.
@@ -177,7 +177,7 @@ impl Mux {
     /// are declined. The peer then closes the connection.
     pub(super) fn send_goodbye(&self) {
         if !self.0.parted.swap(true, Ordering::AcqRel) {
-            self.push(MessageKind::Ping, 0, CANCEL | ONE_WAY, Bytes::new(), None);
+            self.queue_message(MessageKind::Ping, 0, CANCEL | ONE_WAY, Bytes::new(), None);
         }
     }
 
@@ -205,7 +205,7 @@ impl Mux {
     }
 
     /// Accepts no new requests, abandons those that may be repeated, and closes after the last of the others.
-    pub(super) fn retire(&self) {
+    pub(super) fn close_after_pending_calls(&self) {
         if self.0.retired.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -232,7 +232,7 @@ impl Mux {
             () = self.0.stop.notified() => "closed",
             reason = self.read_loop(read, input, &server) => reason,
             reason = self.write_loop(write) => reason,
-            reason = server.run_ordered() => reason,
+            reason = server.serve_ordered_requests() => reason,
             reason = self.ping_loop() => reason,
         };
         self.fail_calls(reason);
@@ -288,7 +288,7 @@ impl Mux {
                 return Err("the peer is stopping");
             }
             if frame.kind == MessageKind::Ping as u8 {
-                self.push(MessageKind::Ping, frame.id, RESPONSE, Bytes::new(), None);
+                self.queue_message(MessageKind::Ping, frame.id, RESPONSE, Bytes::new(), None);
                 return Ok(());
             }
             self.0.has_received.store(true, Ordering::Release);
@@ -315,7 +315,7 @@ impl Mux {
         let mut buffer = BytesMut::with_capacity(WRITE_AT_ONCE * 2);
         loop {
             let trace = |id, kind, flags, body: &[u8]| self.trace("send", id, kind, flags, body);
-            self.0.out.fill(&mut buffer, WRITE_AT_ONCE, trace).await;
+            self.0.out.fill_with_frames(&mut buffer, WRITE_AT_ONCE, trace).await;
             if stream.write_all(&buffer).await.is_err() || stream.flush().await.is_err() {
                 return "the connection broke";
             }
@@ -336,7 +336,7 @@ impl Mux {
             let awaits = !self.calls().waiting.is_empty();
             let tells = self.0.has_sent.swap(false, Ordering::AcqRel);
             if self.0.has_received.swap(false, Ordering::AcqRel) && !tells {
-                self.push(MessageKind::Ping, 0, RESPONSE, Bytes::new(), None);
+                self.queue_message(MessageKind::Ping, 0, RESPONSE, Bytes::new(), None);
             }
             if self.0.retired.load(Ordering::Acquire) && !awaits && self.0.out.is_empty() {
                 return "replaced by another connection";
@@ -357,11 +357,11 @@ impl Mux {
                         return "the peer has gone silent";
                     }
                     if waited >= config.suspect_after {
-                        self.retire();
+                        self.close_after_pending_calls();
                     }
                 }
                 None if silent >= if awaits { config.ping_interval } else { config.idle_ping } => {
-                    self.push(MessageKind::Ping, 0, 0, Bytes::new(), None);
+                    self.queue_message(MessageKind::Ping, 0, 0, Bytes::new(), None);
                     asked = Some(now);
                 }
                 None => {}
@@ -369,8 +369,16 @@ impl Mux {
         }
     }
 
-    fn push(&self, kind: MessageKind, id: u64, flags: u8, body: Bytes, room: Option<OwnedSemaphorePermit>) -> bool {
-        let pushed = self.0.out.push(kind.lane(), OutgoingMessage { id, kind: kind as u8, flags, body, sent: 0, room });
+    fn queue_message(
+        &self,
+        kind: MessageKind,
+        id: u64,
+        flags: u8,
+        body: Bytes,
+        room: Option<OwnedSemaphorePermit>,
+    ) -> bool {
+        let pushed =
+            self.0.out.push(kind.queue_index(), OutgoingMessage { id, kind: kind as u8, flags, body, sent: 0, room });
         if pushed == PushResult::Unread {
             tracing::warn!(peer = self.0.peer.label, "closed the connection to a peer that does not read its answers");
             self.close();
@@ -393,7 +401,7 @@ impl Mux {
     }
 
     /// Abandons a request. Returns whether it is certain that the peer does not carry it out.
-    fn abandon(&self, id: u64, kind: MessageKind) -> CancelResult {
+    fn abandon_call(&self, id: u64, kind: MessageKind) -> CancelResult {
         self.calls().waiting.remove(&id);
         match kind {
             // A late heartbeat still keeps a follower from starting an election.
@@ -461,9 +469,9 @@ impl PendingCall {
         let heard = self.mux.0.last_received.load(Ordering::Acquire);
         let silent = Duration::from_nanos(self.mux.elapsed_nanos().saturating_sub(heard));
         if heard < self.since && silent >= self.mux.0.config.suspect_after {
-            self.mux.retire();
+            self.mux.close_after_pending_calls();
         }
-        match self.mux.abandon(self.id, self.kind) {
+        match self.mux.abandon_call(self.id, self.kind) {
             CancelResult::NotSent => CallError::NotSent("the peer did not read the request in time".into()),
             CancelResult::Unknown => CallError::Unknown(TIMED_OUT.into()),
         }
@@ -473,7 +481,7 @@ impl PendingCall {
 impl Drop for PendingCall {
     fn drop(&mut self) {
         if !self.done {
-            self.mux.abandon(self.id, self.kind);
+            self.mux.abandon_call(self.id, self.kind);
         }
     }
 }

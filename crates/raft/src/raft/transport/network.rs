@@ -246,7 +246,7 @@ where
             let room = self.pending.len() < self.transport.0.runtime.limits.appends_in_flight;
             let answer = tokio::select! {
                 biased;
-                answer = wait_for_oldest(&mut self.pending), if !self.pending.is_empty() => answer,
+                answer = wait_for_oldest_reply(&mut self.pending), if !self.pending.is_empty() => answer,
                 request = next_input(&mut self.input), if room && self.input.is_some() => {
                     match request {
                         None => self.input = None,
@@ -293,7 +293,7 @@ where
     }
 }
 
-async fn wait_for_oldest(pending: &mut VecDeque<SentAppend>) -> Result<Bytes, CallError> {
+async fn wait_for_oldest_reply(pending: &mut VecDeque<SentAppend>) -> Result<Bytes, CallError> {
     match pending.front_mut() {
         Some(sent) => sent.pending.wait_until(sent.until).await,
         None => std::future::pending().await,

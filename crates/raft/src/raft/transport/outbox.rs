@@ -45,7 +45,7 @@ struct OutboxState {
     turn: usize,
     /// Size of the waiting messages without a share of a lane (answers and notices), in bytes.
     unread: usize,
-    /// Whether the result of the last [`Outbox::fill`] may still be in the process of being written.
+    /// Whether the result of the last [`Outbox::fill_with_frames`] may still be in the process of being written.
     writing: bool,
     closed: bool,
 }
@@ -91,7 +91,7 @@ impl Outbox {
     /// Waits until there is space for a request of `length` bytes. Returns `None` if the connection is closed.
     pub(super) async fn reserve_space(&self, kind: MessageKind, length: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(length.saturating_add(OVERHEAD)).unwrap_or(u32::MAX).min(self.capacity);
-        Arc::clone(&self.room[kind.lane()]).acquire_many_owned(bytes).await.ok()
+        Arc::clone(&self.room[kind.queue_index()]).acquire_many_owned(bytes).await.ok()
     }
 
     /// Queues a message, if the connection is open and the peer reads its messages.
@@ -116,7 +116,7 @@ impl Outbox {
     pub(super) fn cancel(&self, id: u64, kind: MessageKind) -> CancelResult {
         let mut state = self.state();
         let state = &mut *state;
-        let lane = &mut state.lanes[kind.lane()];
+        let lane = &mut state.lanes[kind.queue_index()];
         let Some(at) = lane.iter().position(|message| message.id == id && message.flags & RESPONSE == 0) else {
             return CancelResult::Unknown;
         };
@@ -135,7 +135,12 @@ impl Outbox {
 
     /// Fills `buffer` with the next frames, up to about `limit` bytes. Waits for the first frame. `sent` is called
     /// with each frame.
-    pub(super) async fn fill(&self, buffer: &mut BytesMut, limit: usize, mut sent: impl FnMut(u64, u8, u8, &[u8])) {
+    pub(super) async fn fill_with_frames(
+        &self,
+        buffer: &mut BytesMut,
+        limit: usize,
+        mut sent: impl FnMut(u64, u8, u8, &[u8]),
+    ) {
         loop {
             {
                 let mut state = self.state();
@@ -154,7 +159,7 @@ impl Outbox {
         self.state().lanes.iter().all(VecDeque::is_empty)
     }
 
-    /// Returns whether everything was written: nothing waits, and the last result of [`Outbox::fill`] has been written.
+    /// Returns whether everything was written: nothing waits, and the last result of [`Outbox::fill_with_frames`] has been written.
     pub(super) fn is_written(&self) -> bool {
         let state = self.state();
         !state.writing && state.lanes.iter().all(VecDeque::is_empty)
@@ -219,7 +224,7 @@ mod tests {
 
     async fn order(outbox: &Outbox) -> Vec<(u64, bool)> {
         let (mut buffer, mut order) = (BytesMut::new(), Vec::new());
-        outbox.fill(&mut buffer, usize::MAX, |id, _, flags, _| order.push((id, flags & MORE != 0))).await;
+        outbox.fill_with_frames(&mut buffer, usize::MAX, |id, _, flags, _| order.push((id, flags & MORE != 0))).await;
         order
     }
 
@@ -239,10 +244,10 @@ mod tests {
         outbox.push(0, message(1, 1));
         assert!(!outbox.is_written());
         let mut buffer = BytesMut::new();
-        outbox.fill(&mut buffer, usize::MAX, |_, _, _, _| ()).await;
+        outbox.fill_with_frames(&mut buffer, usize::MAX, |_, _, _, _| ()).await;
         assert!(outbox.is_empty() && !outbox.is_written(), "its bytes are still being written");
         buffer.clear();
-        let next = outbox.fill(&mut buffer, usize::MAX, |_, _, _, _| ());
+        let next = outbox.fill_with_frames(&mut buffer, usize::MAX, |_, _, _, _| ());
         assert!(futures_util::FutureExt::now_or_never(next).is_none());
         assert!(outbox.is_written());
     }
@@ -251,17 +256,17 @@ mod tests {
     async fn abandoned_and_closed_requests_get_different_results() {
         let outbox = Outbox::new(1 << 20, 1 << 20, CHUNK);
         let kind = MessageKind::Forward;
-        outbox.push(kind.lane(), message(1, 2 * CHUNK));
-        outbox.push(kind.lane(), message(2, 1));
+        outbox.push(kind.queue_index(), message(1, 2 * CHUNK));
+        outbox.push(kind.queue_index(), message(2, 1));
         let mut buffer = BytesMut::new();
-        outbox.fill(&mut buffer, 1, |_, _, _, _| ()).await;
+        outbox.fill_with_frames(&mut buffer, 1, |_, _, _, _| ()).await;
         assert_eq!(outbox.cancel(1, kind), CancelResult::NotSent);
         assert_eq!(outbox.cancel(2, kind), CancelResult::NotSent);
         let (mut buffer, mut flags_seen) = (BytesMut::new(), Vec::new());
-        outbox.fill(&mut buffer, usize::MAX, |id, _, flags, _| flags_seen.push((id, flags))).await;
+        outbox.fill_with_frames(&mut buffer, usize::MAX, |id, _, flags, _| flags_seen.push((id, flags))).await;
         assert_eq!(flags_seen, [(1, CANCEL)]);
         assert_eq!(outbox.cancel(1, kind), CancelResult::Unknown);
-        outbox.push(kind.lane(), message(3, 1));
+        outbox.push(kind.queue_index(), message(3, 1));
         assert_eq!(outbox.close(), [3]);
         assert_eq!(outbox.push(0, message(4, 1)), PushResult::Closed);
         assert!(outbox.reserve_space(kind, 1).await.is_none());
@@ -273,7 +278,7 @@ mod tests {
         let push = |length| outbox.push(0, message(1, length));
         assert_eq!(push(5000), PushResult::Queued, "one long answer");
         assert_eq!(push(1), PushResult::Unread);
-        outbox.fill(&mut BytesMut::new(), usize::MAX, |_, _, _, _| ()).await;
+        outbox.fill_with_frames(&mut BytesMut::new(), usize::MAX, |_, _, _, _| ()).await;
         let taken = (0..).take_while(|_| push(0) == PushResult::Queued).count();
         assert_eq!(taken, 1000 / OVERHEAD);
     }

@@ -117,7 +117,7 @@ impl PeerTable {
     }
 
     /// Stores a report if it is newer than the stored one.
-    fn store_report(&mut self, peer: Incarnation, report: FitnessReport) {
+    fn store_fitness_report(&mut self, peer: Incarnation, report: FitnessReport) {
         let facts = self.peers.entry(peer).or_default();
         let order = |report: FitnessReport| (report.counter, report.sequence);
         if facts.fitness.is_none_or(|old| order(report) > order(old)) {
@@ -161,7 +161,7 @@ impl Transport {
     }
 
     /// Returns the proof that this node was removed, if a member has shown it.
-    pub fn removal(&self) -> Option<RemovalNotice> {
+    pub fn removal_notice(&self) -> Option<RemovalNotice> {
         self.peer_table().removed.clone()
     }
 
@@ -231,7 +231,7 @@ impl Transport {
         let facts = self.peer_table();
         Introduction {
             incarnation: identity.incarnation(),
-            start: StartInfo { counter: identity.counter(), nonce: identity.nonce(), term: facts.term },
+            start: StartInfo { counter: identity.start_count(), nonce: identity.nonce(), term: facts.term },
             last_log: facts.last_log,
             fitness: self.own_fitness_report(&facts),
             card,
@@ -245,7 +245,7 @@ impl Transport {
         let peer = mux.peer().incarnation;
         let own = {
             let mut facts = self.peer_table();
-            facts.store_report(peer, theirs.fitness);
+            facts.store_fitness_report(peer, theirs.fitness);
             facts.peers.entry(peer).or_default().knows = Some(knows);
             self.own_fitness_report(&facts)
         };
@@ -264,12 +264,12 @@ impl Transport {
     }
 
     fn own_fitness_report(&self, facts: &PeerTable) -> FitnessReport {
-        FitnessReport { counter: self.0.identity.counter(), ..facts.fitness }
+        FitnessReport { counter: self.0.identity.start_count(), ..facts.fitness }
     }
 
     fn receive_fitness(&self, peer: &PeerInfo, body: &[u8]) {
         let Ok(report) = super::admission::decode::<FitnessReport>(body) else { return };
-        self.peer_table().store_report(peer.incarnation, report);
+        self.peer_table().store_fitness_report(peer.incarnation, report);
     }
 }
 
@@ -293,5 +293,12 @@ impl Transport {
 
     pub fn fed(&self, peer: Incarnation) -> Option<u64> {
         self.sent_snapshot_index(peer)
+    }
+}
+
+#[doc(hidden)]
+impl Transport {
+    pub fn removal(&self) -> Option<RemovalNotice> {
+        self.removal_notice()
     }
 }

@@ -93,27 +93,27 @@ impl RequestServer {
             }
             return Ok(());
         };
-        if let Some((body, held)) = self.assemble(kind, &frame)? {
+        if let Some((body, held)) = self.assemble_request(kind, &frame)? {
             self.handle(kind, frame.id, frame.flags, body, held);
         }
         Ok(())
     }
 
     /// Handles ordered requests one after another in each lane. Runs until the connection ends.
-    pub(super) async fn run_ordered(&self) -> &'static str {
+    pub(super) async fn serve_ordered_requests(&self) -> &'static str {
         let queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some([first, second, third, fourth]) = queues else { return "registered twice" };
         tokio::select! {
             biased;
-            () = self.run_lane(first) => {}
-            () = self.run_lane(second) => {}
-            () = self.run_lane(third) => {}
-            () = self.run_lane(fourth) => {}
+            () = self.serve_ordered_queue(first) => {}
+            () = self.serve_ordered_queue(second) => {}
+            () = self.serve_ordered_queue(third) => {}
+            () = self.serve_ordered_queue(fourth) => {}
         }
         "closed"
     }
 
-    async fn run_lane(&self, mut queue: mpsc::UnboundedReceiver<OrderedRequest>) {
+    async fn serve_ordered_queue(&self, mut queue: mpsc::UnboundedReceiver<OrderedRequest>) {
         let mut running = FuturesOrdered::new();
         loop {
             tokio::select! {
@@ -132,7 +132,7 @@ impl RequestServer {
         }
     }
 
-    fn assemble(&self, kind: MessageKind, frame: &Frame) -> Result<Option<(Bytes, UsageGuard)>, &'static str> {
+    fn assemble_request(&self, kind: MessageKind, frame: &Frame) -> Result<Option<(Bytes, UsageGuard)>, &'static str> {
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
         let (id, more) = (frame.id, frame.has_flag(MORE));
         if frame.has_flag(CANCEL) {
@@ -154,7 +154,7 @@ impl RequestServer {
             if more && parts.declined.len() < self.config.max_requests {
                 parts.declined.insert(id);
             }
-            self.decline(kind, frame, "the peer is overloaded");
+            self.decline_frame(kind, frame, "the peer is overloaded");
             return Ok(None);
         }
         if !more && !parts.partial.contains_key(&id) {
@@ -176,19 +176,19 @@ impl RequestServer {
     fn handle(&self, kind: MessageKind, id: u64, flags: u8, body: Bytes, held: UsageGuard) {
         let peer = self.mux.peer();
         if peer.purpose != kind.purpose() {
-            return self.decline_id(kind, id, flags, "this kind of request is not allowed on this connection");
+            return self.decline_request(kind, id, flags, "this kind of request is not allowed on this connection");
         }
         if self.mux.is_closing() {
-            return self.decline_id(kind, id, flags, "the connection is about to be closed");
+            return self.decline_request(kind, id, flags, "the connection is about to be closed");
         }
         // The request is counted before its handler is looked up. So when all handlers are removed and no request is
         // running, no request can start any more.
         let running = UsageGuard::new(&self.running, 1);
         let Some(handler) = self.dispatch.get(kind) else {
-            return self.decline_id(kind, id, flags, "not ready for this kind of request");
+            return self.decline_request(kind, id, flags, "not ready for this kind of request");
         };
         if self.running.load(Ordering::Acquire) > self.config.max_requests {
-            return self.decline_id(kind, id, flags, "the peer is overloaded");
+            return self.decline_request(kind, id, flags, "the peer is overloaded");
         }
         let mut future = handler(peer.clone(), body);
         if kind.is_ordered() {
@@ -197,7 +197,7 @@ impl RequestServer {
                 drop(running);
                 result
             });
-            let _ = self.ordered[kind.lane()].send((kind, id, flags, held, future));
+            let _ = self.ordered[kind.queue_index()].send((kind, id, flags, held, future));
             return;
         }
         // Reads wait for these requests, and most are answered at once: a task would cost more than the answer.
@@ -220,11 +220,11 @@ impl RequestServer {
         });
     }
 
-    fn decline(&self, kind: MessageKind, frame: &Frame, reason: &'static str) {
-        self.decline_id(kind, frame.id, frame.flags, reason);
+    fn decline_frame(&self, kind: MessageKind, frame: &Frame, reason: &'static str) {
+        self.decline_request(kind, frame.id, frame.flags, reason);
     }
 
-    fn decline_id(&self, kind: MessageKind, id: u64, flags: u8, reason: &'static str) {
+    fn decline_request(&self, kind: MessageKind, id: u64, flags: u8, reason: &'static str) {
         if flags & ONE_WAY == 0 {
             self.mux.reply(kind, id, DECLINED, Bytes::from_static(reason.as_bytes()));
         }

@@ -92,7 +92,7 @@ impl Transport {
     }
 
     /// Closes the connections that were opened by other clusters than those which `stays` accepts by their ids.
-    pub fn close_sites(&self, stays: impl Fn(&str) -> bool) {
+    pub fn retain_site_connections(&self, stays: impl Fn(&str) -> bool) {
         self.0.accepted.site_muxes().iter().filter(|mux| !stays(&mux.peer().label)).for_each(Mux::close);
     }
 
@@ -125,5 +125,12 @@ fn proven_grant(introduction: &Introduction, proven: PublicKey) -> Option<&Grant
 impl Transport {
     pub fn on_site(&self, hook: SiteHook) {
         self.set_site_hook(hook)
+    }
+}
+
+#[doc(hidden)]
+impl Transport {
+    pub fn close_sites(&self, stays: impl Fn(&str) -> bool) {
+        self.retain_site_connections(stays)
     }
 }

@@ -230,7 +230,7 @@ async fn a_removed_peer_is_disconnected_and_cannot_return() {
     wait_until("the streams are cut", || !goes.peer(nodes[0].id()).unwrap().connected).await;
     let error = goes.call(nodes[0].id(), MessageKind::Status, Bytes::new(), SECOND).await;
     assert!(matches!(error, Err(CallError::NotSent(_))), "{error:?}");
-    let removal = goes.removal().unwrap();
+    let removal = goes.removal_notice().unwrap();
     assert_eq!((removal.incarnation, removal.index, removal.by.incarnation), (gone, 42, nodes[0].id()));
     let error = stays.call(gone, MessageKind::Status, Bytes::new(), SECOND).await;
     assert!(matches!(error, Err(CallError::NotSent(_))), "{error:?}");

@@ -198,7 +198,7 @@ pub(super) async fn write_enforcement(core: &Core, context: &mut EndpointContext
     let mut all = all_enforcements(context).await?;
     let fresh = || Enforcement { id: core.runtime.entropy.uuid(), ..Enforcement::default() };
     let mut one = all.get(context.param()).cloned().unwrap_or_else(fresh);
-    for (field, list) in one.list_fields_mut() {
+    for (field, list) in one.named_lists_mut() {
         if let Some(given) = context.request.list(field)? {
             *list = given;
         }
@@ -206,7 +206,7 @@ pub(super) async fn write_enforcement(core: &Core, context: &mut EndpointContext
     if one.mfa_method_ids.is_empty() {
         return Err(Error::invalid("missing method ids"));
     }
-    let bound = one.list_fields_mut().iter().skip(1).any(|(_, list)| !list.is_empty());
+    let bound = one.named_lists_mut().iter().skip(1).any(|(_, list)| !list.is_empty());
     if !bound {
         return Err(Error::invalid(
             "One of auth_method_accessors, auth_method_types, identity_group_ids, identity_entity_ids must be specified",

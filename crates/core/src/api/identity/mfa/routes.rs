@@ -1,6 +1,6 @@
 //! Endpoints of second factors.
 
-use crate::api::endpoint::{Endpoint, Serve, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, HandlerFunctions, delete, list, read, serve, update};
 use crate::api::identity::mfa::{
     delete_enforcement, delete_method, destroy_secret, generate_caller_secret, generate_entity_secret,
     list_enforcements, list_methods, read_enforcement, read_method, write_enforcement, write_method,
@@ -73,10 +73,11 @@ const ENFORCEMENT_SHOWN: &[Field] = &[
 ];
 
 const INFO: Field = Field::new("key_info", FieldKind::Any, "Details of each entry by its key.");
-const LIST: OperationHandler<Serve> = list("Lists the methods.", serve!(list_methods)).answers(&[fields::KEYS, INFO]);
+const LIST: OperationHandler<HandlerFunctions> =
+    list("Lists the methods.", serve!(list_methods)).with_response_fields(&[fields::KEYS, INFO]);
 
-const fn generate_secret_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [update("Creates a secret, unless the entity already has one.", serve).answers(SECRET)]
+const fn generate_secret_operations(serve: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
+    [update("Creates a secret, unless the entity already has one.", serve).with_response_fields(SECRET)]
 }
 
 pub(crate) static ENDPOINTS: &[Endpoint] = &[
@@ -85,7 +86,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "mfa/method/totp",
         about: "Methods with time-based one-time passwords (TOTP).",
         fields: METHOD_FIELDS,
-        verbs: &[LIST, update("Creates a method.", serve!(write_method)).answers(&[METHOD_ID])],
+        verbs: &[LIST, update("Creates a method.", serve!(write_method)).with_response_fields(&[METHOD_ID])],
     },
     Endpoint {
         path: "mfa/method/totp/generate",
@@ -110,9 +111,9 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "A method with time-based one-time passwords (TOTP).",
         fields: METHOD_FIELDS,
         verbs: &[
-            read("Returns the method.", serve!(read_method)).answers(METHOD_SHOWN),
+            read("Returns the method.", serve!(read_method)).with_response_fields(METHOD_SHOWN),
             update("Changes the given fields of the method. Existing secrets do not change.", serve!(write_method))
-                .answers(&[METHOD_ID]),
+                .with_response_fields(&[METHOD_ID]),
             delete("Deletes the method.", serve!(delete_method)),
         ],
     },
@@ -120,20 +121,20 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "mfa/method/{method_id}",
         about: "A method of any type.",
         fields: &[],
-        verbs: &[read("Returns the method.", serve!(read_method)).answers(METHOD_SHOWN)],
+        verbs: &[read("Returns the method.", serve!(read_method)).with_response_fields(METHOD_SHOWN)],
     },
     Endpoint {
         path: "mfa/login-enforcement",
         about: "All rules for which logins need a second factor.",
         fields: &[],
-        verbs: &[list("Lists the rules.", serve!(list_enforcements)).answers(&[fields::KEYS, INFO])],
+        verbs: &[list("Lists the rules.", serve!(list_enforcements)).with_response_fields(&[fields::KEYS, INFO])],
     },
     Endpoint {
         path: "mfa/login-enforcement/{name}",
         about: "A rule for which logins need a second factor.",
         fields: ENFORCEMENT_FIELDS,
         verbs: &[
-            read("Returns the rule.", serve!(read_enforcement)).answers(ENFORCEMENT_SHOWN),
+            read("Returns the rule.", serve!(read_enforcement)).with_response_fields(ENFORCEMENT_SHOWN),
             update("Creates the rule, or changes its given fields.", serve!(write_enforcement)),
             delete("Deletes the rule.", serve!(delete_enforcement)),
         ],

@@ -21,7 +21,7 @@ use crate::core::Core;
 use crate::logical::{Error, Operation, Response, Result};
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
-use crate::node::seal::bare_response;
+use crate::node::seal::response_without_envelope;
 use crate::runtime::failpoint::mutant;
 
 pub(super) use provider::ENDPOINTS as PROVIDER_ENDPOINTS;
@@ -53,7 +53,7 @@ struct Role {
 }
 
 /// Returns whether the object that a write names exists. The path of each object is also the key of its record.
-pub(crate) async fn exists(txn: &mut BarrierTxn, mount: &Mount, path: &str) -> Result<bool> {
+pub(crate) async fn object_exists(txn: &mut BarrierTxn, mount: &Mount, path: &str) -> Result<bool> {
     Ok(BUILT_IN.contains(&path) || MountView::new(txn, mount.namespace, &mount.uuid).get(path).await?.is_some())
 }
 
@@ -79,7 +79,7 @@ pub(crate) async fn delete_role(_: &Core, context: &mut EndpointContext<'_>) -> 
 
 pub(crate) async fn read_discovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let issuer = issuer_url(core, context).await?;
-    Ok(bare_response(json!({
+    Ok(response_without_envelope(json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),
         "response_types_supported": ["id_token"],
@@ -89,7 +89,7 @@ pub(crate) async fn read_discovery(core: &Core, context: &mut EndpointContext<'_
 }
 
 pub(crate) async fn list_public_keys(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    Ok(bare_response(json!({ "keys": public_keys(context).await? })))
+    Ok(response_without_envelope(json!({ "keys": public_keys(context).await? })))
 }
 
 pub(crate) async fn list_names(_: &Core, context: &mut EndpointContext<'_>, folder: &str) -> Result<Response> {

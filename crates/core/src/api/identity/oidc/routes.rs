@@ -1,6 +1,6 @@
 //! Endpoints of identity tokens.
 
-use crate::api::endpoint::{Endpoint, Serve, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, HandlerFunctions, delete, list, read, serve, update};
 use crate::api::identity::oidc::{
     ROLES, delete_role, keys, list_names, list_public_keys, read_config, read_discovery, read_role, tokens,
     write_config, write_role,
@@ -43,19 +43,19 @@ const ROLE_FIELDS: &[Field] = &[
 
 pub(super) const fn crud_operations(
     answer: &'static [Field],
-    show: Serve,
-    write: Serve,
-    remove: Serve,
-) -> [OperationHandler<Serve>; 3] {
+    show: HandlerFunctions,
+    write: HandlerFunctions,
+    remove: HandlerFunctions,
+) -> [OperationHandler<HandlerFunctions>; 3] {
     [
-        read("Returns the object.", show).answers(answer),
-        update("Creates the object, or changes its given fields.", write).creates(),
+        read("Returns the object.", show).with_response_fields(answer),
+        update("Creates the object, or changes its given fields.", write).distinguishes_create(),
         delete("Deletes the object.", remove),
     ]
 }
 
-pub(super) const fn list_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [list("Lists the names.", serve).answers(&[fields::KEYS])]
+pub(super) const fn list_operations(serve: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
+    [list("Lists the names.", serve).with_response_fields(&[fields::KEYS])]
 }
 
 pub(crate) static ENDPOINTS: &[Endpoint] = &[
@@ -64,7 +64,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "Issuer of the identity tokens.",
         fields: ISSUER,
         verbs: &[
-            read("Returns the issuer.", serve!(read_config)).answers(ISSUER),
+            read("Returns the issuer.", serve!(read_config)).with_response_fields(ISSUER),
             update("Sets the issuer.", serve!(write_config)),
         ],
     },
@@ -102,7 +102,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/token/{name}",
         about: "A signed token that proves the caller's identity to other systems.",
         fields: &[],
-        verbs: &[read("Returns a new signed token.", serve!(tokens::sign_token)).answers(&[
+        verbs: &[read("Returns a new signed token.", serve!(tokens::sign_token)).with_response_fields(&[
             Field::new("token", FieldKind::Text, "The token (JWT)."),
             Field::new("client_id", FieldKind::Text, "Client id in the `aud` claim of the token."),
             Field::new("ttl", FieldKind::Integer, "Seconds until the token expires."),
@@ -116,28 +116,28 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             Field::new("client_id", FieldKind::Text, "Client id that the token must have in its `aud` claim."),
         ],
         verbs: &[update("Returns whether the token is valid.", serve!(tokens::introspect))
-            .answers(&[
+            .with_response_fields(&[
                 Field::new("active", FieldKind::Flag, "Whether the token is valid."),
                 Field::new("error", FieldKind::Text, "Why the token is not valid."),
             ])
-            .bare()],
+            .without_envelope()],
     },
     Endpoint {
         path: "oidc/.well-known/openid-configuration",
         about: "Metadata for OpenID Connect libraries.",
         fields: &[],
         verbs: &[read("Returns the OpenID Connect metadata.", serve!(read_discovery))
-            .answers(&[Field::new("*", FieldKind::Any, "The fields of OpenID Connect Discovery.")])
-            .open()
-            .bare()],
+            .with_response_fields(&[Field::new("*", FieldKind::Any, "The fields of OpenID Connect Discovery.")])
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "oidc/.well-known/keys",
         about: "The public keys that verify tokens.",
         fields: &[],
         verbs: &[read("Returns the public keys.", serve!(list_public_keys))
-            .answers(&[Field::new("keys", FieldKind::Any, "A JWK set.")])
-            .open()
-            .bare()],
+            .with_response_fields(&[Field::new("keys", FieldKind::Any, "A JWK set.")])
+            .without_authentication()
+            .without_envelope()],
     },
 ];

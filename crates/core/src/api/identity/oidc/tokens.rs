@@ -12,7 +12,7 @@ use crate::backend::jws::{self, JwsHeader};
 use crate::core::Core;
 use crate::identity::store;
 use crate::logical::{Error, Response, Result};
-use crate::node::seal::bare_response;
+use crate::node::seal::response_without_envelope;
 
 /// Returns a token with these claims, signed by the key.
 pub(super) fn sign_claims(key: &NamedKey, claims: &Map<String, Value>) -> Result<String> {
@@ -55,7 +55,7 @@ pub(super) async fn sign_token(core: &Core, context: &mut EndpointContext<'_>) -
 pub(super) async fn introspect(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let token = required_text(context, "token")?;
     let audience = optional_text(context, "client_id")?;
-    Ok(bare_response(match is_active(core, context, &token, audience.as_deref()).await? {
+    Ok(response_without_envelope(match check_token_active(core, context, &token, audience.as_deref()).await? {
         Ok(()) => json!({ "active": true }),
         Err(reason) => json!({ "active": false, "error": reason }),
     }))
@@ -77,7 +77,7 @@ pub(super) async fn verified_claims(
     }))
 }
 
-async fn is_active(
+async fn check_token_active(
     core: &Core,
     context: &mut EndpointContext<'_>,
     token: &str,

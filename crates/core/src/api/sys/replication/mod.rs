@@ -121,8 +121,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "State of all kinds of replication.",
         fields: &[],
         verbs: &[read("Returns the state of each kind of replication.", serve!(openly all_statuses))
-            .audited(AuditMode::Silent)
-            .answers(&[
+            .with_audit_mode(AuditMode::Silent)
+            .with_response_fields(&[
                 Field::new("dr", FieldKind::Any, "The data of `sys/replication/dr/status`."),
                 Field::new(
                     "performance",
@@ -130,7 +130,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                     "Mode of performance replication, which is always `disabled`.",
                 ),
             ])
-            .open()
+            .without_authentication()
             .on_secondary()],
     },
     Endpoint {
@@ -138,9 +138,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "State of disaster-recovery replication.",
         fields: &[],
         verbs: &[read("Returns the mode, the position and the lag.", serve!(openly status))
-            .audited(AuditMode::Silent)
-            .answers(STATUS)
-            .open()
+            .with_audit_mode(AuditMode::Silent)
+            .with_response_fields(STATUS)
+            .without_authentication()
             .on_secondary()],
     },
     Endpoint {
@@ -153,14 +153,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "replication/dr/primary/disable",
         about: "End of disaster-recovery replication on a primary.",
         fields: &[],
-        verbs: &[update("Cuts all secondaries off; the cluster keeps serving.", serve!(disable, Mode::Primary))],
+        verbs: &[update(
+            "Cuts all secondaries off; the cluster keeps serving.",
+            serve!(disable_replication, Mode::Primary),
+        )],
     },
     Endpoint {
         path: "replication/dr/primary/demote",
         about: "Demotion of the primary, before a secondary is promoted.",
         fields: &[],
         verbs: &[update("Makes this cluster a secondary without a primary: it stops serving.", serve!(demote))
-            .answers(&[LAST_WAL, IN_STEP, LAGGING])],
+            .with_response_fields(&[LAST_WAL, IN_STEP, LAGGING])],
     },
     Endpoint {
         path: "replication/dr/primary/secondary-token",
@@ -220,8 +223,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "replication/dr/secondary/disable",
         about: "End of disaster-recovery replication on a secondary.",
         fields: &[OPERATION_TOKEN],
-        verbs: &[update("Leaves the set; the cluster then serves its copy.", serve!(disable, Mode::Secondary))
-            .for_dr_operators()],
+        verbs: &[update(
+            "Leaves the set; the cluster then serves its copy.",
+            serve!(disable_replication, Mode::Secondary),
+        )
+        .for_dr_operators()],
     },
     Endpoint {
         path: "replication/dr/secondary/operation-token/delete",
@@ -255,7 +261,7 @@ fn require_cluster_port(core: &Core, mode: Mode) -> Result<()> {
     Ok(())
 }
 
-async fn disable(core: &Core, _: &mut EndpointContext<'_>, mode: Mode) -> Result<Response> {
+async fn disable_replication(core: &Core, _: &mut EndpointContext<'_>, mode: Mode) -> Result<Response> {
     core.replication.disable(mode).await?;
     Ok(Response::empty().warn("DR replication is disabled. This cluster serves its data on its own."))
 }

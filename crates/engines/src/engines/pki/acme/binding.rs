@@ -45,7 +45,7 @@ pub(super) fn create(call: Call<'_>, directory: &str) -> Result<Response> {
 /// Lists the unused secrets by id, without their keys.
 pub(in super::super) async fn list(call: Call<'_>) -> Result<Response> {
     let (after, limit) = fields::parse_page_params(call.request)?;
-    let ids = fields::list(call.txn, BINDINGS, "", &after, limit.min(crate::limits::LIST_PAGE)).await?;
+    let ids = fields::list_names(call.txn, BINDINGS, "", &after, limit.min(crate::limits::LIST_PAGE)).await?;
     let mut info = Map::new();
     for id in &ids {
         let binding: Option<Binding> = json::get(call.txn, &format!("{BINDINGS}{id}")).await?;

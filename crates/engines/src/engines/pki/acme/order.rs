@@ -92,8 +92,8 @@ pub(super) async fn create(
     let identifiers = parse_identifiers(payload)?;
     for identifier in &identifiers {
         let checked = match identifier.value.parse::<IpAddr>() {
-            Ok(address) => names::allows_address(&policy.role, address),
-            Err(_) => names::allows_name(&policy.role, &identifier.value),
+            Ok(address) => names::check_ip_address(&policy.role, address),
+            Err(_) => names::check_host_name(&policy.role, &identifier.value),
         };
         if let Err(error) = checked {
             return Err(Problem::new(ProblemKind::RejectedIdentifier, error.to_string()).into());

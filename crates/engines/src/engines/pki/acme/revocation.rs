@@ -43,6 +43,6 @@ pub(super) async fn revoke(
         return Err(Problem::new(ProblemKind::AlreadyRevoked, "the certificate is revoked already").into());
     }
     let authority = Authority::load(call.txn).await?;
-    let response = store::revoke_stored(call.txn, &authority, &number, stored, call.now).await?;
+    let response = store::revoke_stored_certificate(call.txn, &authority, &number, stored, call.now).await?;
     Ok(AcmeResponse::json(200, &Value::Object(response.data.unwrap_or_default())))
 }

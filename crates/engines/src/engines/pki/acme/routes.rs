@@ -12,7 +12,7 @@ const ENDPOINTS: &[Endpoint] = &[
         path: "eab",
         about: "Unused secrets for external account binding.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the unused secrets by id.", serve!(binding::list)).answers(&[
+        verbs: &[list("Lists the unused secrets by id.", serve!(binding::list)).with_response_fields(&[
             KEYS,
             Field::new("key_info", FieldKind::Any, "Type, directory and creation time of each secret."),
         ])],

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::super::authority::Authority;
-use super::super::role::{Role, merge};
+use super::super::role::{Role, merge_request_fields};
 use super::super::role_path;
 use crate::backend::{Call, MountTxn, json};
 use crate::cidr::Cidr;
@@ -131,7 +131,7 @@ pub(in super::super) async fn serve(call: Call<'_>) -> Result<Response> {
     let mut settings = Settings::load(call.txn).await?;
     if call.request.operation != Operation::Read {
         let mut fields = settings.to_json();
-        merge(&mut fields, call.request)?;
+        merge_request_fields(&mut fields, call.request)?;
         settings = serde_json::from_value(Value::Object(fields))
             .map_err(|error| Error::invalid(format!("invalid settings: {error}")))?;
         settings.check(call.txn).await?;

@@ -40,7 +40,7 @@ impl ClientResponse {
         self.headers.iter().find(|(known, _)| *known == name).map(|(_, value)| value.clone()).unwrap_or_default()
     }
 
-    fn problem(&self) -> String {
+    fn problem_type(&self) -> String {
         self.body["type"].as_str().unwrap_or_default().rsplit(':').next().unwrap_or_default().to_string()
     }
 
@@ -117,7 +117,12 @@ impl Client {
     }
 
     /// Answers the first challenge of an order's first authorization. `told` is the outcome of the check.
-    fn validate(&self, mount: &mut TestMount<Pki>, order: &ClientResponse, told: Value) -> ClientResponse {
+    fn answer_first_challenge(
+        &self,
+        mount: &mut TestMount<Pki>,
+        order: &ClientResponse,
+        told: Value,
+    ) -> ClientResponse {
         let authorization = order.body["authorizations"][0].as_str().expect("a URL");
         let shown = self.post(mount, authorization, Value::Null);
         let challenge = shown.body["challenges"][0].clone();
@@ -144,16 +149,19 @@ fn build_csr(names: &[&str]) -> Value {
 fn a_client_gets_a_certificate_for_proven_names() {
     let mut mount = mount(json!({}));
     let mut client = Client::new("");
-    assert_eq!(client.new_account(&mut mount, json!({ "onlyReturnExisting": true })).problem(), "accountDoesNotExist");
+    assert_eq!(
+        client.new_account(&mut mount, json!({ "onlyReturnExisting": true })).problem_type(),
+        "accountDoesNotExist"
+    );
     assert_eq!(client.new_account(&mut mount, json!({ "contact": ["mailto:a@example.com"] })).status, 201);
     let order = client.order(&mut mount, &["a.example.com"]);
     assert_eq!((order.status, &order.body["status"]), (201, &json!("pending")));
     let finalize = order.url("finalize");
-    assert_eq!(client.post(&mut mount, &finalize, build_csr(&["a.example.com"])).problem(), "orderNotReady");
-    assert_eq!(client.validate(&mut mount, &order, json!({})).body["status"], "valid");
+    assert_eq!(client.post(&mut mount, &finalize, build_csr(&["a.example.com"])).problem_type(), "orderNotReady");
+    assert_eq!(client.answer_first_challenge(&mut mount, &order, json!({})).body["status"], "valid");
     assert_eq!(client.post(&mut mount, &order.header("Location"), Value::Null).body["status"], "ready");
     for names in [&["b.example.com"][..], &["a.example.com", "b.example.com"], &[]] {
-        assert_eq!(client.post(&mut mount, &finalize, build_csr(names)).problem(), "badCSR", "{names:?}");
+        assert_eq!(client.post(&mut mount, &finalize, build_csr(names)).problem_type(), "badCSR", "{names:?}");
     }
     let done = client.post(&mut mount, &finalize, build_csr(&["a.example.com"]));
     assert_eq!(done.body["status"], "valid", "{}", done.text);
@@ -165,11 +173,11 @@ fn a_client_gets_a_certificate_for_proven_names() {
     let certificate = json!({ "certificate": URL_SAFE_NO_PAD.encode(chain[0].contents()) });
     let mut other = Client::new("");
     other.new_account(&mut mount, json!({}));
-    assert_eq!(other.post(&mut mount, &order.header("Location"), Value::Null).problem(), "malformed");
+    assert_eq!(other.post(&mut mount, &order.header("Location"), Value::Null).problem_type(), "malformed");
     let revoke = format!("{BASE}acme/revoke-cert");
-    assert_eq!(other.post(&mut mount, &revoke, certificate.clone()).problem(), "unauthorized");
+    assert_eq!(other.post(&mut mount, &revoke, certificate.clone()).problem_type(), "unauthorized");
     assert_eq!(client.post(&mut mount, &revoke, certificate.clone()).status, 200);
-    assert_eq!(client.post(&mut mount, &revoke, certificate).problem(), "alreadyRevoked");
+    assert_eq!(client.post(&mut mount, &revoke, certificate).problem_type(), "alreadyRevoked");
 
     // The account is kept until its certificate ends, and removed long after.
     let mut accounts = |days: u64| {
@@ -187,9 +195,9 @@ fn a_failed_challenge_ends_the_order() {
     let mut mount = mount(json!({}));
     let mut client = Client::new("roles/web/");
     client.new_account(&mut mount, json!({}));
-    assert_eq!(client.order(&mut mount, &["example.org"]).problem(), "rejectedIdentifier");
+    assert_eq!(client.order(&mut mount, &["example.org"]).problem_type(), "rejectedIdentifier");
     let order = client.order(&mut mount, &["a.example.com"]);
-    let failed = client.validate(&mut mount, &order, json!({ "failure": "nobody is there" }));
+    let failed = client.answer_first_challenge(&mut mount, &order, json!({ "failure": "nobody is there" }));
     assert_eq!(failed.body["status"], "invalid");
     assert!(failed.body["error"]["detail"].as_str().expect("a reason").contains("nobody is there"));
     assert_eq!(client.post(&mut mount, &order.header("Location"), Value::Null).body["status"], "invalid");
@@ -212,7 +220,7 @@ fn requests_with_bad_signatures_are_refused() {
             .header("Replay-Nonce")
     };
     let send = |mount: &mut TestMount<Pki>, body: Value| {
-        parse_response(mount.run_for_effect(Operation::Update, &path, body).expect("an answer")).problem()
+        parse_response(mount.run_for_effect(Operation::Update, &path, body).expect("an answer")).problem_type()
     };
     let once = nonce(&mut mount);
     let body = client.sign_request(&once, &url, &Value::Null);
@@ -238,7 +246,7 @@ fn requests_with_bad_signatures_are_refused() {
 fn accounts_need_a_binding_if_settings_require_it() {
     let mut mount = mount(json!({ "eab_policy": "always-required" }));
     let mut client = Client::new("");
-    assert_eq!(client.new_account(&mut mount, json!({})).problem(), "externalAccountRequired");
+    assert_eq!(client.new_account(&mut mount, json!({})).problem_type(), "externalAccountRequired");
     let secret = mount.update("acme/new-eab", json!({})).expect("a secret").data.expect("data");
     let url = format!("{BASE}acme/new-account");
     let bind = |client: &Client, key: &str| {
@@ -252,12 +260,12 @@ fn accounts_need_a_binding_if_settings_require_it() {
     };
     let key = secret["key"].as_str().expect("text");
     let wrong = bind(&client, "AAAA");
-    assert_eq!(client.new_account(&mut mount, wrong).problem(), "unauthorized");
+    assert_eq!(client.new_account(&mut mount, wrong).problem_type(), "unauthorized");
     // A binding is valid for one key, and a secret for one account.
     let mut other = Client::new("");
     let bound = bind(&client, key);
-    assert_eq!(other.new_account(&mut mount, bound.clone()).problem(), "malformed");
+    assert_eq!(other.new_account(&mut mount, bound.clone()).problem_type(), "malformed");
     assert_eq!(client.new_account(&mut mount, bound).status, 201);
     let again = bind(&other, key);
-    assert_eq!(other.new_account(&mut mount, again).problem(), "unauthorized");
+    assert_eq!(other.new_account(&mut mount, again).problem_type(), "unauthorized");
 }

@@ -94,9 +94,9 @@ pub struct AttemptSlot<T> {
 }
 
 struct SlotState<T> {
-    held: Option<Attempt<T>>,
+    attempt: Option<Attempt<T>>,
     /// Addresses that cannot start an attempt, with the end of their wait (boot time).
-    resting: BTreeMap<Arc<str>, Duration>,
+    cooldown_until: BTreeMap<Arc<str>, Duration>,
 }
 
 pub struct Attempt<T> {
@@ -146,14 +146,14 @@ impl<T> Attempt<T> {
 
 impl<T> AttemptSlot<T> {
     fn new(rule: AttemptLimits) -> AttemptSlot<T> {
-        AttemptSlot { rule, state: Mutex::new(SlotState { held: None, resting: BTreeMap::new() }) }
+        AttemptSlot { rule, state: Mutex::new(SlotState { attempt: None, cooldown_until: BTreeMap::new() }) }
     }
 
     /// Calls `work` with the attempt, if there is one.
     fn with_attempt<R>(&self, term: u64, now: Duration, work: impl FnOnce(&mut Option<Attempt<T>>) -> R) -> R {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.remove_if_expired(self.rule, term, now);
-        work(&mut state.held)
+        work(&mut state.attempt)
     }
 
     /// Starts an attempt. Returns the result of `shown`.
@@ -164,11 +164,11 @@ impl<T> AttemptSlot<T> {
         let AttemptParams { purpose: of, term, now, entropy, request } = begun;
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.remove_if_expired(self.rule, term, now);
-        if state.held.is_some() {
+        if state.attempt.is_some() {
             return Err(Error::invalid(busy));
         }
         let by = Arc::clone(&request.client.address);
-        if let Some(until) = state.resting.get(&by).filter(|until| **until > now) {
+        if let Some(until) = state.cooldown_until.get(&by).filter(|until| **until > now) {
             let wait = until.saturating_sub(now).as_secs() + 1;
             return Err(Error::invalid(format!(
                 "the last attempt from this address expired: start another one in {wait} seconds, or with a token"
@@ -185,7 +185,7 @@ impl<T> AttemptSlot<T> {
             last: now,
             proven: false,
         };
-        Ok(shown(state.held.insert(attempt)))
+        Ok(shown(state.attempt.insert(attempt)))
     }
 }
 
@@ -206,18 +206,19 @@ struct AttemptParams<'a, T> {
 impl<T> SlotState<T> {
     /// Deletes the attempt if its time is over.
     fn remove_if_expired(&mut self, rule: AttemptLimits, term: u64, now: Duration) {
-        let Some(over) = self.held.take_if(|held| held.is_expired(rule, term, now)) else { return };
+        let Some(over) = self.attempt.take_if(|held| held.is_expired(rule, term, now)) else { return };
         // After a change of the active node, the caller does not have to wait.
         if rule.cooldown.is_zero() || over.term != term {
             return;
         }
-        self.resting.retain(|_, until| *until > now);
-        if self.resting.len() >= RESTING_MAX
-            && let Some(first) = self.resting.iter().min_by_key(|(_, until)| **until).map(|(by, _)| Arc::clone(by))
+        self.cooldown_until.retain(|_, until| *until > now);
+        if self.cooldown_until.len() >= RESTING_MAX
+            && let Some(first) =
+                self.cooldown_until.iter().min_by_key(|(_, until)| **until).map(|(by, _)| Arc::clone(by))
         {
-            self.resting.remove(&first);
+            self.cooldown_until.remove(&first);
         }
-        self.resting.insert(over.started_by, now + rule.cooldown);
+        self.cooldown_until.insert(over.started_by, now + rule.cooldown);
     }
 }
 
@@ -345,14 +346,14 @@ mod tests {
 
     #[test]
     fn the_number_of_waiting_addresses_is_limited() {
-        let mut state: SlotState<()> = SlotState { held: None, resting: BTreeMap::new() };
+        let mut state: SlotState<()> = SlotState { attempt: None, cooldown_until: BTreeMap::new() };
         let entropy = Entropy::seeded_u64(1);
         for number in 0..2 * RESTING_MAX {
             let now = Duration::from_millis(number as u64);
             let by: Arc<str> = number.to_string().into();
             let nonce = entropy.uuid();
             let shares = UnsealProgress::new();
-            state.held = Some(Attempt {
+            state.attempt = Some(Attempt {
                 nonce,
                 shares,
                 purpose: (),
@@ -364,7 +365,7 @@ mod tests {
             });
             state.remove_if_expired(OPEN, 3, now + OPEN.idle);
         }
-        assert_eq!(state.resting.len(), RESTING_MAX);
-        assert!(!state.resting.contains_key("0"));
+        assert_eq!(state.cooldown_until.len(), RESTING_MAX);
+        assert!(!state.cooldown_until.contains_key("0"));
     }
 }

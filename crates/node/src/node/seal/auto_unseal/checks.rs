@@ -55,7 +55,7 @@ pub async fn watch_seals(node: Node) {
     let mut checks = CheckTimer::default();
     loop {
         // Most clusters have no KMS, so they are checked less often.
-        let has_none = node.seals.configured().is_empty() && !node.has_auto_seal().await.unwrap_or(false);
+        let has_none = node.seals.all_seals().is_empty() && !node.has_auto_seal().await.unwrap_or(false);
         let pause = if has_none { IDLE } else { LOOK };
         if !has_none && node.cached_secrets().is_some() {
             check_when_due(&node, &mut checks).await;
@@ -101,7 +101,7 @@ async fn check_seals(node: &Node) -> Duration {
     let config = node.state.read_plain::<SealConfig>(Kind::SealConfig).await.ok().flatten();
     let auto = config.and_then(|config| AutoSeal::from_config(&config).ok().flatten());
     let mut pause = CHECK_MAX;
-    for seal in node.seals.configured().iter().filter(|seal| seal.kms.is_some()) {
+    for seal in node.seals.all_seals().iter().filter(|seal| seal.kms.is_some()) {
         let CheckSchedule { working, failing, timeout } = seal.checks;
         let checked = tokio::time::timeout(timeout, check_seal(node, seal, auto.as_ref())).await;
         let SealCheckResult { key_id, is_stale, renew_in: again, failure } = checked.unwrap_or_else(|_| {

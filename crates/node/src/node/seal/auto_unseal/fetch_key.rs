@@ -85,7 +85,7 @@ pub(crate) fn handle_kms_result(node: &Node, answer: Result<SealKey, KmsError>, 
         Ok(key) => {
             (asking.failures, asking.next) = (0, None);
             node.seals.clear_failure();
-            if !node.seals.held_back.load(Ordering::SeqCst) {
+            if !node.seals.is_suspended.load(Ordering::SeqCst) {
                 node.unsealing.hold_key(Arc::new(key));
                 // A node that has not joined yet needs the key for its challenge.
                 node.joining.wake();
@@ -108,12 +108,12 @@ fn record_kms_failure(node: &Node, error: KmsError, failures: u32, throttle: &Lo
     let pause = if crate::runtime::failpoint::mutant("kms-asked-once") { SLOW * 100 } else { pause };
     // A random part, so that all nodes do not ask the KMS at the same time.
     let spread = u64::try_from(pause.as_millis() / 2).unwrap_or(0).max(1);
-    let pause = pause + Duration::from_millis(node.runtime.entropy.below(spread));
+    let pause = pause + Duration::from_millis(node.runtime.entropy.random_below(spread));
     let remedy = error.remedy.name();
     if throttle.allows(&node.runtime.clock, &error.text) {
         tracing::warn!(remedy, tries = failures, "unseal failed, the KMS will be asked again: {error}");
     }
-    node.metrics.add_for(Metric::UnsealFailures, &[remedy], 1);
+    node.metrics.add_with_labels(Metric::UnsealFailures, &[remedy], 1);
     let next = node.runtime.clock.now().plus(pause);
     *lock(&node.seals.sealed_reason) = Some(SealedReason { error, next: Some(next) });
     pause
@@ -121,7 +121,7 @@ fn record_kms_failure(node: &Node, error: KmsError, failures: u32, throttle: &Lo
 
 /// Returns the action that an operator must take before this node can be unsealed, if there is one.
 pub(crate) async fn required_operator_action(node: &Node, config: &SealConfig) -> Result<Option<&'static str>> {
-    if node.seals.held_back.load(Ordering::SeqCst) {
+    if node.seals.is_suspended.load(Ordering::SeqCst) {
         return Ok(Some("an operator sealed this node: restart it, or enter the recovery keys (operator unseal)"));
     }
     if pending_seal(node).await?.is_some() {
@@ -149,7 +149,7 @@ pub(crate) async fn required_operator_action(node: &Node, config: &SealConfig) -
 
 /// Returns the seal key from the first KMS that can decrypt it.
 pub(crate) async fn unwrap_with_any_kms(node: &Node, auto: &AutoSeal) -> Result<SealKey, KmsError> {
-    let configured = node.seals.configured();
+    let configured = node.seals.all_seals();
     let mut failures = Vec::new();
     for seal in configured.iter() {
         let Some(service) = &seal.kms else { continue };

@@ -37,7 +37,7 @@ pub(super) async fn update_key_copies(node: &Node, term: u64) -> Result<bool> {
     let change = match (node.seals.migration(&present)?, AutoSeal::from_config(&present)?) {
         (Some(Migration::ToAuto), _) => Some(change_to_auto(node, &present).await?),
         (Some(Migration::ToShares), Some(_)) => change_to_shares(node, &present).await?,
-        (None, Some(auto)) => change_copies(node, &present, &auto).await?,
+        (None, Some(auto)) => plan_copy_changes(node, &present, &auto).await?,
         _ => None,
     };
     match change {
@@ -50,7 +50,7 @@ pub(super) async fn update_key_copies(node: &Node, term: u64) -> Result<bool> {
 pub async fn rotate_seal_key(node: &Node, term: u64) -> Result<()> {
     let Some(present) = node.state.read_plain::<SealConfig>(Kind::SealConfig).await? else { return Err(Error::Sealed) };
     let (auto, key) = new_seal_key(node, &present, &node.seals.enabled()).await?;
-    let config = auto.config(current_recovery(&present, auto.check_key));
+    let config = auto.config(current_recovery_config(&present, auto.check_key));
     commit_change(node, term, &present, SealChange { config, key: Some(key), what: "there is a new seal key" }).await
 }
 
@@ -79,7 +79,7 @@ async fn change_to_shares(node: &Node, present: &SealConfig) -> Result<Option<Se
     Ok(Some(SealChange { config, key, what: "the recovery keys are now unseal keys, and the KMS is no longer used" }))
 }
 
-async fn change_copies(node: &Node, present: &SealConfig, auto: &AutoSeal) -> Result<Option<SealChange>> {
+async fn plan_copy_changes(node: &Node, present: &SealConfig, auto: &AutoSeal) -> Result<Option<SealChange>> {
     let enabled = node.seals.enabled();
     let health = lock(&node.seals.health).clone();
     let wraps = |seal: &Seal| health.get(&seal.name).filter(|health| !health.key_id.is_empty());
@@ -97,7 +97,7 @@ async fn change_copies(node: &Node, present: &SealConfig, auto: &AutoSeal) -> Re
         })
         .collect();
     // The copy of a removed seal is deleted only after all remaining seals have been checked.
-    let configured = node.seals.configured();
+    let configured = node.seals.all_seals();
     let is_kept = |copy: &SealKeyCopy| {
         // A disabled KMS can still unseal, so its copy stays as long as the configuration names it. Disabled shares
         // cannot.
@@ -117,7 +117,7 @@ async fn change_copies(node: &Node, present: &SealConfig, auto: &AutoSeal) -> Re
             tracing::warn!("seal: no KMS can decrypt the present seal key, replacing it by a new one: {error}");
             let working: Vec<Seal> = enabled.iter().filter(|seal| wraps(seal).is_some()).cloned().collect();
             let (auto, key) = new_seal_key(node, present, &working).await?;
-            let config = auto.config(current_recovery(present, auto.check_key));
+            let config = auto.config(current_recovery_config(present, auto.check_key));
             return Ok(Some(SealChange {
                 config,
                 key: Some(key),
@@ -198,7 +198,7 @@ async fn commit_change(node: &Node, term: u64, present: &SealConfig, change: Sea
     }
     if change.config.kind != present.kind {
         // Members with an older release support only shares, and could not be unsealed again.
-        txn.raw_txn().need_version(CLUSTER_VERSION);
+        txn.raw_txn().require_cluster_version(CLUSTER_VERSION);
     }
     txn.raw_txn().put_plain(key, codec::encode(&change.config));
     if let Some(new) = &change.key {
@@ -230,7 +230,7 @@ impl Seal {
 }
 
 /// Returns the present recovery shares. Without any, the new seal key takes their place.
-fn current_recovery(present: &SealConfig, check_key: [u8; 32]) -> RecoveryConfig {
+fn current_recovery_config(present: &SealConfig, check_key: [u8; 32]) -> RecoveryConfig {
     match present.threshold {
         0 => RecoveryConfig { shares: 0, threshold: 0, check_key },
         _ => RecoveryConfig::from_config(present),

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use crate::config::SealKind;
 use crate::logical::{Error, Response, Result};
 use crate::node::Node;
-use crate::node::seal::bare_response;
+use crate::node::seal::response_without_envelope;
 use crate::records::plain::SealConfig;
 use crate::runtime::{Clock, UnixTime};
 use crate::seal::auto::{AutoSeal, SealKeyCopy};
@@ -84,7 +84,7 @@ pub struct ConfiguredSeals {
     /// Reason why the node is still sealed, in a cluster with a KMS.
     sealed_reason: Mutex<Option<SealedReason>>,
     /// Whether an operator has sealed only this node. It then waits for recovery shares or a restart.
-    held_back: AtomicBool,
+    is_suspended: AtomicBool,
     /// Key from the recovery shares, until it is used.
     recovery: Mutex<Option<Arc<SealKey>>>,
     /// Key from recovery shares that were entered to change from a KMS to shares. It is used when this node is active.
@@ -144,22 +144,22 @@ fn lock<T>(of: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 impl ConfiguredSeals {
-    fn configured(&self) -> Arc<Vec<Seal>> {
+    fn all_seals(&self) -> Arc<Vec<Seal>> {
         Arc::clone(&self.configured.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns the seals that must have a copy of the seal key.
     pub fn enabled(&self) -> Vec<Seal> {
-        self.configured().iter().filter(|seal| !seal.disabled && seal.kms.is_some()).cloned().collect()
+        self.all_seals().iter().filter(|seal| !seal.disabled && seal.kms.is_some()).cloned().collect()
     }
 
     /// Returns whether the configuration has shares as a further seal.
     pub(crate) fn has_shares(&self) -> bool {
-        self.configured().iter().any(|seal| !seal.disabled && seal.kms.is_none())
+        self.all_seals().iter().any(|seal| !seal.disabled && seal.kms.is_none())
     }
 
     pub(crate) fn suspend_auto_unseal(&self) {
-        self.held_back.store(true, Ordering::SeqCst);
+        self.is_suspended.store(true, Ordering::SeqCst);
     }
 
     /// Sets that the next shares are for a migration of the seal.
@@ -174,7 +174,7 @@ impl ConfiguredSeals {
         }
         *lock(&self.sealed_reason) = None;
         *lock(&self.recovery) = Some(key);
-        self.held_back.store(false, Ordering::SeqCst);
+        self.is_suspended.store(false, Ordering::SeqCst);
         self.wake();
     }
 
@@ -260,7 +260,7 @@ impl ConfiguredSeals {
     /// Returns whether the cluster may already have migrated to this configuration. Then a request with `migrate` is
     /// accepted too.
     pub(crate) fn may_have_migrated(&self) -> bool {
-        self.configured().iter().any(|seal| seal.kms.is_some())
+        self.all_seals().iter().any(|seal| seal.kms.is_some())
     }
 
     fn migration(&self, config: &SealConfig) -> Result<Option<Migration>, SealError> {
@@ -268,7 +268,7 @@ impl ConfiguredSeals {
         Ok(match (is_auto, is_wanted) {
             (false, true) => Some(Migration::ToAuto),
             // A configuration without any seal stanza is probably a mistake, not a migration.
-            (true, false) if !self.configured().is_empty() => Some(Migration::ToShares),
+            (true, false) if !self.all_seals().is_empty() => Some(Migration::ToShares),
             _ => None,
         })
     }
@@ -302,7 +302,7 @@ impl Node {
 
     /// Returns fields of `sys/seal-status`: the type of the seal, whether shares are recovery shares, and whether a
     /// migration is running.
-    pub(crate) fn seal_kind(&self, config: Option<&SealConfig>) -> Result<(String, bool, bool)> {
+    pub(crate) fn seal_status_fields(&self, config: Option<&SealConfig>) -> Result<(String, bool, bool)> {
         let migration = config.map(|config| self.seals.migration(config)).transpose()?.flatten();
         let first = self.seals.enabled().first().map(|seal| seal.kind.name().to_string());
         let kind = match (migration, config) {
@@ -334,7 +334,7 @@ impl Node {
             Some(config) => AutoSeal::from_config(config)?.map(|auto| auto.copies).unwrap_or_default(),
             None => Vec::new(),
         };
-        let (configured, health) = (self.seals.configured(), lock(&self.seals.health).clone());
+        let (configured, health) = (self.seals.all_seals(), lock(&self.seals.health).clone());
         let since = |seal: &Seal| Some(health.get(&seal.name)?.failure.as_ref()?.0);
         let backends: Vec<Value> = configured
             .iter()
@@ -366,7 +366,7 @@ impl Node {
         if let Some(since) = first_failure {
             status["unhealthy_since"] = json!(since.rfc3339());
         }
-        Ok(bare_response(status))
+        Ok(response_without_envelope(status))
     }
 }
 

@@ -50,7 +50,7 @@ impl TokenProvider {
         self.cached_token.clear();
     }
 
-    pub async fn get(&self) -> Result<Secret, KmsError> {
+    pub async fn access_token(&self) -> Result<Secret, KmsError> {
         if let Some(token) = self.cached_token.get(&self.runtime.clock) {
             return Ok(token);
         }

@@ -90,7 +90,7 @@ impl TestDisk {
     pub(super) fn cut_power(&self, seed: u64) {
         self.dead.lock().unwrap().store(true, Ordering::Relaxed);
         let draws = Entropy::seeded_u64(seed);
-        self.memory.power_cut(&mut |n| if seed == 0 { 0 } else { draws.below(n) });
+        self.memory.power_cut(&mut |n| if seed == 0 { 0 } else { draws.random_below(n) });
     }
 
     /// Kills the process.
@@ -180,7 +180,7 @@ impl<T: ?Sized + Send + Sync + 'static> FaultLayer<T> {
         let (inner, entropy, faults, dead) =
             (Arc::clone(&self.inner), self.entropy.clone(), Arc::clone(&self.faults), Arc::clone(&self.dead));
         Box::pin(async move {
-            for _ in 0..entropy.below(4) {
+            for _ in 0..entropy.random_below(4) {
                 tokio::task::yield_now().await;
             }
             let failed = fault(&faults.lock().unwrap());
@@ -191,7 +191,7 @@ impl<T: ?Sized + Send + Sync + 'static> FaultLayer<T> {
                 return Err(io::Error::other("the process is dead"));
             }
             let result = call(&inner).await;
-            for _ in 0..entropy.below(3) {
+            for _ in 0..entropy.random_below(3) {
                 tokio::task::yield_now().await;
             }
             result

@@ -41,7 +41,7 @@ pub(crate) enum ReplicationEvent {
 
 impl Applier<'_> {
     /// Returns the refusal of a secondary's own command that would change the shared records.
-    pub(super) fn check_copy_write(&self, body: &CommandBody) -> Option<Outcome> {
+    pub(super) fn refuse_secondary_write(&self, body: &CommandBody) -> Option<Outcome> {
         if !self.site.standing.is_copy_read_only() {
             return None;
         }
@@ -55,7 +55,7 @@ impl Applier<'_> {
 
     pub(super) fn apply_mode_change(&mut self, id: LogId, turn: ModeChange) -> io::Result<Outcome> {
         if mark_if("mode-changed-twice", turn.turn != self.site.standing.turn) {
-            return Ok(conflict());
+            return Ok(conflict_outcome());
         }
         if !are_site_local(&turn.writes) {
             return Ok(refusal_outcome("a change of the replication mode may write only records of the site"));
@@ -81,9 +81,9 @@ impl Applier<'_> {
         let is_site_changed = follow.site.as_ref().is_some_and(|site| site.before != self.site.own);
         if standing.mode != Mode::Secondary || follow.turn != standing.turn || !continues || is_site_changed {
             mark("steps-outdated");
-            return Ok(conflict());
+            return Ok(conflict_outcome());
         }
-        if follow.steps.iter().any(touches_site)
+        if follow.steps.iter().any(changes_site_records)
             || follow.site.as_ref().is_some_and(|site| !are_site_local(&site.writes))
         {
             return Ok(refusal_outcome("the primary's steps and the records of this site are mixed up"));
@@ -154,7 +154,7 @@ impl Applier<'_> {
     }
 }
 
-pub(super) fn conflict() -> Outcome {
+pub(super) fn conflict_outcome() -> Outcome {
     Outcome::Conflict { key: Bytes::from_static(&[Kind::Replication as u8]) }
 }
 
@@ -162,7 +162,7 @@ fn are_site_local(writes: &[Write]) -> bool {
     writes.iter().all(|write| schema::is_site_local(write.key()))
 }
 
-fn touches_site(step: &ReplicatedStep) -> bool {
+fn changes_site_records(step: &ReplicatedStep) -> bool {
     match step {
         ReplicatedStep::Write { writes, .. } => writes.iter().any(|write| schema::is_site_local(write.key())),
         ReplicatedStep::DeletePrefix { prefix, .. } => {

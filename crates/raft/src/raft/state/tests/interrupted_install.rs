@@ -36,7 +36,7 @@ async fn open(runtime: &Runtime) -> (Log, StateMachine) {
     let (machine, _) = StateMachine::open(runtime, Path::new("/data"), options, log_sync).await.unwrap();
     assert!(!machine.is_ahead_of(log.last()));
     if let Some(applied) = machine.applied() {
-        log.start_after(applied);
+        log.start_after_snapshot(applied);
     }
     (log, machine)
 }

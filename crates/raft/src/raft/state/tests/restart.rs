@@ -191,12 +191,12 @@ async fn only_values_in_memory_are_available_without_disk_access() {
     // A start reads the records of the site, and with them the first block.
     node.put(b"\x800", &[0; 16 << 10]).await;
     node.put(b"\x80a", b"1").await;
-    assert!(matches!(node.state().get_now(b"\x80a"), Some(Ok(Some(_)))));
+    assert!(matches!(node.state().get_cached(b"\x80a"), Some(Ok(Some(_)))));
     node.machine().flush().await.unwrap();
     node.crash().await;
-    assert!(node.state().get_now(b"\x80a").is_none());
+    assert!(node.state().get_cached(b"\x80a").is_none());
     assert!(node.state().get(b"\x80a").await.unwrap().is_some());
-    assert!(matches!(node.state().get_now(b"\x80a"), Some(Ok(Some(_)))));
+    assert!(matches!(node.state().get_cached(b"\x80a"), Some(Ok(Some(_)))));
 }
 
 const MAX_UNFLUSHED_MIB: u8 = 80;

@@ -72,8 +72,8 @@ fn join(has_same_root: bool) -> ModeTransition {
 }
 
 fn any_key(entropy: &Entropy) -> Bytes {
-    let rest = [b'a' + entropy.below(3) as u8, entropy.below(4) as u8];
-    match entropy.below(12) {
+    let rest = [b'a' + entropy.random_below(3) as u8, entropy.random_below(4) as u8];
+    match entropy.random_below(12) {
         0 => schema::key(Kind::SealConfig, b""),
         1 => schema::key(Kind::ClusterSecret, schema::COOKIE_KEY),
         2 => schema::key(Kind::ClusterSecret, schema::TOKEN_SALT),
@@ -86,31 +86,36 @@ fn any_key(entropy: &Entropy) -> Bytes {
 
 /// Returns a command, which may mix both kinds of records, and may be a conflict.
 fn any_command(entropy: &Entropy) -> CommandBody {
-    if entropy.below(8) == 0 {
-        let prefix = schema::key(Kind::Data, &[b'a' + entropy.below(3) as u8]);
-        return CommandBody::DeletePrefix { epoch: entropy.below(5) / 4, prefix, limit: 1 + entropy.below(3) as u32 };
+    if entropy.random_below(8) == 0 {
+        let prefix = schema::key(Kind::Data, &[b'a' + entropy.random_below(3) as u8]);
+        return CommandBody::DeletePrefix {
+            epoch: entropy.random_below(5) / 4,
+            prefix,
+            limit: 1 + entropy.random_below(3) as u32,
+        };
     }
-    let write = |_| match entropy.below(4) {
+    let write = |_| match entropy.random_below(4) {
         0 => Write::Delete { key: any_key(entropy) },
         _ => put(&any_key(entropy), &entropy.bytes::<3>()),
     };
     CommandBody::Batch(Batch {
-        checks: (0..entropy.below(2)).map(|_| KeyCheck { key: any_key(entropy), revision: 0 }).collect(),
-        writes: (0..=entropy.below(3)).map(write).collect(),
-        sealed: (0..entropy.below(2)).map(|_| (1 + entropy.below(2) as u32, 2)).collect(),
+        checks: (0..entropy.random_below(2)).map(|_| KeyCheck { key: any_key(entropy), revision: 0 }).collect(),
+        writes: (0..=entropy.random_below(3)).map(write).collect(),
+        sealed: (0..entropy.random_below(2)).map(|_| (1 + entropy.random_below(2) as u32, 2)).collect(),
         ..Batch::default()
     })
 }
 
 /// Returns whether the secondary has the primary's shared records whenever it has reached the head. It gets each
 /// command twice, runs commands of its own, and loses power now and then.
-async fn stays_equal(kind: EngineKind, seed: u64) -> bool {
+async fn secondary_matches_primary(kind: EngineKind, seed: u64) -> bool {
     let (entropy, (mut primary, mut secondary)) = (Entropy::seeded_u64(seed), start_sites(kind).await);
     for round in 0..40 {
-        let commands = (0..=entropy.below(5)).map(|_| EntryPayload::Normal(Command::encode(&any_command(&entropy))));
+        let commands =
+            (0..=entropy.random_below(5)).map(|_| EntryPayload::Normal(Command::encode(&any_command(&entropy))));
         primary.apply(commands.collect()).await;
         while secondary.state().site().standing.position() != primary.state().site().head().map(|head| head.position) {
-            let follow = secondary.next_steps_from(&primary, 1 + entropy.below(4));
+            let follow = secondary.next_steps_from(&primary, 1 + entropy.random_below(4));
             if secondary.follow(&follow).await != DONE {
                 return false;
             }
@@ -133,7 +138,7 @@ async fn stays_equal(kind: EngineKind, seed: u64) -> bool {
 #[tokio::test]
 async fn steps_give_the_secondary_the_primarys_content() {
     for seed in 0..12 {
-        assert!(stays_equal(BOTH[usize::from(seed > 0)], seed).await, "seed {seed}");
+        assert!(secondary_matches_primary(BOTH[usize::from(seed > 0)], seed).await, "seed {seed}");
     }
 }
 
@@ -149,7 +154,7 @@ async fn the_planted_bugs_of_steps_are_seen() {
     ];
     for (number, plant) in plants.iter().enumerate() {
         plant();
-        assert!(!stays_equal(EngineKind::Memory, 1).await, "bug {number}");
+        assert!(!secondary_matches_primary(EngineKind::Memory, 1).await, "bug {number}");
     }
 }
 

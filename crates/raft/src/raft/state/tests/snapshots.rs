@@ -21,7 +21,7 @@ async fn node_with_data(kind: EngineKind) -> Node {
 /// Sends missing parts in chunks of `chunk` bytes, at most `most` of them. Returns whether everything was sent.
 async fn send_chunks(from: &Checkpoint, to: &mut IncomingSnapshot, chunk: usize, most: usize) -> bool {
     let mut sent = 0;
-    while let Some((file, offset)) = to.missing().first().cloned() {
+    while let Some((file, offset)) = to.incomplete_files().first().cloned() {
         if sent == most {
             return false;
         }
@@ -62,11 +62,11 @@ async fn an_interrupted_transfer_resumes_and_installs() {
         let checkpoint = leader.snapshot().await;
         let mut staging = begin_staging(&follower, &checkpoint).await;
         assert!(!send_chunks(&checkpoint, &mut staging, 777, 20).await);
-        let left = staging.missing();
+        let left = staging.incomplete_files();
         drop(staging);
 
         let mut staging = begin_staging(&follower, &checkpoint).await;
-        assert_eq!(staging.missing(), left, "what was received stays");
+        assert_eq!(staging.incomplete_files(), left, "what was received stays");
         assert!(send_chunks(&checkpoint, &mut staging, 100_000, usize::MAX).await);
         follower.install(staging.finish().await.unwrap()).await.unwrap();
 
@@ -97,7 +97,7 @@ async fn a_damaged_chunk_is_found_and_sent_again() {
         let (mut leader, mut follower) = (node_with_data(kind).await, Node::new(kind).await);
         let checkpoint = leader.snapshot().await;
         let mut staging = begin_staging(&follower, &checkpoint).await;
-        let (file, offset) = staging.missing()[0].clone();
+        let (file, offset) = staging.incomplete_files()[0].clone();
         let mut bytes = checkpoint.read_chunk(&file, offset, 10).await.unwrap().to_vec();
         bytes[3] ^= 1;
         staging.write_chunk(&file, offset, bytes.into()).await.unwrap();
@@ -108,7 +108,7 @@ async fn a_damaged_chunk_is_found_and_sent_again() {
         }
         checkpoint.verify().await.unwrap();
         let mut staging = begin_staging(&follower, &checkpoint).await;
-        assert_eq!(staging.missing(), [(file, 0)]);
+        assert_eq!(staging.incomplete_files(), [(file, 0)]);
         send_chunks(&checkpoint, &mut staging, usize::MAX, usize::MAX).await;
         follower.install(staging.finish().await.unwrap()).await.unwrap();
         assert_eq!(follower.state().fingerprint(), leader.state().fingerprint());
@@ -120,7 +120,7 @@ async fn chunks_that_do_not_fit_are_refused() {
     let (mut leader, follower) = (node_with_data(EngineKind::Memory).await, Node::new(EngineKind::Memory).await);
     let checkpoint = leader.snapshot().await;
     let mut staging = begin_staging(&follower, &checkpoint).await;
-    let len = checkpoint.manifest().bytes();
+    let len = checkpoint.manifest().total_bytes();
     for (file, offset, bytes) in [
         ("other", 0, vec![1]),
         ("../image", 0, vec![1]),

@@ -12,8 +12,8 @@ use sha2::{Digest, Sha256};
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::oidc::keys::load_signing_key;
 use crate::api::identity::oidc::provider::{
-    Client, OPENID, Provider, SCOPES, Scope, bare_response, client_by_id, find_provider, is_assigned, provider_issuer,
-    read_record, record,
+    Client, OPENID, Provider, SCOPES, Scope, client_by_id, find_provider, is_assigned, provider_issuer, read_record,
+    record, response_without_envelope,
 };
 use crate::api::identity::oidc::tokens::verified_claims;
 use crate::api::identity::oidc::{template, tokens};
@@ -86,7 +86,7 @@ fn invalid_access_token(text: &str) -> FlowError {
 /// code stays used. The answer contains the `state` of the request.
 fn build_response(outcome: FlowResult<Value>, state: Option<String>) -> crate::logical::Result<Response> {
     let (status, code, text) = match outcome {
-        Ok(body) => return Ok(bare_response(body)),
+        Ok(body) => return Ok(response_without_envelope(body)),
         Err(FlowError::Other(error)) => return Err(error),
         Err(FlowError::Refused(status, code, text)) => (status, code, text),
     };
@@ -94,7 +94,7 @@ fn build_response(outcome: FlowResult<Value>, state: Option<String>) -> crate::l
     if let Some(state) = state {
         body["state"] = state.into();
     }
-    let mut response = bare_response(body);
+    let mut response = response_without_envelope(body);
     if let Some(raw) = &mut response.raw {
         raw.status = status;
     }

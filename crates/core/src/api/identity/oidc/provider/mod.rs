@@ -20,7 +20,7 @@ use crate::backend::{MountTxn, json as record};
 use crate::core::Core;
 use crate::identity::resolve::Identity;
 use crate::logical::{Error, Response, Result};
-use crate::node::seal::bare_response;
+use crate::node::seal::response_without_envelope;
 
 pub(crate) use routes::ENDPOINTS;
 
@@ -395,7 +395,7 @@ pub(super) async fn read_provider_discovery(core: &Core, context: &mut EndpointC
         claims.extend(template::claim_names(&scope.unwrap_or_default().template)?);
     }
     scopes.push(OPENID.into());
-    Ok(bare_response(json!({
+    Ok(response_without_envelope(json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),
         "authorization_endpoint": format!("{host}/ui/vault/identity/oidc/provider/{}/authorize", context.param()),
@@ -426,7 +426,7 @@ pub(super) async fn read_provider_keys(_: &Core, context: &mut EndpointContext<'
             keys.extend(key.public_jwks(context.now).cloned());
         }
     }
-    Ok(bare_response(json!({ "keys": keys })))
+    Ok(response_without_envelope(json!({ "keys": keys })))
 }
 
 /// Returns whether an assignment of the client includes the user.

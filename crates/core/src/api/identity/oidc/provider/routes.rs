@@ -1,6 +1,6 @@
 //! Endpoints with which users log in to other applications through this server.
 
-use crate::api::endpoint::{Endpoint, Serve, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, HandlerFunctions, list, read, serve, update};
 use crate::api::identity::oidc::list_names;
 use crate::api::identity::oidc::provider::{
     SCOPES, delete_assignment, delete_client, delete_provider, delete_scope, flow, list_assignments, list_clients,
@@ -108,8 +108,8 @@ const ANY: &[Field] = &[Field::new("*", FieldKind::Any, "The fields of OpenID Co
 
 const INFO: Field = Field::new("key_info", FieldKind::Any, "Details of each object by name.");
 
-const fn list_info_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
-    [list("Lists the names.", serve).answers(&[fields::KEYS, INFO])]
+const fn detailed_list_operations(serve: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
+    [list("Lists the names.", serve).with_response_fields(&[fields::KEYS, INFO])]
 }
 
 pub(crate) static ENDPOINTS: &[Endpoint] = &[
@@ -121,7 +121,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             FieldKind::Text,
             "Id of a client: return only the providers that it may use.",
         )],
-        verbs: &list_info_operations(serve!(list_providers)),
+        verbs: &detailed_list_operations(serve!(list_providers)),
     },
     Endpoint {
         path: "oidc/provider/{name}",
@@ -139,33 +139,40 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "Metadata for OpenID Connect libraries.",
         fields: &[],
         verbs: &[read("Returns the OpenID Connect metadata.", serve!(read_provider_discovery))
-            .answers(ANY)
-            .open()
-            .bare()],
+            .with_response_fields(ANY)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "oidc/provider/{name}/.well-known/keys",
         about: "The public keys that verify ID tokens.",
         fields: &[],
         verbs: &[read("Returns the public keys.", serve!(read_provider_keys))
-            .answers(&[Field::new("keys", FieldKind::Any, "A JWK set.")])
-            .open()
-            .bare()],
+            .with_response_fields(&[Field::new("keys", FieldKind::Any, "A JWK set.")])
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "oidc/provider/{name}/authorize",
         about: "Authorization endpoint, which returns a code for the client. Browsers use its page below `/ui/`.",
         fields: AUTHORIZE_FIELDS,
         verbs: &[
-            read("Returns a code for the client.", serve!(flow::authorize)).answers(GRANTED).bare(),
-            update("Returns a code for the client.", serve!(flow::authorize)).answers(GRANTED).bare(),
+            read("Returns a code for the client.", serve!(flow::authorize))
+                .with_response_fields(GRANTED)
+                .without_envelope(),
+            update("Returns a code for the client.", serve!(flow::authorize))
+                .with_response_fields(GRANTED)
+                .without_envelope(),
         ],
     },
     Endpoint {
         path: "oidc/provider/{name}/token",
         about: "Token endpoint, at which a client exchanges a code for tokens.",
         fields: TOKEN_FIELDS,
-        verbs: &[update("Exchanges the code for tokens.", serve!(flow::exchange_code)).answers(TOKENS).open().bare()],
+        verbs: &[update("Exchanges the code for tokens.", serve!(flow::exchange_code))
+            .with_response_fields(TOKENS)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "oidc/provider/{name}/userinfo",
@@ -173,20 +180,20 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[
             read("Returns the claims about the access token's user.", serve!(flow::userinfo))
-                .answers(CLAIMS)
-                .open()
-                .bare(),
+                .with_response_fields(CLAIMS)
+                .without_authentication()
+                .without_envelope(),
             update("Returns the claims about the access token's user.", serve!(flow::userinfo))
-                .answers(CLAIMS)
-                .open()
-                .bare(),
+                .with_response_fields(CLAIMS)
+                .without_authentication()
+                .without_envelope(),
         ],
     },
     Endpoint {
         path: "oidc/client",
         about: "All OpenID Connect clients.",
         fields: &[],
-        verbs: &list_info_operations(serve!(list_clients)),
+        verbs: &detailed_list_operations(serve!(list_clients)),
     },
     Endpoint {
         path: "oidc/client/{name}",

@@ -35,7 +35,7 @@ impl ObjectWorkload {
         let end = Instant::now() + if were_well { JOBS_WITHIN_IF_WELL } else { JOBS_WITHIN };
         let (objects, rewind) = (lock(&load.objects).clone(), load.cluster.trace().with_events(Rewind::from_events));
         // The futures are collected first: the compiler cannot prove that a closure in a stream is `Send`.
-        let all: Vec<_> = objects.iter().map(|object| load.finish(object, nodes, rewind, end)).collect();
+        let all: Vec<_> = objects.iter().map(|object| load.check_object(object, nodes, rewind, end)).collect();
         let results: Vec<Result<(), String>> = futures_util::stream::iter(all).buffer_unordered(6).collect().await;
         let unanswered = results.into_iter().filter_map(Result::err);
         let untested = (!has_object).then(|| Violation::harness("the clients of [objects] could set up no object"));
@@ -53,44 +53,44 @@ impl WorkloadInner {
                 break;
             }
             if let Some(object) = self.new_object(0, &draw) {
-                self.set_up(&object, &self.plan(&object, object.draw_part())).await;
+                self.set_up(&object, &self.build_plan(&object, object.draw_part())).await;
             }
         }
         has_object()
     }
 
-    async fn finish(
+    async fn check_object(
         &self,
         object: &Object,
         nodes: &[usize],
         rewind: Option<Rewind>,
         end: Instant,
     ) -> Result<(), String> {
-        let RequestPlan { mut probes, actions: acts, clean_up, .. } = self.plan(object, object.draw_part());
+        let RequestPlan { mut probes, actions: acts, clean_up, .. } = self.build_plan(object, object.draw_part());
         let is_ready = lock(&object.round).ready_ns.is_some();
         while probes.len() > if is_ready { PROBES } else { 0 } {
             probes.swap_remove(object.draw.index(probes.len()));
         }
-        probes.retain(|probe| probe.fill_placeholders(&lock(&object.notes)).is_some());
-        if self.probe(object, &probes, nodes, rewind, end).await? {
+        probes.retain(|probe| probe.fill_placeholders(&lock(&object.captured_values)).is_some());
+        if self.probe_until_jobs_done(object, &probes, nodes, rewind, end).await? {
             let act = lock(&object.unanswered).take().or(acts.into_iter().next().filter(|_| is_ready));
-            if let Some(act) = act.filter(|act| act.fill_placeholders(&lock(&object.notes)).is_some()) {
+            if let Some(act) = act.filter(|act| act.fill_placeholders(&lock(&object.captured_values)).is_some()) {
                 let is_answered = |call: &ObjectCall| call.reply.is_known() || call.reply == Reply::InternalError;
-                let mut calls = self.repeat(object, &act, nodes, end, is_answered).await?;
+                let mut calls = self.repeat_request(object, &act, nodes, end, is_answered).await?;
                 // After a rewind the notes may have texts of lost calls, which the models of acts do not expect.
                 calls.retain(|call| rewind.is_none() || call.reply == Reply::InternalError);
                 lock(&object.round).calls.extend(calls);
             }
         }
         for request in &clean_up {
-            self.repeat(object, request, nodes, end + PATIENCE, |call| call.reply.is_known()).await?;
+            self.repeat_request(object, request, nodes, end + PATIENCE, |call| call.reply.is_known()).await?;
         }
         Ok(())
     }
 
     /// Repeats each probe until its answer shows no unfinished background work, and adds all answers to the round.
     /// Returns `false` if an answer is wrong, is an internal error, or still shows such work at `end`.
-    async fn probe(
+    async fn probe_until_jobs_done(
         &self,
         object: &Object,
         probes: &[Request],
@@ -111,7 +111,7 @@ impl WorkloadInner {
         for probe in probes {
             let is_last =
                 |call: &ObjectCall| call.reply == Reply::InternalError || is_settled(call) || !fits(call, false);
-            let calls = self.repeat(object, probe, nodes, end, is_last).await?;
+            let calls = self.repeat_request(object, probe, nodes, end, is_last).await?;
             if let Some(wrong) = calls.last().filter(|call| !is_settled(call)) {
                 *lock(&object.round) = with(wrong, true);
                 return Ok(false);
@@ -122,7 +122,7 @@ impl WorkloadInner {
     }
 
     /// Repeats a request through random nodes until its call is good, or has any answer after `end`. Returns all calls.
-    async fn repeat(
+    async fn repeat_request(
         &self,
         object: &Object,
         request: &Request,
