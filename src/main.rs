@@ -4,6 +4,12 @@
 #[cfg(all(feature = "mutants", not(debug_assertions)))]
 compile_error!("the feature `mutants` adds deliberate bugs: it is for simulations, never for a release of the server");
 
+// A package can also enable the feature in the lowest crate alone.
+const _: () = assert!(
+    cfg!(debug_assertions) || !holdfast::runtime::failpoint::HAS_MUTANTS,
+    "holdfast-base has the feature `mutants`, which is never for a release of the server"
+);
+
 use std::process::ExitCode;
 
 #[global_allocator]

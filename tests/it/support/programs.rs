@@ -1,5 +1,5 @@
-//! Programs of other projects that tests need. `ci/setup --tests` installs all of them. A test whose program is missing
-//! says so and is skipped, unless `HOLDFAST_NEEDS_ALL` is set, as in CI: then it fails.
+//! Programs of other projects that tests need. `ci/setup --tests` installs them, if Node.js and micromamba are there. A
+//! test whose program is missing says so and is skipped, unless `HOLDFAST_NEEDS_ALL` is set, as in CI: then it fails.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

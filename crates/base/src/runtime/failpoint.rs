@@ -5,6 +5,9 @@
 //! Marks name the branches that exist only for a race or for a second page. The simulator reports those that no run
 //! reached, and each needs a line in `scenarios/marks.txt`. Without the feature a mark is empty.
 
+/// Whether this build contains the deliberate bugs.
+pub const HAS_MUTANTS: bool = cfg!(feature = "mutants");
+
 #[cfg(feature = "mutants")]
 static ACTIVE: std::sync::OnceLock<String> = std::sync::OnceLock::new();
 
@@ -151,3 +154,8 @@ pub const fn panic_at(_place: &str) {}
 #[cfg(not(debug_assertions))]
 #[inline(always)]
 pub const fn die_at(_place: &str) {}
+
+// Programs written for 0.1.0 use these names.
+#[cfg(feature = "mutants")]
+#[doc(hidden)]
+pub use self::{activate_mutant as plant, reached_mutants as reached, set_reply_loss as lose_answers};

@@ -202,3 +202,10 @@ impl std::fmt::Debug for Network {
 // Programs written for 0.1.0 use these names.
 #[doc(hidden)]
 pub use self::DatagramSocket as Datagrams;
+
+#[doc(hidden)]
+impl Listener {
+    pub fn local(&self) -> Option<SocketAddr> {
+        self.local_addr()
+    }
+}

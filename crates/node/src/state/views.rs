@@ -283,6 +283,7 @@ mod tests {
         assert_eq!(LOADS.load(Ordering::SeqCst), 2, "another kind of record");
     }
 
+    #[cfg(feature = "mutants")]
     #[tokio::test]
     async fn a_cancelled_load_leaves_nothing_behind() {
         use futures_util::future::{BoxFuture, FutureExt};

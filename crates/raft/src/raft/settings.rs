@@ -44,13 +44,13 @@ pub fn config(cluster_name: &str, timing: Timing, entries_max: u64) -> Config {
         // of the new term makes it apply its log.
         enable_leader_restore: Some(crate::runtime::failpoint::mutant("restore-leadership")),
         // A node starts sealed. A sealed node starts an election only if no other node does, by our own timer
-        // (`lead.rs`).
+        // (`leadership.rs`).
         enable_elect: false,
         // A node that comes back after a network partition must not depose a working leader.
         enable_pre_vote: Some(true),
         // A log that has become shorter has lost data, which openraft must not accept.
         allow_log_reversion: Some(false),
-        // `log_tail.rs` starts checkpoints by the size of the log in bytes, and removes old entries. openraft would
+        // `log_retention.rs` starts checkpoints by the size of the log in bytes, and removes old entries. openraft would
         // remove them by number, even those that a member needs after the snapshot that it is receiving.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

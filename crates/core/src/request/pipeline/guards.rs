@@ -80,6 +80,7 @@ pub(super) async fn authorize_and_dispatch(
         // The count of uses has changed the token's record, so this reads everything again for a complete read set.
         *txn = core.state.begin(unsealed);
         (_, authorized) = check_access(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+        progress.is_refused &= authorized.is_err();
         ensure_audited(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
     }
     dispatch_and_wrap(core, unsealed, txn, request, progress, authorized?).await

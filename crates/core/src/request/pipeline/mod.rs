@@ -1,5 +1,5 @@
 //! The processing of a request from its token to its answer. The order of the steps is enforced by types: a step that
-//! needs an earlier check takes a value that only this check can create (`Unsealed`, `Caller`, `AuthorizedRequest`,
+//! needs an earlier check takes a value that only this check can create (`UnsealedKeys`, `Caller`, `AuthorizedRequest`,
 //! `AuditReceipt`).
 //!
 //! Each function of this table calls the next one:
