@@ -1,6 +1,6 @@
 //! Requests whose task is suspended at a chosen place.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
@@ -8,14 +8,16 @@ use futures_util::future::BoxFuture;
 use holdfast::limits::Limits;
 use holdfast::logical::Operation;
 use holdfast::runtime::delay::{DelayPoint, DelaySource, install};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::LocalNode;
 
-/// Writes a new version of the secret when the test's own task has waited for this number of reads.
+/// Sends another write when the test's own task has waited for this number of reads.
 struct Interruption {
     node: Weak<LocalNode>,
     after: Rc<Cell<Option<usize>>>,
+    path: &'static str,
+    body: Rc<RefCell<Value>>,
 }
 
 impl DelaySource for Interruption {
@@ -26,7 +28,8 @@ impl DelaySource for Interruption {
             return None;
         }
         let node = self.node.upgrade()?;
-        let write = tokio::spawn(async move { node.write("kv/data/a", json!({ "data": { "by": "another" } })).await });
+        let (path, body) = (self.path, self.body.borrow().clone());
+        let write = tokio::spawn(async move { node.write(path, body).await });
         Some(Box::pin(async move { drop(write.await.expect("the other request ends")) }))
     }
 
@@ -42,7 +45,8 @@ async fn a_request_starts_again_if_its_version_is_deleted_meanwhile() {
     node.write("kv/config", json!({ "max_versions": 1 })).await;
     node.write("kv/data/a", json!({ "data": { "by": "the first" } })).await;
     let after = Rc::new(Cell::new(None));
-    install(Interruption { node: Arc::downgrade(&node), after: Rc::clone(&after) });
+    let body = Rc::new(RefCell::new(json!({ "data": { "by": "another" } })));
+    install(Interruption { node: Arc::downgrade(&node), after: Rc::clone(&after), path: "kv/data/a", body });
     for (operation, data) in [(Operation::Read, json!({})), (Operation::Patch, json!({ "data": { "more": 1 } }))] {
         for reads in 0.. {
             after.set(Some(reads));
@@ -53,6 +57,30 @@ async fn a_request_starts_again_if_its_version_is_deleted_meanwhile() {
                 break;
             }
         }
+    }
+}
+
+/// The scenario `objects-two-sites` found this race.
+#[tokio::test]
+async fn an_emptied_group_stays_empty_if_its_member_is_merged_meanwhile() {
+    let node = LocalNode::start().await;
+    let (after, body) = (Rc::new(Cell::new(None)), Rc::new(RefCell::new(Value::Null)));
+    let path = "identity/entity/merge";
+    install(Interruption { node: Arc::downgrade(&node), after: Rc::clone(&after), path, body: Rc::clone(&body) });
+    for reads in 0.. {
+        let member = node.write("identity/entity", json!({})).await["id"].clone();
+        let heir = node.write("identity/entity", json!({})).await["id"].clone();
+        let group = format!("identity/group/name/group{reads}");
+        node.write(&group, json!({ "member_entity_ids": [member] })).await;
+        body.replace(json!({ "from_entity_ids": [member], "to_entity_id": heir }));
+        after.set(Some(reads));
+        node.write(&group, json!({ "member_entity_ids": [] })).await;
+        if after.take().is_some() {
+            assert!(reads >= 4, "the request waits before and after it reads the group and its members");
+            break;
+        }
+        let found = node.call(Operation::Read, &group, &node.root, json!({})).await.expect("the group");
+        assert_eq!(found.data.expect("data")["member_entity_ids"], Value::Null, "interrupted after {reads} waits");
     }
 }
 
@@ -111,7 +139,7 @@ async fn nothing_is_served_under_the_audit_entry_of_a_refusal() {
     install(LateGrant(Cell::new(Arc::downgrade(&node))));
     node.call(Operation::Read, "kv/a", &token, json!({})).await.expect("the second check allows the request");
     let text = std::fs::read_to_string(&log).expect("the log");
-    let entries = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("an entry"));
+    let entries = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("an entry"));
     let entries = entries.filter(|entry| entry["request"]["path"] == "kv/a");
     let summary: Vec<_> = entries.map(|entry| json!([entry["type"], entry["error"].is_string()])).collect();
     assert_eq!(summary, [json!(["request", true]), json!(["request", false]), json!(["response", false])]);

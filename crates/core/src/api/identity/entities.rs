@@ -147,7 +147,7 @@ pub(super) async fn merge_entities(_: &Core, context: &mut EndpointContext<'_>) 
     if from.len() > limits::IDENTITY_CHANGES {
         return Err(Error::invalid(format!("a request can change at most {} entities", limits::IDENTITY_CHANGES)));
     }
-    let mut merged = old.clone();
+    let (mut merged, mut changed_groups) = (old.clone(), BTreeSet::new());
     for id in from {
         if id == to {
             return Err(Error::invalid("to_entity_id should not be present in from_entity_ids"));
@@ -170,9 +170,17 @@ pub(super) async fn merge_entities(_: &Core, context: &mut EndpointContext<'_>) 
             }
         }
         merged.groups.extend(ended.groups.iter().cloned());
+        changed_groups.extend(ended.groups.iter().cloned());
         merged.merged.push(ended.id.clone());
         merged.merged.extend(ended.merged.iter().cloned());
         store::change_entity(context.txn, Some(&ended), None);
+    }
+    // A request that sets a group's members has only the group's record in its read set, not the list of members. Without
+    // this write it could miss the new member, which would keep the group's policies after its removal.
+    for id in changed_groups {
+        if let Some(group) = store::group(context.txn, &id).await? {
+            store::change_group(context.txn, Some(&group), Some(&group));
+        }
     }
     merged.groups.sort();
     merged.groups.dedup();

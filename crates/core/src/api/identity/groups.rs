@@ -157,7 +157,8 @@ async fn set_members(
     Ok(())
 }
 
-/// Returns the ids of the entities in a group.
+/// Returns the ids of the entities in a group. They are not in the read set, because a range there has a limit. So whoever
+/// adds a member to an internal group also writes the group's record.
 async fn group_members(core: &Core, group: &str) -> Result<Vec<String>> {
     let prefix = store::members_prefix(group);
     let keys = core.raft.state().all_keys(&prefix).await?;
