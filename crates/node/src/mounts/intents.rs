@@ -93,6 +93,12 @@ impl IntentTracker {
         intents.insert(key.clone(), IntentState::Backoff { failures, until });
     }
 
+    /// Returns whether this node has already tried to undo the intent.
+    fn has_backoff(&self, key: &Bytes) -> bool {
+        let intents = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        matches!(intents.get(key), Some(IntentState::Backoff { .. }))
+    }
+
     pub fn record_failure(&self, key: &Bytes, now: Duration) {
         let failures = match self.attempts.lock().unwrap_or_else(PoisonError::into_inner).get(key) {
             Some(IntentState::Backoff { failures, .. }) => failures + 1,
@@ -191,11 +197,16 @@ impl Mounts {
             }
             None => tracing::warn!("cannot undo a change in another service: its mount was deleted"),
         }
+        let longest = limits::OUTSIDE + limits::OUTSIDE_LATE;
         let late = stored.late_until.since(self.runtime.clock.now());
-        let again = if is_over || mutant("undone-once") {
+        let again = if is_over || stored.late_until == UnixTime(0) || mutant("undone-once") {
             Duration::ZERO
+        } else if late.is_zero() && !self.intents.has_backoff(key) {
+            // The intent may only look old, because this clock is ahead of its writer's. Its work could then still take
+            // effect, so this node waits once by its own clock.
+            longest
         } else {
-            late.min(limits::OUTSIDE + limits::OUTSIDE_LATE)
+            late.min(longest)
         };
         if again.is_zero() {
             txn.delete(key.clone());
@@ -255,10 +266,17 @@ mod tests {
         let state = SharedState::new(runtime.clone(), raft.clone(), Metrics::new(clock.clone()));
         let (day, longest) = (Duration::from_secs(24 * 3600), limits::OUTSIDE + limits::OUTSIDE_LATE);
         let mounts = Mounts::new(runtime.clone(), state.clone(), TtlBounds { default: day, max: day });
-        // The last intent is from a node whose clock was a day ahead.
-        for (late, wait) in [(Duration::ZERO, None), (longest / 2, Some(longest / 2)), (day, Some(longest))] {
+        // The work of the first intent has not started. The last two are from nodes whose clocks were ahead and behind.
+        let (now, behind) = (clock.now(), UnixTime(1));
+        let cases = [
+            (UnixTime(0), None),
+            (now.plus(longest / 2), Some(longest / 2)),
+            (now.plus(day), Some(longest)),
+            (behind, Some(longest)),
+        ];
+        for (late, wait) in cases {
             let (key, started) = (mounts.new_intent_key(&[7; 16]), clock.boot());
-            let intent = StoredIntent { intent: b"{}".to_vec(), late_until: clock.now().plus(late), given_up: false };
+            let intent = StoredIntent { intent: b"{}".to_vec(), late_until: late, given_up: false };
             let mut txn = state.begin(&unsealed);
             txn.put_record(key.clone(), &intent);
             state.commit(txn).await.unwrap();
@@ -269,6 +287,10 @@ mod tests {
                 let is_due = |now| !mounts.intents.due_by_mount(&BTreeSet::from([key.clone()]), now).is_empty();
                 let margin = Duration::from_secs(10);
                 assert!(!is_due(started + wait - margin) && is_due(clock.boot() + wait + margin), "{late:?}");
+            }
+            if late == behind {
+                mounts.undo_intent(&unsealed, None, &key, false).await.unwrap();
+                assert_eq!(read_intent(&mut state.begin(&unsealed), &key).await.unwrap(), None, "it waits only once");
             }
         }
         raft.stop().await;
