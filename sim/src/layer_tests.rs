@@ -73,7 +73,7 @@ fn no_module_uses_a_layer_above_it() {
 
 #[test]
 fn absolute_and_relative_paths_are_found() {
-    let text = "use crate::run::A;\n// crate::draft\nuse crate::world::B;\nuse crate::sibling;\n\
-                mod tests {\n    use crate::sample;\n}";
+    let text = "use crate::run::A;\n// crate::draft\nuse super::super::world::B;\nuse super::sibling;\n\
+                mod tests {\n    use super::super::sample;\n}";
     assert_eq!(used_modules(text, 2), BTreeSet::from(["run", "world"]));
 }
