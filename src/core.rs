@@ -27,3 +27,23 @@ impl std::ops::Deref for Core {
         &self.0
     }
 }
+
+// Programs written for 0.1.0 may name these methods by their paths, for which `Deref` does not help.
+#[doc(hidden)]
+impl Core {
+    pub fn reload_audit(&self, settings: AuditSettings) {
+        self.0.reload_audit(settings);
+    }
+
+    pub fn reopen_audit(&self) {
+        self.0.reopen_audit();
+    }
+
+    pub async fn drain_audit(&self, within: std::time::Duration) {
+        self.0.drain_audit(within).await;
+    }
+
+    pub async fn takes_no_use(&self, token: Option<&crate::secret::Secret>) -> bool {
+        self.0.has_unlimited_uses(token).await
+    }
+}

@@ -480,3 +480,10 @@ pub(crate) mod tests;
 // Programs written for 0.1.0 use these names.
 #[doc(hidden)]
 pub use self::forward as pass;
+
+#[doc(hidden)]
+impl ApiRequest {
+    pub fn once(self) -> ApiRequest {
+        self.without_retries()
+    }
+}

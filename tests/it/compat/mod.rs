@@ -3,6 +3,7 @@
 mod cli_comparison;
 mod client_libraries;
 pub mod differential;
+mod library_members;
 mod library_paths;
 mod releases;
 mod stock_client;

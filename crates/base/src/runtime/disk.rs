@@ -391,3 +391,10 @@ impl File {
         self.into_stream()
     }
 }
+
+#[doc(hidden)]
+impl Disk {
+    pub fn for_logs(&self) -> Disk {
+        self.for_audit_logs()
+    }
+}

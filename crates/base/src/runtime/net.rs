@@ -209,3 +209,14 @@ impl Listener {
         self.local_addr()
     }
 }
+
+#[doc(hidden)]
+impl Network {
+    pub async fn datagrams(&self, address: &str) -> io::Result<DatagramSocket> {
+        self.connect_datagram(address).await
+    }
+
+    pub async fn datagrams_unix(&self, path: &Path) -> io::Result<DatagramSocket> {
+        self.connect_unix_datagram(path).await
+    }
+}
