@@ -229,10 +229,10 @@ fn autopilot_can_be_configured_and_reports_its_state() {
     assert_contains_all(&state(), &["Healthy:                         true", "Voters:", "Node Status:       alive"]);
 
     // During an upgrade, operators see here which nodes are upgraded.
-    let told = cluster.active().get("sys/storage/raft/autopilot/state", &cluster.root).json();
-    let servers = told["data"]["servers"].as_object().cloned().unwrap_or_default();
-    assert_eq!(servers.len(), 3, "{told}");
-    assert!(servers.values().all(|server| server["version"] == holdfast::VERSION), "{told}");
+    let autopilot_state = cluster.active().get("sys/storage/raft/autopilot/state", &cluster.root).json();
+    let servers = autopilot_state["data"]["servers"].as_object().cloned().unwrap_or_default();
+    assert_eq!(servers.len(), 3, "{autopilot_state}");
+    assert!(servers.values().all(|server| server["version"] == holdfast::VERSION), "{autopilot_state}");
     let members = cluster.active().get("sys/ha-status", &cluster.root).json();
     let nodes = members["nodes"].as_array().cloned().unwrap_or_default();
     assert_eq!(nodes.len(), 3, "{members}");

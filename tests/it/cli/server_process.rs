@@ -127,7 +127,7 @@ fn a_server_continues_after_its_output_was_closed() {
     let manager = UnixDatagram::bind(folder.path().join("notify")).expect("a socket");
     manager.set_read_timeout(Some(std::time::Duration::from_secs(20))).expect("a timeout");
     command.env("NOTIFY_SOCKET", folder.path().join("notify"));
-    let told = || {
+    let next_notification = || {
         let mut buffer = [0; 100];
         let length = manager.recv(&mut buffer).expect("the manager is told");
         String::from_utf8_lossy(&buffer[..length]).trim().to_string()
@@ -140,15 +140,15 @@ fn a_server_continues_after_its_output_was_closed() {
         assert!(std::io::BufRead::read_line(&mut lines, &mut text).expect("a line") > 0, "{text}");
     }
     drop(lines);
-    assert_eq!(told(), "READY=1");
+    assert_eq!(next_notification(), "READY=1");
     for signal in [Signal::USR1, Signal::USR2, Signal::HUP] {
         rustix::process::kill_process(pid, signal).expect("it runs");
     }
     // `Type=notify-reload` waits for these messages. They also show that the server has survived the three signals.
-    assert_contains_all(&told(), &["RELOADING=1\n", "MONOTONIC_USEC="]);
-    assert_eq!(told(), "READY=1");
+    assert_contains_all(&next_notification(), &["RELOADING=1\n", "MONOTONIC_USEC="]);
+    assert_eq!(next_notification(), "READY=1");
     rustix::process::kill_process(pid, Signal::TERM).expect("it runs");
-    assert_eq!(told(), "STOPPING=1");
+    assert_eq!(next_notification(), "STOPPING=1");
     assert!(child.wait().expect("it ends").success());
 }
 

@@ -118,8 +118,9 @@ fn members_connect_through_the_cluster_port_of_any_listener() {
     let config = cluster.nodes[0].config_path();
     let text = std::fs::read_to_string(&config).expect("a file");
     let port = text.rsplit("cluster_address = \"127.0.0.1:").next().and_then(|rest| rest.split('"').next());
-    let told = |port: &str| format!("cluster_addr  = \"https://127.0.0.1:{port}\"");
-    let text = text.replace(&told(&cluster.nodes[0].cluster.to_string()), &told(port.expect("a port")));
+    let cluster_addr_line = |port: &str| format!("cluster_addr  = \"https://127.0.0.1:{port}\"");
+    let text = text
+        .replace(&cluster_addr_line(&cluster.nodes[0].cluster.to_string()), &cluster_addr_line(port.expect("a port")));
     std::fs::write(config, text).expect("a file");
     for node in &mut cluster.nodes {
         node.start();

@@ -94,7 +94,7 @@ fn the_proxy_protocol_names_the_client() {
     v6.extend([0; 15].iter().chain(&[1, 0x10, 0x00, 0x20, 0x08]));
     let v1 = b"PROXY TCP4 198.51.100.7 192.0.2.1 4096 8200\r\n".to_vec();
     let local = b"\r\n\r\n\0\r\nQUIT\n\x20\x00\x00\x00".to_vec();
-    let told = [(&v1, "198.51.100.7"), (&v2, "198.51.100.7"), (&v6, "2001:db8::1"), (&local, "127.0.0.1")];
+    let proxy_headers = [(&v1, "198.51.100.7"), (&v2, "198.51.100.7"), (&v6, "2001:db8::1"), (&local, "127.0.0.1")];
     for (behavior, authorized, believes, closes) in [
         ("use_always", "192.0.2.1", true, false),
         ("allow_authorized", "127.0.0.0/8", true, false),
@@ -118,7 +118,7 @@ fn the_proxy_protocol_names_the_client() {
         }
         let cluster = cluster(1, &lines);
         let node = &cluster.nodes[0];
-        for (header, client) in told {
+        for (header, client) in proxy_headers {
             let seen = sender(node, || lookup(node, &cluster.root, header, ""));
             assert_eq!(seen.as_deref(), Some(if believes { client } else { "127.0.0.1" }), "{behavior} {authorized}");
         }

@@ -77,11 +77,14 @@ async fn a_program_gets_the_identity_of_its_user() {
     let discovery = ask(&node, Read, ".well-known/openid-configuration", "", json!({})).await.1;
     assert_eq!(claims["iss"], discovery["issuer"]);
 
-    let told = async |token: &Value| ask(&node, Read, "userinfo", token.as_str().unwrap(), json!({})).await;
-    assert_eq!(told(&tokens["access_token"]).await, (200, json!({"sub": ann.entity_id, "who": ann.entity_id})));
-    assert_eq!(told(&tokens["id_token"]).await.0, 401, "an id token is no access token");
+    let read_userinfo = async |token: &Value| ask(&node, Read, "userinfo", token.as_str().unwrap(), json!({})).await;
+    assert_eq!(
+        read_userinfo(&tokens["access_token"]).await,
+        (200, json!({"sub": ann.entity_id, "who": ann.entity_id}))
+    );
+    assert_eq!(read_userinfo(&tokens["id_token"]).await.0, 401, "an id token is no access token");
     node.write(&format!("identity/entity/id/{}", ann.entity_id), json!({"disabled": true})).await;
-    assert_eq!(told(&tokens["access_token"]).await.0, 401);
+    assert_eq!(read_userinfo(&tokens["access_token"]).await.0, 401);
 }
 
 /// A program without a secret uses a challenge, so that no other program can use its code.

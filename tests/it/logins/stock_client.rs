@@ -166,8 +166,8 @@ fn lockouts_survive_a_change_of_the_leader() {
     };
     assert_eq!(ask("POST", "sys/auth/userpass", &cluster.root, json!({"type": "userpass"})), 204);
     let last_index = || {
-        let told = cluster.active().get("sys/storage/raft/autopilot/state", &cluster.root).json();
-        let servers = told["data"]["servers"].as_object().cloned().unwrap_or_default();
+        let autopilot_state = cluster.active().get("sys/storage/raft/autopilot/state", &cluster.root).json();
+        let servers = autopilot_state["data"]["servers"].as_object().cloned().unwrap_or_default();
         servers.values().filter_map(|server| server["last_index"].as_u64()).max()
     };
     // Each round has its own user, because a node that was active before remembers its own lockouts.

@@ -68,12 +68,12 @@ fn a_deny_holds_for_every_method_list_and_spelling() {
     }
     // The server's own reports about these paths agree.
     let paths = ["secret/data/denied/one", "secret/data/mixed/one", "secret/data/any/segment", "secret/metadata/shut"];
-    let told = node.http("POST", "sys/capabilities-self", &token, &json!({ "paths": paths }));
+    let reply = node.http("POST", "sys/capabilities-self", &token, &json!({ "paths": paths }));
     // No rule grants this path itself.
-    assert_eq!(told.status, 403);
-    let told = node.http("POST", "sys/capabilities", root, &json!({ "token": token, "paths": paths })).ok();
+    assert_eq!(reply.status, 403);
+    let reply = node.http("POST", "sys/capabilities", root, &json!({ "token": token, "paths": paths })).ok();
     for path in paths {
-        assert_eq!(told["data"][path], json!(["deny"]), "{path}: {told}");
+        assert_eq!(reply["data"][path], json!(["deny"]), "{path}: {reply}");
     }
     for secret in secrets {
         assert_eq!(cluster.read(0, secret).as_deref(), Some("kept"), "{secret}");

@@ -70,10 +70,10 @@ fn strangers_must_prove_themselves_and_learn_nothing() {
     let node = &cluster.nodes[0];
     let challenge =
         node.http("PUT", "sys/storage/raft/bootstrap/challenge", "", &json!({ "label": "x", "incarnation": 1 }));
-    let told = challenge.ok();
+    let service_reply = challenge.ok();
     let mut answer = json!({
-        "cookie": told["cookie"], "incarnation": 1, "public_key": told["granter_key"], "label": "vault-1",
-        "cluster_address": "127.0.0.1:1", "granter_key": told["granter_key"], "proof": told["sealed"],
+        "cookie": service_reply["cookie"], "incarnation": 1, "public_key": service_reply["granter_key"], "label": "vault-1",
+        "cluster_address": "127.0.0.1:1", "granter_key": service_reply["granter_key"], "proof": service_reply["sealed"],
     });
     for _ in 0..2 {
         let refused = node.http("PUT", "sys/storage/raft/bootstrap/answer", "", &answer);

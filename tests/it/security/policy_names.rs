@@ -82,8 +82,8 @@ fn no_spelling_of_root_grants_root() {
                     let made = node.http("POST", &format!("auth/token/{path}"), maker, &wish).json();
                     let Some(token) = made["auth"]["client_token"].as_str() else { continue };
                     assert!(!is_root(node, token), "{path} {wish} by a non-root token: {made}");
-                    let told = made["auth"]["policies"].to_string();
-                    assert!(!told.contains("\"root\""), "{path} {wish}: {made}");
+                    let token_policies = made["auth"]["policies"].to_string();
+                    assert!(!token_policies.contains("\"root\""), "{path} {wish}: {made}");
                 }
             }
         }

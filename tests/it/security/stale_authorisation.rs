@@ -48,8 +48,8 @@ fn revoked_rights_end_on_all_nodes_at_once() {
         assert_eq!(all(&reader), [403; 3], "round {round}: a token that was revoked");
         node.http("POST", "auth/token/revoke", root, &json!({ "token": child.1 })).ok();
         assert_eq!(all(&child.0), [403; 3], "round {round}: the child of a token that was revoked");
-        let told = node.http("POST", "auth/token/lookup", root, &json!({ "token": custom })).ok();
-        let by_accessor = json!({ "accessor": told["data"]["accessor"] });
+        let reply = node.http("POST", "auth/token/lookup", root, &json!({ "token": custom })).ok();
+        let by_accessor = json!({ "accessor": reply["data"]["accessor"] });
         cluster.nodes[then].http("POST", "auth/token/revoke-accessor", root, &by_accessor).ok();
         assert_eq!(all(&custom), [403; 3], "round {round}: a token whose accessor was revoked");
     }

@@ -37,9 +37,9 @@ fn a_token_without_rights_reaches_only_itself() {
     }
     // Endpoints for the caller's own token ignore another token in the body.
     for path in ["lookup-self", "renew-self"] {
-        let told =
+        let reply =
             node.http("POST", &format!("auth/token/{path}"), &thief, &json!({ "token": victim, "accessor": accessor }));
-        assert!(!told.text().contains(accessor.as_str().expect("an accessor")), "{path}: {}", told.text());
+        assert!(!reply.text().contains(accessor.as_str().expect("an accessor")), "{path}: {}", reply.text());
     }
     node.http("POST", "auth/token/revoke-self", &token(node, root, &json!({})), &json!({ "token": victim })).ok();
     assert_eq!(node.get("cubbyhole/mine", victim).ok()["data"]["value"], "private", "the other token is still valid");

@@ -54,8 +54,8 @@ fn a_request_that_fails_issues_no_token() {
     for (by, path, body) in failing {
         let answer = node.http("POST", &format!("auth/token/{path}"), by, body);
         assert!((400..500).contains(&answer.status), "{path} {body}: {} {}", answer.status, answer.text());
-        let told = answer.json();
-        assert!(told["auth"].is_null() && told["wrap_info"].is_null(), "{path} {body}: {told}");
+        let reply = answer.json();
+        assert!(reply["auth"].is_null() && reply["wrap_info"].is_null(), "{path} {body}: {reply}");
     }
     // A request that fails while its answer is wrapped creates no token either, nor does one whose wrapping is refused.
     for ttl in ["1h", "-1s", "nonsense", "0"] {

@@ -93,8 +93,8 @@ fn a_root_token_attempt_is_protected_and_a_listener_can_disable_it() {
         }
         assert!(node.http("PUT", attempt, by, &json!({})).status == 400, "one at a time");
     }
-    let told = node.get(attempt, "").ok();
-    assert_eq!((&told["nonce"], &told["otp"], &told["started"]), (&nonce, &json!(""), &json!(true)));
+    let reply = node.get(attempt, "").ok();
+    assert_eq!((&reply["nonce"], &reply["otp"], &reply["started"]), (&nonce, &json!(""), &json!(true)));
     // Missing shares, wrong shares and a wrong nonce create no token.
     for body in [
         json!({ "nonce": nonce }),

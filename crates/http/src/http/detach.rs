@@ -14,20 +14,20 @@ pub type Panic = Box<dyn Any + Send>;
 
 /// A future that moves to its own task if its caller stops waiting. It does not start in its own task, because creating
 /// a task costs more than most parts of a request.
-pub struct Detached<T: Send + 'static> {
+pub struct DetachOnDrop<T: Send + 'static> {
     /// `None` when the work is complete.
     work: Option<BoxFuture<'static, Result<T, Panic>>>,
     runtime: Handle,
 }
 
-impl<T: Send + 'static> Detached<T> {
+impl<T: Send + 'static> DetachOnDrop<T> {
     /// Starts when it is first polled. Call this on the runtime that has to complete the work.
-    pub fn new(work: impl Future<Output = T> + Send + 'static) -> Detached<T> {
-        Detached { work: Some(AssertUnwindSafe(work).catch_unwind().boxed()), runtime: Handle::current() }
+    pub fn new(work: impl Future<Output = T> + Send + 'static) -> DetachOnDrop<T> {
+        DetachOnDrop { work: Some(AssertUnwindSafe(work).catch_unwind().boxed()), runtime: Handle::current() }
     }
 }
 
-impl<T: Send + 'static> Future for Detached<T> {
+impl<T: Send + 'static> Future for DetachOnDrop<T> {
     type Output = Result<T, Panic>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -38,7 +38,7 @@ impl<T: Send + 'static> Future for Detached<T> {
     }
 }
 
-impl<T: Send + 'static> Drop for Detached<T> {
+impl<T: Send + 'static> Drop for DetachOnDrop<T> {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
             drop(self.runtime.spawn(work));
@@ -65,7 +65,7 @@ mod tests {
                 done.add_permits(1);
             }
         };
-        let waiting = tokio::time::timeout(Duration::from_millis(1), Detached::new(work));
+        let waiting = tokio::time::timeout(Duration::from_millis(1), DetachOnDrop::new(work));
         assert!(waiting.await.is_err(), "it cannot be done yet");
         gate.add_permits(1);
         done.acquire().await.expect("the work is completed anyway").forget();
@@ -73,8 +73,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_is_returned_as_an_error() {
-        assert_eq!(Detached::new(async { 7 }).await.ok(), Some(7));
-        let panicked = Detached::new(async { std::panic::panic_any("a planted one") }).await;
+        assert_eq!(DetachOnDrop::new(async { 7 }).await.ok(), Some(7));
+        let panicked = DetachOnDrop::new(async { std::panic::panic_any("a planted one") }).await;
         let said: Result<(), Panic> = panicked;
         assert_eq!(said.expect_err("a panic").downcast_ref(), Some(&"a planted one"));
     }

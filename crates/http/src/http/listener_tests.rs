@@ -507,8 +507,8 @@ async fn tls_with_both_versions_of_http_and_a_reload() {
     let get = || http::Request::get("https://localhost/v1/a").body(Full::<Bytes>::default()).unwrap();
     let (status, headers, _) = send_on_stream(connect_tls(&world, &old, &[]).await.unwrap(), get()).await;
     assert_eq!((status, headers.contains_key("strict-transport-security")), (200, true));
-    let told = world.metrics.render_prometheus();
-    assert!(told.contains("vault_http_certificate_end{listener=\"127.0.0.1:0\"} "), "{told}");
+    let metrics_text = world.metrics.render_prometheus();
+    assert!(metrics_text.contains("vault_http_certificate_end{listener=\"127.0.0.1:0\"} "), "{metrics_text}");
 
     let stream = connect_tls(&world, &old, &[b"h2"]).await.unwrap();
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;

@@ -39,12 +39,12 @@ pub async fn accept(mut stream: Stream, peer: Peer, options: &ProxyProtocol) -> 
         }
     };
     let believed = options.behavior == ProxyBehavior::UseAlways || authorized;
-    let mut told = None;
+    let mut header_peer = None;
     if let Some((len, client)) = header {
         read.advance(len);
-        told = client.filter(|_| believed);
+        header_peer = client.filter(|_| believed);
     }
-    let peer = told.map_or(peer, Peer::Tcp);
+    let peer = header_peer.map_or(peer, Peer::Tcp);
     if read.is_empty() {
         return Ok((stream, peer));
     }
@@ -203,14 +203,14 @@ mod tests {
 
     #[tokio::test]
     async fn both_versions_contain_the_clients_address() {
-        let told = ("Tcp(192.0.2.1:1000)".to_string(), b"GET".to_vec());
+        let header_peer = ("Tcp(192.0.2.1:1000)".to_string(), b"GET".to_vec());
         let v1 = b"PROXY TCP4 192.0.2.1 192.0.2.2 1000 443\r\nGET";
         let mut second = v2_header(0x21, 0x11, &[192, 0, 2, 1, 192, 0, 2, 2, 0x03, 0xe8, 0x01, 0xbb, 9, 9]);
         second.extend(b"GET");
         for sent in [&v1[..], &second] {
-            assert_eq!(run_accept(sent, ProxyBehavior::UseAlways, "").await.unwrap(), told);
-            assert_eq!(run_accept(sent, ProxyBehavior::AllowAuthorized, "10.0.0.0/8").await.unwrap(), told);
-            assert_eq!(run_accept(sent, ProxyBehavior::DenyUnauthorized, "10.0.0.9").await.unwrap(), told);
+            assert_eq!(run_accept(sent, ProxyBehavior::UseAlways, "").await.unwrap(), header_peer);
+            assert_eq!(run_accept(sent, ProxyBehavior::AllowAuthorized, "10.0.0.0/8").await.unwrap(), header_peer);
+            assert_eq!(run_accept(sent, ProxyBehavior::DenyUnauthorized, "10.0.0.9").await.unwrap(), header_peer);
             let ignored = run_accept(sent, ProxyBehavior::AllowAuthorized, "10.1.0.0/16").await.unwrap();
             assert_eq!(ignored, ("Tcp(10.0.0.9:5)".to_string(), b"GET".to_vec()));
             assert!(run_accept(sent, ProxyBehavior::DenyUnauthorized, "10.1.0.0/16").await.is_err());

@@ -23,7 +23,7 @@ use crate::runtime::{Clock, Entropy, Offload, Pool};
 use crate::telemetry::{LogThrottle, Metric, Metrics};
 
 use super::body::{BodyBudget, BufferedBody};
-use super::detach::Detached;
+use super::detach::DetachOnDrop;
 use super::error::{self, Refusal};
 use super::forwarded_for;
 use super::headers::{ResponseBody, ResponseHeaders};
@@ -426,7 +426,7 @@ pub async fn run_handler(
     let client = &*request.client.address;
     tracing::debug!(target: "http", request_id = request.id, client, operation = ?request.operation, "request");
     let (handler, counted) = (Arc::clone(handler), metrics.clone());
-    let served = Detached::new(async move {
+    let served = DetachOnDrop::new(async move {
         let under_way = counted.request_started();
         let outcome = handler.handle(request).await;
         under_way.record_duration();

@@ -334,17 +334,17 @@ async fn log_in(call: Call<'_>) -> Result<Effect> {
     if !config.disable_iss_validation && !config.issuer.is_empty() && claims["iss"] != config.issuer.as_str() {
         return Err(Error::Denied(vec!["invalid issuer (iss) claim".into()]));
     }
-    let Some(told) = call.told else {
+    let Some(reply) = call.told else {
         let by_labels = !role.namespace_selector.is_empty();
         let question = json!({ "config": config, "audience": role.audience, "jwt": jwt, "by_labels": by_labels });
         return Ok(Effect::Ask(question));
     };
-    let account = parse_service_account(told).ok_or_else(Error::denied)?;
+    let account = parse_service_account(reply).ok_or_else(Error::denied)?;
     let allows =
         |list: &[String], name: &str| list.iter().any(|allowed| crate::token::role::matches_glob(allowed, name));
     let has_labels = !role.namespace_selector.is_empty()
         && LabelSelector::parse(&role.namespace_selector)
-            .is_ok_and(|selector| selector.matches_labels(&told["namespace_labels"]));
+            .is_ok_and(|selector| selector.matches_labels(&reply["namespace_labels"]));
     if !allows(&role.bound_service_account_namespaces, &account.namespace) && !has_labels {
         return Err(Error::Denied(vec!["namespace not authorized".into()]));
     }
@@ -360,7 +360,7 @@ async fn log_in(call: Call<'_>) -> Result<Effect> {
         ("service_account_secret_name".to_string(), claims[OWN_SECRET].as_str().unwrap_or_default().to_string()),
         ("service_account_uid".to_string(), uid),
     ]);
-    let annotated = annotations_to_metadata(&told["annotations"]);
+    let annotated = annotations_to_metadata(&reply["annotations"]);
     if let Some(taken) = annotated.keys().find(|key| key.starts_with("service_account_") && metadata.contains_key(*key))
     {
         return Err(Error::invalid(format!(

@@ -16,9 +16,9 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     }
     let config = config::load(call.txn).await?;
     let question = signed_request::build_sts_query(request, &config)?;
-    let Some(told) = call.told else { return Ok(Effect::Ask(question)) };
+    let Some(reply) = call.told else { return Ok(Effect::Ask(question)) };
     let refused = || Error::invalid("AWS refused the signature of the request");
-    let identity: Option<CallerIdentity> = serde_json::from_value(told.clone()).map_err(|_| refused())?;
+    let identity: Option<CallerIdentity> = serde_json::from_value(reply.clone()).map_err(|_| refused())?;
     let identity = identity.ok_or_else(refused)?;
     let principal =
         identity.principal().ok_or_else(|| Error::invalid("the caller is neither an IAM user nor an IAM role"))?;

@@ -145,12 +145,12 @@ async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect
         false => Vec::new(),
     };
     if !unknown.is_empty() {
-        let told: BTreeMap<String, String> =
-            call.told.and_then(|told| serde_json::from_value(told.clone()).ok()).unwrap_or_default();
-        if unknown.iter().any(|arn| !told.contains_key(arn)) {
+        let reply: BTreeMap<String, String> =
+            call.told.and_then(|reply| serde_json::from_value(reply.clone()).ok()).unwrap_or_default();
+        if unknown.iter().any(|arn| !reply.contains_key(arn)) {
             return Ok(Effect::Ask(json!({ RESOLVE: unknown })));
         }
-        role.unique_ids.extend(told);
+        role.unique_ids.extend(reply);
     }
     roles::put(call.txn, name, &role);
     let is_idle =

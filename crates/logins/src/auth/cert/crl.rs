@@ -81,8 +81,8 @@ pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
         (false, ..) => text.into_bytes(),
         (true, true, _) => return Err(Error::invalid("one of 'crl' or 'url' must be provided")),
         (true, false, None) => return Ok(Effect::Ask(json!({ "url": url }))),
-        (true, false, Some(told)) => {
-            let bytes = told.as_str().and_then(|text| STANDARD.decode(text).ok());
+        (true, false, Some(reply)) => {
+            let bytes = reply.as_str().and_then(|text| STANDARD.decode(text).ok());
             bytes.ok_or_else(|| Error::Internal("cannot read the fetched revocation list".into()))?
         }
     };

@@ -26,7 +26,7 @@ pub(super) async fn log_in(mut call: Call<'_>) -> Result<Effect> {
     match call.told {
         _ if !role.ocsp.enabled => {}
         None => return Ok(Effect::Ask(ocsp::build_query(&role, &shown, chain)?)),
-        Some(told) => ocsp::check_responses(&role, chain, told, call.now)?,
+        Some(reply) => ocsp::check_responses(&role, chain, reply, call.now)?,
     }
     let common_name = shown.common_name();
     if common_name.is_empty() {
@@ -93,7 +93,7 @@ pub(super) async fn renew(mut call: Call<'_>, remembered: &BTreeMap<String, Stri
         match call.told {
             _ if !role.ocsp.enabled => {}
             None => return Ok(RenewalLimits::with_question(ocsp::build_query(&role, &shown, chain)?)),
-            Some(told) => ocsp::check_responses(&role, chain, told, call.now)?,
+            Some(reply) => ocsp::check_responses(&role, chain, reply, call.now)?,
         }
     }
     Ok(role.token.renewal_limits())

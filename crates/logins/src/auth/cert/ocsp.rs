@@ -158,10 +158,10 @@ pub(super) async fn query_responders(question: &Value, outside: ExternalContext<
 ///
 /// # Errors
 /// 400 if the certificate is revoked; 503 if no service gave a valid answer and the role does not allow the login then.
-pub(super) fn check_responses(role: &Role, chain: &[Vec<u8>], told: &Value, now: UnixTime) -> Result<()> {
+pub(super) fn check_responses(role: &Role, chain: &[Vec<u8>], reply: &Value, now: UnixTime) -> Result<()> {
     let (id, issuer) = cert_id(role, chain)?;
     let texts = |name: &str| -> Vec<String> {
-        told[name].as_array().into_iter().flatten().filter_map(|text| text.as_str().map(String::from)).collect()
+        reply[name].as_array().into_iter().flatten().filter_map(|text| text.as_str().map(String::from)).collect()
     };
     let mut reasons = texts("reasons");
     let mut good = 0;

@@ -508,7 +508,7 @@ fn the_ocsp_service_is_asked_at_each_login_and_renewal() {
         CertStatus::Revoked(RevokedInfo { revocation_time: OcspGeneralizedTime(when), revocation_reason: None })
     };
     let now = mount.now;
-    for (told, reason) in [
+    for (reply, reason) in [
         (ocsp_response(&ca, &question, CertStatus::good(), 60, now), ""),
         (ocsp_response(&ca, &question, revoked(), 60, now), "is revoked"),
         (ocsp_response(&ca, &question, CertStatus::unknown(), 60, now), "does not know"),
@@ -517,7 +517,7 @@ fn the_ocsp_service_is_asked_at_each_login_and_renewal() {
         (json!({"answers": ["AA=="], "reasons": []}), "no answer"),
         (json!({"answers": [], "reasons": ["it is away"]}), "it is away"),
     ] {
-        mount.external_reply = Some(told);
+        mount.external_reply = Some(reply);
         match mount.login("login", json!({})) {
             Ok(_) => assert_eq!(reason, ""),
             Err(error) => assert!(!reason.is_empty() && error.to_string().contains(reason), "{reason}: {error}"),

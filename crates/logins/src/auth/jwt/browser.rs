@@ -102,12 +102,12 @@ pub(super) async fn build_auth_url(mut call: Call<'_>) -> Result<Effect> {
     if !role.allowed_redirect_uris.iter().any(|allowed| matches_redirect_uri(allowed, &redirect_uri)) {
         return Err(Error::invalid(format!("unauthorized redirect_uri: {redirect_uri:?}")));
     }
-    let Some(told) = call.told else {
+    let Some(reply) = call.told else {
         return Ok(Effect::Ask(json!({ "provider": config.oidc_discovery_url, "ca": config.oidc_discovery_ca_pem })));
     };
     let by_form = config.oidc_response_mode == FORM_POST;
     let redirect_uri = if by_form { redirect_uri.replacen(OF_PAGE, OF_API, 1) } else { redirect_uri };
-    let endpoint = told["authorization_endpoint"].as_str();
+    let endpoint = reply["authorization_endpoint"].as_str();
     let endpoint =
         endpoint.ok_or_else(|| Error::invalid("the provider's configuration has no authorization_endpoint"))?;
     let (nonce, verifier) = (call.entropy.base62(24), call.entropy.base62(64));
@@ -190,7 +190,7 @@ pub(super) async fn handle_callback(mut call: Call<'_>) -> Result<Effect> {
         return Err(Error::invalid("OAuth code parameter not provided"));
     }
     let role = load_oidc_role(&mut call, &state.role).await?;
-    let Some(told) = call.told else {
+    let Some(reply) = call.told else {
         return Ok(Effect::Ask(json!({
             "provider": config.oidc_discovery_url,
             "ca": config.oidc_discovery_ca_pem,
@@ -206,16 +206,16 @@ pub(super) async fn handle_callback(mut call: Call<'_>) -> Result<Effect> {
             ]),
         })));
     };
-    let found: JwkSet = serde_json::from_value(told["keys"].clone())
+    let found: JwkSet = serde_json::from_value(reply["keys"].clone())
         .map_err(|error| Error::Internal(format!("cannot read the provider's keys: {error}")))?;
-    let token = told["id_token"].as_str().ok_or_else(|| invalid_claims("the provider returned no id_token"))?;
+    let token = reply["id_token"].as_str().ok_or_else(|| invalid_claims("the provider returned no id_token"))?;
     let mut claims = login::verify_with_jwks(token, &config, &found)?;
     check_id_token(&claims, &config, &state, &role, call.now)?;
-    add_userinfo(&mut claims, &told["userinfo"]);
-    merge_claims(&mut claims, &told["fields"]);
-    config.normalize_groups(&mut claims, &role.groups_claim, &told["groups"]);
+    add_userinfo(&mut claims, &reply["userinfo"]);
+    merge_claims(&mut claims, &reply["fields"]);
+    config.normalize_groups(&mut claims, &role.groups_claim, &reply["groups"]);
     // Otherwise the login would take the user out of groups, and change the metadata.
-    if let Some(reason) = told[OUTAGE].as_str()
+    if let Some(reason) = reply[OUTAGE].as_str()
         && let Some(claim) = role.used_claims().find(|claim| claims::find_claim(&claims, claim).is_none())
     {
         return Err(userinfo_error(claim, reason));
@@ -331,7 +331,7 @@ pub(super) async fn query_provider(question: &Value, outside: ExternalContext<'_
         Some(claim) => providers::fetch_azure_groups(&http, &provider, &tokens, claim).await?,
         None => Value::Null,
     };
-    let mut told = json!({
+    let mut reply = json!({
         "id_token": tokens["id_token"], "keys": keys::retain_usable_keys(found), "userinfo": userinfo, "groups": groups,
         OUTAGE: outage,
     });
@@ -344,9 +344,9 @@ pub(super) async fn query_provider(question: &Value, outside: ExternalContext<'_
             None => invalid_claims(&format!("claim {claim:?} not found in token")),
         })?;
         let found = workspace::query_directory(&http, &question["workspace"]["config"], user, outside.runtime).await?;
-        (told["groups"], told["fields"]) = (found["groups"].clone(), found["fields"].clone());
+        (reply["groups"], reply["fields"]) = (found["groups"].clone(), found["fields"].clone());
     }
-    Ok(told)
+    Ok(reply)
 }
 
 const NO_USERINFO: &str = "cannot get the OpenID provider's userinfo, the login goes on with the claims of the token";

@@ -107,18 +107,23 @@ pub(super) fn mark_as_login_query(mut question: Value) -> Value {
 }
 
 /// The reason in the answer to [`mark_as_login_query`] why there are no newer keys.
-pub(super) fn error_from_fetch(told: &Value, question: &Value) -> Option<Error> {
-    let reason = told[FAILED].as_str().filter(|_| told[ASKED] == *question)?;
+pub(super) fn error_from_fetch(reply: &Value, question: &Value) -> Option<Error> {
+    let reason = reply[FAILED].as_str().filter(|_| reply[ASKED] == *question)?;
     Some(Error::Unavailable(reason.to_string()))
 }
 
 /// Keeps the answer of [`fetch`] in memory.
-pub(super) fn cache_keys(kept: &MountCache, told: &Value, now: UnixTime) -> Result<Arc<FetchedKeys>> {
-    let keys = serde_json::from_value(told.clone());
+pub(super) fn cache_keys(kept: &MountCache, reply: &Value, now: UnixTime) -> Result<Arc<FetchedKeys>> {
+    let keys = serde_json::from_value(reply.clone());
     let keys = keys.map_err(|error| Error::Internal(format!("cannot read the fetched keys: {error}")))?;
-    let missing = told[FAILED].as_str().map(String::from);
-    let fetched =
-        FetchedKeys { keys, missing, fetched_at: now, last_attempt: AtomicI64::new(now.0), query: told[ASKED].clone() };
+    let missing = reply[FAILED].as_str().map(String::from);
+    let fetched = FetchedKeys {
+        keys,
+        missing,
+        fetched_at: now,
+        last_attempt: AtomicI64::new(now.0),
+        query: reply[ASKED].clone(),
+    };
     let fetched = Arc::new(fetched);
     kept.put(KEPT, Arc::clone(&fetched));
     Ok(fetched)

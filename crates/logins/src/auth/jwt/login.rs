@@ -38,15 +38,15 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
             verify_with_keys(&token, &config, given)?
         }
         // The configuration may have changed since the keys were requested. Then they are fetched again.
-        (Some(question), Some(told))
-            if told["keys"].is_array() && told.get(keys::ASKED).is_none_or(|asked| *asked == question) =>
+        (Some(question), Some(reply))
+            if reply["keys"].is_array() && reply.get(keys::ASKED).is_none_or(|asked| *asked == question) =>
         {
-            verify_with_fetched_keys(&token, &config, &*keys::cache_keys(call.kept, told, call.now)?)?
+            verify_with_fetched_keys(&token, &config, &*keys::cache_keys(call.kept, reply, call.now)?)?
         }
-        (Some(question), told) => {
+        (Some(question), reply) => {
             match keys::cached_keys(call.kept, &question, parse_header(&token)?.key_id.as_deref(), call.now) {
                 Some(fetched) => verify_with_fetched_keys(&token, &config, &fetched)?,
-                None => match told.and_then(|told| keys::error_from_fetch(told, &question)) {
+                None => match reply.and_then(|reply| keys::error_from_fetch(reply, &question)) {
                     Some(error) => return Err(error),
                     None => return Ok(Effect::Ask(keys::mark_as_login_query(question))),
                 },

@@ -389,9 +389,9 @@ async fn log_in_with(mount: &mut TestMount<Jwt>, issuer: &Issuer, runtime: &Runt
     mount.external_reply = None;
     match mount.run_for_effect(Operation::Update, "login", data.clone()) {
         Ok(Effect::Ask(question)) => {
-            let told = mount.query_external(&question, runtime).await;
-            mount.external_reply = told.as_ref().ok().cloned();
-            (true, told.and_then(|_| mount.login("login", data)).map(drop))
+            let reply = mount.query_external(&question, runtime).await;
+            mount.external_reply = reply.as_ref().ok().cloned();
+            (true, reply.and_then(|_| mount.login("login", data)).map(drop))
         }
         other => (false, other.map(drop)),
     }
@@ -508,8 +508,8 @@ async fn a_provider_gets_the_id_and_secret_in_a_form_that_it_reads() {
             }
             _ => make_response(200, json!({"keys": []})),
         });
-        let told = TestMount::new(Jwt).query_external(&question, &web.runtime()).await.unwrap();
-        assert_eq!(told["id_token"], "x");
+        let reply = TestMount::new(Jwt).query_external(&question, &web.runtime()).await.unwrap();
+        assert_eq!(reply["id_token"], "x");
         assert_eq!(web.take_requests().iter().filter(|asked| asked.line == "POST /token").count(), lines);
     }
 }

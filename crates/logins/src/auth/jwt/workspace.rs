@@ -163,9 +163,9 @@ impl Settings {
 pub(super) async fn query_directory(http: &Http, config: &Value, user: &str, runtime: &Runtime) -> Result<Value> {
     let settings = Settings::parse(config)?;
     let token = settings.fetch_access_token(http, runtime).await?;
-    let mut told = json!({});
+    let mut reply = json!({});
     if settings.fetch_groups {
-        told["groups"] = json!(settings.fetch_user_groups(http, &token, user).await?);
+        reply["groups"] = json!(settings.fetch_user_groups(http, &token, user).await?);
     }
     if settings.needs_user_fields() {
         let query = [
@@ -174,9 +174,9 @@ pub(super) async fn query_directory(http: &Http, config: &Value, user: &str, run
             ("fields", "customSchemas".to_string()),
         ];
         let found = settings.fetch_json(http, &token, &format!("users/{}", percent_encode(user)), &query).await?;
-        told["fields"] = found["customSchemas"].clone();
+        reply["fields"] = found["customSchemas"].clone();
     }
-    Ok(told)
+    Ok(reply)
 }
 
 /// Reads a key file. The length is checked first, since clients choose the path, which could be that of an endless

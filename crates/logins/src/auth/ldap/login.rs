@@ -48,8 +48,8 @@ struct UserLookup {
 }
 
 impl UserLookup {
-    fn from_json(told: &Value) -> Result<UserLookup> {
-        serde_json::from_value(told.clone()).map_err(|error| Error::Internal(error.to_string()))
+    fn from_json(reply: &Value) -> Result<UserLookup> {
+        serde_json::from_value(reply.clone()).map_err(|error| Error::Internal(error.to_string()))
     }
 }
 
@@ -59,10 +59,10 @@ pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     let password = password.ok_or_else(|| Error::invalid("password cannot be of zero length"))?;
     // A directory ignores repeated spaces and the case of letters in a name. So lockouts and aliases ignore them, too.
     let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
-    let Some(told) = call.told else {
+    let Some(reply) = call.told else {
         return Ok(Effect::Ask(build_query(&config, &name, Some(&password))));
     };
-    let answer = UserLookup::from_json(told)?;
+    let answer = UserLookup::from_json(reply)?;
     let tried = if answer.found.is_empty() { name.to_lowercase() } else { answer.found.to_lowercase() };
     if !answer.holds {
         let error = Error::invalid("ldap operation failed: failed to bind as user");
@@ -97,10 +97,10 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
     let name = name.ok_or_else(|| {
         Error::invalid("cannot ask the LDAP directory about the owner of this token any more: log in again")
     })?;
-    let Some(told) = call.told else {
+    let Some(reply) = call.told else {
         return Ok(RenewalLimits::with_question(build_query(&config, name, password.map(String::as_str))));
     };
-    let answer = UserLookup::from_json(told)?;
+    let answer = UserLookup::from_json(reply)?;
     if !answer.holds {
         return Err(Error::invalid("the owner of this token cannot log in at the LDAP directory any more"));
     }

@@ -1,5 +1,5 @@
 //! `identity/oidc/provider/*`: users log in to other applications through this server (OpenID Connect, authorization
-//! code flow). A client is such an application, an assignment lists the users who may log in to it, and a scope is a
+//! code flow). A client is such an application, an assignment lists its allowed entities and groups, and a scope is a
 //! set of claims that it may request.
 
 mod flow;

@@ -209,7 +209,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         path: "oidc/assignment/{name}",
-        about: "An assignment: users who may log in to the clients that use it.",
+        about: "An assignment: the entities and groups that can log in to a client.",
         fields: ASSIGNMENT_FIELDS,
         verbs: &crud_operations(
             ASSIGNMENT_FIELDS,
