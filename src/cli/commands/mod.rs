@@ -23,6 +23,7 @@ pub mod lease;
 pub mod login;
 pub mod login_methods;
 mod login_oidc;
+pub mod migrate;
 pub mod monitor;
 pub mod mount;
 pub mod operator;
@@ -80,6 +81,9 @@ pub enum Command {
     /// Interact with leases.
     #[command(subcommand)]
     Lease(lease::Lease),
+    /// Take over the data of a Vault or an OpenBao.
+    #[command(subcommand)]
+    Migrate(migrate::Migrate),
     /// Perform operator-specific tasks.
     #[command(subcommand)]
     Operator(operator::Operator),
@@ -150,6 +154,7 @@ pub async fn run(context: &Context, command: Command) -> Outcome {
         Command::Debug(args) => debug::run(context, *args).await,
         Command::Kv(kv) => kv::run(context, kv).await,
         Command::Lease(lease) => lease::run(context, lease).await,
+        Command::Migrate(migrate) => migrate::run(context, migrate).await,
         Command::PathHelp(args) => path_help::run(context, args).await,
         Command::Operator(operator) => operator::run(context, operator).await,
         Command::Monitor(args) => monitor::run(context, args).await,

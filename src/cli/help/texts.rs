@@ -1,5 +1,6 @@
 //! Descriptions and examples of the commands. A test parses each example.
 
+use super::texts_migrate::MIGRATE;
 use super::texts_stores::{KV, LEASE, OPERATOR, POLICY, SECRETS};
 
 #[derive(Debug)]
@@ -20,7 +21,8 @@ pub(super) const fn help_entry(
     CommandHelp { path, about, examples }
 }
 
-pub static TEXTS: &[&[CommandHelp]] = &[DATA, AUDIT, AUTH, KV, LEASE, OPERATOR, PKI, POLICY, SECRETS, TOKEN, PROGRAM];
+pub static TEXTS: &[&[CommandHelp]] =
+    &[DATA, AUDIT, AUTH, KV, LEASE, MIGRATE, OPERATOR, PKI, POLICY, SECRETS, TOKEN, PROGRAM];
 
 const DATA: &[CommandHelp] = &[
     help_entry(

@@ -16,6 +16,7 @@ pub mod catalog;
 pub mod der;
 pub mod endpoint;
 pub mod fields;
+pub mod import;
 pub mod json;
 pub mod jws;
 mod login;
@@ -391,6 +392,11 @@ pub trait Backend: Send + Sync + 'static {
     fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
         let _ = call;
         Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
+    /// Returns the import of this type's mounts from Vault and OpenBao; `None` leaves such mounts out.
+    fn importer(&self) -> Option<&'static dyn import::Importer> {
+        None
     }
 
     /// Returns the interval between two calls of [`Backend::tick`].

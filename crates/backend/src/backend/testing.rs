@@ -13,6 +13,7 @@ use serde_json::{Map, Value};
 use crate::backend::Login;
 
 use crate::backend::endpoint::{self, Endpoint};
+use crate::backend::import::{ForeignMount, Import, ImportResult, Product, Report};
 use crate::backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, MountCache, MountTxn, RenewalLimits};
 use crate::limits::Limits;
 use crate::logical::{Client, Operation, Request, Response, Result};
@@ -163,6 +164,24 @@ impl<B: Backend> TestMount<B> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
         let call = build_call(&mut self.data, &request, "", self.now, None, &self.cache);
         self.backend.due(call).now_or_never().expect("nothing to wait for")
+    }
+
+    /// Imports the records of a mount of Vault or OpenBao.
+    pub fn import(
+        &mut self,
+        product: Product,
+        mount: &ForeignMount,
+        records: &BTreeMap<String, Vec<u8>>,
+    ) -> ImportResult<Report> {
+        let (mut written, mut report) = (BTreeMap::<String, Vec<u8>>::new(), Report::default());
+        let (now, entropy) = (self.now, &Entropy::seeded_u64(1));
+        let mut import =
+            Import { product, mount, source: records, sink: &mut written, report: &mut report, now, entropy };
+        self.backend.importer().expect("the backend has an import").import_records(&mut import)?;
+        for (key, value) in &written {
+            self.data.put(key, value);
+        }
+        Ok(report)
     }
 
     /// Returns the value that is stored at a key.
