@@ -94,6 +94,12 @@ pub trait MountTxn: Send {
     fn need_version(&mut self, version: u32) {
         let _ = version;
     }
+
+    /// Returns whether the cluster has this version, for data that a write may omit until then.
+    fn has_version(&self, version: u32) -> bool {
+        let _ = version;
+        false
+    }
 }
 
 /// Memory of a backend for one mount: connection pools, key sets and decoded records by name. It is cleared when the

@@ -1,7 +1,7 @@
 //! An in-memory mount for tests of engines.
 #![allow(clippy::unwrap_used, reason = "only tests call this code")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use crate::backend::Login;
 
 use crate::backend::endpoint::{self, Endpoint};
-use crate::backend::import::{ForeignMount, Import, ImportResult, Product, Report};
+use crate::backend::import::{ForeignMount, Import, ImportResult, Product, Report, list_names};
 use crate::backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, MountCache, MountTxn, RenewalLimits};
 use crate::limits::Limits;
 use crate::logical::{Client, Operation, Request, Response, Result};
@@ -28,6 +28,8 @@ pub struct TestMount<B> {
     pub now: UnixTime,
     /// HMAC of the id of the caller's token.
     pub cubbyhole: Option<Hash>,
+    /// Token of the next request.
+    pub caller: Option<crate::token::Entry>,
     /// Client that sends the next request.
     pub client: Client,
     /// Answer of another service to the next request's question.
@@ -39,9 +41,10 @@ pub struct TestMount<B> {
     cache: MountCache,
 }
 
-/// A transaction on a map, which writes directly to the map. The number is the cluster version that the writes need.
+/// A transaction on a map, which writes directly to the map. The numbers are the cluster version that the writes
+/// need, and the one that the cluster has.
 #[derive(Clone, Default)]
-struct MemTxn(BTreeMap<String, Bytes>, u32);
+struct MemTxn(BTreeMap<String, Bytes>, u32, u32);
 
 impl<B: Backend> TestMount<B> {
     pub fn new(backend: B) -> TestMount<B> {
@@ -51,6 +54,7 @@ impl<B: Backend> TestMount<B> {
             data: MemTxn::default(),
             now,
             cubbyhole: None,
+            caller: None,
             client: Client::default(),
             external_reply: None,
             request_id: String::new(),
@@ -74,7 +78,7 @@ impl<B: Backend> TestMount<B> {
             Request { id: self.request_id.clone(), client: self.client.clone(), ..request(operation, path, data) };
         let backend = &self.backend;
         let call = build_call(&mut self.data, &request, path, self.now, self.cubbyhole.as_ref(), &self.cache);
-        let call = Call { told: self.external_reply.as_ref(), ..call };
+        let call = Call { told: self.external_reply.as_ref(), caller: self.caller.as_ref(), ..call };
         let result = endpoint::handle(backend, call).now_or_never().expect("nothing to wait for");
         if result.is_err() {
             self.data = before;
@@ -199,6 +203,11 @@ impl<B: Backend> TestMount<B> {
         self.data.1
     }
 
+    /// Sets the version that [`MountTxn::has_version`] reports.
+    pub fn set_cluster_version(&mut self, version: u32) {
+        self.data.2 = version;
+    }
+
     /// Clears the backend's memory, like a change of the active node.
     pub fn restart(&mut self) {
         self.cache = MountCache::default();
@@ -289,12 +298,7 @@ impl MountTxn for MemTxn {
     }
 
     fn list<'a>(&'a mut self, prefix: &'a str, after: &'a str, limit: usize) -> BoxFuture<'a, Result<Vec<String>>> {
-        let names: BTreeSet<String> = (self.0.keys())
-            .filter_map(|key| key.strip_prefix(prefix))
-            .map(|rest| rest.split_inclusive('/').next().unwrap_or("").to_string())
-            .filter(|name| !name.is_empty() && name.as_str() > after)
-            .collect();
-        Box::pin(ready(Ok(names.into_iter().take(limit).collect())))
+        Box::pin(ready(Ok(list_names(self.0.keys(), prefix, after, limit))))
     }
 
     fn password_policy<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<String>>> {
@@ -315,5 +319,9 @@ impl MountTxn for MemTxn {
 
     fn need_version(&mut self, version: u32) {
         self.1 = self.1.max(version);
+    }
+
+    fn has_version(&self, version: u32) -> bool {
+        self.2 >= version
     }
 }

@@ -166,7 +166,7 @@ impl TokenParams {
             self.num_uses = u64::try_from(uses).map_err(|_| Error::invalid("'token_num_uses' cannot be negative"))?;
         }
         if let Some(policies) = request.list("token_policies")? {
-            self.policies = crate::policy::name::normalize_for_token(&policies);
+            self.policies = crate::policy::name::normalize_in_order(&policies);
         }
         if let Some(name) = request.text("token_type")? {
             self.kind = match name.as_str() {

@@ -21,6 +21,12 @@ pub fn normalize_for_token<S: AsRef<str>>(names: impl IntoIterator<Item = S>) ->
     if names.iter().any(|name| name == ROOT) { vec![ROOT.to_string()] } else { names }
 }
 
+/// Like [`normalize_for_token`], but keeps the order. Vault returns the policies of a role as they were written.
+pub fn normalize_in_order(names: &[String]) -> Vec<String> {
+    let mut left: BTreeSet<String> = normalize_for_token(names).into_iter().collect();
+    names.iter().filter_map(|name| left.take(&normalize(name))).collect()
+}
+
 /// Returns the folded name if a client may write the policy.
 ///
 /// # Errors

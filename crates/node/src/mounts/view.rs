@@ -91,6 +91,10 @@ impl MountTxn for MountView<'_> {
     fn need_version(&mut self, version: u32) {
         self.txn.raw_txn().require_cluster_version(version);
     }
+
+    fn has_version(&self, version: u32) -> bool {
+        self.txn.name_hashing().is_some_and(|hashing| hashing.cluster_version >= version)
+    }
 }
 
 #[cfg(test)]

@@ -6,8 +6,12 @@
 //! records of its mount in memory: [`Import::for_each`] reads them page by page.
 
 mod compression;
+mod draft;
+mod fields;
 mod object;
 mod report;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod token_fields;
 
 use std::collections::BTreeMap;
@@ -20,6 +24,10 @@ use sha2::Digest;
 use crate::runtime::{Entropy, UnixTime};
 
 pub use compression::decompress;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use draft::list_names;
+pub use draft::{Draft, run_now};
+pub use fields::ROOT_ROTATION;
 pub use object::Object;
 pub use report::{Finding, FindingKind, Report};
 
@@ -136,6 +144,15 @@ pub struct ForeignLogin<'a> {
     pub metadata: &'a BTreeMap<String, String>,
     /// Name of the caller's alias; empty for none.
     pub alias: &'a str,
+}
+
+impl ForeignLogin<'_> {
+    /// Returns a text of the internal data, or else of the metadata.
+    pub fn require(&self, name: &str) -> ImportResult<String> {
+        let text = self.internal_data.value(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+        let text = text.map(String::from).or_else(|| self.metadata.get(name).cloned());
+        text.ok_or_else(|| ImportError::unusable(format!("the login has no {name:?}")))
+    }
 }
 
 /// The import of one mount. All keys and paths are relative to the mount.

@@ -2,12 +2,12 @@
 
 use super::{ImportError, ImportResult, Object};
 use crate::backend::TokenParams;
-use crate::policy::name::normalize_for_token;
+use crate::policy::name::normalize_in_order;
 use crate::token::role::TokenType;
 
 /// Each field that had another name before 2020: its name today, and the older names in records. The first older name
 /// is that of the API.
-const OLDER_NAMES: [(&str, [&str; 2]); 6] = [
+pub(super) const OLDER_NAMES: [(&str, [&str; 2]); 6] = [
     ("token_bound_cidrs", ["bound_cidrs", "BoundCIDRs"]),
     ("token_max_ttl", ["max_ttl", "MaxTTL"]),
     ("token_num_uses", ["num_uses", "NumUses"]),
@@ -32,7 +32,7 @@ impl Object {
             no_default_policy: self.flag("token_no_default_policy")?,
             num_uses: self.unsigned(field("token_num_uses"))?,
             period: self.duration(field("token_period"))?,
-            policies: normalize_for_token(self.list(field("token_policies"))?),
+            policies: normalize_in_order(&self.list(field("token_policies"))?),
             strictly_bind_ip: self.flag("token_strictly_bind_ip")?,
             ttl: self.duration(field("token_ttl"))?,
             kind: self.token_type("token_type")?,
