@@ -6,3 +6,7 @@ pub mod engines;
 // The modules of the lower crates, so that their paths begin with `crate::` too.
 use holdfast_backend::*;
 use holdfast_base::*;
+
+/// Records of real servers, for the tests of imports.
+#[cfg(test)]
+const EXAMPLES: &str = include_str!("../testdata/imports.json");

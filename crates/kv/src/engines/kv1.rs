@@ -1,15 +1,20 @@
 //! KV version 1: free-form objects by path, without versions.
 
+mod import;
+
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::backend::endpoint::{Endpoint, ExistsCheck, Serve, serve};
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, fields};
 use crate::logical::endpoint::{OperationHandler, delete, list, read, update};
 use crate::logical::route::add_unknown_fields_warning;
 use crate::logical::{Error, Response, Result};
+
+pub(super) use import::encode_imported;
 
 pub struct Kv1;
 
@@ -20,6 +25,10 @@ impl Backend for Kv1 {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Kv1)
     }
 }
 

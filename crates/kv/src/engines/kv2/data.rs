@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use super::authors::Author;
 use super::record::{self, Config, Metadata, Version};
 use super::strip_trailing_slash;
 use super::subkeys::without_values;
@@ -39,9 +40,12 @@ pub(super) async fn write(call: Call<'_>, path: &str) -> Result<Response> {
     };
     let cas = parse_cas(call.request)?;
     let config = Config::load(call.txn).await?;
-    let metadata = Metadata::load(call.txn, path).await?.unwrap_or_else(|| Metadata::new(call.now));
+    let (metadata, operation) = match Metadata::load(call.txn, path).await? {
+        Some(metadata) => (metadata, "update"),
+        None => (Metadata::new(call.now), "create"),
+    };
     check_cas(cas, &config, &metadata)?;
-    Ok(add_version(call, path, &config, metadata, &data))
+    Ok(add_version(call, path, &config, metadata, &data, operation))
 }
 
 /// Writes a new version: the latest one with a JSON merge patch (RFC 7396) applied.
@@ -66,7 +70,7 @@ pub(super) async fn patch(call: Call<'_>, path: &str) -> Result<Response> {
         Some(patch) => apply_merge_patch(&mut data, patch),
         None => data = Value::Null,
     }
-    Ok(add_version(call, path, &config, metadata, &data))
+    Ok(add_version(call, path, &config, metadata, &data, "patch"))
 }
 
 /// Returns the data of a version, as `view` names and changes it, with the version's metadata. Deleted data is null.
@@ -92,7 +96,14 @@ async fn read_version(
 }
 
 /// Adds a version, and removes the oldest versions above the limit.
-fn add_version(call: Call<'_>, path: &str, config: &Config, mut metadata: Metadata, data: &Value) -> Response {
+fn add_version(
+    call: Call<'_>,
+    path: &str,
+    config: &Config,
+    mut metadata: Metadata,
+    data: &Value,
+    operation: &str,
+) -> Response {
     let number = (metadata.current + u64::from(!mutant("version-reused"))).max(1);
     let version = Version {
         created: call.now,
@@ -105,6 +116,9 @@ fn add_version(call: Call<'_>, path: &str, config: &Config, mut metadata: Metada
     }
     record::store_data(call.txn, path, number, data);
     metadata.versions.insert(number, version);
+    let author = Author::of_call(&call, operation);
+    metadata.authors.set_creator(number, author.as_ref());
+    metadata.authors.set_last(author.as_ref());
     metadata.current = number;
     metadata.updated = call.now;
     let kept = config.versions_to_keep(&metadata);
@@ -112,7 +126,9 @@ fn add_version(call: Call<'_>, path: &str, config: &Config, mut metadata: Metada
         && let Some((old, _)) = metadata.versions.pop_first()
     {
         record::delete_data(call.txn, path, old);
+        metadata.authors.remove_version(old);
     }
+    metadata.authors.remove_unused();
     if metadata.versions.len() >= kept {
         metadata.oldest = metadata.versions.keys().next().copied().unwrap_or(number);
     }

@@ -1,8 +1,10 @@
 //! KV version 2: objects with versions. Each key has one metadata record, which lists its versions, and one data record
 //! per version. A write reads the metadata, then stores both records in one transaction.
 
+mod authors;
 mod custom_metadata;
 mod data;
+mod import;
 mod metadata;
 mod record;
 mod routes;
@@ -13,6 +15,7 @@ mod versions;
 pub use record::METADATA;
 
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call};
 use crate::logical::{Operation, Response, Result};
 use record::Config;
@@ -27,6 +30,10 @@ impl Backend for Kv2 {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Kv2)
     }
 
     fn unknown_path(&self, path: &str, operation: Operation) -> Result<Response> {

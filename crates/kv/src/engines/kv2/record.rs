@@ -6,9 +6,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::authors::{self, Authors};
 use crate::backend::{MountTxn, fields};
 use crate::logical::{Error, Request, Result};
-use crate::records::codec::{self, Record};
+use crate::records::codec::{self, AddedFields, Record};
 use crate::runtime::UnixTime;
 
 /// Settings of the mount.
@@ -41,6 +42,8 @@ pub(super) struct Metadata {
     /// Counts the changes of the metadata, without new versions.
     pub metadata_version: u64,
     pub metadata_cas_required: bool,
+    /// Format 2.
+    pub authors: Authors,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,6 +60,11 @@ impl Record for Config {
 
 impl Record for Metadata {
     const NAME: &'static str = "metadata of the secret";
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 4, cluster_version: authors::CLUSTER_VERSION }];
+
+    fn format(&self) -> u8 {
+        if self.authors.is_empty() { 1 } else { 2 }
+    }
 }
 
 impl Config {
@@ -114,6 +122,7 @@ impl Metadata {
             custom: BTreeMap::new(),
             metadata_version: 0,
             metadata_cas_required: false,
+            authors: Authors::default(),
         }
     }
 
@@ -124,12 +133,13 @@ impl Metadata {
     }
 
     pub fn store(&self, txn: &mut dyn MountTxn, path: &str) {
+        txn.need_version(codec::cluster_version(self));
         txn.put(&metadata_key(path), &codec::encode(self));
     }
 
     pub fn to_json(&self) -> Value {
         let versions: Map<String, Value> = (self.versions.iter())
-            .map(|(number, version)| (number.to_string(), Value::Object(version.to_json())))
+            .map(|(number, version)| (number.to_string(), self.authors.add_to_json(*number, version.to_json())))
             .collect();
         json!({
             "cas_required": self.cas_required,
@@ -138,6 +148,7 @@ impl Metadata {
             "current_version": self.current,
             "custom_metadata": self.custom_json(),
             "delete_version_after": format_duration(self.delete_version_after),
+            "last_updated_by": self.authors.last_json(),
             "max_versions": self.max_versions,
             "metadata_cas_required": self.metadata_cas_required,
             "oldest_version": self.oldest,
@@ -286,6 +297,16 @@ mod tests {
         codec::assert_stored_as(
             &metadata,
             "018080d0e2c6bfce972f8080d0e2c6bfce972f020102018080d0e2c6bfce972f018080d0e2c6bfce972f00028080d0e2c6bfce972f000105007801016b01760701",
+        );
+        let [actor, operation, entity_id, client_id] = ["a", "o", "e", "c"].map(String::from);
+        let author = authors::Author { actor, operation, entity_id, client_id };
+        let mut metadata = Metadata::new(now);
+        metadata.authors.set_creator(1, Some(&author));
+        metadata.authors.set_deleter(2, Some(&author));
+        metadata.authors.set_last(Some(&author));
+        codec::assert_stored_as(
+            &metadata,
+            "028080d0e2c6bfce972f8080d0e2c6bfce972f000000000000000000010161016f016501630101000102000100",
         );
     }
 }

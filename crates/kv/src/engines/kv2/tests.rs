@@ -62,9 +62,11 @@ fn a_write_adds_a_version_that_can_be_read() {
         json!({
             "cas_required": false, "created_time": first, "current_metadata_version": 0, "current_version": 2,
             "custom_metadata": null, "delete_version_after": "0s", "max_versions": 0, "metadata_cas_required": false,
-            "oldest_version": 0, "updated_time": current_time_text(&mount), "versions": {
-                "1": {"created_time": first, "deletion_time": "", "destroyed": false},
-                "2": {"created_time": current_time_text(&mount), "deletion_time": "", "destroyed": false},
+            "last_updated_by": null, "oldest_version": 0, "updated_time": current_time_text(&mount), "versions": {
+                "1": {"created_time": first, "deletion_time": "", "destroyed": false,
+                    "created_by": null, "deleted_by": null},
+                "2": {"created_time": current_time_text(&mount), "deletion_time": "", "destroyed": false,
+                    "created_by": null, "deleted_by": null},
             }
         })
     );

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::authors::Author;
 use super::record::{self, Config, Metadata, Version};
 use super::strip_trailing_slash;
 use crate::backend::{Call, fields};
@@ -15,7 +16,7 @@ pub(super) async fn delete_latest(call: Call<'_>, path: &str) -> Result<Response
     let path = strip_trailing_slash(path);
     let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
     let latest = BTreeSet::from([metadata.current]);
-    Ok(update_versions(call, path, metadata, &latest, mark_deleted))
+    Ok(delete_versions(call, path, metadata, &latest, "delete"))
 }
 
 /// Marks versions as deleted.
@@ -23,15 +24,20 @@ pub(super) async fn delete(call: Call<'_>, path: &str) -> Result<Response> {
     let path = fields::check_write_path(path)?;
     let numbers = parse_version_numbers(call.request, "No version number provided")?;
     let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
-    Ok(update_versions(call, path, metadata, &numbers, mark_deleted))
+    Ok(delete_versions(call, path, metadata, &numbers, "update"))
 }
 
 /// Restores deleted versions. Their time to live starts again.
 pub(super) async fn undelete(call: Call<'_>, path: &str) -> Result<Response> {
     let path = fields::check_write_path(path)?;
     let numbers = parse_version_numbers(call.request, "No version number provided")?;
-    let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
+    let Some(mut metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
     let after = Config::load(call.txn).await?.version_lifetime(&metadata);
+    let author = Author::of_call(&call, "undelete");
+    for number in numbers.iter().filter(|number| metadata.versions.get(number).is_some_and(|it| !it.destroyed)) {
+        metadata.authors.set_deleter(*number, None);
+        metadata.authors.set_last(author.as_ref());
+    }
     Ok(update_versions(call, path, metadata, &numbers, |version, now| {
         if !version.destroyed {
             version.deleted = after.map(|after| now.plus(after));
@@ -50,6 +56,24 @@ pub(super) async fn destroy(call: Call<'_>, path: &str) -> Result<Response> {
     Ok(update_versions(call, path, metadata, &numbers, |version, _| version.destroyed = true))
 }
 
+/// Marks the readable ones of the given versions as deleted by the caller.
+fn delete_versions(
+    call: Call<'_>,
+    path: &str,
+    mut metadata: Metadata,
+    numbers: &BTreeSet<u64>,
+    operation: &str,
+) -> Response {
+    let author = Author::of_call(&call, operation);
+    for number in
+        numbers.iter().filter(|number| metadata.versions.get(number).is_some_and(|it| it.is_readable(call.now)))
+    {
+        metadata.authors.set_deleter(*number, author.as_ref());
+        metadata.authors.set_last(author.as_ref());
+    }
+    update_versions(call, path, metadata, numbers, mark_deleted)
+}
+
 /// Changes the given versions, and ignores numbers of versions that do not exist.
 fn update_versions(
     call: Call<'_>,
@@ -63,6 +87,7 @@ fn update_versions(
             change(version, call.now);
         }
     }
+    metadata.authors.remove_unused();
     metadata.store(call.txn, path);
     Response::empty()
 }

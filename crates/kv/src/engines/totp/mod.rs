@@ -1,5 +1,6 @@
 //! TOTP: creates and checks time-based one-time passwords (RFC 6238).
 
+mod import;
 pub mod key;
 pub mod qr;
 
@@ -8,6 +9,7 @@ use serde_json::{Value, json};
 use self::key::{Algorithm, Key, OtpauthUrl, decode_base32};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{self, AFTER, KEYS as NAMES, LIMIT};
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, json};
 use crate::logical::endpoint::{delete, list, read, update};
 use crate::logical::route::{Field, FieldKind};
@@ -28,6 +30,10 @@ impl Backend for Totp {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Totp)
     }
 }
 
