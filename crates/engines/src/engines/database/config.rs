@@ -50,6 +50,8 @@ pub(super) struct Connection {
     /// Whether sessions have the settings in `url`. False for connections that a release stored which ignored them: a
     /// server may refuse these settings.
     pub sends_settings: bool,
+    /// Whether the last write had `verify_connection=false`.
+    pub is_unverified: bool,
 }
 
 /// Password of a connection's user. Its record is separate, so that a rotation and a change of
@@ -184,6 +186,7 @@ pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
         "connection_details": details,
         "password_policy": found.password_policy,
         "root_credentials_rotate_statements": found.root_rotation,
+        "verify_connection": !found.is_unverified,
     }));
     Ok(Response { warnings, ..response })
 }
@@ -249,6 +252,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         hashes_passwords,
         other,
         sends_settings: true,
+        is_unverified: !request.flag("verify_connection")?.unwrap_or(true),
     };
     if let Some(message) = connection.unsupported_options_message().filter(|_| connection.url != before.url) {
         return Err(Error::field("connection_url", &message));
@@ -265,9 +269,8 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         // During a rotation, the database may have the next password already.
         root = RootPassword { password, next: None, former: root.next };
     }
-    let is_verified = request.flag("verify_connection")?.unwrap_or(true);
     let opening = ConnectionLogin { name: name.to_string(), connection, root };
-    if is_verified && call.told.is_none() {
+    if !opening.connection.is_unverified && call.told.is_none() {
         return Ok(Effect::Ask(super::creds::to_json(&opening)?));
     }
     json::put(call.txn, &connection_key(name), &opening.connection);

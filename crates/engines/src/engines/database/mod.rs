@@ -6,6 +6,7 @@
 
 mod config;
 mod creds;
+mod import;
 mod mysql;
 mod postgres;
 mod postgres_url;
@@ -23,6 +24,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, RecordWrite};
 use crate::logical::{Response, Result};
 use crate::runtime::UnixTime;
@@ -42,6 +44,10 @@ impl Backend for Database {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Database)
     }
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {

@@ -137,6 +137,14 @@ pub(super) async fn add_revocation(
     Ok(())
 }
 
+/// Makes the next CRL have a number above `number`; `issuer` is the id from [`Authority::crl_id`].
+pub(super) async fn raise_number(txn: &mut dyn MountTxn, issuer: &str, number: u64) -> Result<()> {
+    let path = format!("{LISTS}{issuer}");
+    let lists: IssuerCrls = json::get(txn, &path).await?.unwrap_or_default();
+    json::put(txn, &path, &IssuerCrls { number: lists.number.max(number), ..lists });
+    Ok(())
+}
+
 /// Returns when a certificate was revoked; `issuer` is the id from [`Authority::crl_id`].
 pub(super) async fn revocation_time(
     txn: &mut dyn MountTxn,

@@ -10,6 +10,7 @@ mod cross_sign;
 mod csr_extensions;
 mod fetch;
 mod idna;
+mod import;
 mod issue;
 mod issuers;
 mod key_pair;
@@ -30,6 +31,7 @@ use x509_cert::request::CertReq;
 
 use self::role::Role;
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, ExternalContext, der, fields, json, tools};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Offload;
@@ -43,6 +45,10 @@ impl Backend for Pki {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Pki)
     }
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {

@@ -232,8 +232,9 @@ fn export_private_key(kind: KeyKind, version: &KeyVersion) -> Result<String> {
 
 /// Reads an issuer's private key, in any PEM format or in the OpenSSH format.
 pub(super) fn parse_private_key(call: &Call<'_>, text: &str) -> Result<(KeyKind, KeyVersion)> {
-    let Ok(key) = PrivateKey::from_openssh(text) else {
-        let block = pem::parse(text).map_err(|_| Error::invalid("failed to parse private_key: it is not PEM"))?;
+    let block = pem::parse(text).map_err(|_| Error::invalid("failed to parse private_key: it is not PEM"))?;
+    // The library reads only text with the line length of OpenSSH, but Vault writes shorter lines.
+    let Ok(key) = PrivateKey::from_bytes(block.contents()) else {
         return read_pem(&block, call.entropy, call.now);
     };
     let invalid = || Error::invalid("private_key: the key is encrypted, invalid, or of a type that is not supported");

@@ -2,6 +2,7 @@
 
 mod authority;
 mod certificate;
+mod import;
 mod otp;
 mod role;
 mod routes;
@@ -13,6 +14,7 @@ use self::authority::{Authority, Issuer};
 use self::role::Role;
 use super::transit::{KeyKind, KeyVersion};
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, Effect, fields, json};
 use crate::limits;
 use crate::logical::{Error, RawBody, Request, Response, Result};
@@ -27,6 +29,10 @@ impl Backend for Ssh {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Ssh)
     }
 
     fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxFuture<'a, Result<()>> {

@@ -19,11 +19,11 @@ use crate::runtime::UnixTime;
 
 /// A one-time password. Its storage key is its hash.
 #[derive(Serialize, Deserialize)]
-struct Password {
-    username: String,
-    ip: String,
-    role: String,
-    until: UnixTime,
+pub(super) struct Password {
+    pub username: String,
+    pub ip: String,
+    pub role: String,
+    pub until: UnixTime,
 }
 
 /// Creates a one-time password. It is valid until its lease ends or until it is used.
@@ -48,14 +48,15 @@ pub(super) async fn create(call: Call<'_>, name: &str) -> Result<(Response, NewL
         &storage_key(&password),
         &Password { username: username.clone(), ip: ip.clone(), role: name.into(), until },
     );
-    let lease = NewLease {
-        secret: json!({ LEASED: hash(&password) }),
-        ttl: Duration::ZERO,
-        max_ttl: Duration::ZERO,
-        renewable: false,
-    };
+    let lease =
+        NewLease { secret: lease_secret(&password), ttl: Duration::ZERO, max_ttl: Duration::ZERO, renewable: false };
     let shown = json!({ "ip": ip, "username": username, "port": role.port, "key_type": "otp", "key": password });
     Ok((Response::data(shown), lease))
+}
+
+/// Returns the data that the lease of a password keeps.
+pub(super) fn lease_secret(password: &str) -> Value {
+    json!({ LEASED: hash(password) })
 }
 
 /// Deletes the password of a lease that ended. Does nothing if the password was used.
@@ -167,7 +168,7 @@ fn allows_address(role: &Role, address: IpAddr, for_all: bool) -> bool {
 }
 
 /// Returns the storage key of a password. It contains a hash, because storage keys are not encrypted.
-fn storage_key(password: &str) -> String {
+pub(super) fn storage_key(password: &str) -> String {
     format!("{PASSWORDS}{}", hash(password))
 }
 
@@ -176,7 +177,7 @@ fn hash(password: &str) -> String {
 }
 
 const PASSWORDS: &str = "otp/";
-const FOR_ALL: &str = "config/zeroaddress";
+pub(super) const FOR_ALL: &str = "config/zeroaddress";
 /// Field of the lease's data with the hash of the password.
 const LEASED: &str = "otp";
 const CURSOR: &str = "otp";

@@ -160,7 +160,7 @@ fn encode_version(key: &Key, version: &KeyVersion) -> Result<Value> {
 }
 
 /// Returns the name and the key of a backup.
-fn decode_backup(backup: &Value) -> Result<(String, Key)> {
+pub(super) fn decode_backup(backup: &Value) -> Result<(String, Key)> {
     let policy = &backup["policy"];
     let unsigned = |field: &str| policy[field].as_u64().unwrap_or(0);
     let version = |field: &str| {
@@ -212,7 +212,7 @@ fn decode_backup(backup: &Value) -> Result<(String, Key)> {
     Ok((name, key))
 }
 
-fn decode_backup_info(text: &Value) -> Option<BackupInfo> {
+pub(super) fn decode_backup_info(text: &Value) -> Option<BackupInfo> {
     let version = u32::try_from(text["version"].as_u64()?).ok()?;
     Some(BackupInfo { time: UnixTime::parse_rfc3339(text["time"].as_str()?)?, version })
 }

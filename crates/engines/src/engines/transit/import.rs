@@ -197,4 +197,4 @@ fn parse_oaep_hash(request: &Request) -> Result<&'static OaepAlgorithm> {
     }
 }
 
-const WRAPPING_KEY: &str = "wrapping-key";
+pub(super) const WRAPPING_KEY: &str = "wrapping-key";

@@ -16,12 +16,14 @@ mod kind;
 mod routes;
 mod signature;
 mod signing;
+mod snapshot_import;
 mod version;
 mod versioned_text;
 
 use futures_util::future::BoxFuture;
 
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::tools;
 use crate::backend::{Backend, Call};
 use crate::logical::{Response, Result, pattern};
@@ -49,6 +51,10 @@ impl Backend for Transit {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Transit)
     }
 
     fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {

@@ -22,16 +22,16 @@ pub(super) struct Account {
     pub thumbprint: String,
     /// `valid` or `deactivated`.
     pub status: String,
-    contact: Vec<String>,
+    pub contact: Vec<String>,
     /// Directory in which the account was created.
-    directory: String,
+    pub directory: String,
     /// Binding to an external account, as the client sent it.
     pub binding: Option<Value>,
-    created: UnixTime,
+    pub created: UnixTime,
     /// Time until which the account must be kept: its certificates end then, and the client renews
     /// them with this account.
     #[serde(default)]
-    wanted: Option<UnixTime>,
+    pub wanted: Option<UnixTime>,
 }
 
 impl Account {
@@ -168,7 +168,7 @@ pub(in super::super) async fn tidy(
 }
 
 /// Returns the storage key under which the account of a public key is found.
-fn thumbprint_index_key(thumbprint: &str, directory: &str) -> String {
+pub(super) fn thumbprint_index_key(thumbprint: &str, directory: &str) -> String {
     format!("acme/keys/{thumbprint}/{directory}")
 }
 
@@ -183,4 +183,4 @@ fn parse_contacts(payload: &Map<String, Value>) -> Result<Option<Vec<String>>, A
 }
 
 /// Storage prefix of the accounts.
-const ACCOUNTS: &str = "acme/accounts/";
+pub(super) const ACCOUNTS: &str = "acme/accounts/";

@@ -13,11 +13,11 @@ use crate::runtime::UnixTime;
 use crate::secret::Secret;
 
 #[derive(Serialize, Deserialize)]
-struct Binding {
+pub(super) struct Binding {
     /// Secret in base64url, as returned to the user.
-    key: String,
-    directory: String,
-    created: UnixTime,
+    pub key: String,
+    pub directory: String,
+    pub created: UnixTime,
 }
 
 impl Binding {
@@ -88,4 +88,4 @@ pub(super) async fn redeem(
 }
 
 /// Storage prefix of the secrets.
-const BINDINGS: &str = "acme/bindings/";
+pub(super) const BINDINGS: &str = "acme/bindings/";

@@ -10,6 +10,7 @@ mod authorization;
 mod binding;
 mod challenge;
 mod dns;
+mod import;
 mod jws;
 mod nonce;
 mod order;
@@ -34,6 +35,7 @@ use crate::logical::{RawBody, Response, Result};
 
 pub(super) use self::account::tidy;
 pub(super) use self::challenge::validate;
+pub(super) use self::import::import_accounts;
 pub(super) use self::routes::{COUNT, with_directory_endpoints as with_endpoints};
 pub(super) use self::settings::serve as config;
 

@@ -269,3 +269,26 @@ fn accounts_need_a_binding_if_settings_require_it() {
     let again = bind(&other, key);
     assert_eq!(other.new_account(&mut mount, again).problem_type(), "unauthorized");
 }
+
+#[test]
+fn imported_accounts_and_bindings_work() {
+    for mut example in crate::backend::import::testing::Example::all(crate::EXAMPLES, "pki/") {
+        example.set("config/cluster", "/path", json!(BASE.trim_end_matches('/')));
+        let (mut mount, _) = example.import(Pki, &[]);
+        let key = base64::engine::general_purpose::STANDARD.decode(example.facts["acme_key"].as_str().expect("a key"));
+        let key = EncodingKey::from_ec_der(&key.expect("base64"));
+        let jwk = Jwk::from_encoding_key(&key, Algorithm::ES256).expect("a key");
+        let mut client = Client { key, jwk, account: None, directory: "" };
+        let known = client.new_account(&mut mount, json!({ "onlyReturnExisting": true }));
+        assert_eq!(
+            known.header("Location"),
+            format!("{BASE}{}", example.key_below("acme/accounts/").replace("accounts", "account"))
+        );
+        assert_eq!(client.order(&mut mount, &["a.test"]).status, 201);
+
+        let binding = &example.facts["eab"];
+        let stored = mount.stored_value(&format!("acme/bindings/{}", binding["id"].as_str().expect("an id")));
+        let stored: Value = crate::backend::json::decode("", &stored.expect("a binding")).expect("JSON");
+        assert_eq!((&stored["key"], &stored["directory"]), (&binding["key"], &json!("roles/web/acme")));
+    }
+}
