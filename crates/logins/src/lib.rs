@@ -8,3 +8,7 @@ use holdfast_backend::*;
 use holdfast_base::*;
 use holdfast_config::*;
 use holdfast_outbound::*;
+
+/// Records of real servers, for the tests of imports.
+#[cfg(test)]
+const EXAMPLES: &str = include_str!("../testdata/imports.json");

@@ -1,5 +1,7 @@
 //! `kubernetes`: pods log in with the token of their service account. The cluster's API server reviews that token.
 
+mod import;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -10,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::{http_client, roles};
 use crate::backend::endpoint::{Endpoint, serve};
+use crate::backend::import::Importer;
 use crate::backend::token_params::{OLDER, with_token_fields};
 use crate::backend::{
     Alias, Backend, Call, Effect, ExternalContext, Login, RenewalLimits, TokenParams, json as record, jws,
@@ -188,6 +191,10 @@ impl Backend for Kubernetes {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Kubernetes)
     }
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {

@@ -1,5 +1,7 @@
 //! `userpass`: people and programs log in with a name and a password.
 
+mod import;
+
 use std::sync::LazyLock;
 
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
@@ -11,6 +13,7 @@ use zeroize::Zeroizing;
 
 use super::roles::{self, Role};
 use crate::backend::endpoint::{Endpoint, serve};
+use crate::backend::import::Importer;
 use crate::backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams, with_token_fields};
 use crate::backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields};
 use crate::limits;
@@ -102,6 +105,10 @@ impl Backend for Userpass {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Userpass)
     }
 
     fn renew_login<'a>(

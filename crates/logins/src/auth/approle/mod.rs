@@ -1,5 +1,6 @@
 //! `approle`: programs log in with the id of a role and, usually, a secret id.
 
+mod import;
 mod login;
 mod networks;
 mod role;
@@ -14,6 +15,7 @@ use sha2::Sha256;
 
 use super::roles;
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, MountTxn, RenewalLimits};
 use crate::logical::Result;
 use crate::runtime::Entropy;
@@ -74,6 +76,10 @@ impl Backend for AppRole {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&AppRole)
     }
 
     fn role_of_login<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Option<String>>> {

@@ -25,6 +25,9 @@ pub(super) struct Role {
     pub secret_id_ttl: Duration,
     pub local_secret_ids: bool,
     pub token: TokenParams,
+    /// Key of the HMACs of the secret ids from a snapshot of Vault or OpenBao. New secret ids use the mount's salt.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub imported_hmac_key: String,
 }
 
 impl Role {

@@ -10,6 +10,7 @@ use super::networks::Networks;
 use super::role::Role;
 use super::{Salt, key};
 use crate::auth::roles;
+use crate::backend::import::salted_hmac;
 use crate::backend::{Call, MountTxn, fields, json as record};
 use crate::cidr::Cidr;
 use crate::logical::{Error, Request, Response, Result};
@@ -56,7 +57,18 @@ pub(super) struct SecretIdLocation<'a> {
     pub hash: String,
 }
 
-impl SecretIdLocation<'_> {
+impl<'a> SecretIdLocation<'a> {
+    /// Returns the place of the imported secret id with this text, or else the place of a new one.
+    pub(super) async fn of(txn: &mut dyn MountTxn, salt: &Salt, role: &'a Role, id: &str) -> Result<Self> {
+        if !role.imported_hmac_key.is_empty() {
+            let imported = SecretIdLocation { role: &role.uuid, hash: salted_hmac(&role.imported_hmac_key, id) };
+            if txn.get(&imported.record_key()).await?.is_some() {
+                return Ok(imported);
+            }
+        }
+        Ok(SecretIdLocation { role: &role.uuid, hash: salt.hash(id) })
+    }
+
     pub(super) fn record_key(&self) -> String {
         format!("{}{}", key::secret_ids_folder(self.role), self.hash)
     }
@@ -64,6 +76,15 @@ impl SecretIdLocation<'_> {
     fn expiry_key(&self, expires: i64) -> String {
         // The seconds have leading zeros, so that the keys are in the order of time.
         format!("{ENDS}{:012}.{}.{}", expires / 1_000_000_000, self.role, self.hash)
+    }
+
+    /// Writes all records of a secret id.
+    pub(super) fn insert(&self, txn: &mut dyn MountTxn, secret: &SecretId) {
+        record::put(txn, &self.record_key(), secret);
+        txn.put(&format!("{}{}", key::accessors_folder(self.role), secret.accessor), self.hash.as_bytes());
+        if let Some(expires) = secret.expires {
+            txn.put(&self.expiry_key(expires), b"");
+        }
     }
 
     /// Deletes all records of a secret id.
@@ -140,7 +161,10 @@ async fn find<'a>(
     let hash = match by {
         LookupBy::SecretId => {
             let id = required_text(request, "secret_id")?;
-            Salt::get(txn).await?.map(|salt| salt.hash(&id))
+            match Salt::get(txn).await? {
+                Some(salt) => Some(SecretIdLocation::of(txn, &salt, role, &id).await?.hash),
+                None => None,
+            }
         }
         LookupBy::Accessor => {
             let accessor = required_text(request, "secret_id_accessor")?;
@@ -205,15 +229,11 @@ async fn store(call: Call<'_>, role: &Role, id: String) -> Result<Response> {
         token_cidrs,
     };
     let salt = Salt::get_or_create(call.txn, call.entropy).await?;
-    let place = SecretIdLocation { role: &role.uuid, hash: salt.hash(&id) };
+    let place = SecretIdLocation::of(call.txn, &salt, role, &id).await?;
     if call.txn.get(&place.record_key()).await?.is_some() {
         return Err(Error::invalid("SecretID is already registered"));
     }
-    record::put(call.txn, &place.record_key(), &secret);
-    call.txn.put(&format!("{}{}", key::accessors_folder(&role.uuid), secret.accessor), place.hash.as_bytes());
-    if let Some(expires) = secret.expires {
-        call.txn.put(&place.expiry_key(expires), b"");
-    }
+    place.insert(call.txn, &secret);
     let answer = Response::data(json!({
         "secret_id": id,
         "secret_id_accessor": secret.accessor,

@@ -5,6 +5,7 @@
 mod accounts;
 mod config;
 mod iam;
+mod import;
 mod login;
 mod principal;
 mod role;
@@ -18,6 +19,7 @@ use serde_json::Value;
 
 use super::roles;
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, ExternalContext, RenewalLimits};
 use crate::logical::{Error, Result};
 use role::{Caller, Role};
@@ -31,6 +33,10 @@ impl Backend for Aws {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Aws)
     }
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {

@@ -113,7 +113,7 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -
     let Some(old) = lists.by_name.get(name) else { return Ok(None) };
     // Whoever answers at the URL could otherwise bring back a list without the latest revocations, write one, or keep out
     // all later ones.
-    let reason = if new.crl.issuer != old.issuer {
+    let reason = if new.crl.issuer != old.issuer && !old.is_for_any_ca() {
         Some("it belongs to another CA")
     } else if new.crl.begins < old.begins {
         Some("it is older")

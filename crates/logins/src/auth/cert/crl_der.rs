@@ -84,10 +84,15 @@ impl Crl {
         Some(())
     }
 
+    /// Whether the list names no CA. The lists from a snapshot of Vault or OpenBao have only serial numbers.
+    pub(super) fn is_for_any_ca(&self) -> bool {
+        self.issuer == [SEQUENCE, 0]
+    }
+
     /// Whether the list revokes the certificate. The signature is checked when a list is stored, not here.
     pub(super) fn revokes(&self, certificate: &X509Certificate<'_>) -> bool {
         let Some(time) = self.revoked.get(without_leading_zeros(certificate.raw_serial())) else { return false };
-        let has_name = is_same_name(&self.issuer, certificate.issuer());
+        let has_name = self.is_for_any_ca() || is_same_name(&self.issuer, certificate.issuer());
         match self.key_id.as_deref().zip(authority_key_id(certificate.extensions())) {
             None => has_name,
             Some((own, other)) if own == other => true,

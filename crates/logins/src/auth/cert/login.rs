@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use super::client_cert::ClientCert;
 use super::role::Role;
-use super::{config, crl_store, ocsp, trust};
+use super::{config, crl_store, import, ocsp, trust};
 use crate::auth::roles;
 use crate::backend::{Alias, Call, Effect, Login, RenewalLimits};
 use crate::limits;
 use crate::logical::{Error, Result};
 
 /// Names of the values that a token remembers of its login: the role, and the owner of the certificate.
-const ROLE: &str = "cert_name";
+pub(super) const ROLE: &str = "cert_name";
 const OWNER: &str = "owner";
 
 fn invalid_certificate() -> Error {
@@ -84,7 +84,11 @@ pub(super) async fn renew(mut call: Call<'_>, remembered: &BTreeMap<String, Stri
         if find_matching_role(&mut call, &shown, remembered.get(ROLE).cloned()).await?.is_none() {
             return Err(invalid_certificate());
         }
-        if remembered.get(OWNER) != Some(&shown.owner_id()) {
+        let is_owner = match remembered.get(OWNER) {
+            Some(owner) => *owner == shown.owner_id(),
+            None => import::is_same_certificate(remembered, &shown.metadata("", &role)),
+        };
+        if !is_owner {
             return Err(Error::invalid(
                 "client identity during renewal not matching client identity used during login",
             ));

@@ -6,6 +6,7 @@ mod crl;
 mod crl_der;
 mod crl_source;
 mod crl_store;
+mod import;
 mod login;
 mod ocsp;
 mod role;
@@ -18,6 +19,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, ExternalContext, ExternalIntent, RecordWrite, RenewalLimits};
 use crate::logical::Result;
 
@@ -34,6 +36,10 @@ impl Backend for Cert {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Cert)
     }
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {

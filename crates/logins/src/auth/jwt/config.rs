@@ -58,6 +58,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
             provider.remove(workspace::ACCOUNT);
         }
         shown.insert("namespace_in_state".into(), config.namespace_in_state.unwrap_or(true).into());
+        shown.insert("status".into(), "valid".into());
     }
     Ok(Response::data(private_keys::strip_from_json(shown)))
 }

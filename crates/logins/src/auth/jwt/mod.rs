@@ -4,6 +4,7 @@
 mod browser;
 mod claims;
 mod config;
+mod import;
 mod keys;
 mod login;
 mod providers;
@@ -18,6 +19,7 @@ use serde_json::Value;
 
 use super::roles;
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, ExternalContext, RenewalLimits};
 use crate::logical::Result;
 use role::Role;
@@ -45,6 +47,10 @@ impl Backend for Jwt {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Jwt)
     }
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {

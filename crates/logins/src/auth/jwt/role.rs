@@ -87,6 +87,7 @@ impl roles::Role for Role {
             "not_before_leeway": leeway(self.not_before_leeway),
             "allowed_redirect_uris": or_null(self.allowed_redirect_uris.is_empty(), json!(self.allowed_redirect_uris)),
             "oidc_scopes": or_null(self.oidc_scopes.is_empty(), json!(self.oidc_scopes)),
+            "callback_mode": "client",
             "max_age": seconds(self.max_age),
             "verbose_oidc_logging": self.verbose_oidc_logging,
         });

@@ -62,6 +62,11 @@ const CONFIG_FIELDS: &[Field] = &[
     ),
     Field::new("namespace_in_state", FieldKind::Flag, "Accepted, without effect: there are no namespaces."),
 ];
+/// Two fields of OpenBao's answers.
+const STATUS: Field = Field::new("status", FieldKind::Text, "Always `valid`: a write refuses other configurations.");
+const CALLBACK_MODE: Field =
+    Field::new("callback_mode", FieldKind::Text, "Always `client`: the provider sends the browser back to the client.");
+
 const ROLE_FIELDS: &[Field] = with_token_fields![
     Field::new("role_type", FieldKind::Text, "`oidc` for people with a browser (the default), or `jwt` for programs.")
         .one_of(&["oidc", "jwt"]),
@@ -170,7 +175,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: CONFIG_FIELDS,
         verbs: &[
             read("Returns the configuration without secrets.", serve!(config::read))
-                .with_response_fields(CONFIG_FIELDS),
+                .with_response_fields(joined![CONFIG_FIELDS, &[STATUS]]),
             update("Replaces the configuration.", serve!(config::write)),
         ],
     },
@@ -179,6 +184,6 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "role/{name}",
         about: "A role: which tokens of the issuer may log in, and the settings of the tokens that they get.",
         fields: joined![ROLE_FIELDS, &[roles::NAME], &OLDER_FIELDS],
-        verbs: &roles::role_operations::<Role>(ROLE_FIELDS),
+        verbs: &roles::role_operations::<Role>(joined![ROLE_FIELDS, &[CALLBACK_MODE]]),
     },
 ];

@@ -15,8 +15,8 @@ use crate::logical::{Error, Result};
 
 /// Names of the values that a token remembers for its renewals. The password is among them only if there is no `binddn`
 /// to ask the directory with.
-const USERNAME: &str = "username";
-const PASSWORD: &str = "password";
+pub(super) const USERNAME: &str = "username";
+pub(super) const PASSWORD: &str = "password";
 
 /// The attribute of Active Directory with the properties of an account, and the bit of a disabled account.
 const ACCOUNT_CONTROL: &str = "userAccountControl";

@@ -16,7 +16,7 @@ pub(super) enum MappingKind {
 
 impl MappingKind {
     /// The folder of the records.
-    fn folder(self) -> &'static str {
+    pub(super) fn folder(self) -> &'static str {
         match self {
             MappingKind::User => "user/",
             MappingKind::Group => "group/",

@@ -4,6 +4,7 @@ mod ber;
 mod config;
 mod directory;
 mod filter;
+mod import;
 mod login;
 mod mappings;
 mod routes;
@@ -14,6 +15,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::backend::endpoint::Endpoint;
+use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, ExternalContext, MountTxn, RenewalLimits};
 use crate::logical::Result;
 
@@ -26,6 +28,10 @@ impl Backend for Ldap {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&Ldap)
     }
 
     fn keeps_case<'a>(&'a self, txn: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<bool>> {
