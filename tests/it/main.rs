@@ -16,6 +16,7 @@
 //! | `engines` | the secret engines, also with real databases, `openssl`, `certbot` and `ssh` |
 //! | `listeners` | the HTTP listeners: their transports, settings and limits |
 //! | `logins` | auth methods and identities |
+//! | `migrate` | moves from Vault and OpenBao |
 //! | `replication` | disaster recovery with a second site |
 //! | `seal` | unseal shares, rekeys and auto-unseal |
 //! | `security` | classes of vulnerabilities that similar servers had |
@@ -37,6 +38,7 @@ mod docs;
 mod engines;
 mod listeners;
 mod logins;
+mod migrate;
 mod replication;
 mod seal;
 mod security;

@@ -1,11 +1,23 @@
 //! `migrate`: takes over the data of a Vault or an OpenBao.
 
+mod compare;
+mod from_server;
+mod servers;
+
 use crate::cli::Outcome;
 use crate::cli::context::Context;
 
 #[derive(Debug, clap::Subcommand)]
-pub enum Migrate {}
+pub enum Migrate {
+    /// List the differences between two servers.
+    Compare(compare::Compare),
+    /// Copy a server through its API.
+    FromServer(from_server::FromServer),
+}
 
-pub async fn run(_context: &Context, migrate: Migrate) -> Outcome {
-    match migrate {}
+pub async fn run(context: &Context, migrate: Migrate) -> Outcome {
+    match migrate {
+        Migrate::Compare(args) => compare::run(context, args).await,
+        Migrate::FromServer(args) => from_server::run(context, args).await,
+    }
 }

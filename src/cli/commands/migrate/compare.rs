@@ -1,0 +1,208 @@
+//! `migrate compare`: reads two servers, and lists their differences by path and field. It never prints a value.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::try_join;
+
+use super::servers::fields::{self, Fields, Origin};
+use super::servers::ids::IdMap;
+use super::servers::kinds::{self, Class, Shape};
+use super::servers::objects::{self, Mount, Object};
+use super::servers::report::{FindingKind, Report};
+use super::servers::server::RequestError;
+use super::servers::{Data, EXIT_FINDINGS, Servers, SharedFlags, lock, queue, text};
+use crate::cli::commands::exact_args;
+use crate::cli::context::Context;
+use crate::cli::{EXIT_SERVER, Failure, Outcome};
+
+#[derive(Debug, clap::Args)]
+pub struct Compare {
+    /// The new server got its data through the API, for example by `migrate from-server`. Translate ids and accessors,
+    /// and compare no times, tokens, secret ids and leases.
+    #[arg(long)]
+    copy: bool,
+    #[command(flatten)]
+    shared: SharedFlags,
+    #[arg(value_name = "OLD_URL NEW_URL")]
+    args: Vec<String>,
+}
+
+struct Comparison {
+    servers: Servers,
+    origin: Origin,
+    ids: IdMap,
+    report: Report,
+}
+
+pub async fn run(context: &Context, args: Compare) -> Outcome {
+    let [old, new] = exact_args::<2>(args.args)?;
+    let servers = Servers::connect(context, args.shared, old, Some(new)).await?;
+    if servers.are_one_cluster().await? {
+        crate::cli::output::print_error("WARNING! Both servers have the same cluster id: they may be one cluster.");
+    }
+    let origin = if args.copy { Origin::Copy } else { Origin::Snapshot };
+    let comparison = Comparison { servers, origin, ids: IdMap::default(), report: Report::default() };
+    comparison.compare_all().await?;
+    let report = comparison.report;
+    let (code, verdict) = if report.has_any(&[FindingKind::Unreadable]) {
+        (EXIT_SERVER, "The comparison is incomplete.")
+    } else if report.has_any(&[FindingKind::OnlyOld, FindingKind::OnlyNew, FindingKind::Different]) {
+        (EXIT_FINDINGS, "The servers differ.")
+    } else {
+        (0, "The servers show no differences.")
+    };
+    report.print(context, verdict)?;
+    Ok(code)
+}
+
+impl Comparison {
+    async fn compare_all(&self) -> Result<(), Failure> {
+        let (old, new) = try_join(Mount::read_all(&self.servers.old), Mount::read_all(&self.servers.new)).await?;
+        let tops = self.compare_mounts(&old, &new);
+        let (with_ids, others): (Vec<_>, Vec<_>) =
+            tops.into_iter().partition(|top| matches!(top.kind.shape, Shape::ById { .. }));
+        // Objects name each other by id, so all pairs must be known first.
+        let objects = std::sync::Mutex::new(others);
+        let pair = |top: Object| {
+            let objects = &objects;
+            async move {
+                let paired = self.or_report(&top, top.pair_by_id(&self.servers, &self.ids).await)?;
+                lock(objects).extend(paired);
+                Ok(Vec::new())
+            }
+        };
+        queue::run_all("Listing identities and issuers", self.servers.parallel, with_ids, pair).await?;
+        let objects = std::mem::take(&mut *lock(&objects));
+        queue::run_all("Comparing", self.servers.parallel, objects, |object| self.visit(object)).await
+    }
+
+    /// Returns the top folders and the single objects of the mounts that both servers have.
+    fn compare_mounts(&self, old: &BTreeMap<String, Arc<Mount>>, new: &BTreeMap<String, Arc<Mount>>) -> Vec<Object> {
+        let mut tops = Vec::new();
+        let paths: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+        for path in paths.into_iter().filter(|path| !self.servers.is_excluded(path)) {
+            let (Some(old), Some(new)) = (old.get(path), new.get(path)) else {
+                self.report.add(only_on_one_side(old.contains_key(path)), path, "");
+                continue;
+            };
+            self.ids.insert(text(&old.data, "accessor"), text(&new.data, "accessor"));
+            let [old_fields, new_fields] = [old, new].map(|mount| Fields::new(&kinds::MOUNT, &mount.data, self.origin));
+            self.conclude(kinds::MOUNT.noun, path, old_fields.differences(&new_fields));
+            match old.kinds() {
+                Some(kinds) if old.has_engine_of(new) => {
+                    let kinds = kinds.iter().filter(|kind| {
+                        self.origin == Origin::Snapshot || !matches!(kind.class, Class::Token | Class::Lease)
+                    });
+                    tops.extend(kinds.map(|kind| Object::top(old, kind)));
+                }
+                Some(_) => {}
+                None => self.report.add(FindingKind::Unreadable, path, "this command does not know the mount's type"),
+            }
+        }
+        tops.retain(|top| !self.servers.is_excluded(&top.path()));
+        tops
+    }
+
+    /// Compares an object or a folder. Returns the objects below it.
+    async fn visit(&self, object: Object) -> Result<Vec<Object>, Failure> {
+        if self.servers.is_excluded(&object.path()) {
+            return Ok(Vec::new());
+        }
+        let result = match object.is_folder() {
+            true => self.compare_folder(&object).await,
+            false => self.compare_object(&object).await,
+        };
+        self.or_report(&object, result)
+    }
+
+    async fn compare_folder(&self, folder: &Object) -> Result<Vec<Object>, RequestError> {
+        let (old, new) = try_join(folder.list(&self.servers.old), folder.list(&self.servers.new)).await?;
+        let [old, new] = [old, new].map(|listing| listing.names.into_iter().collect::<BTreeSet<_>>());
+        let mut children = Vec::new();
+        for name in old.union(&new) {
+            let child = folder.child(name);
+            // Objects that may have ended, or that only one product creates, must be read to know that.
+            let needs_read = !matches!(folder.kind.class, Class::Plain | Class::Kv1 | Class::Kv2);
+            if needs_read || (old.contains(name) && new.contains(name)) {
+                children.push(child);
+            } else if !self.servers.is_excluded(&child.path()) {
+                self.report.add(only_on_one_side(old.contains(name)), &child.path(), "");
+            }
+        }
+        Ok(children)
+    }
+
+    async fn compare_object(&self, object: &Object) -> Result<Vec<Object>, RequestError> {
+        let (kind, path) = (object.kind, object.path());
+        if kind.shape == Shape::NamesOnly {
+            self.report.add(FindingKind::Unreadable, &path, "both servers have it, but this command cannot compare it");
+            return Ok(Vec::new());
+        }
+        let (mut old, new) = match try_join(object.read(&self.servers.old), object.read(&self.servers.new)).await? {
+            (Some(old), Some(new)) => (old, new),
+            (None, None) => return Ok(Vec::new()),
+            // The products differ in whether a setting exists before its first write.
+            (old, new) if kind.shape == Shape::Single => (old.unwrap_or_default(), new.unwrap_or_default()),
+            (old, new) => {
+                if !old.iter().chain(&new).any(|data| object.is_built_in(data)) {
+                    self.report.add(only_on_one_side(old.is_some()), &path, "");
+                }
+                return Ok(Vec::new());
+            }
+        };
+        if kind.class == Class::Kv1 {
+            let differences = if fields::have_equal_data(&old, &new) { Vec::new() } else { vec!["data".to_string()] };
+            self.conclude(kind.noun, &path, differences);
+            return Ok(Vec::new());
+        }
+        if self.origin == Origin::Copy && kind.class != Class::Kv2 {
+            self.ids.translate(&mut old);
+        }
+        let mut differences = Fields::new(kind, &old, self.origin).differences(&Fields::new(kind, &new, self.origin));
+        if kind.class == Class::Kv2 {
+            differences.extend(self.compare_versions(object, &old, &new).await?);
+        }
+        self.conclude(kind.noun, &path, differences);
+        let has_secret_ids = kind.class == Class::AppRole && self.origin == Origin::Snapshot;
+        let secret_ids = || Object { kind: &kinds::SECRET_IDS, ..object.child("/secret-id/") };
+        Ok(has_secret_ids.then(secret_ids).into_iter().collect())
+    }
+
+    /// Returns the names of the versions whose data differs.
+    async fn compare_versions(&self, secret: &Object, old: &Data, new: &Data) -> Result<Vec<String>, RequestError> {
+        let versions = objects::versions(old).into_iter().chain(objects::versions(new));
+        let kept: BTreeSet<u64> =
+            versions.filter(|(_, it)| !fields::is_destroyed(it)).map(|(number, _)| number).collect();
+        let mut differences = Vec::new();
+        for number in kept {
+            let [old, new] = [&self.servers.old, &self.servers.new].map(|server| secret.read_version(server, number));
+            let is_equal = match try_join(old, new).await? {
+                (Some(old), Some(new)) => fields::are_equal(&old, &new),
+                (old, new) => old.is_none() && new.is_none(),
+            };
+            if !is_equal {
+                differences.push(format!("versions.{number}.data"));
+            }
+        }
+        Ok(differences)
+    }
+
+    fn conclude(&self, noun: &'static str, path: &str, differences: Vec<String>) {
+        self.report.count("compared", noun);
+        if !differences.is_empty() {
+            self.report.add_fields(FindingKind::Different, path, differences, "");
+        }
+    }
+
+    fn or_report(&self, object: &Object, result: Result<Vec<Object>, RequestError>) -> Result<Vec<Object>, Failure> {
+        result.or_else(|error| {
+            self.report.add(FindingKind::Unreadable, &object.path(), error.reason()?);
+            Ok(Vec::new())
+        })
+    }
+}
+
+fn only_on_one_side(is_old: bool) -> FindingKind {
+    if is_old { FindingKind::OnlyOld } else { FindingKind::OnlyNew }
+}

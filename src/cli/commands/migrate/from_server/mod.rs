@@ -1,0 +1,281 @@
+//! `migrate from-server`: copies a server through its API.
+//!
+//! The command stores nothing about its progress. Each step reads the new server first, and writes only what is
+//! missing. So a second run continues where the first one ended, also on another machine.
+//!
+//! Logins come last. If something is missing that restricts callers, such as a policy, the logins that it may concern
+//! are left out: a caller never has more rights than on the old server.
+
+mod access;
+mod kv;
+mod mounts;
+mod settings;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use futures_util::future::try_join;
+
+use super::servers::ids::IdMap;
+use super::servers::kinds::{Class, STAGES, Shape, Stage, Transfer};
+use super::servers::objects::{Mount, Object};
+use super::servers::report::{FindingKind, Report};
+use super::servers::server::{Cause, RequestError, Side};
+use super::servers::{Data, EXIT_FINDINGS, Servers, SharedFlags, lock, queue, text};
+use crate::cli::commands::exact_args;
+use crate::cli::context::Context;
+use crate::cli::{Failure, Outcome};
+use crate::client::ApiRequest;
+
+/// The paths of all logins begin with this.
+const ALL_LOGINS: &str = "auth/";
+
+#[derive(Debug, clap::Args)]
+pub struct FromServer {
+    /// Only read both servers, and report what the copy would do.
+    #[arg(long)]
+    dry_run: bool,
+    /// Replace objects of the new server that differ from those of the old one. A replaced secret loses its versions.
+    #[arg(long)]
+    overwrite: bool,
+    #[command(flatten)]
+    shared: SharedFlags,
+    #[arg(value_name = "OLD_URL")]
+    args: Vec<String>,
+}
+
+/// One run of the command.
+struct Copier {
+    servers: Servers,
+    dry_run: bool,
+    overwrite: bool,
+    ids: IdMap,
+    report: Report,
+    /// Accessors of the auth methods that the new server does not get.
+    lost_accessors: Mutex<Vec<String>>,
+    /// For the beginning of a path: a missing object that restricts the logins below it.
+    blockers: Mutex<BTreeMap<String, String>>,
+    /// Old ids of the groups that have not had their turn.
+    pending_groups: Mutex<BTreeSet<String>>,
+    /// Groups that wait for their member groups.
+    deferred: Mutex<Vec<Object>>,
+}
+
+/// What became of an object.
+enum Verdict {
+    Copied,
+    /// The new server had it already.
+    Present,
+    /// There is nothing to copy, or the report has the reason already.
+    Passed,
+    Deferred,
+    LeftOut(String),
+    /// The new server has another object. These fields differ.
+    Conflict(Vec<String>),
+    ByHand(&'static str),
+}
+
+pub async fn run(context: &Context, args: FromServer) -> Outcome {
+    let [old] = exact_args::<1>(args.args)?;
+    let copier = Copier {
+        servers: Servers::connect(context, args.shared, old, None).await?,
+        dry_run: args.dry_run,
+        overwrite: args.overwrite,
+        ids: IdMap::default(),
+        report: Report::default(),
+        lost_accessors: Mutex::default(),
+        blockers: Mutex::default(),
+        pending_groups: Mutex::default(),
+        deferred: Mutex::default(),
+    };
+    let (old, new) = copier.read_mounts().await?;
+    if let Err(failure) = copier.copy_all(old, &new).await {
+        copier.report.print(context, "The copy has stopped. Run the command again to continue it.")?;
+        return Err(failure);
+    }
+    let is_complete = !copier.report.has_any(&[FindingKind::LeftOut, FindingKind::Conflict, FindingKind::Unreadable]);
+    let verdict = match (copier.dry_run, is_complete) {
+        (true, _) => "This was a dry run: nothing was written.",
+        (false, true) => "The new server has all that the API gives.",
+        (false, false) => "The copy is incomplete. Remove the causes or pass -exclude, and run the command again.",
+    };
+    copier.report.print(context, verdict)?;
+    Ok(if is_complete { 0 } else { EXIT_FINDINGS })
+}
+
+type MountTable = BTreeMap<String, Arc<Mount>>;
+
+impl Copier {
+    /// Reads the mounts of both servers, and refuses a copy in the wrong direction.
+    async fn read_mounts(&self) -> Result<(MountTable, MountTable), Failure> {
+        let address = &self.servers.new.client.config().address;
+        if self.servers.are_one_cluster().await? {
+            return Err(Failure::local(format!("{address} is the old cluster. Set VAULT_ADDR to the new one.")));
+        }
+        let (old, new) = try_join(Mount::read_all(&self.servers.old), Mount::read_all(&self.servers.new)).await?;
+        // The copy relies on a server that refuses each restriction that it does not honour.
+        if !new.get("sys/").is_some_and(|mount| text(&mount.data, "running_plugin_version").ends_with("holdfast")) {
+            return Err(Failure::local(format!("{address} is not a Holdfast. Set VAULT_ADDR to the new cluster.")));
+        }
+        Ok((old, new))
+    }
+
+    async fn copy_all(&self, old: MountTable, new: &MountTable) -> Result<(), Failure> {
+        let mounts = self.copy_mounts(old, new).await?;
+        for (stage, what) in STAGES {
+            let mut objects = Vec::new();
+            for mount in &mounts {
+                let kinds = mount.kinds().unwrap_or_default().iter();
+                for kind in kinds.filter(|kind| kind.stage == stage && kind.transfer != Transfer::Skip) {
+                    objects.extend(self.first_objects(Object::top(mount, kind)).await?);
+                }
+            }
+            while !objects.is_empty() {
+                let count = objects.len();
+                queue::run_all(what, self.servers.parallel, objects, |object| self.visit(object)).await?;
+                objects = std::mem::take(&mut *lock(&self.deferred));
+                // No group had its turn, so they contain each other. The new server decides about them.
+                if objects.len() == count {
+                    lock(&self.pending_groups).clear();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the top folder of a kind, or all its objects if they have ids.
+    async fn first_objects(&self, top: Object) -> Result<Vec<Object>, Failure> {
+        let Shape::ById { named_at, .. } = top.kind.shape else { return Ok(vec![top]) };
+        if self.servers.is_excluded(&top.path()) {
+            return Ok(Vec::new());
+        }
+        let paired = match top.pair_by_id(&self.servers, &self.ids).await {
+            Ok(paired) => paired,
+            Err(error) => return self.conclude(&top, Err(error)).map(|()| Vec::new()),
+        };
+        let (mut objects, mut names) = (Vec::new(), BTreeSet::new());
+        for object in paired.into_iter().filter(|object| !self.servers.is_excluded(&object.path())) {
+            let Some(id) = object.id(Side::Old) else { continue };
+            // The write of the second object would change the first. Aliases of removed mounts are not written.
+            let is_written = object.kind.class != Class::Alias || object.name.starts_with(ALL_LOGINS);
+            if named_at.is_some() && is_written && !names.insert(object.name.to_lowercase()) {
+                let reason = "the old server has two objects of this name: merge them there".to_string();
+                self.conclude(&object, Ok(Verdict::LeftOut(reason)))?;
+                continue;
+            }
+            if object.kind.class == Class::Group {
+                lock(&self.pending_groups).insert(id.to_string());
+            }
+            objects.push(object);
+        }
+        Ok(objects)
+    }
+
+    /// Copies an object, or returns the objects of a folder.
+    async fn visit(&self, object: Object) -> Result<Vec<Object>, Failure> {
+        if self.servers.is_excluded(&object.path()) {
+            return Ok(Vec::new());
+        }
+        let result = if let Transfer::AllByHand(advice) = object.kind.transfer {
+            // A list of all tokens is expensive, and never empty.
+            let is_empty = object.kind.class != Class::Token
+                && object.list(&self.servers.old).await.is_ok_and(|listing| listing.names.is_empty());
+            Ok(if is_empty { Verdict::Passed } else { Verdict::ByHand(advice) })
+        } else if object.is_folder() {
+            match object.list(&self.servers.old).await {
+                Ok(listing) => return Ok(listing.names.iter().map(|name| object.child(name)).collect()),
+                Err(error) => Err(error),
+            }
+        } else {
+            self.servers.new.repeat(|| self.copy_object(&object)).await
+        };
+        self.conclude(&object, result)?;
+        Ok(Vec::new())
+    }
+
+    async fn copy_object(&self, object: &Object) -> Result<Verdict, RequestError> {
+        match (object.kind.class, object.kind.shape, object.kind.transfer) {
+            (Class::Kv1, ..) => self.copy_plain_secret(object).await,
+            (Class::Kv2, ..) => self.copy_versioned_secret(object).await,
+            (_, Shape::NamesOnly, Transfer::ByHand(advice)) => Ok(Verdict::ByHand(advice)),
+            _ => self.copy_settings(object).await,
+        }
+    }
+
+    /// Reports what became of an object, and holds back the logins that depend on it.
+    fn conclude(&self, object: &Object, result: Result<Verdict, RequestError>) -> Result<(), Failure> {
+        let old_id = object.id(Side::Old).unwrap_or_default();
+        if matches!(result, Ok(Verdict::Deferred)) {
+            lock(&self.deferred).push(object.clone());
+            return Ok(());
+        }
+        lock(&self.pending_groups).remove(old_id);
+        if let (Transfer::CopyWithout(advice), Ok(Verdict::Copied | Verdict::Present)) = (object.kind.transfer, &result)
+            && !(object.kind.class == Class::OidcKey && object.name == "default")
+        {
+            self.report.add(FindingKind::ByHand, &Object::top(&object.mount, object.kind).path(), advice);
+        }
+        if !self.report_result(object.kind.noun, &object.path(), result)? {
+            // An object of the new server that only has the same name must not get aliases and memberships.
+            self.ids.remove(old_id);
+            if object.kind.restricts {
+                self.block(if object.mount.is_auth() { &object.mount.path } else { ALL_LOGINS }, &object.path());
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a result to the report. Returns whether the new server is as it should be.
+    fn report_result(
+        &self,
+        noun: &'static str,
+        path: &str,
+        result: Result<Verdict, RequestError>,
+    ) -> Result<bool, Failure> {
+        let is_fine = matches!(result, Ok(Verdict::Copied | Verdict::Present | Verdict::Passed));
+        match result {
+            Ok(Verdict::Copied) => self.report.count(if self.dry_run { "to_copy" } else { "copied" }, noun),
+            Ok(Verdict::Present) => self.report.count("present", noun),
+            Ok(Verdict::Passed | Verdict::Deferred) => {}
+            Ok(Verdict::LeftOut(reason)) => self.report.add(FindingKind::LeftOut, path, reason),
+            Ok(Verdict::ByHand(advice)) => self.report.add(FindingKind::ByHand, path, advice),
+            Ok(Verdict::Conflict(fields)) => {
+                let reason = "the new server has another object here; -overwrite replaces it";
+                self.report.add_fields(FindingKind::Conflict, path, fields, reason);
+            }
+            Err(error) => {
+                let reason = error.reason()?;
+                match (error.side, &error.cause) {
+                    (Side::Old, _) => self.report.add(FindingKind::Unreadable, path, reason),
+                    (Side::New, Cause::Status { messages, .. }) => {
+                        let messages = messages.join(" ");
+                        let words: Vec<&str> = messages.split_whitespace().collect();
+                        self.report.add(FindingKind::LeftOut, path, format!("{reason}: {}", words.join(" ")));
+                    }
+                    (Side::New, _) => self.report.add(FindingKind::LeftOut, path, reason),
+                }
+            }
+        }
+        Ok(is_fine)
+    }
+
+    /// Holds back the logins below `logins`, because the object at `path` is missing.
+    fn block(&self, logins: &str, path: &str) {
+        lock(&self.blockers).entry(logins.to_string()).or_insert_with(|| path.to_string());
+    }
+
+    /// Returns the path of a missing object that holds this one back.
+    fn blocker_of(&self, object: &Object) -> Option<String> {
+        let blockers = lock(&self.blockers);
+        let blocker = blockers.get(ALL_LOGINS).or_else(|| blockers.get(&object.mount.path));
+        blocker.filter(|_| object.kind.stage == Stage::Logins).cloned()
+    }
+
+    /// Sends a request that changes the new server. A dry run sends nothing.
+    async fn change(&self, request: ApiRequest) -> Result<Option<Data>, RequestError> {
+        if self.dry_run {
+            return Ok(None);
+        }
+        self.servers.new.send(request).await
+    }
+}
