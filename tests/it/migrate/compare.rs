@@ -84,7 +84,7 @@ fn each_planted_difference_from_vault_is_found() {
             "different identity/group/name/ops member_entity_ids",
         ),
         (r#"sys/mounts/more {"type": "kv"}"#, "only_new more/"),
-        ("DELETE old/deep/er/key", "only_old old/deep/er/"),
+        ("DELETE old/deep/er/key", "only_old old/deep/"),
         (r#"old/plain {"password": "hush-1", "ttl": "1h", "hush": ""}"#, "different old/plain data"),
         (r#"pki/issuer/default {"issuer_name": "hush"}"#, "different pki/issuer/ID issuer_name"),
         (

@@ -40,7 +40,7 @@ fn log_in(server: &DevServer, role: &str) -> String {
 fn check_whole_copy(old: &DevServer, requests: &str, lacking: &[&str]) {
     let (new, mut values) = (DevServer::holdfast(), new_keys(old));
     old.fill(requests, &mut values);
-    let issuer = old.get("pki/issuer/default").ok()["data"]["issuer_id"].as_str().unwrap().to_string();
+    let issuer = old.get("pki/issuer/default").ok()["data"]["issuer_id"].as_str().expect("a text").to_string();
     let expected = [
         "changed apps/metadata/gone versions.1",
         "changed apps/metadata/team/history versions.4",
@@ -88,7 +88,7 @@ fn check_whole_copy(old: &DevServer, requests: &str, lacking: &[&str]) {
     assert_eq!(new.request("POST", "auth/people/login/ann", "", r#"{"password": "hush-ann"}"#).status, 400);
     new.post("auth/people/users/ann/password", json!({"password": "new"}));
     let login = new.post("auth/people/login/ann", json!({"password": "new"}));
-    let token = login["auth"]["client_token"].as_str().unwrap();
+    let token = login["auth"]["client_token"].as_str().expect("a text");
     let paths = ["old/home/ann", "old/groups/ops", "old/home/ben"];
     assert_eq!(paths.map(|path| new.request("GET", path, token, "").status), [404, 404, 403]);
 }

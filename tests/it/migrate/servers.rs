@@ -200,7 +200,7 @@ impl Proxy {
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let Some((method, path, token, body)) = read_request(&stream) else { continue };
-                seen.lock().unwrap().push(format!("{method} {path}"));
+                seen.lock().expect("the lock").push(format!("{method} {path}"));
                 let pass = || call(port, &method, &path, &[("X-Vault-Token", &token)], &body).unwrap_or_default();
                 let (status, body) = match treat(&method, &path) {
                     Treatment::Pass => {
@@ -222,7 +222,7 @@ impl Proxy {
 
     /// Returns the requests that are no GET.
     pub fn writes(&self) -> Vec<String> {
-        self.requests.lock().unwrap().iter().filter(|request| !request.starts_with("GET ")).cloned().collect()
+        self.requests.lock().expect("the lock").iter().filter(|request| !request.starts_with("GET ")).cloned().collect()
     }
 }
 

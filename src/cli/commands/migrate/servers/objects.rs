@@ -260,9 +260,12 @@ impl Object {
     /// Returns the label of each listed id. Reads the objects whose labels the list does not have.
     async fn read_labels(&self, server: &Server, listing: Listing) -> Result<BTreeMap<String, String>, RequestError> {
         let mut found = BTreeMap::new();
-        let Shape::ById { at, labels, .. } = self.kind.shape else { return Ok(found) };
-        let label =
-            |data: &Data| labels.iter().map(|field| text(data, field).trim_end_matches('\n')).collect::<String>();
+        let Shape::ById { at, labels, named_at } = self.kind.shape else { return Ok(found) };
+        let label = |data: &Data| {
+            let label: String = labels.iter().map(|field| text(data, field)).collect();
+            // The products end the text of a key or certificate differently.
+            if named_at.is_some() { label } else { label.trim_end().to_string() }
+        };
         for id in listing.names {
             let details = listing.details.get(&id).and_then(Value::as_object);
             let label = match details.filter(|details| labels.iter().any(|field| details.contains_key(*field))) {
