@@ -136,7 +136,8 @@ pub fn new_ca() -> Values {
 pub fn new_keys(server: &DevServer) -> Values {
     let mut values = new_ca();
     let file = server.folder.path().join("ssh");
-    let status = Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-C", "", "-f"]).arg(&file).status();
+    let status =
+        Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-C", "ca", "-f"]).arg(&file).status();
     assert!(status.expect("ssh-keygen").success());
     for (name, file) in [("SSH_PUBLIC_KEY", file.with_extension("pub")), ("SSH_PRIVATE_KEY", file)] {
         values.insert(name.to_string(), std::fs::read_to_string(file).expect("a key").replace('\n', "\\n"));

@@ -415,6 +415,8 @@ const TOKEN: &[Kind] = &[
             "the API gives no tokens, cubbyholes or wrapped answers: each client must log in again or get a new token",
         ),
         ignored: &["ttl"],
+        // Vault does not show it for the first root token.
+        optional: &["issue_time"],
         ..named("accessors", "tokens")
     },
 ];

@@ -263,8 +263,12 @@ impl Object {
         let Shape::ById { at, labels, named_at } = self.kind.shape else { return Ok(found) };
         let label = |data: &Data| {
             let label: String = labels.iter().map(|field| text(data, field)).collect();
-            // The products end the text of a key or certificate differently.
-            if named_at.is_some() { label } else { label.trim_end().to_string() }
+            match self.kind.class {
+                Class::SshIssuer => without_comment(&label),
+                _ if named_at.is_some() => label,
+                // The products end the text of a certificate differently.
+                _ => label.trim_end().to_string(),
+            }
         };
         for id in listing.names {
             let details = listing.details.get(&id).and_then(Value::as_object);
@@ -293,6 +297,10 @@ impl Object {
                     Err(error) if error.code() == Some(400) => {}
                     Err(error) => return Err(error),
                 }
+            }
+            Class::SshCa | Class::SshIssuer => {
+                let key = without_comment(text(&data, "public_key"));
+                data.insert("public_key".to_string(), Value::from(key));
             }
             Class::AuditHeaders => {
                 if let Some(Value::Object(headers)) = data.get_mut("headers") {
@@ -333,6 +341,11 @@ impl Object {
         let slash = if folder.is_empty() { "" } else { "/" };
         format!("{}{folder}{slash}{name}", self.mount.path)
     }
+}
+
+/// Returns the type and the bytes of a public SSH key. Not every product keeps its comment.
+fn without_comment(key: &str) -> String {
+    key.split_whitespace().take(2).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the versions in the metadata of a secret, by their numbers.
