@@ -11,6 +11,7 @@
 //! | [`telemetry`] | metrics and the log of the process |
 //! | [`hcl`] | parses HCL to a tree with line numbers |
 //! | [`runtime`] | network, disk, clocks, entropy and blocking work, which a simulation can replace |
+//! | [`x509`] | certificates of version 1, and names in old encodings |
 //! | [`limits`] [`secret`] [`duration`] [`flag`] [`cidr`] [`text`] | shared limits; bytes that are wiped and never printed; Go's durations and booleans; address blocks; text in any encoding |
 #![forbid(unsafe_code)]
 
@@ -26,6 +27,7 @@ pub mod runtime;
 pub mod secret;
 pub mod telemetry;
 pub mod text;
+pub mod x509;
 
 /// Version of the server. Clients enable features by its main part (ADR 2).
 pub const VERSION: &str = concat!("2.0.1+hf.", env!("CARGO_PKG_VERSION"));

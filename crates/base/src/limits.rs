@@ -320,6 +320,9 @@ pub const ARGON2_WORK: u64 = 512 * 1024;
 /// Number of lanes of such a hash.
 pub const ARGON2_LANES: u64 = 16;
 
+/// Cost of a bcrypt hash that a client supplies: about a second. Each step doubles the time.
+pub const BCRYPT_COST: u32 = 14;
+
 /// Size of a PGP key in bytes.
 pub const PGP_KEY_BYTES: usize = 256 * 1024;
 

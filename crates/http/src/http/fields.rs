@@ -110,25 +110,15 @@ pub fn decode_pairs(query: &str) -> Result<Vec<(String, String)>, Refusal> {
 
 /// Decodes `%XX` once. In a query `+` means a space.
 pub fn percent_decode(text: &str, plus_is_space: bool) -> Result<String, Refusal> {
-    if !text.bytes().any(|byte| byte == b'%' || byte == b'+') {
-        return Ok(text.to_string());
+    // The crate would keep a broken escape as it is, so that two spellings would name the same path.
+    let is_escape =
+        |rest: &str| rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(Refusal::invalid("a broken percent escape"));
     }
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'%' => {
-                let digit = |byte: Option<u8>| byte.and_then(|byte| char::from(byte).to_digit(16));
-                match (digit(bytes.next()), digit(bytes.next())) {
-                    (Some(high), Some(low)) => u8::try_from(high * 16 + low).unwrap_or(0),
-                    _ => return Err(Refusal::invalid("a broken percent escape")),
-                }
-            }
-            b'+' if plus_is_space => b' ',
-            byte => byte,
-        });
-    }
-    String::from_utf8(decoded).map_err(|_| Refusal::invalid("a percent escape that is not UTF-8"))
+    let text = if plus_is_space { Cow::Owned(text.replace('+', " ")) } else { Cow::Borrowed(text) };
+    let decoded = percent_encoding::percent_decode_str(&text).decode_utf8();
+    decoded.map(Cow::into_owned).map_err(|_| Refusal::invalid("a percent escape that is not UTF-8"))
 }
 
 // Programs written for 0.1.0 use these names.

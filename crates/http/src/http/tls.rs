@@ -16,6 +16,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::config::listener::{self, ClientAuth, TlsVersion};
 use crate::runtime::{Clock, Disk};
+use crate::x509::{accept_version1, as_version3};
 
 /// The reason why TLS could not be set up. Each error names the file or the key.
 #[derive(Debug, thiserror::Error)]
@@ -92,7 +93,7 @@ async fn load_server_config(
     let chain = load_certificates(disk, "tls_cert_file", &options.cert_file).await?;
     let end = chain.iter().filter_map(certificate_expiry).min();
     let key = load_private_key(disk, &options.key_file).await?;
-    let provider = Arc::new(crypto_provider(&options.cipher_suites));
+    let provider = Arc::new(accept_version1(crypto_provider(&options.cipher_suites)));
     let builder = ServerConfig::builder_with_details(Arc::clone(&provider), Arc::new(clock.clone()))
         .with_protocol_versions(&protocol_versions(options))
         .map_err(TlsError::Suites)?;
@@ -174,7 +175,7 @@ impl ClientCertVerifier for TrustedClientCert {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.web.verify_client_cert(end_entity, intermediates, now) {
+        match self.web.verify_client_cert(&as_version3(end_entity), intermediates, now) {
             // The dates were checked before this error can occur.
             Err(Error::InvalidCertificate(CertificateError::Other(other)))
                 if format!("{other:?}").contains("CaUsedAsEndEntity") && self.trusted.contains(end_entity) =>
@@ -199,7 +200,7 @@ impl ClientCertVerifier for TrustedClientCert {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.web.verify_tls12_signature(message, cert, signature)
+        self.web.verify_tls12_signature(message, &as_version3(cert), signature)
     }
 
     fn verify_tls13_signature(
@@ -208,7 +209,7 @@ impl ClientCertVerifier for TrustedClientCert {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.web.verify_tls13_signature(message, cert, signature)
+        self.web.verify_tls13_signature(message, &as_version3(cert), signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -245,7 +246,12 @@ impl ClientCertVerifier for AnyClientCert {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        rustls::crypto::verify_tls12_signature(message, cert, signature, &self.0.signature_verification_algorithms)
+        rustls::crypto::verify_tls12_signature(
+            message,
+            &as_version3(cert),
+            signature,
+            &self.0.signature_verification_algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -254,7 +260,12 @@ impl ClientCertVerifier for AnyClientCert {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        rustls::crypto::verify_tls13_signature(message, cert, signature, &self.0.signature_verification_algorithms)
+        rustls::crypto::verify_tls13_signature(
+            message,
+            &as_version3(cert),
+            signature,
+            &self.0.signature_verification_algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
