@@ -7,6 +7,7 @@ use aws_lc_rs::signature::{
 };
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -65,6 +66,18 @@ pub fn verify(token: &str, algorithm: &str, key: &DecodingKey) -> Option<Map<Str
     (validation.validate_exp, validation.validate_aud) = (false, false);
     validation.required_spec_claims.clear();
     decode(token.as_bytes(), key, &validation).ok().map(|decoded| decoded.claims)
+}
+
+/// Returns a key without zero bytes in front of its RSA numbers. Programs in Java write such a byte for the sign.
+pub fn without_leading_zeros(mut key: Jwk) -> Jwk {
+    if let AlgorithmParameters::RSA(numbers) = &mut key.algorithm {
+        for number in [&mut numbers.n, &mut numbers.e] {
+            if let Ok(bytes) = URL_SAFE_NO_PAD.decode(&*number) {
+                *number = URL_SAFE_NO_PAD.encode(&bytes[bytes.iter().take_while(|byte| **byte == 0).count()..]);
+            }
+        }
+    }
+    key
 }
 
 fn verify_es512(token: &str, key: &DecodingKey) -> Option<Map<String, Value>> {

@@ -405,6 +405,12 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Returns whether the changes of [`Backend::due`] must wait until each DR secondary has the mount's present data. That
+    /// is so if they end a credential which a promoted secondary would otherwise still use.
+    fn waits_for_secondaries(&self) -> bool {
+        false
+    }
+
     /// Returns the interval between two calls of [`Backend::tick`].
     fn tick_every(&self) -> Duration {
         Duration::from_secs(60)

@@ -42,6 +42,27 @@ pub fn is_signed(
     holds(algorithm)
 }
 
+/// Returns whether the owner of a public key made a signature with SHA-1. This is enough for a CSR: its signature only shows
+/// that the client has the key, and the client chooses the whole text anyway.
+pub fn is_signed_with_sha1(
+    public: &SubjectPublicKeyInfoOwned,
+    algorithm: ObjectIdentifier,
+    text: &[u8],
+    signature: &[u8],
+) -> bool {
+    use aws_lc_rs::signature as by;
+    let holds = |algorithm: &'static dyn by::VerificationAlgorithm| {
+        by::UnparsedPublicKey::new(algorithm, public.subject_public_key.raw_bytes()).verify(text, signature).is_ok()
+    };
+    match algorithm {
+        RSA_SHA1 => holds(&by::RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY),
+        ECDSA_SHA1 => holds(&by::ECDSA_P256_SHA1_ASN1) || holds(&by::ECDSA_P521_SHA1_ASN1),
+        _ => false,
+    }
+}
+
+const RSA_SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.5");
+const ECDSA_SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.1");
 pub const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
 pub const ECDSA_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2");
 pub const ECDSA_SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.3");

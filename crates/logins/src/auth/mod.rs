@@ -10,3 +10,6 @@ pub mod ldap;
 mod private_keys;
 mod roles;
 pub mod userpass;
+
+/// Cluster version from which all nodes understand bcrypt hashes and rotated credentials.
+const CLUSTER_VERSION: u32 = 4;

@@ -27,6 +27,9 @@ pub struct Userpass;
 const NAME: Field =
     Field::new("username", FieldKind::Text, "The user's name; upper and lower case are the same.").ignores_case();
 const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.").secret();
+const PASSWORD_HASH: Field =
+    Field::new("password_hash", FieldKind::Text, "An argon2 or bcrypt hash of the password, instead of the password.")
+        .secret();
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -40,19 +43,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "users/{username}",
         about: "A user: the password, and the settings of the user's tokens.",
-        fields: joined![
-            with_token_fields![
-                NAME,
-                PASSWORD,
-                Field::new(
-                    "password_hash",
-                    FieldKind::Text,
-                    "An argon2 hash of the password, instead of the password."
-                )
-                .secret(),
-            ],
-            &OLDER_FIELDS
-        ],
+        fields: joined![with_token_fields![NAME, PASSWORD, PASSWORD_HASH,], &OLDER_FIELDS],
         verbs: &[
             read("Returns the user without the password.", serve!(roles::read::<User>, 0))
                 .with_response_fields(&FIELDS),
@@ -64,11 +55,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "users/{username}/password",
         about: "The password of a user.",
-        fields: &[
-            NAME,
-            PASSWORD.required(),
-            Field::unsupported("password_hash", "is not supported here: write it to users/NAME"),
-        ],
+        fields: &[NAME, PASSWORD, PASSWORD_HASH],
         verbs: &[update("Changes the password.", serve!(change_password, 0))],
     },
     Endpoint {
@@ -93,7 +80,7 @@ static ENDPOINTS: &[Endpoint] = &[
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct User {
-    /// In the form `$argon2id$...`.
+    /// In the form `$argon2id$...`, or a bcrypt hash until the user's first login.
     password_hash: String,
     token: TokenParams,
 }
@@ -135,26 +122,14 @@ impl Role for User {
         &self.token
     }
 
-    async fn write(call: Call<'_>, name: &str, found: Option<User>) -> Result<Effect> {
+    async fn write(mut call: Call<'_>, name: &str, found: Option<User>) -> Result<Effect> {
         let request = call.request;
         let is_new = found.is_none();
         let mut user = found.unwrap_or_default();
-        match (parse_password(request)?, request.text("password_hash")?.filter(|hash| !hash.is_empty())) {
-            (Some(password), _) => user.password_hash = hash_password(call.offload, call.entropy, password).await?,
-            (None, Some(hash)) => {
-                let parsed = PasswordHash::new(&hash).ok();
-                parsed.filter(|hash| hash.algorithm.as_str().starts_with("argon2")).ok_or_else(|| {
-                    Error::field("password_hash", "expected an argon2 hash in its `$argon2id$...` form")
-                })?;
-                if !is_within_cost_limits(&hash, 1) {
-                    let (memory, work, lanes) = (limits::ARGON2_MEMORY, limits::ARGON2_WORK, limits::ARGON2_LANES);
-                    let text = format!("expected m up to {memory}, m times t up to {work}, and p up to {lanes}");
-                    return Err(Error::field("password_hash", &text));
-                }
-                user.password_hash = hash;
-            }
-            (None, None) if is_new => return Err(missing_password_error()),
-            (None, None) => {}
+        match requested_hash(&mut call).await? {
+            Some(hash) => user.password_hash = hash,
+            None if is_new => return Err(missing_password_error()),
+            None => {}
         }
         user.token.apply_fields_with_legacy_names(request, &OLDER)?;
         roles::put(call.txn, name, &user);
@@ -162,11 +137,39 @@ impl Role for User {
     }
 }
 
-async fn change_password(call: Call<'_>, name: &str) -> Result<Response> {
+/// Returns the hash to store for the field `password`, or else for `password_hash`.
+async fn requested_hash(call: &mut Call<'_>) -> Result<Option<String>> {
+    if let Some(password) = parse_password(call.request)? {
+        return hash_password(call.offload, call.entropy, password).await.map(Some);
+    }
+    let Some(hash) = call.request.text("password_hash")?.filter(|hash| !hash.is_empty()) else { return Ok(None) };
+    check_hash(&hash)?;
+    if bcrypt_cost(&hash).is_some() {
+        call.txn.need_version(super::CLUSTER_VERSION);
+    }
+    Ok(Some(hash))
+}
+
+/// # Errors
+/// 400 if the text is no argon2 or bcrypt hash, or if its cost exceeds the limits.
+fn check_hash(hash: &str) -> Result<()> {
+    let is_argon2 = PasswordHash::new(hash).is_ok_and(|hash| hash.algorithm.as_str().starts_with("argon2"));
+    let expected = match bcrypt_cost(hash) {
+        None if !is_argon2 => "an argon2 hash in its `$argon2id$...` form, or a bcrypt hash".to_string(),
+        _ if is_within_cost_limits(hash, 1) => return Ok(()),
+        Some(_) => format!("a bcrypt cost from {BCRYPT_COST_MIN} to {}", limits::BCRYPT_COST),
+        None => {
+            let (memory, work, lanes) = (limits::ARGON2_MEMORY, limits::ARGON2_WORK, limits::ARGON2_LANES);
+            format!("m up to {memory}, m times t up to {work}, and p up to {lanes}")
+        }
+    };
+    Err(Error::field("password_hash", &format!("expected {expected}")))
+}
+
+async fn change_password(mut call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
     let mut user = require_user(call.txn, &name).await?;
-    let password = parse_password(call.request)?.ok_or_else(missing_password_error)?;
-    user.password_hash = hash_password(call.offload, call.entropy, password).await?;
+    user.password_hash = requested_hash(&mut call).await?.ok_or_else(missing_password_error)?;
     roles::put(call.txn, &name, &user);
     Ok(Response::empty())
 }
@@ -204,13 +207,21 @@ async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     });
     // A hash is checked also for an unknown user: neither the time nor the error reveals which users exist.
     let known = user.as_ref().map_or_else(|| HASH_OF_NOBODY.clone(), |user| user.password_hash.clone());
-    let fits = call.offload.run(Pool::Compute, move || verify_password(&known, &password)).await;
+    let (fits, password) =
+        call.offload.run(Pool::Compute, move || (verify_password(&known, &password), password)).await;
     let error = Error::invalid("invalid username or password");
-    let user = match user {
+    let mut user = match user {
         Some(user) if fits => user,
         Some(_) => return Ok(Effect::Refuse { name, error }),
         None => return Ok(Effect::RefuseUnknown { name, error }),
     };
+    // bcrypt reads only the first bytes, and repeats a short password after a zero byte. So another password than the
+    // user's own may fit in these two cases, and must not replace it.
+    if bcrypt_cost(&user.password_hash).is_some() && password.len() < BCRYPT_PASSWORD_BYTES && !password.contains('\0')
+    {
+        user.password_hash = hash_password(call.offload, call.entropy, password).await?;
+        roles::put(call.txn, &name, &user);
+    }
     let username = || [("username".to_string(), name.clone())].into();
     Ok(Effect::Login(Box::new(Login {
         alias: Some(Alias { name: name.clone(), ..Alias::default() }),
@@ -246,6 +257,9 @@ const STORED_HASH_FACTOR: u64 = 2;
 
 /// Returns whether the memory and time of a hash are within `factor` times the limits.
 fn is_within_cost_limits(hash: &str, factor: u64) -> bool {
+    if let Some(cost) = bcrypt_cost(hash) {
+        return (BCRYPT_COST_MIN..=limits::BCRYPT_COST).contains(&cost);
+    }
     let Ok(hash) = PasswordHash::new(hash) else { return false };
     // Reads the numbers before the library does, because it multiplies the lanes without a check for overflow.
     let largest = |name: &str, default: u32| {
@@ -258,7 +272,23 @@ fn is_within_cost_limits(hash: &str, factor: u64) -> bool {
         && largest("p", Params::DEFAULT_P_COST) <= limits::ARGON2_LANES * factor
 }
 
+const BCRYPT_COST_MIN: u32 = 4;
+
+/// Number of bytes of a password that bcrypt reads.
+const BCRYPT_PASSWORD_BYTES: usize = 72;
+
+/// Returns the cost of a bcrypt hash; `None` for any other text. `$2x$` marks the hashes of a faulty program.
+fn bcrypt_cost(hash: &str) -> Option<u32> {
+    let rest = ["$2a$", "$2b$", "$2y$"].iter().find_map(|version| hash.strip_prefix(version))?;
+    let (cost, digits) = rest.split_once('$')?;
+    let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || b"./".contains(&byte);
+    (cost.len() == 2 && digits.len() == 53 && digits.bytes().all(is_digit)).then(|| cost.parse().ok())?
+}
+
 fn verify_password(known: &str, password: &str) -> bool {
+    if bcrypt_cost(known).is_some() {
+        return bcrypt::verify(password, known).unwrap_or(false);
+    }
     PasswordHash::new(known).is_ok_and(|hash| argon2().verify_password(password.as_bytes(), &hash).is_ok())
 }
 
@@ -292,6 +322,54 @@ mod tests {
         let shown = mount.read("users/ann", json!({})).unwrap().data.unwrap();
         assert_eq!((&shown["token_ttl"], shown.get("password_hash")), (&json!(3600), None));
         assert_eq!(mount.update("users/new", json!({})).unwrap_err(), Error::invalid("missing password"));
+    }
+
+    fn bcrypt_hash(password: &str) -> String {
+        bcrypt::hash_with_salt(password, BCRYPT_COST_MIN, [7; 16]).unwrap().to_string()
+    }
+
+    fn stored_hash(mount: &TestMount<Userpass>) -> String {
+        crate::backend::json::decode::<User>("", &mount.stored_value("users/ann").unwrap()).unwrap().password_hash
+    }
+
+    #[test]
+    fn the_first_login_replaces_a_bcrypt_hash() {
+        let mut mount = TestMount::new(Userpass);
+        for (path, password) in [("users/ann", "sesame"), ("users/ann/password", "other")] {
+            mount.update(path, json!({ "password_hash": bcrypt_hash(password) })).unwrap();
+            assert_eq!(mount.needed_version(), 4);
+            assert!(mount.login("login/ann", json!({"password": "wrong"})).is_err());
+            assert_eq!(stored_hash(&mount), bcrypt_hash(password));
+            for _ in 0..2 {
+                mount.login("login/ann", json!({ "password": password })).unwrap();
+                assert!(stored_hash(&mount).starts_with("$argon2id$"), "{path}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_password_that_bcrypt_confuses_replaces_nothing() {
+        let mut mount = TestMount::new(Userpass);
+        let long = "a".repeat(72);
+        for (own, confused) in [(format!("{long}b"), long), ("ab".into(), "ab\0ab".into())] {
+            mount.update("users/ann", json!({ "password_hash": bcrypt_hash(&own) })).unwrap();
+            mount.login("login/ann", json!({ "password": confused })).unwrap();
+            assert_eq!(stored_hash(&mount), bcrypt_hash(&own));
+        }
+    }
+
+    #[test]
+    fn the_cost_of_a_bcrypt_hash_is_limited() {
+        let mut mount = TestMount::new(Userpass);
+        let hash = |front: &str| format!("{front}{}", &bcrypt_hash("sesame")[7..]);
+        for (front, is_taken) in
+            [("$2a$14$", true), ("$2y$04$", true), ("$2b$15$", false), ("$2b$03$", false), ("$2x$10$", false)]
+        {
+            assert_eq!(mount.update("users/ann", json!({ "password_hash": hash(front) })).is_ok(), is_taken, "{front}");
+        }
+        let user = User { password_hash: hash("$2b$31$"), ..User::default() };
+        mount.store("users/ann", &crate::backend::json::encode(&user));
+        assert!(mount.login("login/ann", json!({"password": "sesame"})).is_err());
     }
 
     fn hash_with_costs(costs: &str) -> String {

@@ -34,6 +34,9 @@ pub(super) const NEVER_CURRENT: UnixTime = UnixTime(0);
 /// Time that a node waits for another member's view.
 pub(super) const MEMBER_WAIT: Duration = Duration::from_millis(500);
 
+/// How often a node checks whether its secondaries have caught up, before it gives up.
+const CURRENT_CHECKS: usize = 6;
+
 /// A secondary that has asked within this time counts as connected.
 const CONNECTED: Duration = Duration::from_secs(5);
 
@@ -286,6 +289,27 @@ impl Replication {
         }
         let others = join_all(asking).await.into_iter().filter_map(|answer| messages::decode(&answer.ok()?).ok());
         std::iter::once(self.own_view()).chain(others).collect()
+    }
+
+    /// Returns whether each secondary has all that this node had applied before the call. Waits for that only briefly.
+    pub async fn are_secondaries_current(&self) -> bool {
+        let site = self.site();
+        let mut lagging: Vec<PeerCluster> = records::secondary_peers(&site).collect();
+        let Some(head) = site.head().map(|head| head.position).filter(|_| !lagging.is_empty()) else { return true };
+        for _ in 0..CURRENT_CHECKS {
+            for member in self.member_views().await {
+                for (cluster_id, HashedPosition { position, .. }) in member.report.reached {
+                    if position.reign == head.reign && position.index >= head.index {
+                        lagging.retain(|peer| peer.cluster_id != cluster_id);
+                    }
+                }
+            }
+            if lagging.is_empty() {
+                return true;
+            }
+            tokio::time::sleep(super::LOOK).await;
+        }
+        false
     }
 
     /// Returns the secondaries that have asked no member within this time.

@@ -72,13 +72,21 @@ impl TlsMaterial {
     }
 
     pub(super) fn config(&self, runtime: &Runtime) -> Result<Arc<rustls::ClientConfig>, String> {
+        self.config_with_versions(runtime, rustls::DEFAULT_VERSIONS)
+    }
+
+    fn config_with_versions(
+        &self,
+        runtime: &Runtime,
+        versions: &[&'static rustls::SupportedProtocolVersion],
+    ) -> Result<Arc<rustls::ClientConfig>, String> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let verifier: Arc<dyn ServerCertVerifier> = match &self.trusted {
             None => Arc::new(NoVerifier(Arc::clone(&provider))),
             Some(trusted) => Arc::new(Verifier::new(trusted.clone(), self.any_name, &provider)?),
         };
         let builder = rustls::ClientConfig::builder_with_details(provider, Arc::new(runtime.clock.clone()))
-            .with_safe_default_protocol_versions()
+            .with_protocol_versions(versions)
             .map_err(|error| error.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(verifier);
@@ -95,6 +103,11 @@ impl TlsMaterial {
 /// Builds the configuration that `files` describe.
 pub async fn build_config(runtime: &Runtime, files: &TlsFiles) -> Result<Arc<rustls::ClientConfig>, String> {
     TlsMaterial::read(runtime, files).await?.config(runtime)
+}
+
+/// Like [`build_config`], without TLS 1.3.
+pub async fn build_tls12_config(runtime: &Runtime, files: &TlsFiles) -> Result<Arc<rustls::ClientConfig>, String> {
+    TlsMaterial::read(runtime, files).await?.config_with_versions(runtime, &[&rustls::version::TLS12])
 }
 
 /// Performs the handshake. The errors have the words of Go's TLS client where users know them.

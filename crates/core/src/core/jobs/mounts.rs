@@ -101,6 +101,11 @@ pub(crate) async fn run_periodic_work(core: &Core, unsealed: &UnsealedKeys, term
                 continue;
             }
         };
+        if !due.is_empty() && backend.waits_for_secondaries() && !core.replication.are_secondaries_current().await {
+            tracing::warn!(mount = mount.path, "a DR secondary lags, so an old credential stays valid: will retry");
+            core.mounts.memory.record_tick(mount.uuid, now);
+            continue;
+        }
         for intent in due {
             // Nobody has started this intent. It is stored as given up, so that the rollback job undoes it and thereby
             // finishes it.

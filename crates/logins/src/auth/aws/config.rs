@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::rotation;
 use crate::aws;
 use crate::backend::{Call, MountTxn, json as record};
 use crate::logical::{Error, Response, Result};
@@ -119,7 +120,14 @@ impl Config {
 }
 
 pub(super) async fn load(txn: &mut dyn MountTxn) -> Result<Config> {
-    Ok(record::get(txn, KEY).await?.unwrap_or_default())
+    let mut config = record::get(txn, KEY).await?.unwrap_or_default();
+    rotation::apply_new_key(txn, &mut config).await?;
+    Ok(config)
+}
+
+pub(super) fn store(txn: &mut dyn MountTxn, config: &Config) {
+    record::put(txn, KEY, config);
+    txn.delete(rotation::NEW_KEY);
 }
 
 /// The record also has the settings of `config/identity`, so the client exists if one of its own settings is set.
@@ -177,13 +185,13 @@ pub(super) async fn write_client_config(call: Call<'_>) -> Result<Response> {
     if !config.iam_endpoint.is_empty() {
         Address::parse(&config.iam_endpoint).map_err(|reason| Error::field("iam_endpoint", &reason))?;
     }
-    record::put(call.txn, KEY, &config);
+    store(call.txn, &config);
     Ok(Response::empty())
 }
 
 pub(super) async fn delete_client_config(call: Call<'_>) -> Result<Response> {
     let config = load(call.txn).await?.with_default_client_settings();
-    record::put(call.txn, KEY, &config);
+    store(call.txn, &config);
     Ok(Response::empty())
 }
 
@@ -216,11 +224,12 @@ pub(super) async fn write_identity_config(call: Call<'_>) -> Result<Response> {
         ("ec2_metadata", &METADATA_OF_INSTANCES[..], &mut config.ec2_metadata),
         ("iam_metadata", &METADATA[..], &mut config.iam_metadata),
     ] {
-        if let Some(given) = request.list(field)? {
-            *names = parse_metadata_fields(field, given, known)?;
+        // Terraform sends null for a list that its resource leaves out, and then expects an empty list.
+        if request.data.contains_key(field) {
+            *names = parse_metadata_fields(field, request.list(field)?.unwrap_or_default(), known)?;
         }
     }
-    record::put(call.txn, KEY, &config);
+    store(call.txn, &config);
     Ok(Response::empty())
 }
 

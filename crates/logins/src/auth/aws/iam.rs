@@ -11,8 +11,9 @@ use sha2::{Digest, Sha256};
 
 use super::accounts;
 use super::config::{self, Config};
-use super::principal::{CallerIdentity, xml_element_text};
+use super::principal::CallerIdentity;
 use super::role::Role;
+use super::xml::only_text;
 use crate::auth::{http_client, roles};
 use crate::aws::{self, Refusal, Service};
 use crate::backend::ExternalContext;
@@ -60,11 +61,7 @@ impl IamPrincipal {
             "user" => ("GetUserResult", "User", "UserId"),
             _ => ("GetRoleResult", "Role", "RoleId"),
         };
-        let entity = xml_element_text(xml_element_text(xml, result)?, element)?;
-        let text = |name: &str| {
-            let text = xml_element_text(entity, name)?.trim();
-            (!text.is_empty() && !text.contains('<')).then(|| text.to_string())
-        };
+        let text = |name: &str| only_text(xml, &[result, element, name]);
         Some(IamPrincipal { arn: text("Arn")?, unique_id: text(id)? })
     }
 }
@@ -148,7 +145,7 @@ async fn look_up_principal(arn: &str, config: &Config, outside: &mut ExternalCon
 }
 
 /// Sends a signed request to IAM. Returns the body of the answer, which is XML.
-async fn send_iam_request(
+pub(super) async fn send_iam_request(
     client: &aws::Client,
     region: &str,
     config: &Config,
@@ -156,14 +153,15 @@ async fn send_iam_request(
     http: &Http,
 ) -> std::result::Result<String, aws::Error> {
     let iam = client.endpoint(Service::Iam, region, Some(&config.iam_endpoint)).await?;
-    let hash = Sha256::digest(&body).into();
+    let (hash, may_repeat) = (Sha256::digest(&body).into(), !body.starts_with("Action=Create"));
     let form = HeaderValue::from_static("application/x-www-form-urlencoded");
     let mut request = outbound::Request::new(Method::POST, format!("{}/", iam.url), Bytes::from(body))
         .with_header(http::header::CONTENT_TYPE, form);
     client.sign(&mut request, &iam, &hash).await?;
-    let answer = http.send_idempotent(request).await.map_err(aws::Error::Unanswered)?;
+    let answer = if may_repeat { http.send_idempotent(request).await } else { http.send(request).await };
+    let answer = answer.map_err(aws::Error::Unanswered)?;
     let text = String::from_utf8_lossy(&answer.body).into_owned();
-    let said = |element: &str| xml_element_text(&text, element).unwrap_or_default().trim().to_string();
+    let said = |element: &str| only_text(&text, &[element]).unwrap_or_default();
     match answer.status.as_u16() {
         200 => Ok(text),
         status => {

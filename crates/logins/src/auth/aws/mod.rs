@@ -9,10 +9,13 @@ mod import;
 mod login;
 mod principal;
 mod role;
+mod rotation;
 mod routes;
 mod signed_request;
+mod xml;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -20,7 +23,7 @@ use serde_json::Value;
 use super::roles;
 use crate::backend::endpoint::Endpoint;
 use crate::backend::import::Importer;
-use crate::backend::{Backend, Call, ExternalContext, RenewalLimits};
+use crate::backend::{Backend, Call, ExternalContext, ExternalIntent, ExternalResult, RecordWrite, RenewalLimits};
 use crate::logical::{Error, Result};
 use role::{Caller, Role};
 
@@ -43,9 +46,30 @@ impl Backend for Aws {
         Box::pin(async move {
             match question.get(role::RESOLVE) {
                 Some(arns) => iam::fetch_unique_ids(arns, outside).await,
+                None if question == rotation::LIST_KEYS => rotation::list_key_ids(outside).await,
                 None => signed_request::send_to_sts(question, outside).await,
             }
         })
+    }
+
+    fn act<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
+        Box::pin(rotation::create_key(intent, outside))
+    }
+
+    fn undo<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
+        Box::pin(rotation::delete_unused_key(intent, outside))
+    }
+
+    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
+        Box::pin(rotation::begin_due_deletion(call))
+    }
+
+    fn waits_for_secondaries(&self) -> bool {
+        true
+    }
+
+    fn tick_every(&self) -> Duration {
+        Duration::from_secs(5)
     }
 
     fn renew_login<'a>(

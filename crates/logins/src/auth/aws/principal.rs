@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::xml::only_text;
+
 /// The answer to `GetCallerIdentity`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CallerIdentity {
@@ -23,18 +25,9 @@ pub(super) struct Principal {
 }
 
 impl CallerIdentity {
-    /// Reads the answer to `GetCallerIdentity`, which is XML; `None` for any other text. An ARN has no characters that
-    /// XML escapes.
+    /// Reads the answer to `GetCallerIdentity`, which is XML; `None` for any other text.
     pub(super) fn from_xml(xml: &str) -> Option<CallerIdentity> {
-        let xml = match xml.trim_start().strip_prefix("<?xml") {
-            Some(rest) => rest.split_once("?>")?.1,
-            None => xml,
-        };
-        let rest = xml.trim_start().strip_prefix("<GetCallerIdentityResponse")?;
-        let result = xml_element_text(rest, "GetCallerIdentityResult")?;
-        let text = |name: &str| {
-            xml_element_text(result, name).filter(|text| !text.contains('<')).map(|text| text.trim().to_string())
-        };
+        let text = |name: &str| only_text(xml, &["", "GetCallerIdentityResponse", "GetCallerIdentityResult", name]);
         Some(CallerIdentity { arn: text("Arn")?, user_id: text("UserId")?, account: text("Account")?, whole_arn: None })
     }
 
@@ -59,13 +52,6 @@ impl CallerIdentity {
         let canonical = format!("arn:{partition}:iam::{account}:{kind}/{whole}");
         (!name.is_empty()).then(|| Principal { canonical, name: name.to_string() })
     }
-}
-
-/// The content of the element with this name; `None` if there is not exactly one.
-pub(super) fn xml_element_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
-    let (content, after) = rest.split_once(&format!("</{name}>"))?;
-    (!after.contains(&format!("<{name}>"))).then_some(content)
 }
 
 #[cfg(test)]

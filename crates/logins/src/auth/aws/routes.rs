@@ -2,7 +2,7 @@
 
 use super::login::log_in;
 use super::role::Role;
-use super::{accounts, config};
+use super::{accounts, config, rotation};
 use crate::auth::roles;
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
@@ -162,6 +162,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .with_exists_check(config::client_config_exists),
             delete("Resets the settings to their defaults.", serve!(config::delete_client_config)),
         ],
+    },
+    Endpoint {
+        path: "config/rotate-root",
+        about: "The access key of `config/client`.",
+        fields: &[],
+        verbs: &[update(
+            "Creates a new key that only this server knows. The old key is deleted soon afterwards.",
+            serve!(rotation::begin),
+        )
+        .with_response_fields(&[Field::new("access_key", FieldKind::Text, "The id of the new key.")])],
     },
     Endpoint {
         path: "config/identity",

@@ -278,3 +278,47 @@ async fn a_signed_url_logs_in_and_the_alias_can_be_the_canonical_arn() {
     assert_eq!(web.take_requests()[0].line, format!("GET /?{query}"));
     assert_eq!(mount.login("login", get(&query, &server)).unwrap().alias.unwrap().name, "arn:aws:iam::1:role/web");
 }
+
+/// Returns an IAM whose user has these keys, each with the day of its creation.
+fn iam_with_keys(keys: &'static [(&str, &str)]) -> FakeWebServer {
+    FakeWebServer::new(move |_| {
+        let member = |(id, day): &(&str, &str)| {
+            format!("<member><AccessKeyId>{id}</AccessKeyId><CreateDate>{day}T22:13:20Z</CreateDate></member>")
+        };
+        make_response(
+            200,
+            format!("<AccessKeyMetadata>{}</AccessKeyMetadata>", keys.iter().map(member).collect::<String>()),
+        )
+    })
+}
+
+#[tokio::test]
+async fn an_interrupted_rotation_deletes_only_its_own_key() {
+    const OLD: (&str, &str) = ("AKIAOLD", "2020-01-01");
+    for (keys, deleted) in [
+        (&[OLD, ("AKIALOST", "2023-11-14")][..], &["AKIALOST"][..]),
+        (&[OLD, ("AKIALATER", "2023-11-15")][..], &[][..]),
+        (&[OLD][..], &[][..]),
+    ] {
+        let mut mount = TestMount::new(Aws);
+        let client = json!({"access_key": "AKIAOLD", "secret_key": "old", "iam_endpoint": "http://iam.test"});
+        mount.update("config/client", client).unwrap();
+        mount.external_reply = Some(json!(["AKIAOLD"]));
+        let rotate =
+            |mount: &mut TestMount<Aws>| mount.run_for_effect(Operation::Update, "config/rotate-root", json!({}));
+        let Ok(Effect::Act(intent)) = rotate(&mut mount) else { panic!("no intent") };
+        assert_eq!(mount.needed_version(), 4);
+        assert!(matches!(rotate(&mut mount), Err(Error::Unavailable(_))));
+        let iam = iam_with_keys(keys);
+        mount.undo(&intent, &iam.runtime()).await.unwrap();
+        // The second rollback of the same intent must leave the next rotation alone.
+        assert!(matches!(rotate(&mut mount), Ok(Effect::Act(_))));
+        mount.undo(&intent, &iam.runtime()).await.unwrap();
+        let bodies: Vec<String> = iam.take_requests().into_iter().map(|request| request.body).collect();
+        let ids = bodies
+            .iter()
+            .filter_map(|body| body.strip_prefix("Action=DeleteAccessKey&AccessKeyId=")?.split('&').next());
+        assert_eq!(ids.collect::<Vec<_>>(), deleted);
+        assert_eq!(mount.read("config/client", json!({})).unwrap().data.unwrap()["access_key"], "AKIAOLD");
+    }
+}

@@ -11,6 +11,7 @@ use super::crl_der::{authority_key_id, subject_key_id};
 use super::role::Role;
 use crate::logical::{Error, Result};
 use crate::token::role::matches_glob;
+use crate::x509::decode_name_text;
 
 /// The client certificate of the TLS connection.
 pub(super) struct ClientCert<'a> {
@@ -41,10 +42,10 @@ impl<'a> ClientCert<'a> {
         }
     }
 
-    /// The common name; empty if the certificate has none.
+    /// The common name; empty if the certificate has none. Of several, the last one names the owner. The others name
+    /// folders of a directory, such as `CN=Users`.
     pub(super) fn common_name(&self) -> String {
-        let name = self.parsed.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-        name.unwrap_or_default().to_string()
+        attribute_texts(self.parsed.subject().iter_common_name().last().into_iter()).pop().unwrap_or_default()
     }
 
     /// Identifies the owner of the certificate. A later certificate with the same key and issuer has the same owner.
@@ -71,7 +72,7 @@ impl<'a> ClientCert<'a> {
     fn names(&self) -> CertNames {
         let subject = self.parsed.subject();
         let mut names = CertNames {
-            common: attribute_texts(subject.iter_common_name()),
+            common: attribute_texts(subject.iter_common_name().last().into_iter()),
             units: attribute_texts(subject.iter_organizational_unit()),
             organizations: attribute_texts(subject.iter_organization()),
             ..CertNames::default()
@@ -162,7 +163,7 @@ impl<'a> ClientCert<'a> {
 }
 
 fn attribute_texts<'n, 'a: 'n>(attributes: impl Iterator<Item = &'n AttributeTypeAndValue<'a>>) -> Vec<String> {
-    attributes.filter_map(|name| name.as_str().ok().map(str::to_string)).collect()
+    attributes.filter_map(|name| decode_name_text(name.attr_value().tag().0, name.as_slice())).collect()
 }
 
 /// The text of an extension whose value is one ASN.1 string.

@@ -17,6 +17,7 @@ use super::crl_store::CrlSet;
 use crate::backend::MountCache;
 use crate::logical::{Error, Result};
 use crate::runtime::UnixTime;
+use crate::x509::{accept_version1, as_version3};
 
 /// Maximum number of verifiers in memory.
 const KEPT_MAX: usize = 64;
@@ -124,7 +125,7 @@ impl TrustStore {
         let authority = match roots.is_empty() {
             true => None,
             false => {
-                let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+                let provider = Arc::new(accept_version1(rustls::crypto::aws_lc_rs::default_provider()));
                 let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
                 Some(verifier.map_err(|error| unfit(error.to_string()))?)
             }
@@ -147,6 +148,6 @@ impl TrustStore {
         let others: Vec<CertificateDer<'_>> =
             chain.iter().skip(1).filter(is_usable).map(|der| CertificateDer::from(&der[..])).collect();
         let now = Moment::since_unix_epoch(Duration::from_secs(now.seconds().max(0).unsigned_abs()));
-        authority.verify_client_cert(&CertificateDer::from(shown.der), &others, now).is_ok()
+        authority.verify_client_cert(&as_version3(shown.der), &others, now).is_ok()
     }
 }

@@ -117,6 +117,10 @@ fn matches_bound_claim(allowed: &Value, found: &Value, globs: bool) -> bool {
         (Value::String(pattern), Value::String(text)) if globs => matches_glob(pattern, text),
         // The command line sends `true` as a text.
         (Value::String(text), Value::Bool(flag)) => text == if *flag { "true" } else { "false" },
+        // Some issuers write 12 as `12.0`. Large numbers must be equal as texts, because a float would round them.
+        (Value::Number(bound), Value::Number(number)) if bound != number => {
+            bound.as_f64().is_some_and(|bound| bound.abs() < 1e15 && number.as_f64() == Some(bound))
+        }
         _ => allowed == found,
     }
 }

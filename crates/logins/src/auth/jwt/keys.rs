@@ -94,7 +94,7 @@ pub(super) fn cached_keys(
 ) -> Option<Arc<FetchedKeys>> {
     let fetched = kept.get::<FetchedKeys>(KEPT).filter(|fetched| fetched.query == *question)?;
     let age = now.since(fetched.fetched_at);
-    let knows = kid.is_none_or(|kid| fetched.keys.find(kid).is_some());
+    let knows = kid.is_none_or(|kid| kid.is_empty() || fetched.keys.find(kid).is_some());
     let is_away = now.since(UnixTime(fetched.last_attempt.load(Ordering::Relaxed))) < RETRY;
     let fresh = if fetched.missing.is_some() { RETRY } else { FRESH };
     (age < PAUSE || knows && (age < fresh || is_away && age < OLDEST)).then_some(fetched)

@@ -76,9 +76,11 @@ fn verify_with_fetched_keys(token: &str, config: &Config, known: &FetchedKeys) -
 /// key counts.
 pub(super) fn verify_with_jwks(token: &str, config: &Config, keys: &JwkSet) -> Result<Map<String, Value>> {
     let head = parse_header(token)?;
-    let named = |kid: Option<&str>| head.key_id.as_deref().is_none_or(|wanted| kid == Some(wanted));
+    let named =
+        |kid: Option<&str>| head.key_id.as_deref().is_none_or(|wanted| wanted.is_empty() || kid == Some(wanted));
     let fitting = keys.keys.iter().filter(|key| named(key.common.key_id.as_deref()));
-    verify_with_keys(token, config, fitting.filter_map(|key| DecodingKey::from_jwk(key).ok()).collect())
+    let usable = fitting.filter_map(|key| DecodingKey::from_jwk(&jws::without_leading_zeros(key.clone())).ok());
+    verify_with_keys(token, config, usable.collect())
 }
 
 pub(super) fn verify_with_keys(token: &str, config: &Config, given: Vec<DecodingKey>) -> Result<Map<String, Value>> {

@@ -513,3 +513,19 @@ async fn a_provider_gets_the_id_and_secret_in_a_form_that_it_reads() {
         assert_eq!(web.take_requests().iter().filter(|asked| asked.line == "POST /token").count(), lines);
     }
 }
+
+#[test]
+fn a_bound_number_is_compared_by_its_value() {
+    let issuer = Issuer::new();
+    let large = 9_007_199_254_740_992_u64;
+    for (bound, given, is_accepted) in
+        [(12, json!(12.0), true), (12, json!(12.5), false), (large, json!(large + 1), false)]
+    {
+        let role =
+            json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault", "bound_claims": {"id": bound}});
+        let mut mount = mount(&issuer, role);
+        let mut claims = claims(&mount);
+        claims["id"] = given.clone();
+        assert_eq!(log_in(&mut mount, &issuer.sign(claims)).is_ok(), is_accepted, "{given}");
+    }
+}

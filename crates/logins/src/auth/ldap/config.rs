@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
-use super::{directory, filter};
+use super::{directory, filter, rotation};
 use crate::auth::private_keys;
 use crate::backend::{Call, MountTxn, TokenParams, json as record};
 use crate::logical::{Error, Response, Result};
@@ -30,6 +30,12 @@ pub(super) struct Config {
     pub upndomain: String,
     pub binddn: String,
     pub bindpass: String,
+    /// The password that a rotation has begun to set; empty if there is none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub next_bindpass: String,
+    pub password_policy: String,
+    pub rotation_url: String,
+    pub schema: String,
     pub discoverdn: bool,
     pub groupdn: String,
     pub groupfilter: String,
@@ -46,8 +52,11 @@ pub(super) struct Config {
     pub client_tls_key: String,
     pub dereference_aliases: String,
     pub tls_min_version: String,
-    /// The next two have no effect. They are returned as they were written, since tools such as Terraform compare both.
     pub tls_max_version: String,
+    /// Whether a request has set `tls_max_version` to `tls12`. That is also the default which a read shows, but the default
+    /// has always allowed TLS 1.3.
+    pub excludes_tls13: bool,
+    /// Has no effect. It is returned as it was written, since tools such as Terraform compare both.
     pub deny_null_bind: bool,
     /// Number of entries in a page of a search; 0 for pages only if the directory does not return all entries at once.
     pub max_page_size: i64,
@@ -67,6 +76,10 @@ impl Default for Config {
             upndomain: text(),
             binddn: text(),
             bindpass: text(),
+            next_bindpass: text(),
+            password_policy: text(),
+            rotation_url: text(),
+            schema: "openldap".into(),
             discoverdn: false,
             groupdn: text(),
             groupfilter: "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))".into(),
@@ -84,6 +97,7 @@ impl Default for Config {
             dereference_aliases: "never".into(),
             tls_min_version: "tls12".into(),
             tls_max_version: "tls12".into(),
+            excludes_tls13: false,
             deny_null_bind: true,
             max_page_size: 0,
             connection_timeout: Duration::from_secs(30),
@@ -99,7 +113,7 @@ pub(super) const DEREFERENCE: [&str; 4] = ["never", "searching", "finding", "alw
 pub(super) const TLS_VERSIONS: [&str; 4] = ["tls10", "tls11", "tls12", "tls13"];
 
 impl Config {
-    fn text_fields_mut(&mut self) -> [(&'static str, &mut String); 16] {
+    fn text_fields_mut(&mut self) -> [(&'static str, &mut String); 19] {
         [
             ("url", &mut self.url),
             ("userdn", &mut self.userdn),
@@ -108,6 +122,9 @@ impl Config {
             ("upndomain", &mut self.upndomain),
             ("binddn", &mut self.binddn),
             ("bindpass", &mut self.bindpass),
+            ("password_policy", &mut self.password_policy),
+            ("rotation_url", &mut self.rotation_url),
+            ("schema", &mut self.schema),
             ("groupdn", &mut self.groupdn),
             ("groupfilter", &mut self.groupfilter),
             ("groupattr", &mut self.groupattr),
@@ -179,8 +196,10 @@ impl Config {
     }
 
     fn check(&self) -> Result<()> {
-        for url in self.url.split(',').map(str::trim).filter(|url| !url.is_empty()) {
-            directory::parse_url(url).map_err(|reason| Error::field("url", &reason))?;
+        for (field, urls) in [("url", &self.url), ("rotation_url", &self.rotation_url)] {
+            for url in urls.split(',').map(str::trim).filter(|url| !url.is_empty()) {
+                directory::parse_url(url).map_err(|reason| Error::field(field, &reason))?;
+            }
         }
         if self.url.trim().is_empty() {
             return Err(Error::field("url", "expected an address such as ldaps://ldap.example"));
@@ -221,7 +240,15 @@ pub(super) fn fill_filter_template(field: &str, template: &str, values: &[(&str,
 }
 
 pub(super) async fn load(txn: &mut dyn MountTxn) -> Result<Option<Config>> {
-    record::get(txn, KEY).await
+    let mut config: Option<Config> = record::get(txn, KEY).await?;
+    if let Some(config) = &mut config {
+        rotation::apply_outcome(txn, config).await?;
+    }
+    Ok(config)
+}
+
+pub(super) fn store(txn: &mut dyn MountTxn, config: &Config) {
+    record::put(txn, KEY, config);
 }
 
 pub(super) async fn read(call: Call<'_>) -> Result<Response> {
@@ -246,6 +273,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
 pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     let request = call.request;
     let mut config = load(call.txn).await?.unwrap_or_default();
+    let login_before = (config.binddn.clone(), config.bindpass.clone());
     for (field, text) in config.text_fields_mut() {
         if let Some(given) = request.text(field)? {
             *text = given;
@@ -266,6 +294,9 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     if let Some(size) = request.integer("max_page_size")? {
         config.max_page_size = size;
     }
+    if login_before != (config.binddn.clone(), config.bindpass.clone()) {
+        config.next_bindpass.clear();
+    }
     // As Vault shows it. The names of attributes are the same in capitals.
     config.userattr = config.userattr.to_lowercase();
     config.token.apply_fields(request)?;
@@ -274,12 +305,18 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     if given("tls_min_version") || given("tls_max_version") {
         config.check_tls_versions()?;
     }
+    if let Some(highest) = request.text("tls_max_version")? {
+        if ["tls10", "tls11"].contains(&highest.as_str()) {
+            return Err(Error::field("tls_max_version", "expected tls12 or tls13: older versions are not supported"));
+        }
+        config.excludes_tls13 = highest == "tls12";
+    }
     if (given("client_tls_cert") || given("client_tls_key"))
         && config.client_tls_cert.is_empty() != config.client_tls_key.is_empty()
     {
         return Err(Error::invalid("client_tls_cert and client_tls_key must be given together"));
     }
-    record::put(call.txn, KEY, &config);
+    store(call.txn, &config);
     let mut response = Response::empty();
     if config.enable_samaccountname_login && config.binddn.is_empty() && !config.discoverdn {
         response = response.warn("enable_samaccountname_login has no effect without a binddn or discoverdn");

@@ -1,4 +1,4 @@
-//! A connection to an LDAP directory: bind and search (RFC 4511).
+//! A connection to an LDAP directory: bind, search and the change of a password (RFC 4511).
 
 use std::time::Duration;
 
@@ -42,6 +42,15 @@ const PAGES: &[u8] = b"1.2.840.113556.1.4.319";
 
 /// StartTLS (RFC 4511, section 4.14).
 const START_TLS: &[u8] = b"1.3.6.1.4.1.1466.20037";
+
+/// The operation that changes a password (RFC 3062).
+const MODIFY_PASSWORD: &[u8] = b"1.3.6.1.4.1.4203.1.11.1";
+
+/// Results of directories that lack this operation, or offer it only with TLS: protocolError and confidentialityRequired.
+const NO_MODIFY_PASSWORD: [u8; 2] = [2, 13];
+
+/// The change that replaces all values of an attribute.
+const REPLACE: u32 = 2;
 
 pub(super) struct LdapConnection {
     stream: Stream,
@@ -124,7 +133,10 @@ impl LdapConnection {
             skip_verify: config.insecure_tls,
             ..TlsFiles::default()
         };
-        let settings = tls::build_config(runtime, &files).await?;
+        let settings = match config.excludes_tls13 {
+            true => tls::build_tls12_config(runtime, &files).await?,
+            false => tls::build_config(runtime, &files).await?,
+        };
         let secured = tls::handshake(settings, host.trim_matches(['[', ']']), directory.stream).await?;
         if config.tls_min_version == "tls13" && !secured.is_tls13 {
             return Err("the server does not support TLS 1.3, which tls_min_version requires".into());
@@ -150,6 +162,53 @@ impl LdapConnection {
             code => {
                 tracing::warn!(code, "login refused by the LDAP directory: {}", answer.text);
                 Ok(false)
+            }
+        }
+    }
+
+    /// Logs in as `binddn`, or anonymously without one. Returns whether the directory accepts that.
+    pub(super) async fn bind_as_server(&mut self, config: &Config) -> Result<bool> {
+        // The password may be left from a former binddn. Directories refuse it without a name.
+        if config.binddn.is_empty() {
+            return self.bind("", "").await;
+        }
+        // During a rotation, the directory may have either password. An empty one is never sent.
+        Ok(self.bind(&config.binddn, &config.bindpass).await?
+            || self.bind(&config.binddn, &config.next_bindpass).await?)
+    }
+
+    /// Changes the password of `binddn`, who is logged in, to the next password.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the directory refuses; [`Error::Unknown`] if it does not answer.
+    pub(super) async fn change_own_password(&mut self, config: &Config) -> Result<()> {
+        let unknown = |reason| Error::Unknown(format!("no valid answer from the LDAP directory: {reason}"));
+        let replace = |attribute: &str, value: &[u8]| {
+            let values = encode_sequence(0x31, &[encode_value(4, value)]);
+            let attribute = encode_sequence(0x30, &[encode_value(4, attribute.as_bytes()), values]);
+            let change = encode_sequence(0x30, &[encode_integer(0x0a, REPLACE), attribute]);
+            encode_sequence(0x66, &[encode_value(4, config.binddn.as_bytes()), encode_sequence(0x30, &[change])])
+        };
+        let (old, new) = (config.bindpass.as_bytes(), config.next_bindpass.as_bytes());
+        let answer = if config.schema == "ad" {
+            let quoted = format!("\"{}\"", config.next_bindpass);
+            let value: Vec<u8> = quoted.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            self.send_and_receive(replace("unicodePwd", &value), 0x67).await
+        } else {
+            // This operation makes the directory store a hash. A replaced attribute often stays plain text.
+            let passwords = encode_sequence(0x30, &[encode_value(0x81, old), encode_value(0x82, new)]);
+            let request = encode_sequence(0x77, &[encode_value(0x80, MODIFY_PASSWORD), encode_value(0x81, &passwords)]);
+            match self.send_and_receive(request, 0x78).await {
+                Ok(answer) if NO_MODIFY_PASSWORD.contains(&answer.code) => {
+                    self.send_and_receive(replace("userPassword", new), 0x67).await
+                }
+                answer => answer,
+            }
+        };
+        match answer.map_err(unknown)? {
+            LdapResult { code: SUCCESS, .. } => Ok(()),
+            LdapResult { code, text } => {
+                Err(Error::invalid(format!("the LDAP directory refuses the new password with code {code}: {text}")))
             }
         }
     }

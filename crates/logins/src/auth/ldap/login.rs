@@ -9,7 +9,7 @@ use super::config::{self, Config, DEREFERENCE, fill_filter_template};
 use super::directory::{LdapConnection, Search, SearchEntry};
 use super::filter::escape;
 use super::mappings::{self, MappingKind};
-use crate::backend::{Alias, Call, Effect, ExternalContext, Login, MountTxn, RenewalLimits};
+use crate::backend::{Alias, Call, Effect, ExternalContext, Login, MountTxn, RenewalLimits, fields};
 use crate::limits;
 use crate::logical::{Error, Result};
 
@@ -54,6 +54,7 @@ impl UserLookup {
 }
 
 pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
+    fields::check_write_path(name)?;
     let config = require_config(call.txn).await?;
     let password = call.request.text("password")?.filter(|password| !password.is_empty());
     let password = password.ok_or_else(|| Error::invalid("password cannot be of zero length"))?;
@@ -160,9 +161,7 @@ async fn check_user(
     let search = Search { base: &config.userdn, filter: &filter, attribute: config.userattr() };
     let mut user = None;
     if by_search {
-        // The password may be left from a former binddn. Directories refuse it without a name.
-        let password = if config.binddn.is_empty() { "" } else { &config.bindpass };
-        if !directory.bind(&config.binddn, password).await? {
+        if !directory.bind_as_server(config).await? {
             return Err(Error::Unavailable(
                 "the LDAP directory refused binddn and bindpass of the configuration".into(),
             ));
@@ -214,7 +213,7 @@ async fn check_user(
     if config.anonymous_group_search {
         directory.bind("", "").await?;
     } else if !config.binddn.is_empty() {
-        directory.bind(&config.binddn, &config.bindpass).await?;
+        directory.bind_as_server(config).await?;
     }
     let groups = search_groups(config, &mut directory, username, &dn, dereference).await?;
     Ok(UserLookup {

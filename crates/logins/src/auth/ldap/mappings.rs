@@ -45,7 +45,15 @@ async fn storage_key(txn: &mut dyn MountTxn, kind: MappingKind, name: &str) -> R
 }
 
 pub(super) async fn list(call: Call<'_>, kind: MappingKind) -> Result<Response> {
-    fields::serve_list(call, kind.folder(), "").await
+    // A name may have slashes, which a list of keys would take for folders.
+    let (after, asked) = fields::parse_page_params(call.request)?;
+    let limit = if call.request.requested_wrap_ttl().is_some() { asked } else { asked.min(call.limits.list_page) };
+    let records = call.txn.records(kind.folder(), &after, limit).await?;
+    let names: Vec<String> = records.into_iter().map(|(name, _)| name).collect();
+    match names.is_empty() {
+        true => Err(Error::Absent),
+        false => Ok(Response { more: names.len() == limit && limit < asked, ..Response::keys(names) }),
+    }
 }
 
 pub(super) async fn read(call: Call<'_>, name: &str, kind: MappingKind) -> Result<Response> {
@@ -58,7 +66,7 @@ pub(super) async fn read(call: Call<'_>, name: &str, kind: MappingKind) -> Resul
 }
 
 pub(super) async fn write(call: Call<'_>, name: &str, kind: MappingKind) -> Result<Response> {
-    let key = storage_key(call.txn, kind, name).await?;
+    let key = storage_key(call.txn, kind, fields::check_write_path(name)?).await?;
     let mut known: PolicyMapping = record::get(call.txn, &key).await?.unwrap_or_default();
     if let Some(policies) = call.request.list("policies")? {
         known.policies = crate::policy::name::normalize_for_token(&policies);
@@ -73,7 +81,7 @@ pub(super) async fn write(call: Call<'_>, name: &str, kind: MappingKind) -> Resu
 }
 
 pub(super) async fn delete(call: Call<'_>, name: &str, kind: MappingKind) -> Result<Response> {
-    let key = storage_key(call.txn, kind, name).await?;
+    let key = storage_key(call.txn, kind, fields::check_write_path(name)?).await?;
     call.txn.delete(&key);
     Ok(Response::empty())
 }

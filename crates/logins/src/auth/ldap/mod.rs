@@ -7,6 +7,7 @@ mod filter;
 mod import;
 mod login;
 mod mappings;
+mod rotation;
 mod routes;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use serde_json::Value;
 
 use crate::backend::endpoint::Endpoint;
 use crate::backend::import::Importer;
-use crate::backend::{Backend, Call, ExternalContext, MountTxn, RenewalLimits};
+use crate::backend::{Backend, Call, ExternalContext, ExternalResult, MountTxn, RecordWrite, RenewalLimits};
 use crate::logical::Result;
 
 pub struct Ldap;
@@ -40,6 +41,14 @@ impl Backend for Ldap {
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         Box::pin(login::query_directory(question, outside))
+    }
+
+    fn act<'a>(&'a self, _: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
+        Box::pin(rotation::change_password(outside))
+    }
+
+    fn undo<'a>(&'a self, _: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
+        Box::pin(rotation::find_outcome(outside))
     }
 
     fn renew_login<'a>(

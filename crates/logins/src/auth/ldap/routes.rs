@@ -1,7 +1,7 @@
 //! The endpoints of `ldap`.
 
 use super::login::log_in;
-use super::{config, mappings};
+use super::{config, mappings, rotation};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT, ROOT_ROTATION};
 use crate::backend::token_params::with_token_fields;
@@ -100,8 +100,16 @@ const CONFIG_FIELDS: &[Field] = with_token_fields![
     ),
     Field::new("tls_min_version", FieldKind::Text, "`tls13` refuses TLS 1.2. Older versions are never used.")
         .one_of(&config::TLS_VERSIONS),
-    Field::new("tls_max_version", FieldKind::Text, "Accepted, without effect: the server uses TLS 1.2 and 1.3.")
-        .one_of(&config::TLS_VERSIONS),
+    Field::new(
+        "tls_max_version",
+        FieldKind::Text,
+        "`tls12` turns TLS 1.3 off. Without this field, both versions are used."
+    )
+    .one_of(&["tls12", "tls13"]),
+    Field::new("password_policy", FieldKind::Text, "The password policy for `config/rotate-root`."),
+    Field::new("rotation_url", FieldKind::Text, "URLs for `config/rotate-root`, if the servers of `url` cannot write."),
+    Field::new("schema", FieldKind::Text, "`ad` if `config/rotate-root` changes the password in Active Directory.")
+        .one_of(&["ad", "openldap"]),
 ];
 const OLD_GROUP_NAMES: Field = Field::unsupported(
     "use_pre111_group_cn_behavior",
@@ -121,7 +129,7 @@ const USER_FIELDS: &[Field] = &[
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
-        path: "login/{username}",
+        path: "login/{username...}",
         about: "Logs a user of the directory in.",
         fields: &[Field::new("password", FieldKind::Text, "The user's password in the directory.").required().secret()],
         verbs: &[update("Returns a token.", serve!(log_in, 0)).without_authentication()],
@@ -137,6 +145,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
     },
     Endpoint {
+        path: "config/rotate-root",
+        about: "The password of binddn.",
+        fields: &[],
+        verbs: &[update(
+            "Changes the password in the directory to one that only this server knows.",
+            serve!(rotation::begin),
+        )],
+    },
+    Endpoint {
         path: "users",
         about: "All users with policies or further groups.",
         fields: &[AFTER, LIMIT],
@@ -144,7 +161,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .with_response_fields(&[KEYS])],
     },
     Endpoint {
-        path: "users/{name}",
+        path: "users/{name...}",
         about: "Policies and further groups of a user.",
         fields: &[NAME, USER_FIELDS[0], USER_FIELDS[1]],
         verbs: &[
@@ -165,7 +182,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .with_response_fields(&[KEYS])],
     },
     Endpoint {
-        path: "groups/{name}",
+        path: "groups/{name...}",
         about: "Policies of a group.",
         fields: &[NAME, POLICIES],
         verbs: &[

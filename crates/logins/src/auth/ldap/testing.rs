@@ -12,6 +12,8 @@ use crate::runtime::net::{NetworkSource, SocketFile};
 use crate::runtime::{Listener, Network, Runtime, Stream};
 
 pub(super) const BIND: u8 = 0x60;
+pub(super) const SEARCH: u8 = 0x63;
+pub(super) const MODIFY: u8 = 0x66;
 
 /// A request to the directory.
 pub(super) struct LdapRequest {
@@ -55,9 +57,9 @@ pub(super) fn runtime_with_tls_directory(version: &'static rustls::SupportedProt
     Runtime { net: Network::new(fake), ..Runtime::real() }
 }
 
-/// The end of a bind or a search.
+/// The end of a request.
 pub(super) fn encode_result(asked: &LdapRequest, code: u8) -> Vec<u8> {
-    let tag = if asked.tag == BIND { 0x61 } else { 0x65 };
+    let tag = if asked.tag == SEARCH { 0x65 } else { asked.tag + 1 };
     encode_sequence(tag, &[encode_value(0x0a, &[code]), encode_value(4, b""), encode_value(4, b"")])
 }
 

@@ -3,7 +3,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
 
-use super::testing::{BIND, encode_entry, encode_result, runtime_with_directory};
+use super::testing::{BIND, MODIFY, SEARCH, encode_entry, encode_result, runtime_with_directory};
 use super::*;
 use crate::backend::Effect;
 use crate::backend::testing::TestMount;
@@ -285,5 +285,79 @@ async fn the_token_of_a_locked_account_is_not_renewed() {
         let question = mount.renew(&remembered).unwrap().question.unwrap();
         mount.external_reply = Some(mount.query_external(&question, &runtime).await.unwrap());
         assert_eq!(mount.renew(&remembered).is_err(), is_locked);
+    }
+}
+
+#[tokio::test]
+async fn a_written_highest_version_of_tls_is_kept() {
+    let runtime = super::testing::runtime_with_tls_directory(&rustls::version::TLS13);
+    let mut mount = TestMount::new(Ldap);
+    mount
+        .update("config", json!({"url": "ldaps://directory.test", "userdn": "ou=people", "insecure_tls": true}))
+        .unwrap();
+    assert!(log_in(&mut mount, &runtime).await.is_ok());
+    for (highest, is_accepted) in [("tls12", false), ("tls13", true)] {
+        mount.update("config", json!({ "tls_max_version": highest })).unwrap();
+        assert_eq!(log_in(&mut mount, &runtime).await.is_ok(), is_accepted, "{highest}");
+    }
+    assert!(mount.update("config", json!({"tls_min_version": "tls10", "tls_max_version": "tls11"})).is_err());
+}
+
+/// Begins a rotation. Returns its intent and the next password.
+fn begin_rotation(mount: &mut TestMount<Ldap>) -> (crate::backend::ExternalIntent, String) {
+    let Ok(Effect::Act(intent)) = mount.run_for_effect(Operation::Update, "config/rotate-root", json!({})) else {
+        panic!("no intent");
+    };
+    let stored: config::Config = crate::backend::json::decode("", &mount.stored_value("config").unwrap()).unwrap();
+    (intent, stored.next_bindpass)
+}
+
+/// A directory in which `binddn` has this password. The flag is set when it gets another one.
+fn directory_with_bindpass(password: &str) -> (Runtime, Arc<AtomicBool>) {
+    let (password, saw_wrong) = (password.to_string(), Arc::new(AtomicBool::new(false)));
+    let seen = Arc::clone(&saw_wrong);
+    let runtime = runtime_with_directory(move |asked| match asked.tag {
+        BIND if asked.contains("cn=vault") && !asked.contains(&password) => {
+            seen.store(true, Ordering::Relaxed);
+            vec![encode_result(asked, 49)]
+        }
+        SEARCH => vec![encode_entry("cn=ann,ou=people", "cn", "ann"), encode_result(asked, 0)],
+        _ => vec![encode_result(asked, 0)],
+    });
+    (runtime, saw_wrong)
+}
+
+#[tokio::test]
+async fn an_interrupted_rotation_locks_nobody_out() {
+    for has_arrived in [false, true] {
+        let mut mount = mount_with_binddn();
+        let (intent, next) = begin_rotation(&mut mount);
+        assert_eq!((begin_rotation(&mut mount).1, mount.needed_version()), (next.clone(), 4));
+        let (runtime, saw_wrong) = directory_with_bindpass(if has_arrived { &next } else { "own" });
+        assert!(log_in(&mut mount, &runtime).await.is_ok(), "{has_arrived}");
+        mount.undo(&intent, &runtime).await.unwrap();
+        saw_wrong.store(false, Ordering::Relaxed);
+        assert!(log_in(&mut mount, &runtime).await.is_ok() && !saw_wrong.load(Ordering::Relaxed), "{has_arrived}");
+        assert!(!Value::from(mount.read("config", json!({})).unwrap().data).to_string().contains(&next));
+    }
+}
+
+#[tokio::test]
+async fn a_directory_without_the_password_operation_gets_an_attribute() {
+    for (schema, attribute, value) in
+        [("ad", "unicodePwd", &b"\"\0n\0e\0w\0\"\0"[..]), ("openldap", "userPassword", b"new")]
+    {
+        let runtime = runtime_with_directory(move |asked| {
+            let is_expected = asked.tag == MODIFY && asked.contains(attribute) && asked.contains(value);
+            vec![encode_result(asked, if is_expected { 0 } else { 2 })]
+        });
+        let config = config::Config {
+            url: "ldap://directory.test".into(),
+            schema: schema.into(),
+            next_bindpass: "new".into(),
+            ..Default::default()
+        };
+        let mut directory = directory::LdapConnection::connect(&runtime, &config).await.unwrap();
+        assert_eq!(directory.change_own_password(&config).await, Ok(()), "{schema}");
     }
 }
