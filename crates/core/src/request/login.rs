@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::backend::{Login, TokenParams};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
+use crate::identity::Entity;
 use crate::limits;
 use crate::logical::{Auth, Error, Request, Response, Result};
 use crate::mounts::table::{Mount, TuneValue};
@@ -18,6 +19,13 @@ use crate::token::role::TokenType;
 use crate::token::{self, Entry, ttl};
 use crate::token_store::{self, batch};
 
+/// A login with the path of its request, and the entity that this transaction has resolved for it.
+pub(crate) struct ResolvedLogin<'a> {
+    pub login: Login,
+    pub path: &'a str,
+    pub entity: Option<Entity>,
+}
+
 impl Core {
     /// Answers a login in the transaction of the request: with a token, or with the second factor that is still
     /// required.
@@ -29,34 +37,45 @@ impl Core {
         request: &Request,
         login: Login,
     ) -> Result<Response> {
-        if let Some(alias) = &login.alias {
-            let custom = &login.token.alias_metadata;
-            let entity = self.access.entities.entity_of_login(txn, mount, alias, custom, &login.groups).await?;
-            let asked = Box::pin(self.require_second_factor(unsealed, txn, mount, request, &login, &entity)).await?;
+        let entity = self.resolve_login_entity(txn, mount, &login).await?;
+        if let Some(entity) = &entity {
+            let asked = Box::pin(self.require_second_factor(unsealed, txn, mount, request, &login, entity)).await?;
             if let Some(asked) = asked {
                 return Ok(asked);
             }
         }
-        self.create_login_token(unsealed, txn, mount, request, &request.path, login).await
+        let login = ResolvedLogin { login, path: &request.path, entity };
+        self.create_login_token(unsealed, txn, mount, request, login).await
     }
 
-    /// Creates the token of a login at `path`.
+    /// Finds or creates the entity of a login; `None` if the auth method has no aliases.
+    pub(crate) async fn resolve_login_entity(
+        &self,
+        txn: &mut BarrierTxn,
+        mount: &Mount,
+        login: &Login,
+    ) -> Result<Option<Entity>> {
+        let Some(alias) = &login.alias else { return Ok(None) };
+        let custom = &login.token.alias_metadata;
+        self.access.entities.entity_of_login(txn, mount, alias, custom, &login.groups).await.map(Some)
+    }
+
     pub(crate) async fn create_login_token(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         mount: &Mount,
         request: &Request,
-        path: &str,
-        login: Login,
+        resolved: ResolvedLogin<'_>,
     ) -> Result<Response> {
+        let ResolvedLogin { login, path, entity } = resolved;
         let Login {
-            alias,
+            alias: _,
             tried: _,
             display_name,
             policies,
             metadata,
-            groups,
+            groups: _,
             token: mut params,
             mut remembered,
             mut warnings,
@@ -70,13 +89,6 @@ impl Core {
                 vec![own.map_err(|_| Error::invalid("the token needs the client's address, which is unknown"))?];
         }
         let policies = login_policies(policies, &params)?;
-        let entity = match &alias {
-            Some(alias) => {
-                let custom = &params.alias_metadata;
-                Some(self.access.entities.entity_of_login(txn, mount, alias, custom, &groups).await?)
-            }
-            None => None,
-        };
         let batch = is_batch(mount, &params);
         if batch {
             // A batch token contains its whole record and is never renewed, so data for renewals is left out.

@@ -16,6 +16,7 @@ use crate::logical::{Auth, Error, Request, Response, Result};
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
 use crate::request::lockout::LockoutPolicy;
+use crate::request::login::ResolvedLogin;
 use crate::runtime::UnixTime;
 use crate::state::UnsealedKeys;
 
@@ -137,7 +138,9 @@ impl Core {
         data.delete(&expiry_index_key(waiting.until, &id));
         let mount = self.mounts.mount_by_uuid(unsealed, &waiting.mount).await?.filter(|mount| !mount.disabling);
         let mount = mount.ok_or_else(|| Error::invalid("the auth method of this login was disabled"))?;
-        self.create_login_token(unsealed, txn, &mount, request, &waiting.path, waiting.login).await
+        let entity = self.resolve_login_entity(txn, &mount, &waiting.login).await?;
+        let login = ResolvedLogin { login: waiting.login, path: &waiting.path, entity };
+        self.create_login_token(unsealed, txn, &mount, request, login).await
     }
 
     /// Checks that the codes satisfy all enforcements. Each code is accepted only once.

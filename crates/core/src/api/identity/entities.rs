@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::{LookupBy, alias_to_json, normalize_policies, optional_text, required_text};
+use crate::backend::fields::check_write_path;
 use crate::core::Core;
 use crate::identity::resolve::unique_entity_name;
 use crate::identity::{Entity, check_metadata, store};
@@ -115,6 +116,7 @@ async fn ancestors_of_groups(context: &mut EndpointContext<'_>, groups: &[String
 }
 
 pub(super) async fn delete_entity(_: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
+    check_write_path(context.param())?;
     if let Some(entity) = requested_entity(context, by).await? {
         store::change_entity(context.txn, Some(&entity), None);
     }

@@ -9,6 +9,7 @@ use crate::api::identity::entities::all_records;
 use crate::api::identity::{
     LookupBy, alias_response, alias_to_json, mount_of_accessor, normalize_policies, optional_text, required_text,
 };
+use crate::backend::fields::check_write_path;
 use crate::core::Core;
 use crate::core::jobs::usage::count_keys_with_prefix;
 use crate::identity::{Alias, Entity, Group, check_metadata, store};
@@ -195,6 +196,7 @@ async fn group_response(core: &Core, context: &mut EndpointContext<'_>, group: &
 
 /// Deletes a group. Entities keep its id until their next change, but a deleted group gives them no policies.
 pub(super) async fn delete_group(_: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
+    check_write_path(context.param())?;
     let Some(mut group) = requested_group(context, by).await? else { return Ok(Response::empty()) };
     let old = group.clone();
     set_member_groups(context, &mut group, Vec::new()).await?;

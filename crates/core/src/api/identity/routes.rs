@@ -4,7 +4,7 @@ use crate::api::endpoint::{Endpoint, HandlerFunctions, delete, list, read, serve
 use crate::api::identity::{LookupBy, aliases, entities, groups};
 use crate::backend::fields::KEYS;
 use crate::logical::endpoint::OperationHandler;
-use crate::logical::route::{Field, FieldKind};
+use crate::logical::route::{Field, FieldKind, joined};
 
 const ID: Field = Field::new("id", FieldKind::Text, "Id of the entity, group or alias.");
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the entity, group or alias.").ignores_case();
@@ -124,6 +124,33 @@ const fn list_operations(serve: HandlerFunctions) -> [OperationHandler<HandlerFu
 const MADE: &[Field] =
     &[ID, NAME, CANONICAL, Field::new("aliases", FieldKind::Any, "Always null: a new entity has no aliases.")];
 
+const ALIASES: Endpoint = Endpoint {
+    path: "entity-alias",
+    about: "An alias: the name of an entity at an auth mount.",
+    fields: ALIAS,
+    verbs: &create_operations(serve!(aliases::write_alias)),
+};
+const ALIAS_IDS: Endpoint = Endpoint {
+    path: "entity-alias/id",
+    about: "All aliases of entities.",
+    fields: &[],
+    verbs: &list_operations(serve!(aliases::list_aliases)),
+};
+const ALIAS_BY_ID: Endpoint = Endpoint {
+    path: "entity-alias/id/{id}",
+    about: "The alias with this id.",
+    fields: ALIAS,
+    verbs: &crud_operations(
+        ALIAS_SHOWN,
+        serve!(aliases::read_alias),
+        serve!(aliases::write_alias),
+        serve!(aliases::delete_alias),
+    ),
+};
+const OLDER_ALIAS_PATH: &str = "An older name of the same path below `entity-alias`.";
+const PERSONA: &[Field] =
+    joined![ALIAS, &[Field::unsupported("metadata", "only logins set this metadata: use custom_metadata")]];
+
 pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "entity",
@@ -155,7 +182,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         verbs: &list_operations(serve!(entities::list_entities, true)),
     },
     Endpoint {
-        path: "entity/name/{name}",
+        path: "entity/name/{name...}",
         about: "The entity with this name.",
         fields: ENTITY,
         verbs: &crud_operations(
@@ -192,29 +219,15 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[update("Merges the entities into one.", serve!(entities::merge_entities))],
     },
-    Endpoint {
-        path: "entity-alias",
-        about: "An alias: the name of an entity at an auth mount.",
-        fields: ALIAS,
-        verbs: &create_operations(serve!(aliases::write_alias)),
-    },
-    Endpoint {
-        path: "entity-alias/id",
-        about: "All aliases of entities.",
-        fields: &[],
-        verbs: &list_operations(serve!(aliases::list_aliases)),
-    },
-    Endpoint {
-        path: "entity-alias/id/{id}",
-        about: "The alias with this id.",
-        fields: ALIAS,
-        verbs: &crud_operations(
-            ALIAS_SHOWN,
-            serve!(aliases::read_alias),
-            serve!(aliases::write_alias),
-            serve!(aliases::delete_alias),
-        ),
-    },
+    ALIASES,
+    ALIAS_IDS,
+    ALIAS_BY_ID,
+    Endpoint { path: "alias", about: OLDER_ALIAS_PATH, ..ALIASES },
+    Endpoint { path: "alias/id", about: OLDER_ALIAS_PATH, ..ALIAS_IDS },
+    Endpoint { path: "alias/id/{id}", about: OLDER_ALIAS_PATH, ..ALIAS_BY_ID },
+    Endpoint { path: "persona", about: OLDER_ALIAS_PATH, fields: PERSONA, ..ALIASES },
+    Endpoint { path: "persona/id", about: OLDER_ALIAS_PATH, ..ALIAS_IDS },
+    Endpoint { path: "persona/id/{id}", about: OLDER_ALIAS_PATH, fields: PERSONA, ..ALIAS_BY_ID },
     Endpoint {
         path: "group",
         about: "A group, which gives policies to its members.",
@@ -245,7 +258,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         verbs: &list_operations(serve!(groups::list_groups, true)),
     },
     Endpoint {
-        path: "group/name/{name}",
+        path: "group/name/{name...}",
         about: "The group with this name.",
         fields: GROUP,
         verbs: &crud_operations(

@@ -26,7 +26,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ])],
     },
     Endpoint {
-        path: "locked-users/{mount_accessor}/unlock/{alias_identifier}",
+        path: "locked-users/{mount_accessor}/unlock/{alias_identifier...}",
         about: "Unlock of a user, or of a role id of `approle`.",
         fields: &[],
         verbs: &[update("Unlocks the user. This succeeds even if the user is not locked.", serve!(unlock))],

@@ -7,6 +7,7 @@ mod capabilities;
 mod cluster;
 mod cors;
 mod describe;
+mod features;
 mod generate_root;
 pub(crate) mod help;
 mod host;
@@ -47,6 +48,7 @@ static TABLES: &[&[Endpoint]] = &[
     mounts::ENDPOINTS,
     mounts::AUTH_ENDPOINTS,
     ui::ENDPOINTS,
+    features::ENDPOINTS,
     policies::ENDPOINTS,
     password_policies::ENDPOINTS,
     capabilities::ENDPOINTS,

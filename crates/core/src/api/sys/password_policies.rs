@@ -36,7 +36,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
     },
     Endpoint {
-        path: "policies/password/{name}",
+        path: "policies/password/{name...}/generate",
+        about: "A new password that follows the policy.",
+        fields: &[NAME],
+        verbs: &[read("Returns a new password, which is not stored.", serve!(generate_password))
+            .with_response_fields(&[Field::new("password", FieldKind::Text, "The password.")])],
+    },
+    Endpoint {
+        path: "policies/password/{name...}",
         about: "A password policy: rules for the passwords that engines generate for other systems.",
         fields: &[NAME, POLICY.required(), SOURCE],
         verbs: &[
@@ -47,13 +54,6 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 serve!(delete_policy),
             ),
         ],
-    },
-    Endpoint {
-        path: "policies/password/{name}/generate",
-        about: "A new password that follows the policy.",
-        fields: &[NAME],
-        verbs: &[read("Returns a new password, which is not stored.", serve!(generate_password))
-            .with_response_fields(&[Field::new("password", FieldKind::Text, "The password.")])],
     },
 ];
 
@@ -70,10 +70,11 @@ fn source_key(name: &str) -> Bytes {
 }
 
 async fn list_names(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    match context.txn.list(&policy_key(""), "", usize::MAX).await? {
-        names if names.is_empty() => Err(Error::Absent),
-        names => Ok(Response::keys(names)),
-    }
+    let prefix = policy_key("");
+    let found = context.txn.scan_untracked(&prefix, &schema::prefix_end(&prefix), usize::MAX).await?;
+    let names: Vec<String> =
+        found.iter().map(|(key, _)| String::from_utf8_lossy(&key[prefix.len()..]).into()).collect();
+    if names.is_empty() { Err(Error::Absent) } else { Ok(Response::keys(names)) }
 }
 
 async fn read_policy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -102,6 +103,7 @@ async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
 }
 
 async fn delete_policy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    fields::check_write_path(context.param())?;
     let (key, source_key) = (policy_key(context.param()), source_key(context.param()));
     context.txn.delete(key);
     context.txn.delete(source_key);
