@@ -164,7 +164,11 @@ pub(super) fn issue(content: &CertificateContent, signer: &Signer<'_>, entropy: 
 }
 
 fn build_extensions(content: &CertificateContent, signer: &Signer<'_>) -> Result<Vec<Extension>> {
-    let mut made = vec![encode_extension(&KeyUsage(content.usages), true)?];
+    let mut made = Vec::new();
+    // This extension must name at least one usage (RFC 5280, section 4.2.1.3).
+    if !content.usages.is_empty() {
+        made.push(encode_extension(&KeyUsage(content.usages), true)?);
+    }
     if !content.extended.is_empty() {
         made.push(encode_extension(&ExtendedKeyUsage(content.extended.clone()), false)?);
     }

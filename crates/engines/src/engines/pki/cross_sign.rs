@@ -25,9 +25,9 @@ use crate::engines::transit::encode_pem;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::{Pool, UnixTime};
 
-pub(super) async fn sign_self_issued_with_default(mut call: Call<'_>) -> Result<Response> {
-    super::issuers::check_default_issuer(&mut call).await?;
-    sign_self_issued(call, "default").await
+pub(super) async fn sign_self_issued_at_root(call: Call<'_>) -> Result<Response> {
+    let reference = super::issuers::requested_issuer(call.request)?;
+    sign_self_issued(call, &reference).await
 }
 
 /// Cross-signs a root certificate, so that clients that trust this issuer also trust that root. Only the issuer's name

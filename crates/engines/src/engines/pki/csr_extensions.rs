@@ -1,11 +1,14 @@
-//! Extensions that a CSR requests, and how a CA certificate takes them over.
+//! Extensions that a CSR requests, and how a certificate takes them over.
 
 use std::collections::BTreeSet;
 
+use x509_cert::Certificate;
 use x509_cert::der::Decode;
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage, NameConstraints, SubjectKeyIdentifier};
+use x509_cert::ext::pkix::{
+    AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectKeyIdentifier,
+};
 use x509_cert::request::{CertReq, ExtensionReq};
 
 use super::certificate::{AltNames, CaConstraint, CertificateContent};
@@ -52,8 +55,9 @@ pub(super) fn copy_to_certificate(csr: &CertReq, content: &mut CertificateConten
                 content.constraints =
                     std::mem::take(&mut content.constraints).merge_csr_constraints(decode_extension(&asked)?)?;
             }
-            // These describe the keys of the certificate and its issuer, which the server knows.
-            SubjectKeyIdentifier::OID | AuthorityKeyIdentifier::OID => {}
+            SubjectKeyIdentifier::OID => content.key_id = Some(decode_key_id(&asked)?),
+            // This describes the key of the issuer, which the server knows.
+            AuthorityKeyIdentifier::OID => {}
             _ => taken.push(asked),
         }
     }
@@ -61,6 +65,59 @@ pub(super) fn copy_to_certificate(csr: &CertReq, content: &mut CertificateConten
     content.names = AltNames::default();
     content.more = taken;
     Ok(())
+}
+
+/// Gives a certificate of `sign-verbatim` the extensions of its CSR, instead of the usages of the request and the role.
+/// Leaves out what only a CA may have.
+///
+/// # Errors
+/// 400 if an extension is invalid.
+pub(super) fn copy_to_leaf(requested: &[Extension], content: &mut CertificateContent) -> Result<()> {
+    for asked in requested {
+        match asked.extn_id {
+            KeyUsage::OID => {
+                let usages = decode_extension::<KeyUsage>(asked)?;
+                if usages.0.is_empty() || usages.key_cert_sign() {
+                    continue;
+                }
+                content.usages.clear();
+            }
+            ExtendedKeyUsage::OID => {
+                decode_extension::<ExtendedKeyUsage>(asked)?;
+                content.extended.clear();
+            }
+            BasicConstraints::OID => {
+                let basic = decode_extension::<BasicConstraints>(asked)?;
+                if basic.ca || basic.path_len_constraint.is_some() {
+                    continue;
+                }
+            }
+            SubjectKeyIdentifier::OID => content.key_id = Some(decode_key_id(asked)?),
+            _ => {}
+        }
+        content.more.push(asked.clone());
+    }
+    Ok(())
+}
+
+/// Returns a warning that names the requested extensions which the certificate lacks, or has with another value.
+pub(super) fn warn_of_replaced(requested: &[Extension], certificate: &Certificate) -> Option<String> {
+    let given = certificate.tbs_certificate.extensions.as_deref().unwrap_or_default();
+    let is_given =
+        |asked: &Extension| given.iter().any(|own| own.extn_id == asked.extn_id && own.extn_value == asked.extn_value);
+    let replaced = requested.iter().filter(|asked| !is_given(asked));
+    let names: Vec<String> = replaced.map(|asked| asked.extn_id.to_string()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "These extensions of the CSR were replaced or left out, because they describe the issuer or are only for a \
+             CA: {}.",
+            names.join(", ")
+        )
+    })
+}
+
+fn decode_key_id(extension: &Extension) -> Result<Vec<u8>> {
+    Ok(decode_extension::<SubjectKeyIdentifier>(extension)?.0.into_bytes())
 }
 
 fn decode_extension<'a, T: Decode<'a>>(extension: &'a Extension) -> Result<T> {

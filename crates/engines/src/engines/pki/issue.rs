@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::{Map, json};
-use x509_cert::der::Encode;
 use x509_cert::der::asn1::ObjectIdentifier;
+use x509_cert::der::{Encode, Tagged};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
@@ -13,10 +13,10 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::authority::Authority;
 use super::certificate::{
-    AltNames, COMMON_NAME, CaConstraint as Kind, CertificateContent, SERIAL, ValidityPeriod, encoding_error,
+    AltNames, COMMON_NAME, CaConstraint as Kind, CertificateContent, SERIAL, USER_ID, ValidityPeriod, encoding_error,
 };
 use super::constraints::Constraints;
-use super::csr_extensions::extensions;
+use super::csr_extensions::{copy_to_leaf, extensions, warn_of_replaced};
 use super::issuers::{
     add_private_key, certificate_to_json, find_signing_issuer, generate_key_pair, limit_to_issuer_validity,
     sign_certificate,
@@ -28,6 +28,7 @@ use super::{names, parse_csr_field, policy, store};
 use crate::backend::{Call, NewLease, json};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
+use crate::x509::decode_name_text;
 
 /// Source of the certificate's public key.
 enum PublicKeySource {
@@ -85,10 +86,7 @@ pub(super) async fn sign_verbatim(mut call: Call<'_>, role: Option<&str>, issuer
     };
     let role = Role { ttl: role.ttl, max_ttl: role.max_ttl, ..unrestricted_role(request, role)? };
     let csr = parse_csr_field(request, call.offload).await?;
-    let extensions = extensions(&csr)?;
-    let known = ["2.5.29.19", "2.5.29.15", "2.5.29.14", "2.5.29.35"];
-    let more = extensions.into_iter().filter(|extension| !known.contains(&extension.extn_id.to_string().as_str()));
-    let content = VerbatimParts { subject: csr.info.subject.clone(), more: more.collect() };
+    let content = VerbatimParts { subject: csr.info.subject.clone(), extensions: extensions(&csr)? };
     let public = PublicKeySource::Csr(Box::new(csr));
     let response =
         build_certificate(call, IssueParams { role: &role, issuer, public, verbatim: Some(content), truncates: false })
@@ -99,7 +97,7 @@ pub(super) async fn sign_verbatim(mut call: Call<'_>, role: Option<&str>, issuer
 /// Parts that `sign-verbatim` copies from the CSR.
 struct VerbatimParts {
     subject: x509_cert::name::Name,
-    more: Vec<Extension>,
+    extensions: Vec<Extension>,
 }
 
 /// Returns a role that allows every name, with the key usages of the request.
@@ -239,22 +237,25 @@ async fn build_certificate(mut call: Call<'_>, wanted: IssueParams<'_>) -> Resul
             .and_then(|csr| subject_attribute(csr, SERIAL))
             .filter(allows_serial),
     };
-    let user_ids = request.list("user_ids")?.unwrap_or_default();
-    if let Some(id) =
-        user_ids.iter().find(|id| !role.allowed_user_ids.iter().any(|pattern| names::matches_glob(pattern, id)))
-    {
+    let allows_user = |id: &String| role.allowed_user_ids.iter().any(|pattern| names::matches_glob(pattern, id));
+    let mut user_ids = request.list("user_ids")?.unwrap_or_default();
+    if let Some(id) = user_ids.iter().find(|id| !allows_user(id)) {
         return Err(Error::invalid(format!("user_id {id} is not allowed by this role")));
+    }
+    if let Some(csr) = csr.filter(|_| user_ids.is_empty()) {
+        user_ids = subject_attributes(csr, USER_ID).filter(allows_user).collect();
+        subject::remove_duplicates(&mut user_ids);
     }
     let public_key = match &public {
         PublicKeySource::New(pair) => pair.public_key_info()?,
         PublicKeySource::Csr(csr) => csr.info.public_key.clone(),
     };
     let is_verbatim = verbatim.is_some();
-    let (subject, more) = match verbatim {
-        Some(verbatim) => (verbatim.subject, verbatim.more),
+    let (subject, requested) = match verbatim {
+        Some(verbatim) => (verbatim.subject, verbatim.extensions),
         None => (subject::leaf_subject(role, &common_name, serial, user_ids).to_name()?, Vec::new()),
     };
-    let content = CertificateContent {
+    let mut content = CertificateContent {
         subject,
         names: alternatives,
         public: public_key,
@@ -266,8 +267,9 @@ async fn build_certificate(mut call: Call<'_>, wanted: IssueParams<'_>) -> Resul
         constraints: Constraints::default(),
         key_id: None,
         urls: authority.issuer_urls(id, Some(issuer))?,
-        more,
+        more: Vec::new(),
     };
+    copy_to_leaf(&requested, &mut content)?;
     let asked = if is_verbatim { request.integer("signature_bits")? } else { None }.unwrap_or(role.signature_bits);
     let bits = u32::try_from(asked).map_err(|_| Error::invalid("unsupported signature_bits"))?;
     let certificate =
@@ -289,10 +291,7 @@ async fn build_certificate(mut call: Call<'_>, wanted: IssueParams<'_>) -> Resul
         store::put(call.txn, &certificate, id, None)?;
     }
     let response = Response { data: Some(answer), ..Response::default() };
-    Ok(match warning {
-        Some(warning) => response.warn(warning),
-        None => response,
-    })
+    Ok(warning.into_iter().chain(warn_of_replaced(&requested, &certificate)).fold(response, Response::warn))
 }
 
 async fn load_role(call: &mut Call<'_>, name: &str) -> Result<Role> {
@@ -357,9 +356,13 @@ pub(super) fn common_name(csr: &CertReq) -> Option<String> {
 }
 
 fn subject_attribute(csr: &CertReq, oid: ObjectIdentifier) -> Option<String> {
-    let mut parts = csr.info.subject.0.iter().flat_map(|part| part.0.iter());
-    let name = parts.rfind(|part| part.oid == oid)?;
-    String::from_utf8(name.value.value().to_vec()).ok().filter(|name| !name.is_empty())
+    subject_attributes(csr, oid).last()
+}
+
+fn subject_attributes(csr: &CertReq, oid: ObjectIdentifier) -> impl Iterator<Item = String> {
+    let parts = csr.info.subject.0.iter().flat_map(|part| part.0.iter()).filter(move |part| part.oid == oid);
+    let texts = parts.filter_map(|part| decode_name_text(part.value.tag().octet().into(), part.value.value()));
+    texts.filter(|text| !text.is_empty())
 }
 
 /// Returns the alternative names of a CSR. `own` is the common name, if it belongs to them.

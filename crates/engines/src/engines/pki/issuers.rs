@@ -143,19 +143,14 @@ pub(super) async fn import(call: Call<'_>, text: &str, with_keys: bool) -> Resul
     })))
 }
 
-/// Refuses an `issuer_ref` that is not the default issuer, because policies allow other issuers by their own paths.
-pub(super) async fn check_default_issuer(call: &mut Call<'_>) -> Result<()> {
-    let Some(reference) = call.request.text("issuer_ref")?.filter(|name| !name.is_empty()) else { return Ok(()) };
-    let authority = Authority::load(call.txn).await?;
-    match authority.issuer(&reference)?.0 == authority.default_issuer {
-        true => Ok(()),
-        false => Err(Error::field("issuer_ref", "is not the default issuer: use the path below issuer/NAME/")),
-    }
+/// Returns the issuer that a request to a path below `root/` names.
+pub(super) fn requested_issuer(request: &Request) -> Result<String> {
+    Ok(request.text("issuer_ref")?.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".into()))
 }
 
-pub(super) async fn sign_intermediate_with_default(mut call: Call<'_>) -> Result<Response> {
-    check_default_issuer(&mut call).await?;
-    sign_intermediate(call, "default").await
+pub(super) async fn sign_intermediate_at_root(call: Call<'_>) -> Result<Response> {
+    let reference = requested_issuer(call.request)?;
+    sign_intermediate(call, &reference).await
 }
 
 /// Issues a certificate for an intermediate CA.
@@ -179,7 +174,9 @@ pub(super) async fn sign_intermediate(mut call: Call<'_>, reference: &str) -> Re
     if request.flag("use_csr_values")?.unwrap_or(false) {
         csr_extensions::copy_to_certificate(&csr, &mut content)?;
     }
-    content.key_id = request.text("skid")?.filter(|id| !id.is_empty()).map(|id| parse_key_id(&id)).transpose()?;
+    if let Some(id) = request.text("skid")?.filter(|id| !id.is_empty()) {
+        content.key_id = Some(parse_key_id(&id)?);
+    }
     let forbidden = remove_forbidden_names(&mut content, &authority.name_constraints(id)?)?;
     let certificate = sign_certificate(&mut call, issuer, key, content, parse_signature_form(request)?).await?;
     let answer = certificate_to_json(request, &certificate, &authority.chain(id)?)?;

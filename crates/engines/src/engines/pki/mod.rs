@@ -32,6 +32,7 @@ use x509_cert::request::CertReq;
 use self::role::Role;
 use crate::backend::endpoint::Endpoint;
 use crate::backend::import::Importer;
+use crate::backend::signature::{is_signed, is_signed_with_sha1};
 use crate::backend::{Backend, Call, ExternalContext, der, fields, json, tools};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Offload;
@@ -132,7 +133,8 @@ async fn verify_csr(bytes: Vec<u8>, offload: &Offload) -> Result<CertReq> {
         let unread = |why| Error::invalid(format!("certificate request could not be parsed: {why}"));
         let csr: CertReq = der::decode(&bytes).map_err(unread)?;
         let signed = csr.info.to_der().map_err(|_| unread(der::DerError::Invalid))?;
-        match key_pair::is_signed(&csr.info.public_key, csr.algorithm.oid, &signed, csr.signature.raw_bytes()) {
+        let (key, algorithm, signature) = (&csr.info.public_key, csr.algorithm.oid, csr.signature.raw_bytes());
+        match is_signed(key, algorithm, &signed, signature) || is_signed_with_sha1(key, algorithm, &signed, signature) {
             true => Ok(csr),
             false => Err(Error::invalid("request signature invalid")),
         }

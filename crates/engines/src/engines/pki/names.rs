@@ -12,6 +12,8 @@ pub(super) use super::idna::to_ascii;
 use super::role::Role;
 use crate::cidr;
 use crate::logical::{Error, Result};
+pub(super) use crate::token::role::matches_glob;
+use crate::x509::decode_name_text;
 
 /// Checks a certificate against its role.
 ///
@@ -24,8 +26,9 @@ pub(super) fn check(role: &Role, der: &[u8]) -> Result<()> {
         return Err(Error::invalid("a role cannot issue certificates for CAs"));
     }
     for name in certificate.subject().iter_common_name() {
-        let name = name.as_str().map_err(|_| unread())?;
-        if !allows_common_name(role, name) {
+        let name = decode_name_text(name.attr_value().tag().0, name.as_slice());
+        let name = name.ok_or_else(|| Error::invalid("the common name is not a valid text"))?;
+        if !allows_common_name(role, &name) {
             return Err(Error::invalid(format!("common name {name} not allowed by this role")));
         }
     }
@@ -117,10 +120,7 @@ fn allows_host_or_email(role: &Role, name: &str) -> bool {
         Some((user, host)) if !user.is_empty() => (true, host),
         _ => (false, name.as_str()),
     };
-    let (is_wildcard, base) = match host.strip_prefix("*.") {
-        Some(base) => (true, base),
-        None => (host.contains('*'), host),
-    };
+    let (is_wildcard, base) = (host.contains('*'), strip_wildcard_label(host));
     if is_wildcard && (is_mail || !role.allow_wildcard_certificates) {
         return false;
     }
@@ -156,11 +156,22 @@ fn allows_host_or_email(role: &Role, name: &str) -> bool {
 /// Returns the common name in ASCII if it also becomes an alternative name: an email address or a host name.
 pub(super) fn common_name_as_alt_name(role: &Role, common_name: &str) -> Option<String> {
     let name = to_ascii(common_name);
-    let host = name.strip_prefix("*.").unwrap_or(&name);
-    // `_` is not allowed in host names, but certificates for such hosts need the name. A role that allows the common name
-    // only as such still issues the certificate.
-    let is_name = name.contains('@') || is_host(host) && (!host.contains('_') || allows_host_or_email(role, &name));
+    let host = strip_wildcard_label(&name);
+    let is_unusual = host.contains('_') || name.contains('*') && !name.starts_with("*.");
+    // Certificates for hosts with `_` or a partial wildcard need the name too. A role that allows such a common name only
+    // as a common name still issues the certificate.
+    let is_name = name.contains('@') || is_host(host) && (!is_unusual || allows_host_or_email(role, &name));
     is_name.then_some(name)
+}
+
+/// Returns a host name without its first label if that is a wildcard: `*`, or a part of a label such as `web*`
+/// (RFC 6125, section 6.4.3).
+fn strip_wildcard_label(host: &str) -> &str {
+    let Some((label, rest)) = host.split_once('.') else { return host };
+    let is_wildcard = label.split_once('*').is_some_and(|(front, back)| {
+        !front.starts_with("xn--") && [front, back].iter().all(|part| part.is_empty() || is_host(part))
+    });
+    if is_wildcard { rest } else { host }
 }
 
 /// Returns whether the text is a host name: labels of letters, digits, `-` and `_`.
@@ -170,22 +181,6 @@ pub(super) fn is_host(name: &str) -> bool {
         (1..=63).contains(&label.len()) && label.chars().all(inner) && !label.starts_with('-') && !label.ends_with('-')
     };
     name.len() <= 253 && name.trim_end_matches('.').split('.').all(label)
-}
-
-/// Returns whether the text matches the pattern, in which `*` matches any text.
-pub(super) fn matches_glob(pattern: &str, text: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let first = parts.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(first) else { return false };
-    let parts: Vec<&str> = parts.collect();
-    let Some((last, middle)) = parts.split_last() else { return rest.is_empty() };
-    for part in middle {
-        match rest.find(part) {
-            Some(at) => rest = &rest[at + part.len()..],
-            None => return false,
-        }
-    }
-    rest.ends_with(last)
 }
 
 #[cfg(test)]
@@ -224,7 +219,13 @@ mod tests {
             (".example.com", false),
             ("example.com.org", false),
             ("a b.example.com", false),
-            ("a*.example.com", false),
+            ("a*.example.com", true),
+            ("*a.example.com", true),
+            ("a*b.example.com", true),
+            ("**.example.com", false),
+            ("a.*.example.com", false),
+            ("xn--a*.example.com", false),
+            ("*example.com", false),
             ("localhost", true),
             ("bücher.example.com", true),
             ("u@a.example.com", true),
@@ -244,6 +245,7 @@ mod tests {
             allows_host_or_email(&other, "xn--bcher-kva.example") && allows_host_or_email(&other, "bücher.example")
         );
         let strict = Role { allow_wildcard_certificates: false, allow_localhost: false, ..role };
+        assert!(!allows_host_or_email(&strict, "a*.example.com"));
         assert!(!allows_host_or_email(&strict, "*.example.com") && !allows_host_or_email(&strict, "localhost"));
         let globs =
             Role { allowed_domains: vec!["ftp*.example.com".into()], allow_glob_domains: true, ..Role::default() };

@@ -65,6 +65,9 @@ pub(super) struct Role {
     pub use_csr_common_name: bool,
     pub use_csr_sans: bool,
     pub use_pss: bool,
+    /// `key_bits` of a role for Ed25519. It has no effect, and is returned because tools such as Terraform compare it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unused_key_bits: Option<i64>,
     /// The client's display name, if the role allows it as a name; see [`Role::fill_templates`].
     #[serde(skip)]
     pub display_name: String,
@@ -127,6 +130,7 @@ impl Default for Role {
             use_csr_common_name: true,
             use_csr_sans: true,
             use_pss: false,
+            unused_key_bits: None,
             display_name: String::new(),
         }
     }
@@ -159,6 +163,7 @@ impl Role {
         if role.ttl > 0 && role.max_ttl > 0 && role.ttl > role.max_ttl {
             return Err(Error::invalid("\"ttl\" value must be less than \"max_ttl\" value"));
         }
+        role.unused_key_bits = Some(role.key_bits).filter(|bits| *bits != 0 && role.key_type == "ed25519");
         if role.key_type != "any" {
             role.key_bits = key_pair::key_bits(key_pair::parse_key_kind(&role.key_type, role.key_bits)?).into();
         }
@@ -206,7 +211,8 @@ impl Role {
     }
 
     pub fn to_json(&self) -> Value {
-        serde_json::to_value(self).unwrap_or(Value::Null)
+        let key_bits = self.unused_key_bits.unwrap_or(self.key_bits);
+        serde_json::to_value(Role { key_bits, unused_key_bits: None, ..self.clone() }).unwrap_or(Value::Null)
     }
 }
 

@@ -98,10 +98,10 @@ const OWN: &[Endpoint] = &[
     Endpoint {
         path: "root/sign-intermediate",
         about: SIGNS_AUTHORITY,
-        fields: joined![SIGNING_AUTHORITY, &[ONLY_DEFAULT_ISSUER]],
+        fields: joined![SIGNING_AUTHORITY, &[ISSUER_REF]],
         verbs: &operations_for_update(
             "Issues the certificate of an intermediate CA.",
-            serve!(issuers::sign_intermediate_with_default),
+            serve!(issuers::sign_intermediate_at_root),
         ),
     },
     Endpoint {
@@ -116,10 +116,10 @@ const OWN: &[Endpoint] = &[
     Endpoint {
         path: "root/sign-self-issued",
         about: SIGNS_ROOT,
-        fields: joined![SIGNING_ROOT, &[ONLY_DEFAULT_ISSUER]],
+        fields: joined![SIGNING_ROOT, &[ISSUER_REF]],
         verbs: &[operations_for_update(
             "Cross-signs a root certificate.",
-            serve!(cross_sign::sign_self_issued_with_default),
+            serve!(cross_sign::sign_self_issued_at_root),
         )[0]
         .sudo()],
     },
@@ -700,8 +700,6 @@ const WITHOUT_ROOTS: Field =
     Field::new("remove_roots_from_chain", FieldKind::Flag, "Whether to leave root certificates out of the chain.");
 const CSR: Field = Field::new("csr", FieldKind::Text, "The CSR, PEM.").required();
 const ISSUER_REF: Field = Field::new("issuer_ref", FieldKind::Text, "Issuer that signs, if the path has none.");
-const ONLY_DEFAULT_ISSUER: Field =
-    Field::new("issuer_ref", FieldKind::Text, "Must name the default issuer. Other issuers sign below `issuer/NAME/`.");
 const SIGNATURE_BITS: Field =
     Field::new("signature_bits", FieldKind::Integer, "Bits of the hash, with RSA: 256, 384 or 512.");
 const USE_PSS: Field =

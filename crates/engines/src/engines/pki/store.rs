@@ -87,7 +87,9 @@ pub(super) async fn list_detailed(call: Call<'_>) -> Result<Response> {
         let names = read.subject_alternative_name().ok().flatten();
         let names = names.iter().flat_map(|names| &names.value.general_names);
         let names = names.filter_map(|name| if let GeneralName::DNSName(name) = name { Some(*name) } else { None });
-        let common_name = read.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+        let common_name = read.subject().iter_common_name().last();
+        let common_name =
+            common_name.and_then(|name| crate::x509::decode_name_text(name.attr_value().tag().0, name.as_slice()));
         let (kind, bits) = match Certificate::from_der(&der) {
             Ok(certificate) => super::issue::key_type_and_bits(&certificate.tbs_certificate.subject_public_key_info),
             Err(_) => ("", 0),

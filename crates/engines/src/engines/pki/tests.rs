@@ -142,7 +142,8 @@ fn sign_verbatim_keeps_the_issuer_and_the_bounds_of_its_role() {
     assert!(error_message(mount.update("sign-verbatim/a", late)).contains("does not permit"));
     let by = |issuer: &str| json!({ "csr": csr, "common_name": "Sub CA", "ttl": "1h", "issuer_ref": issuer });
     assert_ne!(response_data(mount.update("root/sign-intermediate", by("root")))["issuing_ca"], second);
-    assert!(error_message(mount.update("root/sign-intermediate", by("second"))).contains("not the default issuer"));
+    assert_eq!(response_data(mount.update("root/sign-intermediate", by("second")))["issuing_ca"], second);
+    assert!(error_message(mount.update("root/sign-intermediate", by("third"))).contains("unable to find"));
 }
 
 #[test]

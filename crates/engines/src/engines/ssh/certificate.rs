@@ -23,7 +23,11 @@ pub(super) async fn sign(mut call: Call<'_>, role: &str) -> Result<Response> {
     let role = load_role(&mut call, role).await?;
     let text = call.request.text("public_key")?.filter(|text| !text.is_empty());
     let text = text.ok_or_else(|| Error::invalid("missing public_key"))?;
-    let key = PublicKey::from_openssh(text.trim());
+    // Some clients send only the second word of the key's line.
+    let key = match crate::backend::tools::decode_base64(text.trim()) {
+        Ok(bytes) => PublicKey::from_bytes(&bytes),
+        Err(_) => PublicKey::from_openssh(text.trim()),
+    };
     let key = key.map_err(|error| Error::invalid(format!("failed to parse public_key as SSH key: {error}")))?;
     check_key(&role, key.key_data())?;
     Ok(Response {

@@ -58,7 +58,12 @@ impl Role {
     /// 400 if a field is invalid, or if the fields contradict each other.
     pub fn from_request(request: &Request) -> Result<Role> {
         let text = |field: &str| Ok::<_, Error>(request.text(field)?.unwrap_or_default());
-        let listed = |field: &str| Ok::<_, Error>(request.list(field)?.unwrap_or_default().join(","));
+        // A text keeps its spaces, because tools such as Terraform compare it with what they wrote.
+        let listed = |field: &str| {
+            let joined = request.list(field)?.unwrap_or_default().join(",");
+            let written = request.data.get(field).and_then(Value::as_str).filter(|_| !joined.is_empty());
+            Ok::<_, Error>(written.map_or(joined, String::from))
+        };
         let flag = |field: &str| Ok::<_, Error>(request.flag(field)?.unwrap_or(false));
         let seconds = |field: &str| Ok::<_, Error>(request.duration(field)?.map(|time| time.as_secs()));
         let algorithm_signer = request.text("algorithm_signer")?.filter(|name| !name.is_empty());

@@ -12,6 +12,7 @@ use super::items::{Item, ItemResult, Items};
 use super::key::{Key, Purpose};
 use super::key_cache;
 use super::kind::KeyKind;
+use super::routes::NONCE;
 use super::version::KeyVersion;
 use super::versioned_text::{self, TextKind};
 use crate::backend::Call;
@@ -125,6 +126,7 @@ async fn upsert_key(call: &mut Call<'_>, items: &Items) -> Result<Key> {
 
 /// Encrypts the text of an item.
 fn encrypt_item(key: &Key, item: &Item, version: i64, text: &[u8], entropy: &Entropy) -> ItemResult {
+    NONCE.check_supported(&item.text(NONCE.name)?.into())?;
     let (context, associated) = (item.context(key)?, associated_data(key, item)?);
     let (number, version) = key.select_version(version, Purpose::Encryption)?;
     let how = CipherParams { context: context.as_deref(), convergent: key.convergent, associated: &associated };

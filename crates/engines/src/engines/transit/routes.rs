@@ -199,6 +199,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             BATCH,
             PARTIAL,
             PADDING,
+            NONCE,
         ],
         verbs: &[update("Encrypts the text. Creates the key if it does not exist.", serve!(data::encrypt, 0))
             .with_exists_check(keys::exists)
@@ -216,7 +217,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "rewrap/{name}",
         about: "Updates ciphertexts to a newer version of the key.",
-        fields: &[CIPHERTEXT, CONTEXT, ASSOCIATED, VERSION, BATCH, PARTIAL, DECRYPT_PADDING, ENCRYPT_PADDING],
+        fields: &[CIPHERTEXT, CONTEXT, ASSOCIATED, VERSION, BATCH, PARTIAL, DECRYPT_PADDING, ENCRYPT_PADDING, NONCE],
         verbs: &[update(
             "Encrypts the text again with the latest version, without returning it.",
             serve!(data::rewrap, 0),
@@ -233,6 +234,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             VERSION,
             Field::new("bits", FieldKind::Integer, "Length of the data key: 128, 256 (the default) or 512."),
             PADDING,
+            NONCE,
         ],
         verbs: &[update(
             "Returns a new data key, encrypted; with `plaintext` also unencrypted.",
@@ -494,6 +496,7 @@ const BATCH: Field = Field::new(
 )
 .user_data();
 const PADDING: Field = Field::unsupported("padding_scheme", "only oaep is supported").allow_default("oaep");
+pub(super) const NONCE: Field = Field::unsupported("nonce", "the server chooses each nonce: leave the field out");
 const SIGNATURE_CONTEXT: Field = Field::unsupported("signature_context", "Ed25519ctx and Ed25519ph are not supported");
 const DECRYPT_PADDING: Field = Field { name: "decrypt_padding_scheme", ..PADDING };
 const ENCRYPT_PADDING: Field = Field { name: "encrypt_padding_scheme", ..PADDING };

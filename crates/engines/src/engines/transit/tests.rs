@@ -227,6 +227,21 @@ fn an_item_of_a_batch_cannot_choose_another_padding() {
 }
 
 #[test]
+fn a_client_cannot_choose_the_nonce() {
+    let mut mount = mount();
+    let ciphertext =
+        response_data(mount.update("encrypt/k", json!({ "plaintext": TEXT, "nonce": "" })))["ciphertext"].clone();
+    let item = json!({ "plaintext": TEXT, "ciphertext": ciphertext, "nonce": "AAAAAAAAAAAAAAAA" });
+    for path in ["encrypt/k", "rewrap/k", "datakey/wrapped/k"] {
+        assert!(error_message(mount.update(path, item.clone())).contains("nonce"), "{path}");
+    }
+    let batch = response_data(mount.update("encrypt/k", json!({ "batch_input": [item] })));
+    assert!(batch["batch_results"][0]["error"].to_string().contains("nonce"), "{batch}");
+    // The ciphertext contains its nonce.
+    assert_eq!(response_data(mount.update("decrypt/k", item))["plaintext"], TEXT);
+}
+
+#[test]
 fn a_signature_context_is_refused() {
     let mut mount = mount();
     response_data(mount.update("keys/ed", json!({ "type": "ed25519" })));

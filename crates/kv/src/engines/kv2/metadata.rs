@@ -5,8 +5,9 @@ use serde_json::{Map, Value, json};
 use super::custom_metadata;
 use super::record::{self, Config, METADATA, Metadata};
 use super::strip_trailing_slash;
-use crate::backend::{Call, fields};
+use crate::backend::{Call, MountTxn, fields};
 use crate::logical::{Error, Request, Response, Result};
+use crate::runtime::UnixTime;
 use futures_util::future::BoxFuture;
 
 /// Returns whether the secret exists, also if all its versions are deleted.
@@ -69,7 +70,33 @@ pub(super) async fn delete(call: Call<'_>, path: &str) -> Result<Response> {
 
 /// Lists keys and folders.
 pub(super) async fn list(call: Call<'_>, folder: &str) -> Result<Response> {
-    fields::serve_list(call, METADATA, folder).await
+    if !call.request.flag("exclude_deleted")?.unwrap_or(false) {
+        return fields::serve_list(call, METADATA, folder).await;
+    }
+    let (mut after, asked) = fields::parse_page_params(call.request)?;
+    let limit = if call.request.requested_wrap_ttl().is_some() { asked } else { asked.min(call.limits.list_page) };
+    let folder = if folder.is_empty() || folder.ends_with('/') { folder.to_string() } else { format!("{folder}/") };
+    let (prefix, mut kept) = (format!("{METADATA}{folder}"), Vec::new());
+    while kept.len() < limit {
+        let names = call.txn.list(&prefix, &after, call.limits.list_page.min(limit)).await?;
+        let Some(last) = names.last() else { break };
+        after.clone_from(last);
+        for name in names {
+            if name.ends_with('/') || !is_latest_deleted(call.txn, &folder, &name, call.now).await? {
+                kept.push(name);
+            }
+        }
+    }
+    kept.truncate(limit);
+    match kept.is_empty() {
+        true => Err(Error::Absent),
+        false => Ok(Response { more: kept.len() == limit && limit < asked, ..Response::keys(kept) }),
+    }
+}
+
+async fn is_latest_deleted(txn: &mut dyn MountTxn, folder: &str, name: &str, now: UnixTime) -> Result<bool> {
+    let found = Metadata::load(txn, &format!("{folder}{name}")).await?;
+    Ok(found.is_some_and(|found| found.versions.get(&found.current).is_some_and(|latest| latest.is_deleted(now))))
 }
 
 /// Lists keys and folders, with the metadata of each key.

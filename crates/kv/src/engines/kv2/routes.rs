@@ -76,6 +76,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ),
             DELETE_AFTER,
             CUSTOM,
+            Field::new(
+                "exclude_deleted",
+                FieldKind::Flag,
+                "Leaves secrets whose latest version is deleted out of a list.",
+            ),
             AFTER,
             LIMIT,
         ],

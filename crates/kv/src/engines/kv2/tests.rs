@@ -380,3 +380,19 @@ fn a_path_of_version_1_is_explained() {
 fn times_have_the_format_of_the_api() {
     assert_eq!(UnixTime(1_700_000_000_120_000_000).rfc3339(), "2023-11-14T22:13:20.12Z");
 }
+
+#[test]
+fn a_list_can_exclude_deleted_secrets() {
+    let mut mount = mount();
+    for path in ["a", "b", "c", "d", "folder/a"] {
+        put(&mut mount, path, json!({}));
+    }
+    for path in ["data/a", "data/b", "data/folder/a"] {
+        mount.run(Operation::Delete, path, json!({})).unwrap();
+    }
+    mount.update("destroy/c", json!({"versions": [1]})).unwrap();
+    assert_eq!(mount.list("metadata/", json!({"exclude_deleted": true})).unwrap(), ["c", "d", "folder/"]);
+    assert_eq!(mount.list("metadata/", json!({"exclude_deleted": true, "limit": 1})).unwrap(), ["c"]);
+    assert_eq!(mount.list("metadata/folder/", json!({"exclude_deleted": true})), Err(Error::Absent));
+    assert_eq!(mount.list("metadata/folder/", json!({"exclude_deleted": false})).unwrap(), ["a"]);
+}

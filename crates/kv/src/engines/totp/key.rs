@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use data_encoding::BASE32_NOPAD;
 use hmac::{Hmac, Mac};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
@@ -179,13 +180,9 @@ impl OtpauthUrl {
     }
 }
 
-const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-
 /// Encodes base32 without padding (RFC 4648), the format that apps show.
 fn encode_base32(bytes: &[u8]) -> String {
-    let bits: Vec<u8> = bytes.iter().flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1)).collect();
-    let letter = |five: &[u8]| (0..5).fold(0, |sum, at| sum << 1 | usize::from(five.get(at).copied().unwrap_or(0)));
-    bits.chunks(5).map(|five| char::from(BASE32[letter(five)])).collect()
+    BASE32_NOPAD.encode(bytes)
 }
 
 /// Decodes base32 in upper or lower case, with or without padding.
@@ -193,14 +190,14 @@ fn encode_base32(bytes: &[u8]) -> String {
 /// # Errors
 /// 400 with the position of the first invalid character.
 pub(crate) fn decode_base32(text: &str) -> Result<Secret> {
-    let mut bits = Vec::new();
-    for (at, letter) in text.trim().trim_end_matches('=').bytes().enumerate() {
-        let value = BASE32.iter().position(|known| *known == letter.to_ascii_uppercase());
-        let wrong = || Error::invalid(format!("invalid key value: illegal base32 data at input byte {at}"));
-        let value = value.ok_or_else(wrong)?;
-        bits.extend((0..5).rev().map(|bit| (value >> bit & 1) as u8));
-    }
-    Ok(Secret::new(bits.chunks_exact(8).map(|eight| eight.iter().fold(0, |sum, bit| sum << 1 | bit)).collect()))
+    let text = text.trim().trim_end_matches('=').to_ascii_uppercase();
+    // Some services create keys of random letters in any number. Apps ignore the bits that fill no byte.
+    let filled = format!("{text}{}", "A".repeat(text.len().next_multiple_of(8) - text.len()));
+    let mut bytes = BASE32_NOPAD.decode(filled.as_bytes()).map_err(|error| {
+        Error::invalid(format!("invalid key value: illegal base32 data at input byte {}", error.position))
+    })?;
+    bytes.truncate(text.len() * 5 / 8);
+    Ok(Secret::new(bytes))
 }
 
 #[cfg(test)]
@@ -236,7 +233,8 @@ mod tests {
                     .constant_time_eq(text.as_bytes())
             );
         }
-        assert!(decode_base32("MY1").is_err());
+        assert!(decode_base32("MY1").unwrap_err().to_string().ends_with("input byte 2"));
+        assert!(decode_base32("MZXW6YTBO").expect("bytes").constant_time_eq(b"fooba"));
     }
 
     #[test]

@@ -9,8 +9,9 @@ use super::jws::{self, SignedRequest};
 use super::nonce::Nonces;
 use super::problem::{AcmeError, Problem, ProblemKind, malformed_error};
 use super::{AcmeResponse, DirectoryContext, binding, order};
-use crate::backend::{Call, json};
+use crate::backend::{Call, fields, json};
 use crate::limits;
+use crate::logical::{Error, Response};
 use crate::runtime::UnixTime;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -20,7 +21,7 @@ pub(super) struct Account {
     pub key: Value,
     /// Thumbprint of the key (RFC 7638).
     pub thumbprint: String,
-    /// `valid` or `deactivated`.
+    /// `valid`, `deactivated` by the client, or `revoked` by an operator.
     pub status: String,
     pub contact: Vec<String>,
     /// Directory in which the account was created.
@@ -32,6 +33,8 @@ pub(super) struct Account {
     /// them with this account.
     #[serde(default)]
     pub wanted: Option<UnixTime>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revoked: Option<UnixTime>,
 }
 
 impl Account {
@@ -50,6 +53,23 @@ impl Account {
             shown.insert("externalAccountBinding".into(), binding.clone());
         }
         AcmeResponse::json(status, &Value::Object(shown)).with_location(self.url(place))
+    }
+
+    /// Returns the account as operators see it.
+    fn to_json(&self) -> Value {
+        let directory = format!("{}/", self.directory);
+        let mut shown = json!({
+            "key_id": self.id,
+            "status": self.status,
+            "contacts": self.contact,
+            "directory": directory,
+            "created_time": self.created.rfc3339(),
+            "revoked_time": self.revoked.map(UnixTime::rfc3339).unwrap_or_default(),
+        });
+        if let Some(id) = self.binding.as_ref().and_then(jws::binding_secret_id) {
+            shown["eab"] = json!({ "eab_id": id, "directory": directory, "key_type": "hs" });
+        }
+        shown
     }
 }
 
@@ -106,6 +126,7 @@ pub(super) async fn create(
         binding: bound.cloned(),
         created: call.now,
         wanted: None,
+        revoked: None,
     };
     json::put(call.txn, &of_key, &account.id);
     json::put(call.txn, &format!("{ACCOUNTS}{}", account.id), &account);
@@ -134,6 +155,41 @@ pub(super) fn update(
         json::put(call.txn, &format!("{ACCOUNTS}{id}"), &changed);
     }
     Ok(changed.to_response(place, 200))
+}
+
+pub(super) async fn list(call: Call<'_>) -> Result<Response, Error> {
+    fields::serve_list(call, ACCOUNTS, "").await
+}
+
+/// Returns an account with its orders to an operator.
+pub(super) async fn read(mut call: Call<'_>, id: &str) -> Result<Response, Error> {
+    let account = load_by_id(&mut call, id).await?;
+    let mut shown = account.to_json();
+    shown["orders"] = order::summarize(&mut call, &account).await?.into();
+    Ok(Response::data(shown))
+}
+
+/// Revokes an account, or makes it valid again. Its certificates stay valid.
+pub(super) async fn set_status(mut call: Call<'_>, id: &str) -> Result<Response, Error> {
+    let mut account = load_by_id(&mut call, id).await?;
+    let status = call.request.text("status")?.unwrap_or_default();
+    account.revoked = match status.as_str() {
+        "valid" => None,
+        "revoked" => account.revoked.or(Some(call.now)),
+        _ => return Err(Error::field("status", "expected valid or revoked")),
+    };
+    // RFC 8555, section 7.3.6: the client may have given the account up because its key was stolen.
+    if account.status == "deactivated" {
+        return Err(Error::field("status", "the client has deactivated this account, which is final"));
+    }
+    account.status = status;
+    json::put(call.txn, &format!("{ACCOUNTS}{id}"), &account);
+    Ok(Response::data(account.to_json()))
+}
+
+async fn load_by_id(call: &mut Call<'_>, id: &str) -> Result<Account, Error> {
+    let found = json::get(call.txn, &format!("{ACCOUNTS}{id}")).await?;
+    found.ok_or_else(|| Error::NoRoute(format!("the ACME account {id:?} does not exist")))
 }
 
 /// Keeps the account at least until the certificate ends. Adds a day, so that not every new

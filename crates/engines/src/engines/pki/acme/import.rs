@@ -47,6 +47,7 @@ fn import_account(import: &mut Import<'_>, id: &str) -> ImportResult<()> {
         binding: stored.is_set("eab").then(|| json!({})),
         created: stored.time("account-created-date")?.unwrap_or(import.now),
         wanted: stored.time("account-max-cert-expiry")?,
+        revoked: None,
     };
     import.put_json(&thumbprint_index_key(&account.thumbprint, &account.directory), &account.id)?;
     import.count("ACME accounts");

@@ -139,6 +139,11 @@ pub(super) fn parse_account_binding(
     Ok((id, check))
 }
 
+/// Returns the id of the secret in a binding that [`parse_account_binding`] has accepted.
+pub(super) fn binding_secret_id(binding: &Value) -> Option<String> {
+    decode_json::<Header>("protected", binding["protected"].as_str()?).ok()?.kid
+}
+
 /// Returns whether a certificate has this public key.
 pub(super) fn is_same_public_key(key: &Jwk, public: &x509_cert::spki::SubjectPublicKeyInfoOwned) -> bool {
     let bits = public.subject_public_key.raw_bytes();
@@ -177,7 +182,7 @@ fn read_key(key: Value) -> Result<Jwk, AcmeError> {
         serde_json::from_value(key).map_err(|error| malformed_error(format!("the key is invalid: {error}")))?;
     match &key.algorithm {
         AlgorithmParameters::RSA(_) | AlgorithmParameters::EllipticCurve(_) | AlgorithmParameters::OctetKeyPair(_) => {
-            Ok(key)
+            Ok(crate::backend::jws::without_leading_zeros(key))
         }
         _ => Err(malformed_error("unsupported key type, expected RSA, EC or OKP")),
     }

@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use x509_cert::Certificate;
+use x509_cert::der::Decode;
 use x509_cert::request::CertReq;
 
+use super::super::authority::format_serial;
 use super::super::{issue, names, store, verify_csr};
 use super::account::{self, Account};
 use super::authorization::{self, AUTHORIZATIONS, Authorization, Identifier};
@@ -21,6 +24,9 @@ use crate::runtime::UnixTime;
 
 /// Time in which a client must prove control of the names and fetch the certificate.
 const LIFE: Duration = Duration::from_secs(24 * 3600);
+
+/// Number of orders that an operator sees. Each may have a hundred authorizations to read.
+const SUMMARIZED: usize = 100;
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Order {
@@ -167,6 +173,30 @@ pub(super) async fn tidy(call: &mut Call<'_>, account: &Account, after: &str) ->
         }
     }
     Ok(has_others)
+}
+
+/// Describes the first [`SUMMARIZED`] orders of an account for an operator.
+pub(super) async fn summarize(call: &mut Call<'_>, account: &Account) -> crate::logical::Result<Vec<Value>> {
+    let (folder, mut summaries) = (account_record_key(ORDERS, account, ""), Vec::new());
+    for (id, record) in call.txn.records(&folder, "", SUMMARIZED).await? {
+        let order: Order = json::decode(&format!("{folder}{id}"), &record)?;
+        let status = match order.status(call, account).await {
+            Ok(status) => status,
+            Err(AcmeError::Client(_)) => "invalid",
+            Err(AcmeError::Server(error)) => return Err(error),
+        };
+        let issued = pem::parse(&order.certificate).ok().and_then(|block| Certificate::from_der(block.contents()).ok());
+        let end = issued.as_ref().map(|issued| issued.tbs_certificate.validity.not_after.to_date_time().to_string());
+        summaries.push(json!({
+            "order_id": order.id,
+            "status": status,
+            "identifiers": order.identifiers.iter().map(|identifier| &identifier.value).collect::<Vec<_>>(),
+            "order_expiry": order.expires.rfc3339(),
+            "cert_serial_number": issued.as_ref().map(format_serial).unwrap_or_default(),
+            "cert_expiry": end.unwrap_or_default(),
+        }));
+    }
+    Ok(summaries)
 }
 
 /// Lists the URLs of an account's orders.

@@ -1,6 +1,6 @@
 //! API paths of ACME. Each directory has the same paths.
 
-use super::{AccountOperation, DirectoryOperation, binding};
+use super::{AccountOperation, DirectoryOperation, account, binding};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
 use crate::logical::endpoint::{delete, list, read, update};
@@ -23,6 +23,35 @@ const ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[delete("Deletes the secret, so that no ACME client can use it.", serve!(binding::delete, 0))],
     },
+    Endpoint {
+        path: "acme/mgmt/account/keyid",
+        about: "The ACME accounts of all directories.",
+        fields: &[AFTER, LIMIT],
+        verbs: &[list("Lists the ids of the accounts.", serve!(account::list)).with_response_fields(&[KEYS])],
+    },
+    Endpoint {
+        path: "acme/mgmt/account/keyid/{keyid}",
+        about: "An ACME account.",
+        fields: &[Field::new("status", FieldKind::Text, "`revoked` refuses all requests of the account.")
+            .one_of(&["valid", "revoked"])
+            .required()],
+        verbs: &[
+            read("Returns the account and its orders.", serve!(account::read, 0)).with_response_fields(ACCOUNT),
+            update("Changes the status. The account's certificates stay valid.", serve!(account::set_status, 0))
+                .with_response_fields(ACCOUNT),
+        ],
+    },
+];
+
+const ACCOUNT: &[Field] = &[
+    Field::new("key_id", FieldKind::Text, "Id of the account."),
+    Field::new("status", FieldKind::Text, "`valid`, `deactivated` by the client, or `revoked` by an operator."),
+    Field::new("contacts", FieldKind::List, "Addresses that the client has given."),
+    Field::new("directory", FieldKind::Text, "ACME directory in which the account is valid."),
+    Field::new("created_time", FieldKind::Text, "Creation time."),
+    Field::new("revoked_time", FieldKind::Text, "Time of the revocation; empty if the account is not revoked."),
+    Field::new("eab", FieldKind::Any, "The secret with which the account was bound, if any."),
+    Field::new("orders", FieldKind::Any, "Up to 100 orders of the last two days; only in a read."),
 ];
 
 /// Number of paths per directory.

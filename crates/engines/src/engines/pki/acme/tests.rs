@@ -292,3 +292,29 @@ fn imported_accounts_and_bindings_work() {
         assert_eq!((&stored["key"], &stored["directory"]), (&binding["key"], &json!("roles/web/acme")));
     }
 }
+
+#[test]
+fn an_operator_reads_and_revokes_an_account() {
+    let (mut mount, mut client) = (mount(json!({})), Client::new(""));
+    client.new_account(&mut mount, json!({ "contact": ["mailto:ann@example.com"] }));
+    let order = client.order(&mut mount, &["a.example.com"]);
+    client.answer_first_challenge(&mut mount, &order, json!({}));
+    let ids = mount.list("acme/mgmt/account/keyid", json!({})).expect("a list");
+    let path = format!("acme/mgmt/account/keyid/{}", ids[0]);
+    let read = |mount: &mut TestMount<Pki>| Value::Object(mount.read(&path, json!({})).unwrap().data.unwrap());
+    let shown = read(&mut mount);
+    assert_eq!((&shown["contacts"][0], &shown["directory"]), (&json!("mailto:ann@example.com"), &json!("acme/")));
+    assert_eq!(shown["orders"][0]["identifiers"], json!(["a.example.com"]));
+    client.post(&mut mount, &order.url("finalize"), build_csr(&["a.example.com"]));
+    let serial = read(&mut mount)["orders"][0]["cert_serial_number"].clone();
+    assert!(mount.list("certs", json!({})).expect("a list").iter().any(|issued| serial == *issued), "{serial}");
+
+    mount.update(&path, json!({ "status": "revoked" })).expect("a revocation");
+    assert_ne!(read(&mut mount)["revoked_time"], "");
+    assert_eq!(client.order(&mut mount, &["a.example.com"]).problem_type(), "unauthorized");
+    assert!(mount.update(&path, json!({ "status": "deactivated" })).is_err());
+    mount.update(&path, json!({ "status": "valid" })).expect("a valid account");
+    assert_eq!(client.order(&mut mount, &["a.example.com"]).status, 201);
+    client.post(&mut mount, &client.account.clone().expect("an account"), json!({ "status": "deactivated" }));
+    assert!(mount.update(&path, json!({ "status": "valid" })).unwrap_err().to_string().contains("final"));
+}
