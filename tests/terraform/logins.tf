@@ -263,6 +263,16 @@ resource "vault_aws_auth_backend_config_identity" "identity" {
   ec2_metadata = ["instance_id", "account_id"]
 }
 
+resource "vault_auth_backend" "aws2" {
+  type = "aws"
+  path = "aws2"
+}
+
+resource "vault_aws_auth_backend_config_identity" "without_ec2" {
+  backend      = vault_auth_backend.aws2.path
+  iam_metadata = ["client_arn"]
+}
+
 resource "vault_aws_auth_backend_sts_role" "other" {
   backend     = vault_auth_backend.aws.path
   account_id  = "123456789012"

@@ -233,3 +233,9 @@ resource "vault_pki_secret_backend_sign" "app" {
   common_name = "signed.example.com"
   ttl         = "3000s"
 }
+
+resource "vault_pki_secret_backend_role" "ed25519" {
+  backend  = vault_mount.root.path
+  name     = "ed25519"
+  key_type = "ed25519"
+}

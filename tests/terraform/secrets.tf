@@ -279,3 +279,12 @@ resource "vault_database_secrets_mount" "databases" {
     verify_connection = true
   }
 }
+
+resource "vault_ssh_secret_backend_role" "with_spaces" {
+  backend                 = vault_mount.ssh.path
+  name                    = "with-spaces"
+  key_type                = "ca"
+  allow_user_certificates = true
+  allowed_users           = "ann, bob"
+  allowed_extensions      = "permit-pty, permit-user-rc"
+}

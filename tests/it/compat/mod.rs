@@ -2,6 +2,7 @@
 
 mod cli_comparison;
 mod client_libraries;
+mod common_inputs;
 pub mod differential;
 mod library_members;
 mod library_paths;

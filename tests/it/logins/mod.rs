@@ -1,5 +1,6 @@
 //! Logins through auth methods, and the policies that identities give to tokens.
 
+mod aws_rotation;
 mod http_proxy;
 mod identity_providers;
 mod kubernetes;

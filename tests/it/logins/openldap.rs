@@ -30,6 +30,7 @@ suffix "dc=shop"
 rootdn "cn=admin,dc=shop"
 directory .
 maxsize 10485760
+access to dn.exact="cn=vault,dc=shop" attrs=userPassword by self write by anonymous auth by * none
 access to attrs=userPassword by anonymous auth by * none
 access to dn.subtree="ou=closed,dc=shop" by dn.exact="cn=vault,dc=shop" read by * none
 access to * by * read
@@ -50,12 +51,14 @@ const ENTRIES: &[(&str, &str, &[&str])] = &[
     ("uid=Ann,ou=people", "inetOrgPerson", &["cn: Ann Lee", "sn: Lee", "userPassword: sesame"]),
     ("uid=bob,ou=people", "inetOrgPerson", &["cn: Bob", "sn: Bob", "userPassword: sesame", "employeeType: contractor"]),
     ("uid=carl,ou=people", "inetOrgPerson", &["cn: Carl", "sn: Carl", "userPassword: sesame"]),
+    ("uid=eu/eve,ou=people", "inetOrgPerson", &["cn: Eve", "sn: Eve", "userPassword: sesame"]),
     ("ou=closed", "organizationalUnit", &[]),
     ("uid=dora,ou=closed", "inetOrgPerson", &["cn: Dora", "sn: Dora", "userPassword: sesame"]),
     ("ou=groups", "organizationalUnit", &[]),
     ("cn=one,ou=groups", "groupOfNames", &["member: uid=Ann,ou=people,dc=shop"]),
     ("cn=two,ou=groups", "groupOfNames", &["member: uid=Ann,ou=people,dc=shop"]),
     ("cn=Dev,ou=groups", "groupOfNames", &["member: uid=Ann,ou=people,dc=shop"]),
+    ("cn=R&D/Ops,ou=groups", "groupOfNames", &["member: uid=eu/eve,ou=people,dc=shop"]),
     ("cn=other,ou=groups", "groupOfNames", &["member: uid=bob,ou=people,dc=shop"]),
 ];
 
@@ -171,4 +174,54 @@ async fn people_log_in_at_a_real_directory() {
     assert!(begin("carl", "sesame").await.is_err(), "the directory has locked the account");
     assert!(renew(&carl).await.unwrap_err().to_string().contains("any more"));
     renew(&ann.client_token).await.expect("other accounts are not locked");
+}
+
+/// Returns a node whose mount `ldap` searches the directory as `cn=vault`.
+async fn node_for(directory: &Directory) -> std::sync::Arc<LocalNode> {
+    let node = LocalNode::start().await;
+    node.write("sys/auth/ldap", json!({"type": "ldap"})).await;
+    let config = json!({
+        "url": format!("ldap://127.0.0.1:{}", directory.plain), "userdn": "ou=people,dc=shop", "userattr": "uid",
+        "groupdn": "ou=groups,dc=shop", "binddn": "cn=vault,dc=shop", "bindpass": "own",
+    });
+    node.write("auth/ldap/config", config).await;
+    node
+}
+
+#[tokio::test]
+async fn users_and_groups_may_have_slashes() {
+    needs!("slapd");
+    let directory = Directory::start();
+    let node = node_for(&directory).await;
+    node.write("auth/ldap/groups/R&D/Ops", json!({"policies": "of-group"})).await;
+    node.write("auth/ldap/users/eu/eve", json!({"policies": "of-user"})).await;
+    let begin = async |password: &str| log_in(&node, "auth/ldap/login/eu/eve", json!({ "password": password })).await;
+    assert_eq!(begin("sesame").await.unwrap().token_policies, ["default", "of-group", "of-user"]);
+
+    node.write("sys/auth/ldap/tune", json!({"user_lockout_config": {"lockout_threshold": "1"}})).await;
+    assert!(begin("wrong").await.is_err() && begin("sesame").await.is_err());
+    let accessor = super::accessor(&node, "ldap").await;
+    node.write(&format!("sys/locked-users/{}/unlock/eu/eve", accessor.as_str().unwrap()), json!({})).await;
+    assert!(begin("sesame").await.is_ok());
+}
+
+#[tokio::test]
+async fn the_server_rotates_its_own_password() {
+    needs!("slapd");
+    let directory = Directory::start();
+    let node = node_for(&directory).await;
+    let rotate = async || node.call(Update, "auth/ldap/config/rotate-root", &node.root, json!({})).await;
+    let begin = async || log_in(&node, "auth/ldap/login/ann", json!({"password": "sesame"})).await;
+    for _ in 0..2 {
+        rotate().await.expect("a rotation");
+        node.write("auth/ldap/config", json!({"token_ttl": "1h"})).await;
+        begin().await.expect("a login");
+    }
+    node.write("auth/ldap/config", json!({"bindpass": "own"})).await;
+    assert!(begin().await.unwrap_err().contains("refused binddn"), "the directory has another password");
+
+    // This user may not change the password.
+    node.write("auth/ldap/config", json!({"binddn": "uid=bob,ou=people,dc=shop", "bindpass": "sesame"})).await;
+    assert!(rotate().await.unwrap_err().to_string().contains("refuses the new password"));
+    begin().await.expect("the old password still works");
 }

@@ -10,6 +10,8 @@ use holdfast::raft::version::KNOWN;
 use serde_json::{Value, json};
 
 use crate::support::local::LocalNode;
+use crate::support::mock_server::MockServer;
+use crate::support::poll_until;
 use crate::support::relay::{Relay, RelayMode};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -162,6 +164,32 @@ async fn a_planned_switch_and_back_loses_nothing_and_copies_nothing() {
         assert_eq!(a.read(name).await.expect("a secret").data.expect("data")["name"], name);
     }
     assert_eq!((a.status().await["reign"].as_u64(), a.node.epoch()), (Some(3), 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotated_aws_key_stays_until_the_secondary_has_the_new_one() {
+    let (a, b, _) = sites().await;
+    let keys = |ids: &[&str]| {
+        let member = |id: &&str| format!("<member><AccessKeyId>{id}</AccessKeyId><CreateDate/></member>");
+        format!("<AccessKeyMetadata>{}</AccessKeyMetadata>", ids.iter().map(member).collect::<String>())
+    };
+    let created = "<AccessKey><AccessKeyId>NEW</AccessKeyId><SecretAccessKey>new</SecretAccessKey></AccessKey>";
+    let iam =
+        MockServer::start(&[(200, &keys(&["OLD"])), (200, created), (200, &keys(&["OLD", "NEW"])), (200, "<Done/>")]);
+    a.post("sys/auth/aws", json!({ "type": "aws" })).await.expect("a mount");
+    let client = json!({ "access_key": "OLD", "secret_key": "old", "iam_endpoint": iam.address });
+    a.post("auth/aws/config/client", client).await.expect("the settings");
+    a.cut_off(&b).await;
+    a.post("auth/aws/config/rotate-root", json!({})).await.expect("a rotation");
+    // Nothing may happen in this time, which is longer than the interval of the mount's periodic work.
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    let requests = iam.requests();
+    assert_eq!(requests.len(), 2, "{requests:?}");
+    a.relay.set_mode(RelayMode::All);
+    let deletion = poll_until("the old key is deleted", 60, || {
+        iam.requests().iter().find(|request| request.contains("Action=DeleteAccessKey&AccessKeyId=OLD&")).cloned()
+    });
+    assert!(deletion.contains("Credential=NEW/"), "{deletion}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
