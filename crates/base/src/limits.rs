@@ -203,6 +203,9 @@ pub const OUTSIDE: Duration = Duration::from_secs(60);
 /// process that has ended, and a service may work slowly.
 pub const OUTSIDE_LATE: Duration = Duration::from_secs(240);
 
+/// Time from the start of a request to another service until its last possible effect.
+pub const OUTSIDE_EFFECT: Duration = OUTSIDE.saturating_add(OUTSIDE_LATE);
+
 /// Size of the data that an engine may store with a lease, in bytes.
 pub const LEASE_SECRET_BYTES: usize = 4096;
 

@@ -64,7 +64,7 @@ impl Core {
     ) -> Result<Response> {
         let mount = &authorized.mount;
         let key = self.mounts.new_intent_key(&mount.uuid);
-        let late_until = self.runtime.clock.now().plus(limits::OUTSIDE + limits::OUTSIDE_LATE);
+        let late_until = self.runtime.clock.now().plus(limits::OUTSIDE_EFFECT);
         txn.put_record(key.clone(), &StoredIntent { intent: encode(&intent)?, late_until, given_up: false });
         let _under_way = IntentGuard::new(&self.mounts.intents, key.clone());
         self.state.commit(txn).await?;

@@ -197,7 +197,7 @@ impl Mounts {
             }
             None => tracing::warn!("cannot undo a change in another service: its mount was deleted"),
         }
-        let longest = limits::OUTSIDE + limits::OUTSIDE_LATE;
+        let longest = limits::OUTSIDE_EFFECT;
         let late = stored.late_until.since(self.runtime.clock.now());
         let again = if is_over || stored.late_until == UnixTime(0) || mutant("undone-once") {
             Duration::ZERO
@@ -264,7 +264,7 @@ mod tests {
         let (runtime, raft) = testing::single_node().await;
         let (unsealed, clock) = (testing::new_unsealed_keys(&runtime), &runtime.clock);
         let state = SharedState::new(runtime.clone(), raft.clone(), Metrics::new(clock.clone()));
-        let (day, longest) = (Duration::from_secs(24 * 3600), limits::OUTSIDE + limits::OUTSIDE_LATE);
+        let (day, longest) = (Duration::from_secs(24 * 3600), limits::OUTSIDE_EFFECT);
         let mounts = Mounts::new(runtime.clone(), state.clone(), TtlBounds { default: day, max: day });
         // The work of the first intent has not started. The last two are from nodes whose clocks were ahead and behind.
         let (now, behind) = (clock.now(), UnixTime(1));
