@@ -33,9 +33,16 @@ struct RealNetwork;
 
 impl NetworkSource for RealNetwork {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
-        Box::pin(
-            async move { Ok(Box::new(set_low_latency(tokio::net::TcpStream::connect(address).await?)?) as Stream) },
-        )
+        Box::pin(async move {
+            #[cfg(not(madsim))]
+            let stream = {
+                let addresses = tokio::net::lookup_host(address).await?.collect();
+                super::dial::connect_to_any(addresses, tokio::net::TcpStream::connect).await?
+            };
+            #[cfg(madsim)]
+            let stream = tokio::net::TcpStream::connect(address).await?;
+            Ok(Box::new(set_low_latency(stream)?) as Stream)
+        })
     }
 
     #[cfg(not(madsim))]
