@@ -7,11 +7,12 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, alg_id};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use crate::runtime::{Pool, Runtime, Stream};
+use crate::x509::{accept_version1, as_version3};
 
 /// Certificates and keys, as files or as text. Files are read through the runtime's disk.
 #[derive(Clone, Debug, Default)]
@@ -266,7 +267,8 @@ fn strip_name_type(name: &str) -> &str {
 }
 
 /// Verifies certificates like the web PKI, but also accepts a self-signed certificate that is itself trusted.
-/// `openssl req -x509` creates such certificates with the CA flag, and Go's clients accept them.
+/// `openssl req -x509` creates such certificates with the CA flag, and Go's clients accept them. A certificate of
+/// version 1 has no names, so it is accepted only with `any_name`.
 #[derive(Debug)]
 struct Verifier {
     web: Option<Arc<WebPkiServerVerifier>>,
@@ -282,18 +284,19 @@ impl Verifier {
         any_name: bool,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Verifier, String> {
+        let provider = Arc::new(accept_version1(CryptoProvider::clone(provider)));
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         let roots = Arc::new(roots);
         let web = match roots.is_empty() {
             true => None,
             false => Some(
-                WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider))
+                WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                     .build()
                     .map_err(|error| error.to_string())?,
             ),
         };
-        Ok(Verifier { web, roots, trusted, any_name, provider: Arc::clone(provider) })
+        Ok(Verifier { web, roots, trusted, any_name, provider })
     }
 }
 
@@ -309,6 +312,7 @@ impl ServerCertVerifier for Verifier {
         let Some(web) = &self.web else {
             return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
         };
+        let end_entity = &as_version3(end_entity);
         let result = match self.any_name {
             false => web.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now),
             true => {
@@ -342,7 +346,7 @@ impl ServerCertVerifier for Verifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        rustls::crypto::verify_tls12_signature(message, cert, signature, algorithms)
+        rustls::crypto::verify_tls12_signature(message, &as_version3(cert), signature, algorithms)
     }
 
     fn verify_tls13_signature(
@@ -352,7 +356,7 @@ impl ServerCertVerifier for Verifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        rustls::crypto::verify_tls13_signature(message, cert, signature, algorithms)
+        rustls::crypto::verify_tls13_signature(message, &as_version3(cert), signature, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -360,9 +364,21 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// Verifies nothing: `-tls-skip-verify`.
+/// Accepts any certificate: `-tls-skip-verify`. The server must still have its key, because PostgreSQL's channel binding
+/// relies on that. Keys that cannot be checked pass, so that old devices stay reachable.
 #[derive(Debug)]
 struct NoVerifier(Arc<CryptoProvider>);
+
+/// Returns a certificate in the form that rustls reads, if rustls can check signatures by its key. That excludes RSA keys
+/// below 2048 and above 8192 bits.
+fn with_checkable_key<'a>(certificate: &'a CertificateDer<'_>) -> Option<CertificateDer<'a>> {
+    /// The sizes of these two keys in DER, with their algorithm.
+    const RSA_BYTES: std::ops::RangeInclusive<usize> = 294..=1062;
+    let certificate = as_version3(certificate);
+    let key = ParsedCertificate::try_from(&certificate).ok()?.subject_public_key_info();
+    let is_rsa = key.windows(alg_id::RSA_ENCRYPTION.len()).any(|bytes| *bytes == *alg_id::RSA_ENCRYPTION);
+    (!is_rsa || RSA_BYTES.contains(&key.len())).then_some(certificate)
+}
 
 impl ServerCertVerifier for NoVerifier {
     fn verify_server_cert(
@@ -378,20 +394,22 @@ impl ServerCertVerifier for NoVerifier {
 
     fn verify_tls12_signature(
         &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
+        let Some(cert) = with_checkable_key(cert) else { return Ok(HandshakeSignatureValid::assertion()) };
+        rustls::crypto::verify_tls12_signature(message, &cert, signature, &self.0.signature_verification_algorithms)
     }
 
     fn verify_tls13_signature(
         &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
+        let Some(cert) = with_checkable_key(cert) else { return Ok(HandshakeSignatureValid::assertion()) };
+        rustls::crypto::verify_tls13_signature(message, &cert, signature, &self.0.signature_verification_algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -440,12 +458,7 @@ mod tests {
     #[test]
     fn any_name_still_requires_a_trusted_authority() {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let ca = || {
-            let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
-            params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-            rcgen::CertifiedIssuer::self_signed(params, rcgen::KeyPair::generate().unwrap()).unwrap()
-        };
-        let (own, other) = (ca(), ca());
+        let (own, other) = (issuer(), issuer());
         let params = rcgen::CertificateParams::new(vec!["database".to_string()]).unwrap();
         let leaf = params.signed_by(&rcgen::KeyPair::generate().unwrap(), &own).unwrap();
         let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_700_000_000));
@@ -478,5 +491,81 @@ mod tests {
         };
         assert!(verify(&[]).contains("it has no subject alternative name"));
         assert!(verify(&["other"]).ends_with("certificate is valid for other, not localhost"));
+    }
+
+    /// Returns a certificate of version 1 that is valid from 2020 to 2060.
+    fn version_1(issuer: &rcgen::CertifiedIssuer<'_, rcgen::KeyPair>, key: &rcgen::KeyPair) -> CertificateDer<'static> {
+        use rcgen::{PublicKeyData, SigningKey};
+        let der = |tag: u8, parts: &[&[u8]]| {
+            let content = parts.concat();
+            let head = match u16::try_from(content.len()).unwrap().to_be_bytes() {
+                [0, low @ 0..=0x7f] => vec![tag, low],
+                [0, low] => vec![tag, 0x81, low],
+                [high, low] => vec![tag, 0x82, high, low],
+            };
+            [head, content].concat()
+        };
+        let mut roots = RootCertStore::empty();
+        roots.add(issuer.der().clone()).unwrap();
+        let name = der(0x30, &[&roots.roots[0].subject]);
+        let algorithm = der(0x30, &[&rustls::pki_types::alg_id::ECDSA_SHA256]);
+        let validity = der(0x30, &[b"\x17\x0d200101000000Z\x18\x0f20600101000000Z"]);
+        let signed = der(0x30, &[&[2, 1, 1], &algorithm, &name, &validity, &name, &key.subject_public_key_info()]);
+        let signature = der(3, &[&[0], &issuer.key().sign(&signed).unwrap()]);
+        der(0x30, &[&signed, &algorithm, &signature]).into()
+    }
+
+    fn issuer() -> rcgen::CertifiedIssuer<'static, rcgen::KeyPair> {
+        let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        rcgen::CertifiedIssuer::self_signed(params, rcgen::KeyPair::generate().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_certificate_of_version_1_needs_a_trusted_issuer_and_valid_dates() {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let (own, same_name, key) = (issuer(), issuer(), rcgen::KeyPair::generate().unwrap());
+        for (signer, trusted, any_name, year, refusal) in [
+            (&own, &own, true, 2030, ""),
+            (&own, &own, false, 2030, "no subject alternative name"),
+            (&own, &own, true, 2019, "not yet valid"),
+            (&own, &own, true, 2061, "has expired"),
+            (&same_name, &own, true, 2030, "BadSignature"),
+        ] {
+            let verifier = Verifier::new(vec![trusted.der().clone()], any_name, &provider).unwrap();
+            let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs((year - 1970) * 31_557_600));
+            let verified =
+                verifier.verify_server_cert(&version_1(signer, &key), &[], &"db".try_into().unwrap(), &[], now);
+            let said = verified.err().map(|error| describe_error(&error, "db")).unwrap_or_default();
+            assert!(said.contains(refusal) && said.is_empty() == refusal.is_empty(), "{refusal}: {said}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_needs_the_key_of_its_certificate() {
+        use rustls::sign::{CertifiedKey, SingleCertAndKey};
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let (ca, own, other) = (issuer(), rcgen::KeyPair::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
+        let version_3 = rcgen::CertificateParams::new(Vec::new()).unwrap().signed_by(&own, &ca).unwrap();
+        let connects = async |certificate: &CertificateDer<'static>, key: &rcgen::KeyPair, version, skip_verify| {
+            let key = provider.key_provider.load_private_key(key.serialize_der().try_into().unwrap()).unwrap();
+            let identity = SingleCertAndKey::from(CertifiedKey::new(vec![certificate.clone()], key));
+            let server = rustls::ServerConfig::builder_with_provider(Arc::clone(&provider));
+            let server = server.with_protocol_versions(&[version]).unwrap().with_no_client_auth();
+            let server = tokio_rustls::TlsAcceptor::from(Arc::new(server.with_cert_resolver(Arc::new(identity))));
+            let ca_cert_bytes = Some(ca.pem().into_bytes());
+            let files = TlsFiles { ca_cert_bytes, any_name: true, skip_verify, ..TlsFiles::default() };
+            let config = build_config(&Runtime::real(), &files).await.unwrap();
+            let (near, far) = tokio::io::duplex(1 << 16);
+            tokio::join!(connect(config, "db", Box::new(near)), server.accept(far)).0.is_ok()
+        };
+        for certificate in [&version_1(&ca, &own), version_3.der()] {
+            for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
+                for skip_verify in [false, true] {
+                    assert!(connects(certificate, &own, version, skip_verify).await, "{version:?} {skip_verify}");
+                    assert!(!connects(certificate, &other, version, skip_verify).await, "{version:?} {skip_verify}");
+                }
+            }
+        }
     }
 }
