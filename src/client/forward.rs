@@ -116,7 +116,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 fn standby_redirect(address: &Address, path: &str, answer: &PassedAnswer) -> Option<(Address, String)> {
     let is_api = path.contains("/v1/") && matches!(answer.status.as_u16(), 307 | 308);
     let location = answer.headers.get(http::header::LOCATION).filter(|_| is_api)?;
-    let (target, path) = address.resolve(location.to_str().ok()?)?;
+    let (target, path) = address.resolve_from(path, location.to_str().ok()?)?;
     (target.is_tls() || !address.is_tls()).then_some((target, path))
 }
 

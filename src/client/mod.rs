@@ -389,7 +389,7 @@ impl Client {
         let Some(location) = response.headers.get(http::header::LOCATION).and_then(|value| value.to_str().ok()) else {
             return Ok(response);
         };
-        let Some((target, path)) = address.resolve(location) else {
+        let Some((target, path)) = address.resolve_from(&request.path, location) else {
             return Err(TransportError { reason: format!("cannot follow the redirect to {location:?}"), sent: false });
         };
         if address.is_tls() && !target.is_tls() {

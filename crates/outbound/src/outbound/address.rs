@@ -77,7 +77,25 @@ impl Address {
         authority.strip_suffix(port).unwrap_or(&authority).to_string()
     }
 
-    /// Returns the target of a `Location` header: the address, and path with query.
+    /// Returns the target of a `Location` header in the answer to a request for `path`: the address, and path with
+    /// query. The location may be relative (RFC 3986, section 5.2).
+    pub fn resolve_from(&self, path: &str, location: &str) -> Option<(Address, String)> {
+        let location = location.split('#').next().unwrap_or_default();
+        let has_scheme = location.split(['/', '?']).next().is_some_and(|start| start.contains(':'));
+        let document = path.split('?').next().unwrap_or_default();
+        let absolute = match location.as_bytes() {
+            [] => path.to_string(),
+            [b'/', b'/', ..] => format!("{}:{location}", if self.is_tls() { "https" } else { "http" }),
+            [b'?', ..] => format!("{document}{location}"),
+            [first, ..] if *first == b'/' || has_scheme => location.to_string(),
+            _ => format!("{}/{location}", document.rsplit_once('/').map_or("", |(folder, _)| folder)),
+        };
+        let (address, target) = self.resolve(&absolute)?;
+        let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+        Some((address, remove_dot_segments(path) + query))
+    }
+
+    /// Like [`Address::resolve_from`], for a location that is a URL or begins with a slash.
     pub fn resolve(&self, location: &str) -> Option<(Address, String)> {
         if location.starts_with('/') && !location.starts_with("//") {
             return Some((self.clone(), location.to_string()));
@@ -91,6 +109,22 @@ impl Address {
         };
         matches!(address.target, Target::Tcp { .. }).then_some((address, path))
     }
+}
+
+/// Resolves `.` and `..` in a path that begins with a slash.
+fn remove_dot_segments(path: &str) -> String {
+    let mut segments = Vec::new();
+    for segment in path.split('/').skip(1) {
+        match segment {
+            "." => {}
+            ".." => _ = segments.pop(),
+            _ => segments.push(segment),
+        }
+    }
+    if path.ends_with("/.") || path.ends_with("/..") {
+        segments.push("");
+    }
+    format!("/{}", segments.join("/"))
 }
 
 fn parse_tcp_target(tls: bool, rest: &str) -> Result<Target, String> {
@@ -147,11 +181,33 @@ mod tests {
         assert!(from.resolve("nowhere").is_none());
     }
 
+    #[test]
+    fn resolves_relative_redirects() {
+        let from = Address::parse("https://a").unwrap();
+        for (location, expected) in [
+            ("keys", "a:443/b/c/keys"),
+            ("../keys?from=http://x/../y", "a:443/b/keys?from=http://x/../y"),
+            ("../../../keys#top", "a:443/keys"),
+            ("./", "a:443/b/c/"),
+            ("..", "a:443/b/"),
+            ("?page=2", "a:443/b/c/d?page=2"),
+            ("", "a:443/b/c/d?q=/1"),
+            ("//other/keys", "other:443/keys"),
+            ("http://other/x//y/../keys", "other:80/x//keys"),
+        ] {
+            let (to, path) = from.resolve_from("/b/c/d?q=/1", location).unwrap();
+            assert_eq!(to.authority() + &path, expected, "{location}");
+        }
+        for location in ["unix:///run/a", "mailto:a", "//"] {
+            assert_eq!(from.resolve_from("/", location), None, "{location}");
+        }
+    }
+
     proptest::proptest! {
         #[test]
         fn never_panics(text in ".{0,60}") {
             let _ = Address::parse(&text);
-            let _ = Address::parse("http://a").unwrap().resolve(&text);
+            let _ = Address::parse("http://a").unwrap().resolve_from("/b/c", &text);
         }
     }
 }

@@ -73,7 +73,7 @@ pub struct Request {
     pub method: Method,
     /// `http://`, `https://` or `unix://`, with path and query, percent-encoded.
     pub url: String,
-    /// The headers. The length of the body is added, and `Host` if it is missing.
+    /// The headers. The length of the body is added, and `Host` and `User-Agent` if they are missing.
     pub headers: HeaderMap,
     pub body: Body,
 }
@@ -91,6 +91,11 @@ impl Http {
     pub fn new(runtime: Runtime, options: HttpOptions) -> Http {
         let deadline = options.deadline;
         Http(Arc::new(HttpState { pool: Pool::new(runtime, options), deadline }))
+    }
+
+    /// Returns a handle with the same settings that trusts only the CAs in this file. It has its own connections.
+    pub fn with_ca_file(&self, file: std::path::PathBuf) -> Http {
+        Http(Arc::new(HttpState { pool: self.0.pool.with_ca_file(file), deadline: self.0.deadline }))
     }
 
     /// Sends a request and reads the whole answer, whatever its status.
@@ -132,13 +137,14 @@ impl Http {
         let (mut address, mut outgoing) = Request::get(url).into_outgoing()?;
         with_deadline(self.0.deadline, async {
             for _ in 0..=REDIRECTS_MAX {
+                let asked = outgoing.path.clone();
                 let answer = self.send_with_retry(&address, outgoing).await?;
                 let location = answer.headers.get(http::header::LOCATION).and_then(|value| value.to_str().ok());
                 let Some(location) = location.filter(|_| matches!(answer.status.as_u16(), 301..=303 | 307 | 308))
                 else {
                     return Ok(answer);
                 };
-                let (next, path) = resolve_redirect(&address, location)?;
+                let (next, path) = resolve_redirect(&address, &asked, location)?;
                 address = next;
                 outgoing =
                     OutgoingRequest { method: Method::GET, path, headers: HeaderMap::new(), body: Bytes::new().into() };
@@ -176,10 +182,11 @@ pub fn response_excerpt(status: impl std::fmt::Display, body: &[u8]) -> String {
 }
 
 /// Returns the target of a redirect.
-fn resolve_redirect(from: &Address, location: &str) -> Result<(Address, String), TransportError> {
+fn resolve_redirect(from: &Address, path: &str, location: &str) -> Result<(Address, String), TransportError> {
     let broken = |reason: String| TransportError { reason, sent: true };
-    let location = location.split('#').next().unwrap_or_default();
-    let target = from.resolve(location).ok_or_else(|| broken(format!("cannot follow the redirect to {location:?}")))?;
+    let target = from
+        .resolve_from(path, location)
+        .ok_or_else(|| broken(format!("cannot follow the redirect to {location:?}")))?;
     match from.is_tls() && !target.0.is_tls() {
         true => Err(broken("redirect would cause protocol downgrade".into())),
         false => Ok(target),

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, HOST, HeaderValue, PROXY_AUTHORIZATION};
+use http::header::{CONTENT_LENGTH, HOST, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Limited};
@@ -42,7 +42,7 @@ pub struct OutgoingRequest {
     pub method: Method,
     /// Path and query, percent-encoded.
     pub path: String,
-    /// `Host` is added if it is missing.
+    /// `Host` and `User-Agent` are added if they are missing.
     pub headers: HeaderMap,
     pub body: Body,
 }
@@ -88,6 +88,13 @@ impl Pool {
             tls: Mutex::default(),
             idle: Mutex::default(),
         }
+    }
+
+    /// Returns an empty pool with the same settings that trusts only the CAs in this file.
+    pub(super) fn with_ca_file(&self, file: std::path::PathBuf) -> Pool {
+        let tls = TlsFiles { ca_cert: Some(file), ca_cert_bytes: None, ..self.tls_files.clone() };
+        let (proxies, answer_bytes_max) = (self.proxies.clone(), self.answer_bytes_max);
+        Pool::new(self.runtime.clone(), HttpOptions { tls, proxies, answer_bytes_max, ..HttpOptions::default() })
     }
 
     /// Sends one request and reads the whole answer.
@@ -281,6 +288,7 @@ fn into_http(
     if let Ok(host) = HeaderValue::from_str(&address.host_header()) {
         http.headers_mut().entry(HOST).or_insert(host);
     }
+    http.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(PRODUCT));
     let authorization = proxy.and_then(|proxy| HeaderValue::from_str(proxy.authorization.as_deref()?).ok());
     if let Some(authorization) = authorization {
         http.headers_mut().insert(PROXY_AUTHORIZATION, authorization);
@@ -292,7 +300,8 @@ fn into_http(
 async fn open_tunnel(mut stream: Stream, authority: &str, proxy: &Proxy) -> Result<Stream, String> {
     let authorization = proxy.authorization.as_ref();
     let authorization = authorization.map_or_else(String::new, |value| format!("Proxy-Authorization: {value}\r\n"));
-    let request = format!("CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n{authorization}\r\n");
+    let request =
+        format!("CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: {PRODUCT}\r\n{authorization}\r\n");
     let failed = |error: std::io::Error| format_io_error(&error);
     stream.write_all(request.as_bytes()).await.map_err(failed)?;
     let mut head = Vec::new();
@@ -340,6 +349,9 @@ fn format_io_error(error: &std::io::Error) -> String {
         }
     }
 }
+
+/// The `User-Agent` of requests. Web application firewalls, such as that of AWS, block requests without one.
+const PRODUCT: &str = concat!("holdfast/", env!("CARGO_PKG_VERSION"));
 
 const IDLE_MAX: usize = 64;
 

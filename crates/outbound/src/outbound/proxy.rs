@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use percent_encoding::percent_decode_str;
 
 use super::address::{Address, Target};
 use crate::cidr;
@@ -87,32 +88,13 @@ impl Proxy {
             ),
         })?;
         let authority = text.split_once("://").map_or("", |(_, rest)| rest.split('/').next().unwrap_or_default());
-        let user = authority.rsplit_once('@').map(|(user, _)| percent_decode(user));
+        let user = authority.rsplit_once('@').map(|(user, _)| Vec::from_iter(percent_decode_str(user)));
         Ok(Proxy { address, authorization: user.map(|user| format!("Basic {}", STANDARD.encode(user))) })
     }
 }
 
 fn is_local(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-/// Decodes percent-encoded text.
-fn percent_decode(text: &str) -> Vec<u8> {
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
-    while let Some((first, tail)) = rest.split_first() {
-        let code = tail.get(..2).and_then(|digits| hex::decode(digits).ok()).filter(|_| *first == b'%');
-        rest = match code {
-            Some(code) => {
-                bytes.extend(code);
-                &tail[2..]
-            }
-            None => {
-                bytes.push(*first);
-                tail
-            }
-        };
-    }
-    bytes
 }
 
 // Programs written for 0.1.0 use these names.

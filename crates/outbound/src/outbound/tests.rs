@@ -122,7 +122,7 @@ fn a_fetch_follows_redirects_but_never_out_of_tls() {
         assert!(lost.contains("redirects"), "{lost}");
         // This server speaks no TLS, so the attempt fails at the handshake.
         assert!(http.fetch("http://old.test/up").await.is_err());
-        let down = super::resolve_redirect(&Address::parse("https://a").unwrap(), "http://a/x")
+        let down = super::resolve_redirect(&Address::parse("https://a").unwrap(), "/", "http://a/x")
             .expect_err("out of TLS")
             .reason;
         assert!(down.contains("downgrade"), "{down}");
@@ -221,4 +221,34 @@ async fn an_empty_post_or_put_has_a_length() {
             .expect("an answer");
         assert_eq!(web.take_requests()[0].header("content-length"), length, "{method}");
     }
+}
+
+#[tokio::test]
+async fn a_fetch_follows_relative_redirects() {
+    let web = FakeWebServer::new(|asked| match asked.line.as_str() {
+        "GET /realm/old/certs" => redirect(302, "../keys"),
+        "GET /realm/keys" => redirect(302, "current"),
+        line => make_response(200, line),
+    });
+    let answer = Http::new(web.runtime(), HttpOptions::default()).fetch("http://idp.test/realm/old/certs").await;
+    assert_eq!(answer.expect("it answers").body, "GET /realm/current");
+}
+
+#[tokio::test]
+async fn requests_have_a_user_agent() {
+    let web = FakeWebServer::new(|_| make_response(403, ""));
+    let proxies = super::Proxies { https: Some("proxy.test:3128".into()), ..super::Proxies::default() };
+    let http = Http::new(web.runtime(), HttpOptions { proxies, ..HttpOptions::default() });
+    let own = Request::get("http://idp.test/").with_header(http::header::USER_AGENT, "own".parse().unwrap());
+    http.send(own).await.expect("an answer");
+    http.fetch("http://idp.test/").await.expect("an answer");
+    http.fetch("https://idp.test/").await.expect_err("the proxy refuses the tunnel");
+    let agents: Vec<String> = web.take_requests().iter().map(|asked| asked.header("user-agent").into()).collect();
+    let product = concat!("holdfast/", env!("CARGO_PKG_VERSION"));
+    assert_eq!(agents, ["own", product, product]);
+}
+
+#[test]
+fn only_unreserved_characters_stay_unencoded() {
+    assert_eq!(super::percent_encode("aZ0-_.~ +*/ü"), "aZ0-_.~%20%2B%2A%2F%C3%BC");
 }

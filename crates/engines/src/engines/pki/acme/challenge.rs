@@ -120,7 +120,8 @@ async fn validate_http(runtime: &Runtime, name: &str, token: &str, expected: &st
         let answer = http.send(Request::get(&url)).await.map_err(|error| format!("{url}: {error}"))?;
         if let Some(to) = answer.headers.get(LOCATION).filter(|_| answer.status.is_redirection()) {
             let to = to.to_str().map_err(|_| format!("{url} redirects to an invalid URL"))?;
-            let resolved = Address::parse(&url).ok().and_then(|from| from.resolve(to));
+            let asked = format!("/{}", url.splitn(4, '/').nth(3).unwrap_or_default());
+            let resolved = Address::parse(&url).ok().and_then(|from| from.resolve_from(&asked, to));
             let (address, path) = resolved.ok_or_else(|| format!("{url} redirects to {to:?}, which is not a URL"))?;
             let port = address.authority().rsplit_once(':').map(|(_, port)| port.to_string());
             if !["80", "443"].contains(&port.as_deref().unwrap_or_default()) {
