@@ -117,6 +117,54 @@ fn the_stanza_names_its_credentials() {
     }
 }
 
+#[test]
+fn the_role_of_the_stanza_is_assumed() {
+    for (role, variables, key, assumed) in [
+        ("kms", &WEB_IDENTITY[..], "ASIA-web", Some("kms")),
+        ("kms", &MACHINE, "ASIA-role-of-ASIA-machine", Some("kms")),
+        ("kms", &CONTAINER, "ASIA-role-of-ASIA-container", Some("kms")),
+        // These stanzas worked with the releases, which did not use their role.
+        ("forbidden", &WEB_IDENTITY, "ASIA-web", Some("web")),
+        ("forbidden", &MACHINE, "ASIA-machine", None),
+        ("kms", &KEYS, "AKIA-env", None),
+    ] {
+        let arn = |role: &str| format!("arn:aws:iam::1:role/{role}");
+        let machine = Machine::open(&format!("{KEY}\nrole_arn = \"{}\"", arn(role)), variables, &[WEB_TOKEN]);
+        assert_eq!(machine.aws.seen("kms", |signed| &signed.key), [key], "{role}");
+        assert_eq!(machine.aws.state().roles, assumed.map(arn).into_iter().collect(), "{role} {key}");
+        assert_eq!(machine.node().log().contains("role_arn is not used"), assumed != Some(role), "{role} {key}");
+    }
+}
+
+#[test]
+fn the_ca_bundle_of_the_environment_or_the_profile_is_trusted() {
+    let variables = [&WEB_IDENTITY[..], &[("SSL_CERT_FILE", "/dev/null")]].concat();
+    all_work_as("ASIA-web", &[&variables[..], &[("AWS_CA_BUNDLE", "aws-ca.pem")]].concat(), &[WEB_TOKEN]);
+    all_work_as("ASIA-web", &variables, &[WEB_TOKEN, (".aws/config", "[default]\nca_bundle = aws-ca.pem\n")]);
+    // The releases ignored the variable.
+    let machine = Machine::open(KEY, &[KEYS[0], KEYS[1], ("AWS_CA_BUNDLE", "missing.pem")], &[]);
+    assert_contains_all(&machine.node().log(), &["could not read the CA bundle", "missing.pem"]);
+}
+
+#[test]
+fn a_throttled_call_does_not_fail_an_init() {
+    let machine = Machine::start(KEY, &KEYS, &[]);
+    machine.aws.state().throttled = 2;
+    machine.init().ok();
+    assert_eq!(machine.aws.state().throttled, 0);
+}
+
+#[test]
+fn a_role_may_have_a_process_as_its_source() {
+    let keys = json!({ "Version": 1, "AccessKeyId": "AKIA-process", "SecretAccessKey": secret_of("AKIA-process") });
+    let role = "[default]\nrole_arn = arn:aws:iam::1:role/app\n";
+    for source in ["source_profile = base\n[profile base]", "source_profile = default"] {
+        let config = format!("{role}{source}\ncredential_process = cat keys.json\n");
+        let machine = Machine::open(KEY, &[], &[(".aws/config", &config), ("keys.json", &keys.to_string())]);
+        assert_eq!(machine.aws.seen("kms", |signed| &signed.key), ["ASIA-role-of-AKIA-process"], "{source}");
+    }
+}
+
 /// AWS's crates refuse these settings, which worked with the releases.
 #[test]
 fn loose_files_and_empty_variables_still_work() {

@@ -51,6 +51,10 @@ pub struct State {
     /// The container's present access key, which expires in a minute; `None` for one that lasts.
     pub short_lived: Option<String>,
     pub is_container_down: bool,
+    /// Number of the next calls to KMS that are throttled.
+    pub throttled: usize,
+    /// The roles that STS has granted.
+    pub roles: BTreeSet<String>,
     /// Bytes of the running upload in parts.
     parts: usize,
 }
@@ -154,6 +158,10 @@ fn answer(asked: &ReceivedRequest, state: &mut State) -> Answer {
     let host = asked.header("host");
     if !host.starts_with("127.0.0.1") && !host.starts_with("localhost") {
         state.hosts.insert(host.to_string());
+    }
+    match asked.parameter("RoleArn") {
+        role if role.ends_with("/forbidden") => return refusal(403, "AccessDenied"),
+        role => state.roles.extend(Some(role).filter(|role| !role.is_empty())),
     }
     if let Some(answer) = without_signature(asked, state) {
         return answer;
@@ -269,6 +277,10 @@ fn kms(asked: &ReceivedRequest, signed: &Signed, state: &mut State) -> Answer {
     let arn = format!("arn:{}:kms:{}:1:key/1", partition(&signed.region), signed.region);
     let refused = |name: &str| (400, json!({ "__type": name }).to_string());
     match asked.header("x-amz-target") {
+        _ if state.throttled > 0 => {
+            state.throttled -= 1;
+            refused("ThrottlingException")
+        }
         _ if call["KeyId"] == "alias/virginia" && signed.region != "us-east-1" => refused("NotFoundException"),
         "TrentService.DescribeKey" => {
             (200, json!({ "KeyMetadata": { "KeyId": "1", "KeyState": "Enabled" } }).to_string())

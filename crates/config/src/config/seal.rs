@@ -100,6 +100,7 @@ const STATIC: &[OptionSpec] = &[
     ("previous_key", &["*STATIC_SEAL_PREVIOUS_KEY"], &[]),
 ];
 
+/// EKS sets the variables of a role for the whole pod, and the key may need another role. So they never override the files.
 const AWSKMS: &[OptionSpec] = &[
     ("region", &["AWS_REGION", "AWS_DEFAULT_REGION"], &[]),
     ("access_key", &["AWS_ACCESS_KEY_ID"], &[]),
@@ -109,9 +110,9 @@ const AWSKMS: &[OptionSpec] = &[
     ("endpoint", &["AWS_KMS_ENDPOINT", "AWSKMS_ENDPOINT"], &[]),
     ("shared_creds_filename", &["AWS_SHARED_CREDENTIALS_FILE"], &[]),
     ("shared_creds_profile", &["AWS_PROFILE"], &[]),
-    ("role_arn", &["AWS_ROLE_ARN"], &[]),
-    ("role_session_name", &["AWS_ROLE_SESSION_NAME"], &[]),
-    ("web_identity_token_file", &["AWS_WEB_IDENTITY_TOKEN_FILE"], &[]),
+    ("role_arn", &[], &["AWS_ROLE_ARN"]),
+    ("role_session_name", &[], &["AWS_ROLE_SESSION_NAME"]),
+    ("web_identity_token_file", &[], &["AWS_WEB_IDENTITY_TOKEN_FILE"]),
 ];
 
 const AZUREKEYVAULT: &[OptionSpec] = &[

@@ -11,7 +11,7 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use super::{ListPage, StoreError, escape_path, format_query, xml};
+use super::{ListPage, StoreError, escape_path, format_query, parse_response};
 use crate::outbound::{Address, BufferedResponse, Http, Request};
 use crate::runtime::Runtime;
 use crate::seal::kms::{AzureKeyVault, AzureOptions as TokenOptions, SecretSetting};
@@ -126,11 +126,11 @@ impl AzureClient {
         parameters.extend(from.map(|from| ("marker", from.to_string())));
         let doing = format!("listing {}", self.url(prefix));
         let answer = self.send(&doing, Method::GET, "", parameters, Bytes::new(), &[]).await?;
-        let body = String::from_utf8_lossy(&answer.body);
-        let blobs = xml::elements(&body, "Blob").filter_map(|blob| {
-            Some((xml::first_text(blob, "Name")?, xml::first_text(blob, "Content-Length")?.parse().ok()?))
-        });
-        Ok((blobs.collect(), xml::first_text(&body, "NextMarker")))
+        let body = parse_response(&doing, &answer)?;
+        let blobs = body.find_all("Blob").into_iter();
+        let blobs =
+            blobs.filter_map(|blob| Some((blob.text_of("Name")?, blob.text_of("Content-Length")?.parse().ok()?)));
+        Ok((blobs.collect(), body.text_of("NextMarker")))
     }
 
     pub(super) async fn delete(&self, name: &str) -> Result<(), StoreError> {

@@ -250,11 +250,11 @@ impl StoreError {
 
     /// Returns the error of a store's response. All stores send XML with a code and a message.
     fn from_response(doing: &str, answer: &BufferedResponse) -> StoreError {
-        let body = String::from_utf8_lossy(&answer.body);
-        let code = xml::first_text(&body, "Code");
+        let body = xml::Element::parse(&answer.body).unwrap_or_default();
+        let code = body.text_of("Code");
         // S3 sends this code with status 400 if a part arrives too slowly.
         let is_late = code.as_deref() == Some("RequestTimeout");
-        let told = [code, xml::first_text(&body, "Message")].into_iter().flatten().collect::<Vec<_>>();
+        let told = [code, body.text_of("Message")].into_iter().flatten().collect::<Vec<_>>();
         let mut text = format!("{doing}: {}", answer.status);
         if !told.is_empty() {
             // Azure adds the id and time of the request on separate lines.
@@ -284,6 +284,12 @@ impl From<crate::aws::Error> for StoreError {
     fn from(error: crate::aws::Error) -> StoreError {
         KmsError::from(error).into()
     }
+}
+
+/// Reads the XML of a successful response.
+fn parse_response(doing: &str, answer: &BufferedResponse) -> Result<xml::Element, StoreError> {
+    xml::Element::parse(&answer.body)
+        .ok_or_else(|| StoreError { text: format!("{doing}: the store's response is not XML"), is_transient: true })
 }
 
 /// Escapes a name for a URL, except for the slashes between its parts.

@@ -12,7 +12,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use super::{ListPage, StoreError, escape_path, format_query, xml};
+use super::{ListPage, StoreError, escape_path, format_query, parse_response, xml};
 use crate::aws::{self, Endpoint, Keys, Service};
 use crate::outbound::address::Target;
 use crate::outbound::{Address, BufferedResponse, Http, Request};
@@ -141,7 +141,7 @@ impl S3Client {
         let doing = format!("putting {}", self.url(name));
         let parameters = vec![("uploads", String::new())];
         let answer = self.send(&doing, Method::POST, name, parameters, Bytes::new(), &self.encryption).await?;
-        let id = xml::first_text(&String::from_utf8_lossy(&answer.body), "UploadId");
+        let id = parse_response(&doing, &answer)?.text_of("UploadId");
         id.ok_or_else(|| StoreError::permanent(format!("{doing}: the store returned no upload id")))
     }
 
@@ -168,7 +168,7 @@ impl S3Client {
         let parameters = vec![("uploadId", upload.to_string())];
         let answer = self.send(&doing, Method::POST, name, parameters, body.into(), &[]).await?;
         // S3 sends the status before the result is known, so check the body for an error.
-        match String::from_utf8_lossy(&answer.body).contains("<Error>") {
+        match xml::Element::parse(&answer.body).is_some_and(|root| root.name == "Error") {
             true => Err(StoreError { is_transient: true, ..StoreError::from_response(&doing, &answer) }),
             false => Ok(()),
         }
@@ -184,11 +184,11 @@ impl S3Client {
         parameters.extend(from.map(|from| ("continuation-token", from.to_string())));
         let doing = format!("listing {}", self.url(prefix));
         let answer = self.send(&doing, Method::GET, "", parameters, Bytes::new(), &[]).await?;
-        let body = String::from_utf8_lossy(&answer.body);
-        let objects = xml::elements(&body, "Contents").filter_map(|object| {
-            Some((xml::first_text(object, "Key")?, xml::first_text(object, "Size")?.parse().ok()?))
-        });
-        Ok((objects.collect(), xml::first_text(&body, "NextContinuationToken")))
+        let body = parse_response(&doing, &answer)?;
+        let objects = body.find_all("Contents").into_iter();
+        let objects =
+            objects.filter_map(|object| Some((object.text_of("Key")?, object.text_of("Size")?.parse().ok()?)));
+        Ok((objects.collect(), body.text_of("NextContinuationToken")))
     }
 
     pub(super) async fn delete(&self, name: &str) -> Result<(), StoreError> {
@@ -227,7 +227,7 @@ impl S3Client {
         // for the bucket.
         let list = Request::get(with_query(object_url(other, ""), &super::format_query(list_params(name))));
         match self.send_signed("with the bucket in the host name", list, Bytes::new()).await {
-            Ok(Ok(answer)) if String::from_utf8_lossy(&answer.body).contains("<ListBucketResult") => {
+            Ok(Ok(answer)) if xml::Element::parse(&answer.body).is_some_and(|root| root.name == "ListBucketResult") => {
                 self.accepted.get_or_init(|| other.clone());
                 self.send_signed(doing, request(other), body.clone()).await?
             }
@@ -270,7 +270,10 @@ impl S3Client {
                 request = request.with_secret(http::header::AUTHORIZATION, &bearer)?;
             }
         }
-        let answer = self.http.send(request).await?;
+        let answer = match &self.access {
+            Credentials::Aws { client, .. } => client.http().await.send(request).await?,
+            Credentials::Google { .. } => self.http.send(request).await?,
+        };
         if matches!(answer.status, StatusCode::OK | StatusCode::NO_CONTENT | StatusCode::CREATED) {
             return Ok(Ok(answer));
         }

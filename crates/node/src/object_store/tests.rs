@@ -19,10 +19,26 @@ fn azure_signs_the_documented_text() {
 #[test]
 fn responses_are_parsed() {
     let text = "<List><Contents><Key>a&amp;b</Key><Size>7</Size></Contents><Contents><Key>c</Key></Contents><Next></Next></List>";
-    let keys: Vec<_> = xml::elements(text, "Contents").filter_map(|object| xml::first_text(object, "Key")).collect();
+    let list = xml::Element::parse(text.as_bytes()).unwrap();
+    let keys: Vec<_> = list.find_all("Contents").iter().filter_map(|object| object.text_of("Key")).collect();
     assert_eq!(keys, ["a&b", "c"]);
-    assert_eq!((xml::first_text(text, "Next"), xml::first_text(text, "None")), (None, None));
+    assert_eq!((list.text_of("Next"), list.text_of("None")), (None, None));
     assert_eq!(escape_path("a b/ü.snap"), "a%20b/%C3%BC.snap");
+}
+
+#[test]
+fn responses_may_use_all_of_xml() {
+    for (text, key) in [
+        ("\u{feff}<?xml version=\"1.0\"?>\n<L><Key Encoded=\"false\">a</Key></L>", Some("a")),
+        (" \n<?xml version=\"1.0\"?><s3:L xmlns:s3=\"x\"><!-- <Key>b</Key> --><s3:Key>a</s3:Key></s3:L>", Some("a")),
+        ("<L><Key>&#x2B;&#252;&amp;lt;<![CDATA[<&>]]></Key></L>", Some("+ü&lt;<&>")),
+        ("<L><Key>a&#x1;</Key></L>", Some("a&#x1;")),
+        ("<L><Key>a</Key>", None),
+        ("<L><Key>a</L></Key>", None),
+        (&format!("{}<Key>a</Key>{}", "<L>".repeat(40), "</L>".repeat(40)), None),
+    ] {
+        assert_eq!(xml::Element::parse(text.as_bytes()).and_then(|root| root.text_of("Key")).as_deref(), key, "{text}");
+    }
 }
 
 #[test]
@@ -81,8 +97,10 @@ fn s3_store(access: S3Access) -> Options {
 
 /// Lists a store. Returns its bearer token, which is the address of the service that issued it.
 async fn bearer_token_for(options: Options, variables: &[(&str, &str)]) -> String {
-    let web =
-        FakeWebServer::new(|asked| make_response(200, json!({ "access_token": asked.authority, "expires_in": 3600 })));
+    let web = FakeWebServer::new(|asked| match asked.authority.as_str() {
+        "store.test:80" => make_response(200, "<List/>"),
+        issuer => make_response(200, json!({ "access_token": issuer, "expires_in": 3600 })),
+    });
     let machine = [("GCE_METADATA_HOST", "127.0.0.1:1"), ("AZURE_POD_IDENTITY_AUTHORITY_HOST", "http://127.0.0.1:1")];
     let env = variables.iter().chain(&machine).map(|(name, value)| (name.to_string(), value.to_string())).collect();
     Store::new(&web.runtime(), options, &Arc::new(env)).await.unwrap().list("").await.unwrap();

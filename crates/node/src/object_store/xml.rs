@@ -1,27 +1,74 @@
-//! Parses responses of object stores: flat XML, of which only a few elements are needed.
+//! The responses of object stores as trees. `xmlparser` reads the text.
 
-/// Returns the content of all elements of this name, in order. Elements of the same name are never nested.
-pub(super) fn elements<'a>(text: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
-    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
-    let mut rest = text;
-    std::iter::from_fn(move || {
-        let (_, after) = rest.split_once(&open)?;
-        let (inside, behind) = after.split_once(&close)?;
-        rest = behind;
-        Some(inside)
-    })
+use xmlparser::{ElementEnd, Reference, Stream, Token, Tokenizer};
+
+/// Maximum depth of elements. The stores use five.
+const DEPTH_MAX: usize = 32;
+
+/// An element without its attributes and its namespace.
+#[derive(Debug, Default)]
+pub(super) struct Element {
+    pub name: String,
+    text: String,
+    children: Vec<Element>,
 }
 
-/// Returns the text of the first element of this name.
-pub(super) fn first_text(text: &str, name: &str) -> Option<String> {
-    elements(text, name).next().map(unescape).filter(|text| !text.is_empty())
+impl Element {
+    /// Returns the root of a document, or `None` if the document is malformed or incomplete.
+    pub fn parse(body: &[u8]) -> Option<Element> {
+        let text = String::from_utf8_lossy(body);
+        let mut open: Vec<Element> = Vec::new();
+        // Stores send spaces to keep the connection alive while they work.
+        for token in Tokenizer::from(text.trim_start()) {
+            match token.ok()? {
+                Token::ElementStart { .. } if open.len() == DEPTH_MAX => return None,
+                Token::ElementStart { local, .. } => {
+                    open.push(Element { name: local.to_string(), ..Element::default() })
+                }
+                Token::Text { text } => append_unescaped(&text, &mut open.last_mut()?.text)?,
+                Token::Cdata { text, .. } => open.last_mut()?.text.push_str(&text),
+                Token::ElementEnd { end: ElementEnd::Close(_, name), .. } if open.last()?.name != *name => return None,
+                Token::ElementEnd { end: ElementEnd::Close(..) | ElementEnd::Empty, .. } => {
+                    let closed = open.pop()?;
+                    let Some(parent) = open.last_mut() else { return Some(closed) };
+                    parent.children.push(closed);
+                }
+                _ => {}
+            }
+        }
+        None
+    }
+
+    /// Returns the outermost elements of this name below this one, in order.
+    pub fn find_all(&self, name: &str) -> Vec<&Element> {
+        let found =
+            self.children.iter().map(|child| if child.name == name { vec![child] } else { child.find_all(name) });
+        found.flatten().collect()
+    }
+
+    /// Returns the text of the first element of this name below this one, unless it is empty.
+    pub fn text_of(&self, name: &str) -> Option<String> {
+        self.find_all(name).first().map(|found| found.text.clone()).filter(|text| !text.is_empty())
+    }
 }
 
-/// Replaces XML entities by their characters.
-fn unescape(text: &str) -> String {
-    let named = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#34;", "\""), ("&apos;", "'"), ("&#39;", "'")];
-    let text = named.iter().fold(text.to_string(), |text, (escaped, meant)| text.replace(escaped, meant));
-    text.replace("&amp;", "&")
+fn append_unescaped(escaped: &str, text: &mut String) -> Option<()> {
+    let mut rest = Stream::from(escaped);
+    loop {
+        text.push_str(&rest.consume_bytes(|_, byte| byte != b'&'));
+        if rest.at_end() {
+            return Some(());
+        }
+        match rest.try_consume_reference() {
+            Some(Reference::Char(meant)) => text.push(meant),
+            Some(Reference::Entity(_)) => return None,
+            // S3 writes control characters in names as references, which XML forbids. Such a name must not hide the others.
+            None => {
+                text.push('&');
+                rest.advance(1);
+            }
+        }
+    }
 }
 
 pub(super) fn escape(text: &str) -> String {

@@ -34,6 +34,10 @@ impl Client {
         match *self {}
     }
 
+    pub async fn http(&self) -> Http {
+        match *self {}
+    }
+
     pub async fn endpoint(&self, _: Service, _: &str, _: Option<&str>) -> Result<Endpoint, Error> {
         match *self {}
     }

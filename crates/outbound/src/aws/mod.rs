@@ -28,7 +28,7 @@ pub struct Options {
     /// Replaces `~/.aws/credentials`.
     pub credentials_file: Option<String>,
     pub profile: Option<String>,
-    /// The role to assume with a web identity.
+    /// The role to assume with a web identity, or else with the role of the container or the machine.
     pub role_arn: Option<String>,
     pub role_session_name: Option<String>,
     pub web_identity_token_file: Option<String>,

@@ -10,6 +10,7 @@ use crate::auth::http_client;
 use crate::aws::{self, Keys, Service};
 use crate::backend::{Call, ExternalContext, fields, json as record};
 use crate::logical::{Error, Response, Result};
+use crate::outbound::Http;
 
 /// Folder with one record for each account.
 const ACCOUNTS: &str = "sts/";
@@ -57,6 +58,19 @@ pub(super) async fn delete(call: Call<'_>, number: &str) -> Result<Response> {
 
 fn storage_key(number: &str) -> String {
     format!("{ACCOUNTS}{number}")
+}
+
+/// Returns the client for the requests to STS that callers have signed. It trusts the same CAs as AWS's tools.
+pub(super) fn sts_client(outside: &ExternalContext<'_>) -> impl Future<Output = Http> + use<> {
+    let usual = http_client::client(outside, None);
+    // A build without the feature `aws` has no such client, but can check logins.
+    let client = aws::Client::new(outside.runtime, usual.clone(), outside.environment, aws::Options::default());
+    async move {
+        match client {
+            Ok(client) => client.http().await,
+            Err(_) => usual,
+        }
+    }
 }
 
 /// The client for questions to IAM about an account. It acts as the role that is configured for the account, or else as

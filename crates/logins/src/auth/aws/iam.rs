@@ -14,11 +14,11 @@ use super::config::{self, Config};
 use super::principal::CallerIdentity;
 use super::role::Role;
 use super::xml::only_text;
-use crate::auth::{http_client, roles};
+use crate::auth::roles;
 use crate::aws::{self, Refusal, Service};
 use crate::backend::ExternalContext;
 use crate::logical::{Error, Result};
-use crate::outbound::{self, Http, percent_encode};
+use crate::outbound::{self, percent_encode};
 
 /// Name of the mount's memory for the paths of IAM roles. The path of a role never changes.
 const PATHS: &str = "paths";
@@ -126,10 +126,8 @@ async fn look_up_principal(arn: &str, config: &Config, outside: &mut ExternalCon
     let body = format!("Action={action}&{parameter}={}&Version=2010-05-08", percent_encode(named.name));
     let home = aws::iam_signing_region(named.partition);
     let client = accounts::build_iam_client(named.account, home, config, outside).await?;
-    let http = http_client::client(outside, None);
-    let answer = send_iam_request(&client, home, config, body, &http)
-        .await
-        .map_err(|error| request_error(Service::Iam, error))?;
+    let answer =
+        send_iam_request(&client, home, config, body).await.map_err(|error| request_error(Service::Iam, error))?;
     let known = IamPrincipal::from_xml(&answer, named.kind);
     let known = known.ok_or_else(|| Error::Unavailable(format!("AWS IAM returned no user or role for {arn}")))?;
     // The request to IAM has only a name. The answer is about the account of the credentials.
@@ -150,7 +148,6 @@ pub(super) async fn send_iam_request(
     region: &str,
     config: &Config,
     body: String,
-    http: &Http,
 ) -> std::result::Result<String, aws::Error> {
     let iam = client.endpoint(Service::Iam, region, Some(&config.iam_endpoint)).await?;
     let (hash, may_repeat) = (Sha256::digest(&body).into(), !body.starts_with("Action=Create"));
@@ -158,6 +155,7 @@ pub(super) async fn send_iam_request(
     let mut request = outbound::Request::new(Method::POST, format!("{}/", iam.url), Bytes::from(body))
         .with_header(http::header::CONTENT_TYPE, form);
     client.sign(&mut request, &iam, &hash).await?;
+    let http = client.http().await;
     let answer = if may_repeat { http.send_idempotent(request).await } else { http.send(request).await };
     let answer = answer.map_err(aws::Error::Unanswered)?;
     let text = String::from_utf8_lossy(&answer.body).into_owned();

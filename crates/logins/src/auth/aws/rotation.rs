@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::config::{self, Config};
 use super::iam::{request_error, send_iam_request};
 use super::{accounts, xml};
-use crate::auth::{CLUSTER_VERSION, http_client};
+use crate::auth::CLUSTER_VERSION;
 use crate::aws::{self, Service};
 use crate::backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record,
@@ -248,6 +248,6 @@ async fn call_iam(action: &str, config: &Config, outside: &mut ExternalContext<'
     let home = partitions.map(aws::iam_signing_region).into_iter().find(|home| area(home) == own);
     let home = home.unwrap_or(aws::DEFAULT_REGION);
     let client = accounts::build_iam_client("", home, config, outside).await?;
-    let (body, http) = (format!("Action={action}&Version=2010-05-08"), http_client::client(outside, None));
-    send_iam_request(&client, home, config, body, &http).await.map_err(|error| request_error(Service::Iam, error))
+    let body = format!("Action={action}&Version=2010-05-08");
+    send_iam_request(&client, home, config, body).await.map_err(|error| request_error(Service::Iam, error))
 }

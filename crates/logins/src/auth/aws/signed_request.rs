@@ -9,9 +9,8 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 
 use super::config::Config;
-use super::iam;
 use super::principal::CallerIdentity;
-use crate::auth::http_client;
+use super::{accounts, iam};
 use crate::aws;
 use crate::backend::ExternalContext;
 use crate::logical::{Error, Request, Result};
@@ -229,7 +228,7 @@ pub(super) async fn send_to_sts(question: &Value, outside: ExternalContext<'_>) 
     if request.headers.get(http::header::ACCEPT_ENCODING).is_some_and(|value| value != "identity") {
         request.headers.remove(http::header::ACCEPT_ENCODING);
     }
-    let answer = http_client::client(&outside, None).send_idempotent(request).await;
+    let answer = accounts::sts_client(&outside).await.send_idempotent(request).await;
     let answer = answer.map_err(|error| Error::Unavailable(format!("AWS STS did not answer: {error}")))?;
     match answer.status.as_u16() {
         200 => {

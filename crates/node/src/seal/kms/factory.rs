@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::retry::Retrying;
 use super::{
     AwsKms, AwsOptions, AzureKeyVault, AzureOptions, GoogleKms, GoogleOptions, Kms, KmsError, SecretSetting,
     StaticKeys, Transit, TransitOptions,
@@ -72,7 +73,7 @@ pub async fn create_kms(
                 namespace: text("namespace"),
                 renews: !options.flag("disable_renewal")?.unwrap_or(false),
             };
-            Arc::new(Transit::new(runtime, http(tls), own))
+            Arc::new(Retrying(Transit::new(runtime, http(tls), own)))
         }
         SealKind::AwsKms => {
             let read = async |key: &str| match secret(key).map_err(fault)? {
@@ -92,7 +93,7 @@ pub async fn create_kms(
             };
             let kms_key_id = options.required("kms_key_id")?.to_string();
             let own = AwsOptions { kms_key_id, endpoint: text("endpoint"), access };
-            Arc::new(AwsKms::new(&runtime, http(TlsFiles::default()), own, &env).map_err(fault)?)
+            Arc::new(Retrying(AwsKms::new(&runtime, http(TlsFiles::default()), own, &env).map_err(fault)?))
         }
         SealKind::AzureKeyVault => {
             let own = AzureOptions {
@@ -104,7 +105,9 @@ pub async fn create_kms(
                 key_name: options.required("key_name")?.to_string(),
                 resource: text("resource"),
             };
-            Arc::new(AzureKeyVault::new(runtime, http(TlsFiles::default()), direct(), own, env).map_err(fault)?)
+            Arc::new(Retrying(
+                AzureKeyVault::new(runtime, http(TlsFiles::default()), direct(), own, env).map_err(fault)?,
+            ))
         }
         SealKind::GcpCkms => {
             let own = GoogleOptions {
@@ -115,7 +118,7 @@ pub async fn create_kms(
                 crypto_key: options.required("crypto_key")?.to_string(),
                 endpoint: env.get("GOOGLE_KMS_ENDPOINT").cloned(),
             };
-            Arc::new(GoogleKms::new(runtime, http(TlsFiles::default()), direct(), own, env))
+            Arc::new(Retrying(GoogleKms::new(runtime, http(TlsFiles::default()), direct(), own, env)))
         }
     }))
 }

@@ -3,6 +3,7 @@
 use aws_config::identity::IdentityCache;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::{Region, SdkConfig};
+use aws_credential_types::Credentials;
 use aws_credential_types::provider::SharedCredentialsProvider;
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
@@ -12,7 +13,7 @@ use aws_smithy_types::retry::RetryConfig;
 use aws_smithy_types::timeout::TimeoutConfig;
 use zeroize::Zeroizing;
 
-use super::credentials::SESSION_NAME;
+use super::credentials::{SESSION_NAME, SourcedCredentials};
 use super::{Client, behavior_version, error_chain};
 use crate::aws::{Endpoint, Error, KeyState, Keys, Refusal};
 use crate::outbound::{TransportError, response_excerpt};
@@ -30,7 +31,7 @@ impl Client {
         plain: &[u8],
         context: (&str, &str),
     ) -> Result<(String, Vec<u8>), Error> {
-        let (config, identity) = self.build_call_config(to).await?;
+        let (config, identity) = self.build_call_config(to, self.credentials().await?);
         let call = aws_sdk_kms::Client::new(&config).encrypt().key_id(key).plaintext(Blob::new(plain));
         let answer = Box::pin(call.encryption_context(context.0, context.1).send()).await;
         let answer = answer.map_err(|error| from_sdk_error(&error, identity))?;
@@ -51,7 +52,7 @@ impl Client {
         ciphertext: &[u8],
         context: (&str, &str),
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let (config, identity) = self.build_call_config(to).await?;
+        let (config, identity) = self.build_call_config(to, self.credentials().await?);
         let call = aws_sdk_kms::Client::new(&config).decrypt().key_id(key).ciphertext_blob(Blob::new(ciphertext));
         let answer = Box::pin(call.encryption_context(context.0, context.1).send()).await;
         let answer = answer.map_err(|error| from_sdk_error(&error, identity))?;
@@ -66,7 +67,7 @@ impl Client {
     /// # Errors
     /// As [`Client::encrypt`].
     pub async fn describe_key(&self, to: &Endpoint, key: &str) -> Result<KeyState, Error> {
-        let (config, identity) = self.build_call_config(to).await?;
+        let (config, identity) = self.build_call_config(to, self.credentials().await?);
         let answer = Box::pin(aws_sdk_kms::Client::new(&config).describe_key().key_id(key).send()).await;
         let key = answer
             .map_err(|error| from_sdk_error(&error, identity))?
@@ -83,22 +84,34 @@ impl Client {
     /// # Errors
     /// If there are no credentials, or if STS refuses or does not answer.
     pub async fn assume_role(&self, to: &Endpoint, role: &str, external_id: Option<&str>) -> Result<Keys, Error> {
-        let (config, identity) = self.build_call_config(to).await?;
-        let call = aws_sdk_sts::Client::new(&config).assume_role().role_arn(role).role_session_name(SESSION_NAME);
+        let keys = self.assume_role_as(self.credentials().await?, to, role, SESSION_NAME, external_id).await?;
+        Ok(Keys {
+            id: keys.access_key_id().into(),
+            secret: keys.secret_access_key().into(),
+            session_token: keys.session_token().map(Into::into),
+        })
+    }
+
+    pub(super) async fn assume_role_as(
+        &self,
+        caller: SourcedCredentials,
+        to: &Endpoint,
+        role: &str,
+        session: &str,
+        external_id: Option<&str>,
+    ) -> Result<Credentials, Error> {
+        let (config, identity) = self.build_call_config(to, caller);
+        let call = aws_sdk_sts::Client::new(&config).assume_role().role_arn(role).role_session_name(session);
         let answer = Box::pin(call.set_external_id(external_id.map(str::to_string)).send()).await;
         let keys = answer.map_err(|error| from_sdk_error(&error, identity))?.credentials;
         let keys = keys.ok_or_else(|| missing_field_error(to, "credentials"))?;
-        Ok(Keys {
-            id: keys.access_key_id.as_str().into(),
-            secret: keys.secret_access_key.as_str().into(),
-            session_token: Some(keys.session_token.as_str().into()),
-        })
+        let expiry = keys.expiration.try_into().ok();
+        Ok(Credentials::new(keys.access_key_id, keys.secret_access_key, Some(keys.session_token), expiry, "role"))
     }
 
     /// Returns the settings of one call, and the source of its credentials. Retries, caches and timers of the crates are
     /// off: they draw random numbers without `Runtime`, and the callers have their own.
-    async fn build_call_config(&self, to: &Endpoint) -> Result<(SdkConfig, String), Error> {
-        let found = self.credentials().await?;
+    fn build_call_config(&self, to: &Endpoint, found: SourcedCredentials) -> (SdkConfig, String) {
         let config = SdkConfig::builder()
             .behavior_version(behavior_version())
             .region(Region::new(to.region.clone()))
@@ -112,7 +125,7 @@ impl Client {
             .timeout_config(TimeoutConfig::disabled())
             .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
             .disable_clock_skew_correction(true);
-        Ok((config.build(), found.source))
+        (config.build(), found.source)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Finds credentials with the providers of `aws-config`, in this order: the options, the environment, a profile that a
-//! setting names, a web identity (EKS), the default profile, the container, the machine.
+//! setting names, a web identity (EKS), the default profile, the container, the machine. The last two assume the role
+//! of the options, if there is one.
 //!
 //! The crate's own chain cannot take a web identity from the options, prefers a stray default profile to it, and would
 //! send requests for metadata through the proxy.
@@ -10,19 +11,19 @@ use std::time::Duration;
 use aws_config::Region;
 use aws_config::ecs::EcsCredentialsProvider;
 use aws_config::imds::credentials::ImdsCredentialsProvider;
-use aws_config::profile::ProfileFileCredentialsProvider;
+use aws_config::profile::{ProfileFileCredentialsProvider, ProfileSet};
 use aws_config::provider_config::ProviderConfig;
 use aws_config::web_identity_token::{StaticConfiguration, WebIdentityTokenCredentialsProvider};
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::ProvideCredentials;
 use aws_credential_types::provider::error::CredentialsError;
-use aws_runtime::env_config::file::EnvConfigFiles;
+use aws_runtime::env_config::file::Builder;
 use aws_smithy_async::time::TimeSource;
 use aws_smithy_runtime_api::client::dns::{DnsFuture, ResolveDns, ResolveDnsError};
 use aws_types::os_shim_internal::{Env, Fs};
 
 use super::endpoints::{EndpointVariant, choose_variant};
-use super::{Client, error_chain, is_valid_header_value};
+use super::{Client, error_chain, is_valid_header_value, process};
 use crate::aws::{DEFAULT_REGION, Error, Service};
 
 #[derive(Clone)]
@@ -75,6 +76,9 @@ impl Client {
         let mut known = self.lock_cache();
         if known.logged != found.source {
             tracing::info!(access_key, source = found.source, "using these AWS credentials");
+            if let Some(role) = self.configured_role().filter(|role| !found.source.contains(role)) {
+                tracing::warn!(role, "role_arn is not used, using the credentials from {}", found.source);
+            }
             known.logged.clone_from(&found.source);
         }
         known.credentials = Some(found.clone());
@@ -93,19 +97,48 @@ impl Client {
             return Ok(found);
         }
         if is_profile_named {
-            return self.host_credentials().await;
+            return self.role_or_host_credentials().await;
         }
         match self.profile_credentials().await {
             Ok(Some(found)) => Ok(found),
-            Ok(None) => self.host_credentials().await,
+            Ok(None) => self.role_or_host_credentials().await,
             // A default profile may be meant for a person who once worked on this machine.
             Err(error @ Error::Credentials { passes: false, .. }) => {
-                let found = self.host_credentials().await.map_err(|_| error.clone())?;
+                let found = self.role_or_host_credentials().await.map_err(|_| error.clone())?;
                 tracing::warn!(%error, "the default AWS profile is unusable, using {}", found.source);
                 Ok(found)
             }
             Err(error) => Err(error),
         }
+    }
+
+    fn configured_role(&self) -> Option<&str> {
+        self.options.role_arn.as_deref().filter(|role| !role.is_empty())
+    }
+
+    /// Assumes the role of the options as the container or the machine. If that fails, returns their own credentials,
+    /// as Vault does. Earlier releases used only these, and a node must not stay sealed after its upgrade.
+    async fn role_or_host_credentials(&self) -> Result<SourcedCredentials, Error> {
+        let host = self.host_credentials().await?;
+        let Some(role) = self.configured_role() else { return Ok(host) };
+        let assumed = async {
+            let region = self.region().await.unwrap_or_else(|| DEFAULT_REGION.into());
+            let sts = self.endpoint(Service::Sts, &region, None).await?;
+            self.assume_role_as(host.clone(), &sts, role, self.session_name(), None).await
+        };
+        match assumed.await {
+            Ok(credentials) => {
+                Ok(SourcedCredentials { credentials, source: format!("role {role} by {}", host.source) })
+            }
+            Err(error) => {
+                tracing::warn!(role, %error, "could not assume the AWS role, using {}", host.source);
+                Ok(host)
+            }
+        }
+    }
+
+    fn session_name(&self) -> &str {
+        self.option_or_env(&self.options.role_session_name, "AWS_ROLE_SESSION_NAME").unwrap_or(SESSION_NAME)
     }
 
     /// Returns the role of the container, or else of the machine.
@@ -161,27 +194,26 @@ impl Client {
 
     async fn profile_credentials(&self) -> Result<Option<SourcedCredentials>, Error> {
         let (name, mut files) = (self.profile_name(), self.profile_files());
-        let mut is_defined = has_profile(&files, name).await;
+        let mut profiles = load_with_profile(&files, name).await;
         // A mistake in `~/.aws/config`, or a loose syntax, does not hide keys in the file of credentials.
-        if !matches!(is_defined, Ok(true))
+        if !matches!(profiles, Ok(Some(_)))
             && let Some(tidied) = self.normalized_credentials_file().await
-            && matches!(has_profile(&tidied, name).await, Ok(true))
+            && let Ok(Some(found)) = load_with_profile(&tidied, name).await
         {
-            (files, is_defined) = (tidied, Ok(true));
+            (files, profiles) = (tidied, Ok(Some(found)));
         }
-        match (is_defined?, self.configured_profile()) {
-            (true, _) => {}
-            (false, None) => return Ok(None),
+        let profiles = match (profiles?, self.configured_profile()) {
+            (Some(profiles), _) => profiles,
+            (None, None) => return Ok(None),
             // After a typing error, the client must not act with another identity.
-            (false, Some(_)) => return Err(permanent_error(format!("there is no AWS profile {name:?}"))),
-        }
+            (None, Some(_)) => return Err(permanent_error(format!("there is no AWS profile {name:?}"))),
+        };
         let provider = ProfileFileCredentialsProvider::builder()
             .configure(&self.sts_provider_config().await)
             .profile_name(name)
-            .profile_files(files)
             .with_custom_provider("EcsContainer", self.container_provider())
-            .with_custom_provider("Ec2InstanceMetadata", self.imds_provider())
-            .build();
+            .with_custom_provider("Ec2InstanceMetadata", self.imds_provider());
+        let provider = process::add_profiles(provider, files, &profiles).build();
         match provider.provide_credentials().await {
             // A profile without credentials gives no reason. With a reason it is incomplete, such as a role without its source.
             Err(CredentialsError::CredentialsNotLoaded(_)) if self.configured_profile().is_none() => Ok(None),
@@ -191,22 +223,32 @@ impl Client {
     }
 
     async fn web_identity_credentials(&self) -> Result<Option<SourcedCredentials>, Error> {
-        let options = &self.options;
-        let file = self.option_or_env(&options.web_identity_token_file, "AWS_WEB_IDENTITY_TOKEN_FILE");
-        let (Some(file), Some(role)) = (file, self.option_or_env(&options.role_arn, "AWS_ROLE_ARN")) else {
-            return Ok(None);
-        };
-        let session = self.option_or_env(&options.role_session_name, "AWS_ROLE_SESSION_NAME").unwrap_or(SESSION_NAME);
+        const FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
+        const ROLE: &str = "AWS_ROLE_ARN";
+        let file = self.option_or_env(&self.options.web_identity_token_file, FILE);
+        let Some((file, role)) = file.zip(self.option_or_env(&self.options.role_arn, ROLE)) else { return Ok(None) };
+        // Earlier releases preferred the variables, and a node must not stay sealed after its upgrade.
+        let former = (self.env_variable(FILE).unwrap_or(file), self.env_variable(ROLE).unwrap_or(role));
+        match self.assume_web_identity(file, role).await {
+            Err(error) if former != (file, role) => {
+                let found = self.assume_web_identity(former.0, former.1).await.map_err(|_| error.clone())?;
+                tracing::warn!(%error, "could not use the configured web identity, using {}", found.source);
+                Ok(Some(found))
+            }
+            result => result.map(Some),
+        }
+    }
+
+    async fn assume_web_identity(&self, file: &str, role: &str) -> Result<SourcedCredentials, Error> {
         let identity = StaticConfiguration {
             web_identity_token_file: file.into(),
             role_arn: role.into(),
-            session_name: session.into(),
+            session_name: self.session_name().into(),
         };
         let config = self.sts_provider_config().await;
         let provider =
             WebIdentityTokenCredentialsProvider::builder().configure(&config).static_configuration(identity).build();
         attach_source(provider.provide_credentials().await, format!("role {role} by the web identity in {file}"))
-            .map(Some)
     }
 
     fn container_provider(&self) -> EcsCredentialsProvider {
@@ -236,11 +278,11 @@ impl Client {
     }
 }
 
-/// Returns whether the files have a profile of this name.
-async fn has_profile(files: &EnvConfigFiles, name: &str) -> Result<bool, Error> {
-    let profiles = aws_config::profile::load(&Fs::real(), &Env::real(), files, None).await;
+/// Returns all profiles of the files, if one has this name.
+async fn load_with_profile(files: &Builder, name: &str) -> Result<Option<ProfileSet>, Error> {
+    let profiles = aws_config::profile::load(&Fs::real(), &Env::real(), &files.clone().build(), None).await;
     let profiles = profiles.map_err(|error| permanent_error(format!("AWS profiles: {}", format_causes(&error))))?;
-    Ok(profiles.get_profile(name).is_some())
+    Ok(profiles.get_profile(name).is_some().then_some(profiles))
 }
 
 fn attach_source(result: Result<Credentials, CredentialsError>, source: String) -> Result<SourcedCredentials, Error> {
@@ -267,15 +309,13 @@ fn permanent_error(text: String) -> Error {
     Error::Credentials { text, passes: false }
 }
 
-/// Returns the causes of an error in one line. `sys/seal-status` shows it without a token, so it has neither the
-/// crates' debug output, which contains answers, nor the output of a `credential_process`.
+/// Returns the causes of an error in one line. `sys/seal-status` shows it without a token, so it lacks the crates'
+/// debug output, which contains answers.
 fn format_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut texts: Vec<String> =
         error_chain(error).filter(|cause| !cause.is::<CredentialsError>()).map(|cause| cause.to_string()).collect();
     texts.dedup();
-    let text = texts.join(": ");
-    let text = text.split(". Stderr: ").next().unwrap_or_default();
-    text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(500).collect()
+    texts.join(": ").split_whitespace().collect::<Vec<_>>().join(" ").chars().take(500).collect()
 }
 
 /// The container's provider accepts a host without TLS only if its addresses are local. `Runtime` cannot list the

@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 
 use aws_config::imds;
 use aws_credential_types::Credentials;
-use aws_runtime::env_config::file::{EnvConfigFileKind, EnvConfigFiles};
+use aws_runtime::env_config::file::{Builder, EnvConfigFileKind, EnvConfigFiles};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
@@ -23,12 +23,12 @@ const TOKEN_FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 impl Client {
     /// Returns the file of credentials in the syntax of AWS's tools: without indents and stray lines, and without the
     /// word `profile` before a name.
-    pub(super) async fn normalized_credentials_file(&self) -> Option<EnvConfigFiles> {
+    pub(super) async fn normalized_credentials_file(&self) -> Option<Builder> {
         let at_home = || Some(Path::new(self.env_variable("HOME")?).join(".aws/credentials"));
         let text = self.read_file(&self.configured_credentials_file().map(PathBuf::from).or_else(at_home)?).await?;
         let lines = text.lines().map(str::trim).filter(|line| line.starts_with('[') || line.contains('='));
         let lines: Vec<String> = lines.map(|line| line.replacen("[profile ", "[", 1)).collect();
-        Some(EnvConfigFiles::builder().with_contents(EnvConfigFileKind::Credentials, lines.join("\n")).build())
+        Some(EnvConfigFiles::builder().with_contents(EnvConfigFileKind::Credentials, lines.join("\n")))
     }
 
     /// Asks the container's agent if one of its variables is empty, or its token ends with a line break. Otherwise
@@ -53,7 +53,7 @@ impl Client {
         if !token.is_empty() {
             request = request.with_secret(http::header::AUTHORIZATION, token).map_err(|broken| broken.reason)?;
         }
-        let answer = self.direct.http.send(request).await.map_err(|broken| broken.reason)?;
+        let answer = self.direct.http().await.send(request).await.map_err(|broken| broken.reason)?;
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let text = |name: &str| body[name].as_str();
         let (Some(id), Some(secret)) = (text("AccessKeyId"), text("SecretAccessKey")) else {

@@ -1,12 +1,14 @@
 //! The client, and its settings from the environment and the profile.
 //!
 //! `aws-config` reads the variables and files of the process without `Runtime`. A client that has keys, a region and a
-//! custom endpoint never calls it, so a simulation with these three can be repeated.
+//! custom endpoint, and no home directory, never calls it, so a simulation with these three can be repeated.
 
+mod ca_bundle;
 mod calls;
 mod credentials;
 mod endpoints;
 mod lenient;
+mod process;
 mod sign;
 mod transport;
 
@@ -18,13 +20,14 @@ use aws_config::imds::region::ImdsRegionProvider;
 use aws_config::meta::region::ProvideRegion;
 use aws_config::profile::ProfileFileRegionProvider;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
-use aws_runtime::env_config::file::{EnvConfigFileKind, EnvConfigFiles};
+use aws_runtime::env_config::file::{Builder, EnvConfigFileKind, EnvConfigFiles};
 
 pub use endpoints::sts_hosts;
 
 use super::{DEFAULT_REGION, Error, Options};
 use crate::outbound::{Http, HttpOptions};
 use crate::runtime::{Disk, Runtime};
+use ca_bundle::{BundleSource, CaBundle};
 use credentials::SourcedCredentials;
 use transport::Transport;
 
@@ -77,14 +80,32 @@ impl Client {
         options: Options,
     ) -> Result<Client, Error> {
         let direct = Http::new(runtime.clone(), HttpOptions { deadline: METADATA_DEADLINE, ..HttpOptions::default() });
-        Ok(Client {
+        let mut client = Client {
             transport: Transport::new(http, runtime.clock.clone()),
             direct: Transport::new(direct, runtime.clock.clone()),
             disk: runtime.disk.clone(),
             env: Arc::clone(env),
             options,
             cache: Mutex::default(),
-        })
+        };
+        client.transport.bundle =
+            client.bundle_source().map(|source| Arc::new(CaBundle::new(source, runtime.disk.clone())));
+        Ok(client)
+    }
+
+    /// Returns the client for requests that [`Client::sign`] has signed. It trusts the CAs of `AWS_CA_BUNDLE` or of the
+    /// profile's `ca_bundle`, if one is set.
+    pub async fn http(&self) -> Http {
+        self.transport.http().await
+    }
+
+    fn bundle_source(&self) -> Option<BundleSource> {
+        if let Some(file) = self.env_variable("AWS_CA_BUNDLE") {
+            return Some(BundleSource::File(file.into()));
+        }
+        let place =
+            self.env_variable("HOME").or(self.env_variable("AWS_CONFIG_FILE")).or(self.configured_credentials_file());
+        place.map(|_| BundleSource::Profile { files: self.profile_files().build(), name: self.profile_name().into() })
     }
 
     /// Returns the region of the options, else of the environment, else of the profile, else of the machine.
@@ -99,7 +120,7 @@ impl Client {
             return region;
         }
         let profile = ProfileFileRegionProvider::builder().configure(&self.transport.to_provider_config());
-        let profile = profile.profile_name(self.profile_name()).profile_files(self.profile_files()).build();
+        let profile = profile.profile_name(self.profile_name()).profile_files(self.profile_files().build()).build();
         let mut found = ProvideRegion::region(&profile).await;
         if found.is_none() && self.is_imds_enabled() {
             let machine = ImdsRegionProvider::builder().imds_client(self.metadata_client()).build();
@@ -127,7 +148,7 @@ impl Client {
             .time_source(self.transport.clone())
             .sleep_impl(self.transport.clone())
             .profile_name(self.profile_name())
-            .profile_files(self.profile_files())
+            .profile_files(self.profile_files().build())
             // Without these two, the loader would start searches of its own.
             .region(Region::from_static(DEFAULT_REGION))
             .no_credentials();
@@ -166,11 +187,11 @@ impl Client {
     }
 
     /// A file that the options name must exist. AWS's tools accept a missing file in the variable.
-    fn profile_files(&self) -> EnvConfigFiles {
+    fn profile_files(&self) -> Builder {
         let files = EnvConfigFiles::builder().include_default_config_file(true);
         match self.configured_credentials_file().filter(|file| Some(*file) != self.env_variable(FILE_VARIABLE)) {
-            Some(file) => files.with_file(EnvConfigFileKind::Credentials, file).build(),
-            None => files.include_default_credentials_file(true).build(),
+            Some(file) => files.with_file(EnvConfigFileKind::Credentials, file),
+            None => files.include_default_credentials_file(true),
         }
     }
 }

@@ -60,3 +60,42 @@ fn only_regions_have_hosts_of_sts() {
         assert_eq!(sts_hosts(other), [""; 0], "{other}");
     }
 }
+
+#[tokio::test]
+async fn a_credential_process_ends_when_nobody_waits_for_it() {
+    let runtime = FakeWebServer::new(|_| make_response(500, "")).runtime();
+    for role in ["", "role_arn = arn:aws:iam::1:role/app\nsource_profile = hangs\n"] {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, id_file) = (folder.path().join("credentials"), folder.path().join("id"));
+        let profile = format!("[hangs]\n{role}credential_process = echo $$ > {}; exec sleep 100\n", id_file.display());
+        runtime.disk.replace(&file, profile.into()).await.unwrap();
+        let options = Options {
+            region: Some("eu-west-1".into()),
+            credentials_file: Some(file.display().to_string()),
+            profile: Some("hangs".into()),
+            ..Options::default()
+        };
+        let env = Arc::new([("AWS_EC2_METADATA_DISABLED".to_string(), "true".to_string())].into());
+        let client = Client::new(&runtime, Http::new(runtime.clone(), HttpOptions::default()), &env, options).unwrap();
+        let pause = || tokio::time::sleep(Duration::from_millis(10));
+        let started = async {
+            loop {
+                match runtime.disk.read(&id_file).await {
+                    Ok(id) if id.ends_with(b"\n") => return String::from_utf8_lossy(&id).trim().to_string(),
+                    _ => pause().await,
+                }
+            }
+        };
+        let id = tokio::select! {
+            biased;
+            found = client.credentials() => panic!("{:?}", found.err()),
+            id = started => id,
+        };
+        let ended = async {
+            while runtime.disk.read(format!("/proc/{id}/stat").as_ref()).await.is_ok() {
+                pause().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(20), ended).await.expect("the process ends");
+    }
+}

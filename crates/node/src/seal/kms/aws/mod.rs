@@ -81,7 +81,12 @@ impl AwsKms {
         let error = match result {
             Ok(done) => return Ok(done),
             Err(aws::Error::Refused(refusal)) => {
-                self.explain_key_error(&to, key, classify_error(&refusal, self.clock.now())).await
+                let error = self.explain_key_error(&to, key, classify_error(&refusal, self.clock.now())).await;
+                // These may be the machine's credentials, because the configured role could not be assumed for a moment.
+                if refusal.code == "AccessDeniedException" {
+                    self.client.clear_cache();
+                }
+                error
             }
             Err(error) => error.into(),
         };
