@@ -93,7 +93,10 @@ async fn run_action(node: &Node, action: SealAction, asking: &mut KmsFetch) -> R
             }
         },
         SealAction::CatchUp => Some(match node.raft.read_index().await {
-            Ok(_) => SealEvent::CaughtUp(read_seal_conditions(node, asking.is_due()).await?),
+            Ok(_) => {
+                drop_replaced_key(node).await?;
+                SealEvent::CaughtUp(read_seal_conditions(node, asking.is_due()).await?)
+            }
             Err(_) => {
                 node.seals.clear_failure();
                 SealEvent::NoLeader
@@ -118,6 +121,17 @@ async fn run_action(node: &Node, action: SealAction, asking: &mut KmsFetch) -> R
 fn refuse_shares(node: &Node, error: Error) {
     tracing::warn!(%error, "unseal failed: the pending shares were rejected");
     node.seals.set_refusal(Some(error));
+}
+
+/// Deletes a pending key if the cluster's KMS has another one. The node must know the present seal.
+async fn drop_replaced_key(node: &Node) -> Result<()> {
+    let Some(held) = node.unsealing.held_key() else { return Ok(()) };
+    let auto = node.seal_config().await?.map(|config| AutoSeal::from_config(&config)).transpose()?.flatten();
+    if auto.is_some_and(|auto| auto.check_key != held.check_key()) {
+        tracing::info!("the cluster has replaced the pending seal key, asking the KMS for the present one");
+        node.unsealing.drop_key();
+    }
+    Ok(())
 }
 
 async fn read_seal_conditions(node: &Node, may_ask_kms: bool) -> Result<SealConditions> {
@@ -146,9 +160,9 @@ async fn read_seal_conditions(node: &Node, may_ask_kms: bool) -> Result<SealCond
         return Ok(SealConditions { has_key, ..facts });
     };
     let has_held = held.is_some_and(|held| held.check_key() == auto.check_key);
-    if !has_held {
-        // The seal key was replaced after the KMS gave this one.
-        node.unsealing.drop_key();
+    // A challenge has the present seal. A member's records may be older than its key, until it has caught up.
+    if !is_member {
+        drop_replaced_key(node).await?;
     }
     // Recovery shares lift a deliberate seal. The key itself comes from the KMS.
     let lifts = is_member

@@ -151,6 +151,21 @@ async fn without_recovery_keys_only_a_restart_lifts_a_seal() {
     assert!(node.seal_record().await.unwrap().is_none());
 }
 
+/// A node that was emptied receives the cluster's history, and so the seal from before a migration.
+#[tokio::test]
+async fn pending_shares_outlast_the_records_of_a_former_kms() {
+    let node = start(&MemDisk::new()).await;
+    node.set_seals(vec![(1, seal("kms", Arc::default()))]);
+    let made = init(&node, &request(&json!({ "recovery_shares": 1, "recovery_threshold": 1 }))).await.unwrap();
+    let shares_key = Arc::new(key_from_response(&node, made, "recovery_keys").await);
+    node.set_seals(vec![(1, Seal { disabled: true, ..seal("kms", Arc::default()) })]);
+    node.unsealing.hold_key(Arc::clone(&shares_key));
+    tokio::spawn(run_seal_driver(node.clone()));
+    let has_read_records = || *node.unsealing.seal_state.borrow() == SealState::Sealed(WaitReason::Shares);
+    wait_until("the driver has read the old seal", has_read_records).await;
+    assert!(node.unsealing.held_key().is_some_and(|held| Arc::ptr_eq(&held, &shares_key)));
+}
+
 /// A KMS may refuse the key of another seal, or answer only after a timeout.
 #[tokio::test]
 async fn a_kms_is_asked_for_its_own_copy_first() {
