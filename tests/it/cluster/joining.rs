@@ -152,3 +152,25 @@ fn the_search_for_a_cluster_port_is_not_logged_as_an_error() {
     });
     assert!(!cluster.nodes[0].log().contains("TLS handshake error"), "{}", cluster.nodes[0].log());
 }
+
+#[test]
+fn a_request_to_join_as_a_non_voter_outlasts_a_restart() {
+    let mut cluster = Cluster::start_ready(1);
+    let leader = cluster.nodes[0].address();
+    // The node `writer` joins last, so a wrong promotion of `reader` would come before its own.
+    for (name, requests) in [("reader", &[true][..]), ("writer", &[true, false])] {
+        let mut node = cluster.prepare_extra_node(name, &target(&leader));
+        node.start();
+        for non_voter in requests {
+            let join = json!({ "leader_api_addr": leader, "non_voter": non_voter });
+            node.http("POST", "sys/storage/raft/join", "", &join).ok();
+        }
+        node.kill();
+        node.start();
+        cluster.unseal(&node);
+        cluster.nodes.push(node);
+    }
+    let votes = |name: &str| cluster.peers().iter().any(|(label, _, voter)| label == name && *voter);
+    poll_until("the last node votes", 60, || votes("writer").then_some(()));
+    assert!(!votes("reader"));
+}

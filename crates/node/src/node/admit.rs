@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::logical::{Error, Request, Response, Result};
 use crate::node::Node;
 use crate::node::autopilot::{autopilot_config, is_stable};
-use crate::node::non_voters::should_become_voter;
+use crate::node::non_voters::{has_non_voter_request, should_become_voter};
 use crate::node::seal::response_without_envelope;
 use crate::raft::MemberStatus;
 use crate::raft::command::CommandBody;
@@ -210,8 +210,12 @@ pub fn serve_cluster_port(node: &Node) {
     transport.register(
         MessageKind::Status,
         Arc::new(move |_, asked| {
-            let told = this.node_info().to_text(&asked);
-            Box::pin(async move { Ok(bytes::Bytes::from(told)) })
+            let node = this.clone();
+            Box::pin(async move {
+                let mut info = node.node_info();
+                info.non_voter |= has_non_voter_request(&node).await.map_err(|error| error.to_string())?;
+                Ok(bytes::Bytes::from(info.to_text(&asked)))
+            })
         }),
     );
     let this = node.clone();

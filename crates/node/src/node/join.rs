@@ -13,6 +13,7 @@ use crate::config::storage::{Pem, RetryJoin};
 use crate::logical::{Error, Request, Response, Result};
 use crate::node::Node;
 use crate::node::admit::ChallengeCipher;
+use crate::node::non_voters::store_non_voter_request;
 use crate::node::seal::response_without_envelope;
 use crate::raft::identity::Cluster;
 use crate::raft::join::{Challenge, ChallengeResponse, GrantReply, joiner};
@@ -57,8 +58,6 @@ pub(crate) struct JoinState {
     requested: Vec<RetryJoin>,
     /// Whether the configuration names targets.
     expected: bool,
-    /// Whether the request asked to join as a non-voter.
-    pub(crate) non_voter: bool,
     /// Number of failed challenges by target.
     failures: BTreeMap<String, u32>,
 }
@@ -120,16 +119,18 @@ impl Node {
         let retry = request.flag("retry")?.unwrap_or(false);
         let asker = self.joining.fetcher.get().filter(|_| !retry);
         let joined = asker.is_some();
-        if let Some(asker) = asker {
-            let asked = asker(self.clone(), target.clone()).await;
-            let challenge = asked.map_err(|error| {
+        let non_voter = request.flag("non_voter")?.unwrap_or(false);
+        let challenge = match asker {
+            Some(asker) => Some(asker(self.clone(), target.clone()).await.map_err(|error| {
                 Error::Unavailable(format!("failed to join raft cluster: failed to get raft challenge: {error}"))
-            })?;
+            })?),
+            None => None,
+        };
+        store_non_voter_request(self, non_voter).await?;
+        if let Some(challenge) = challenge {
             self.store_challenge(challenge, &target.leader_api_addr.to_string());
         }
-        let non_voter = request.flag("non_voter")?.unwrap_or(false);
         let mut joining = self.joining.state();
-        joining.non_voter = non_voter;
         joining.requested.retain(|known| *known != target);
         if joining.requested.len() == REQUESTED_MAX {
             joining.requested.remove(0);

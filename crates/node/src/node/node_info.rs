@@ -112,17 +112,16 @@ impl Node {
         told.await.into_iter().filter_map(|(member, version)| Some((member, version?))).collect()
     }
 
-    /// Returns the data of this node.
+    /// Returns the data of this node. `non_voter` is only that of the configuration.
     pub(crate) fn node_info(&self) -> NodeInfo {
         let host = match self.runtime.trace.is_on() {
             true => self.raft.identity().label(),
             false => crate::runtime::real::host_name(),
         };
-        let joined_so = self.joining.state().non_voter;
         NodeInfo {
             api_address: self.settings.api_addr.clone(),
             host,
-            non_voter: joined_so || self.settings.non_voter,
+            non_voter: self.settings.non_voter,
             version: crate::VERSION.into(),
         }
     }

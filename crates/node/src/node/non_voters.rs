@@ -19,6 +19,10 @@ use crate::state::settings;
 /// Prefix of the settings, followed by the name of the node.
 const PREFIX: &str = crate::records::schema::SUFFRAGES;
 
+/// File in the data directory of a node that was asked to join as a non-voter. The node may restart before the active
+/// node has stored that.
+const REQUEST_FILE: &str = "non-voter";
+
 /// Time limit for the question whether a node joins as a non-voter.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
@@ -44,6 +48,28 @@ impl VoterStatus {
         let MemberStatus { incarnation, address, public_key, .. } = member;
         VoterStatus { votes, incarnation: *incarnation, address: address.clone(), public_key: *public_key }
     }
+}
+
+/// Stores whether the last request to join was for a non-voter.
+pub(crate) async fn store_non_voter_request(node: &Node, non_voter: bool) -> Result<()> {
+    let (disk, path) = (node.raft.disk(), node.raft.data_dir().join(REQUEST_FILE));
+    if has_non_voter_request(node).await? == non_voter {
+        return Ok(());
+    }
+    let stored = disk.replace(&path, bytes::Bytes::from(non_voter.to_string())).await;
+    stored.map_err(|error| Error::Internal(format!("{}: {error}", path.display())))
+}
+
+/// Returns whether this node was asked to join as a non-voter, and does not vote.
+pub(crate) async fn has_non_voter_request(node: &Node) -> Result<bool> {
+    let own = node.raft.identity().incarnation();
+    if node.raft.members().iter().any(|member| member.incarnation == own && member.voter) {
+        return Ok(false);
+    }
+    let path = node.raft.data_dir().join(REQUEST_FILE);
+    let stored = node.raft.disk().read_if_exists(&path).await;
+    let stored = stored.map_err(|error| Error::Internal(format!("{}: {error}", path.display())))?;
+    Ok(stored.is_some_and(|text| text == "true"))
 }
 
 /// Returns whether a learner becomes a voter after it has caught up.
