@@ -1,5 +1,7 @@
 //! Credentials of real databases, which `ci/setup --tests` installs.
 
+mod drivers;
+
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;

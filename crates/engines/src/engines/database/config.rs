@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::sessions::{self, Protocol};
-use super::{empty_effect, mysql, postgres_url, statements};
+use super::{mysql, postgres_url, statements};
 use crate::backend::{Call, Effect, MountTxn, json, passwords};
 use crate::duration;
 use crate::logical::{Error, Response, Result};
+use crate::token::role::matches_glob;
 
 /// Storage prefix of the connections.
 pub(super) const CONFIGS: &str = "config/";
@@ -97,7 +98,7 @@ impl Connection {
     /// # Errors
     /// If the role may not use this connection.
     pub fn check_role_allowed(&self, role: &str) -> Result<()> {
-        match self.allowed_roles.iter().any(|allowed| allowed == "*" || allowed == role) {
+        match self.allowed_roles.iter().any(|allowed| matches_glob(allowed, role)) {
             true => Ok(()),
             false => Err(Error::invalid(format!("{role:?} is not an allowed role"))),
         }
@@ -205,6 +206,24 @@ pub(super) async fn reset(call: Call<'_>, name: &str) -> Result<Response> {
     Ok(Response::empty())
 }
 
+/// Closes the open sessions of all connections of a plugin.
+pub(super) async fn reload(call: Call<'_>, plugin: &str) -> Result<Response> {
+    let (mut reloaded, mut after) = (Vec::new(), String::new());
+    loop {
+        let names = call.txn.list(CONFIGS, &after, call.limits.list_page).await?;
+        let Some(last) = names.last().cloned() else { break };
+        for name in names {
+            let found: Option<Connection> = json::get(call.txn, &connection_key(&name)).await?;
+            if found.is_some_and(|connection| connection.kind == plugin) {
+                call.kept.forget(&name);
+                reloaded.push(name);
+            }
+        }
+        after = last;
+    }
+    Ok(Response::data(json!({ "count": reloaded.len(), "connections": reloaded })))
+}
+
 /// Stores a connection. Logs in to the database first, unless `verify_connection` is false.
 pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let request = call.request;
@@ -258,12 +277,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         return Err(Error::field("connection_url", &message));
     }
     // Check the template and the password policy now, not when a client requests credentials.
-    let example =
-        || statements::generate_username(kind, &connection.username_template, call.entropy, "token", "role", call.now);
-    if example()? == example()? {
-        // If creating a user fails, that user is removed. With equal names, this would remove another client's user.
-        return Err(Error::field("username_template", "it makes the same name twice: add {{random 12}} to it"));
-    }
+    let repeats_names = statements::repeats_usernames(kind, &connection.username_template, call.entropy, call.now)?;
     passwords::generate(call.txn, &connection.password_policy, call.entropy).await?;
     if let Some(password) = request.text("password")? {
         // During a rotation, the database may have the next password already.
@@ -275,11 +289,13 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     }
     json::put(call.txn, &connection_key(name), &opening.connection);
     json::put(call.txn, &root_password_key(name), &opening.root);
-    match statements::redact_url(&opening.connection.url) == opening.connection.url {
-        true => Ok(empty_effect()),
-        false => Ok(Response::empty().warn(PASSWORD_IN_URL).into()),
-    }
+    let has_password = statements::redact_url(&opening.connection.url) != opening.connection.url;
+    let warnings = [has_password.then_some(PASSWORD_IN_URL), repeats_names.then_some(REPEATED_NAMES)];
+    Ok(warnings.into_iter().flatten().fold(Response::empty(), Response::warn).into())
 }
+
+const REPEATED_NAMES: &str = "username_template can make the same name twice, so that a request fails, or removes the user \
+                              of another lease: add {{random 12}} to it";
 
 const PASSWORD_IN_URL: &str = "connection_url contains a password, which cannot be rotated: replace it by \
                                {{password}}, and put it into the field password";

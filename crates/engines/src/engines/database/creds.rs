@@ -203,12 +203,23 @@ impl DatabaseTask {
             DatabaseTask::Create { user, password, creation, ttl, max_ttl, until } => {
                 let (name, until) = (user.username.clone(), until.plus(GRACE).rfc3339());
                 let connection = config::load(outside.data, &user.database).await?.connection;
-                let told = password_literal(sessions::find_kind(&connection.kind)?, &connection, &password);
+                let kind = sessions::find_kind(&connection.kind)?;
+                let told = password_literal(kind, &connection, &password);
                 let values = [("name", &*name), ("username", &*name), ("password", &*told), ("expiration", &*until)];
                 let done = sessions::run_statements(outside, &user.database, |_| {
                     statements::fill_placeholders(&creation, &values)
                 })
                 .await;
+                let (template, entropy) = (&connection.username_template, &outside.runtime.entropy);
+                if matches!(done, Err(DatabaseError::Exists(_)))
+                    && statements::repeats_usernames(kind, template, entropy, outside.now)?
+                {
+                    // Any other error would be undone, which removes the user of another lease.
+                    return Err(Error::Unavailable(format!(
+                        "the database user {name:?} exists already: revoke its lease, or add a random part to \
+                         username_template"
+                    )));
+                }
                 done.map_err(|failure| redact_error(failure, &told))?;
                 let data = json!({ "username": name, "password": password }).as_object().cloned();
                 let lease = NewLease { secret: to_json(&user)?, ttl, max_ttl, renewable: true };
@@ -390,6 +401,7 @@ fn redact_error(failure: DatabaseError, password: &str) -> Error {
     Error::from(match failure {
         DatabaseError::Refused(reason) => DatabaseError::Refused(hide(reason)),
         DatabaseError::Missing(reason) => DatabaseError::Missing(hide(reason)),
+        DatabaseError::Exists(reason) => DatabaseError::Exists(hide(reason)),
         DatabaseError::Conflict(reason) => DatabaseError::Conflict(hide(reason)),
         DatabaseError::ReadOnly(reason) => DatabaseError::ReadOnly(hide(reason)),
         DatabaseError::ConnectionLost(reason) => DatabaseError::ConnectionLost(hide(reason)),

@@ -14,6 +14,7 @@ mod role;
 mod routes;
 mod schedule;
 mod sessions;
+mod split;
 mod statements;
 #[cfg(test)]
 mod tests;

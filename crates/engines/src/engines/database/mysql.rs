@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mysql_common::constants::CapabilityFlags;
+use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use mysql_common::io::ParseBuf;
 use mysql_common::packets::{AuthPlugin, AuthSwitchRequest, ErrPacket, HandshakePacket, HandshakeResponse, SslRequest};
 use mysql_common::proto::MySerialize;
@@ -12,6 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::config::Connection;
 use super::sessions::{DatabaseError, DatabaseKind, Protocol, tls_files};
+use super::split::{Dialect, take_statement};
+use super::statements::decode_statements;
 use crate::outbound::tls;
 use crate::runtime::{Runtime, Stream};
 
@@ -62,6 +64,8 @@ pub(super) struct Session {
     stream: Stream,
     /// Number of the next packet in an exchange.
     next: u8,
+    /// State of the session after the last result.
+    status: StatusFlags,
 }
 
 /// Address and login of a server, from the connection string.
@@ -136,33 +140,69 @@ impl Session {
         self.send_command(&[PING]).await.is_ok_and(|answer| answer.first() == Some(&0))
     }
 
-    /// Runs the statements one by one. If one fails, the earlier ones stay in effect.
+    /// Runs the statements one by one. If one fails, the earlier ones stay in effect, except within a transaction. No
+    /// transaction stays open, because the next request would decide about its changes.
     pub async fn run(&mut self, statements: &str) -> Result<(), DatabaseError> {
-        for (at, statement) in split_statements(statements).into_iter().enumerate() {
-            let answer = self.send_command(&[&[QUERY], statement.as_bytes()].concat()).await?;
-            match answer.first() {
-                Some(0) => {}
-                Some(0xff) => {
-                    return Err(match parse_error_packet(&answer) {
-                        // The server became a replica in between.
-                        DatabaseError::ReadOnly(reason) if at > 0 => DatabaseError::ConnectionLost(reason),
-                        failure => failure,
-                    });
+        match self.run_each(statements).await {
+            Ok(()) if self.status.contains(StatusFlags::SERVER_STATUS_IN_TRANS) => {
+                self.query("COMMIT").await.map_err(DatabaseError::after_changes)
+            }
+            // An error has no status, and a procedure may have begun a transaction.
+            Err(failure) if failure.is_refusal() => self.query("ROLLBACK").await.and(Err(failure)),
+            done => done,
+        }
+    }
+
+    async fn run_each(&mut self, mut statements: &str) -> Result<(), DatabaseError> {
+        let mut is_first = true;
+        loop {
+            let has_escapes = !self.status.contains(StatusFlags::SERVER_STATUS_NO_BACKSLASH_ESCAPES);
+            let Some(statement) = take_statement(&mut statements, Dialect::Mysql { has_escapes }) else {
+                return Ok(());
+            };
+            self.query(statement).await.map_err(|failure| if is_first { failure } else { failure.after_changes() })?;
+            is_first = false;
+        }
+    }
+
+    /// Runs one statement and skips its results. A procedure has one result for each `SELECT`, and a last one for itself.
+    async fn query(&mut self, statement: &str) -> Result<(), DatabaseError> {
+        let mut packet = self.send_command(&[&[QUERY], statement.as_bytes()].concat()).await?;
+        loop {
+            let status = match packet.split_first() {
+                Some((0xff, _)) => return Err(parse_error_packet(&packet)),
+                // The status follows the number of changed rows and the last id.
+                Some((0, fields)) => {
+                    let mut fields = ParseBuf(fields);
+                    let numbers = fields.checked_eat_lenenc_int().and_then(|_| fields.checked_eat_lenenc_int());
+                    numbers.and_then(|_| fields.checked_eat_u16_le())
                 }
-                // Skip a result set: one end packet after the columns, one after the rows.
+                // First the columns, then the rows.
                 _ => {
-                    let mut ends = 0;
-                    while ends < 2 {
-                        let packet = self.read_packet().await?;
-                        if packet.first() == Some(&0xff) {
-                            return Err(parse_error_packet(&packet));
-                        }
-                        ends += usize::from(packet.first() == Some(&0xfe) && packet.len() < 9);
-                    }
+                    self.skip_to_end_packet().await?;
+                    Some(self.skip_to_end_packet().await?)
                 }
+            };
+            let status =
+                status.ok_or_else(|| DatabaseError::Unreachable("the server sent an unknown answer".into()))?;
+            self.status = StatusFlags::from_bits_truncate(status);
+            if !self.status.contains(StatusFlags::SERVER_MORE_RESULTS_EXISTS) {
+                return Ok(());
+            }
+            packet = self.read_packet().await?;
+        }
+    }
+
+    /// Returns the status in the next end packet.
+    async fn skip_to_end_packet(&mut self) -> Result<u16, DatabaseError> {
+        loop {
+            let packet = self.read_packet().await?;
+            match packet[..] {
+                [0xff, ..] => return Err(parse_error_packet(&packet)),
+                [0xfe, _, _, low, high] => return Ok(u16::from_le_bytes([low, high])),
+                _ => {}
             }
         }
-        Ok(())
     }
 
     /// Sends a command and returns the first packet of the answer.
@@ -211,7 +251,7 @@ async fn log_in(
         false => runtime.net.connect(&place.address).await,
     };
     let stream = stream.map_err(|error| DatabaseError::Unreachable(format!("{}: {error}", place.address)))?;
-    let mut wire = Session { stream, next: 0 };
+    let mut wire = Session { stream, next: 0, status: StatusFlags::empty() };
     let hello = wire.read_packet().await?;
     if hello.first() == Some(&0xff) {
         return Err(parse_error_packet(&hello));
@@ -221,6 +261,7 @@ async fn log_in(
         | CapabilityFlags::CLIENT_SECURE_CONNECTION
         | CapabilityFlags::CLIENT_PLUGIN_AUTH
         | CapabilityFlags::CLIENT_LONG_PASSWORD
+        | CapabilityFlags::CLIENT_MULTI_RESULTS
         | CapabilityFlags::CLIENT_TRANSACTIONS;
     let can_tls = hello.capabilities().contains(CapabilityFlags::CLIENT_SSL);
     let wants_tls = !place.is_socket && wants_tls(connection, &place.tls, can_tls)?;
@@ -376,31 +417,12 @@ fn parse_dsn(url: &str) -> Result<ConnectTarget, String> {
     })
 }
 
-/// Splits the text at semicolons outside of quotes.
-fn split_statements(text: &str) -> Vec<&str> {
-    let (mut statements, mut begin, mut quote, mut escaped) = (Vec::new(), 0, None, false);
-    for (at, c) in text.char_indices() {
-        match (quote, c) {
-            _ if escaped => escaped = false,
-            (Some('\'' | '"'), '\\') => escaped = true,
-            (Some(open), _) if c == open => quote = None,
-            (None, '\'' | '"' | '`') => quote = Some(c),
-            (None, ';') => {
-                statements.push(&text[begin..at]);
-                begin = at + 1;
-            }
-            _ => {}
-        }
-    }
-    statements.push(&text[begin..]);
-    statements.into_iter().map(str::trim).filter(|statement| !statement.is_empty()).collect()
-}
-
 /// Returns whether the statements create users for hosts other than `%`. The default statement does
 /// not remove these users.
 pub(super) fn has_specific_hosts(statements: &[String]) -> bool {
     let quotes = ['\'', '"', '`'];
     let ends = |c: char| quotes.contains(&c) || c.is_whitespace() || c == ';';
+    let statements: Vec<String> = statements.iter().flat_map(|text| decode_statements(text)).collect();
     let behind_names = statements.iter().flat_map(|text| text.split("}}").skip(1));
     let mut hosts = behind_names.filter_map(|rest| rest.trim_start_matches(quotes).trim_start().strip_prefix('@'));
     hosts.any(|host| host.trim_start().trim_start_matches(quotes).split(ends).next() != Some("%"))
@@ -420,6 +442,8 @@ fn parse_error_packet(packet: &[u8]) -> DatabaseError {
             match error.error_code() {
                 // Access denied to the user or to the database.
                 1045 | 1698 | 1044 => DatabaseError::Login(said),
+                // The name of the operation is not translated.
+                1396 if said.contains("CREATE USER") => DatabaseError::Exists(said),
                 // The user does not exist, or lacks the right to revoke.
                 1396 | 1141 | 1269 => DatabaseError::Missing(said),
                 // The server, its option --read-only or the transaction allows no changes.
@@ -493,9 +517,7 @@ mod tests {
         for wrong in ["", "tcp(db)/", "a:b@db:3306/", "a:b@tcp(db/"] {
             assert!(parse_dsn(wrong).is_err(), "{wrong}");
         }
-        assert_eq!(split_statements("CREATE USER 'a;b'; GRANT x;\n ;"), ["CREATE USER 'a;b'", "GRANT x"]);
         let packet = [&[0xff][..], &1290_u16.to_le_bytes(), b"#HY000running with the --read-only option"].concat();
         assert!(matches!(parse_error_packet(&packet), DatabaseError::ReadOnly(_)));
-        assert_eq!(split_statements(r"SELECT 'it\'s; one'"), [r"SELECT 'it\'s; one'"]);
     }
 }

@@ -17,6 +17,7 @@ use x509_parser::signature_algorithm::SignatureAlgorithm;
 use super::config::Connection;
 use super::postgres_url::{ConnectTarget, SCRAM, SslMode, parse};
 use super::sessions::{DatabaseError, DatabaseKind, Protocol, tls_files};
+use super::split::{Dialect, take_statement};
 use crate::outbound::{TlsFiles, tls};
 use crate::runtime::{Runtime, Stream};
 
@@ -64,6 +65,10 @@ pub(super) struct Session {
     stream: Stream,
     /// Bytes received of the next message.
     read: BytesMut,
+    /// Whether the last statements have left a transaction open.
+    is_in_transaction: bool,
+    /// Whether the server has asked for the password or accepted the user, so that `pg_hba.conf` allows the connection.
+    is_admitted: bool,
 }
 
 impl Session {
@@ -99,22 +104,41 @@ impl Session {
         host: &str,
         port: u16,
     ) -> Result<Session, DatabaseError> {
-        let (stream, certificate) = connect(runtime, connection, target, host, port).await?;
-        let binding = match (target.binds_channel, certificate) {
-            (false, _) => ChannelBinding::unsupported(),
-            (true, Some(certificate)) => ChannelBinding::tls_server_end_point(channel_binding_hash(&certificate)),
-            (true, None) => {
-                return Err(DatabaseError::Refused("channel_binding=require needs a connection with TLS".into()));
+        let secured = start_tls(runtime, connection, target, connect(runtime, host, port).await?, host).await;
+        let (failure, may_try_plain) = match secured {
+            Ok((stream, certificate)) => {
+                let mut session = Session::new(stream);
+                match session.log_in(target, certificate.as_deref()).await {
+                    Ok(()) => return session.check_writable(target, host, port).await,
+                    // A wrong password is not sent again without TLS.
+                    Err(failure) => (failure, certificate.is_some() && !session.is_admitted),
+                }
             }
+            // A certificate that the given CA has not signed is no reason to go on without TLS.
+            Err(failure) => (failure, target.ca_cert.is_none()),
         };
-        let mut session = Session { stream, read: BytesMut::new() };
-        session.log_in(target, binding).await?;
+        let is_of_server = matches!(failure, DatabaseError::Login(_) | DatabaseError::Unreachable(_));
+        if !(may_try_plain && is_of_server && allows_plain_text(connection, target)) {
+            return Err(failure);
+        }
+        let mut session = Session::new(connect(runtime, host, port).await?);
+        match session.log_in(target, None).await {
+            Ok(()) => session.check_writable(target, host, port).await,
+            Err(plain) => Err(if session.is_admitted { plain } else { failure }),
+        }
+    }
+
+    fn new(stream: Stream) -> Session {
+        Session { stream, read: BytesMut::new(), is_in_transaction: false, is_admitted: false }
+    }
+
+    async fn check_writable(mut self, target: &ConnectTarget, host: &str, port: u16) -> Result<Session, DatabaseError> {
         if let Some((query, expected)) = target.writable
-            && session.query_first_value(query).await? != expected
+            && self.query_first_value(query).await? != expected
         {
             return Err(DatabaseError::ReadOnly(format!("{host}:{port} is a replica, or read-only")));
         }
-        Ok(session)
+        Ok(self)
     }
 
     /// Returns whether the server still answers.
@@ -122,21 +146,36 @@ impl Session {
         self.query_first_value("").await.is_ok()
     }
 
-    /// Runs the statements in one transaction.
+    /// Runs the statements in one transaction. If they contain `COMMIT`, the later ones run one by one, as in Vault:
+    /// `CREATE DATABASE` works only so. No transaction stays open, because the next request would decide about its
+    /// changes.
     pub async fn run(&mut self, statements: &str) -> Result<(), DatabaseError> {
-        let statements = format!("{PATIENCE}{statements}");
-        let mut attempt = 1;
+        let mut later = statements;
+        while take_statement(&mut later, Dialect::Postgres).is_some_and(|statement| !is_commit(statement)) {}
+        self.run_with_retries(&format!("{PATIENCE}{}", &statements[..statements.len() - later.len()])).await?;
+        while let Some(statement) = take_statement(&mut later, Dialect::Postgres) {
+            self.run_with_retries(statement).await.map_err(DatabaseError::after_changes)?;
+        }
+        match self.is_in_transaction {
+            true => self.query_first_value("COMMIT").await.map(drop),
+            false => Ok(()),
+        }
+    }
+
+    async fn run_with_retries(&mut self, statements: &str) -> Result<(), DatabaseError> {
+        // A rollback also takes back the earlier statements of an open transaction.
+        let mut attempts = if self.is_in_transaction { 1 } else { ATTEMPTS };
         loop {
-            let done = self.query_first_value(&statements).await.map(drop);
-            if matches!(done, Err(DatabaseError::Refused(_) | DatabaseError::Missing(_) | DatabaseError::Conflict(_))) {
+            let done = self.query_first_value(statements).await.map(drop);
+            if done.as_ref().is_err_and(DatabaseError::is_refusal) {
                 // Statements with their own BEGIN leave a failed transaction open, which would
                 // reject all later statements.
                 self.query_first_value("ROLLBACK").await?;
             }
-            if attempt == ATTEMPTS || !matches!(done, Err(DatabaseError::Conflict(_))) {
+            attempts -= 1;
+            if attempts == 0 || !matches!(done, Err(DatabaseError::Conflict(_))) {
                 return done;
             }
-            attempt += 1;
         }
     }
 
@@ -148,7 +187,15 @@ impl Session {
         self.read_until_ready().await
     }
 
-    async fn log_in(&mut self, target: &ConnectTarget, binding: ChannelBinding) -> Result<(), DatabaseError> {
+    /// Logs in. `certificate` is that of the server, if the connection has TLS.
+    async fn log_in(&mut self, target: &ConnectTarget, certificate: Option<&[u8]>) -> Result<(), DatabaseError> {
+        let binding = match (target.binds_channel, certificate) {
+            (false, _) => ChannelBinding::unsupported(),
+            (true, Some(certificate)) => ChannelBinding::tls_server_end_point(channel_binding_hash(certificate)),
+            (true, None) => {
+                return Err(DatabaseError::Refused("channel_binding=require needs a connection with TLS".into()));
+            }
+        };
         let mut message = BytesMut::new();
         let database = if target.database.is_empty() { &target.user } else { &target.database };
         let settings = [("user", target.user.as_str()), ("database", database), ("client_encoding", "UTF8")];
@@ -175,6 +222,7 @@ impl Session {
                     "the server uses the login method {method:?}, which require_auth or channel_binding forbids"
                 )));
             }
+            self.is_admitted |= method.is_some();
             complete = method.filter(|method| *method != SCRAM).unwrap_or(complete);
             match message {
                 Message::AuthenticationOk => return self.read_until_ready().await.map(drop),
@@ -214,7 +262,10 @@ impl Session {
         let mut done = Ok(String::new());
         loop {
             match self.read_message().await? {
-                Message::ReadyForQuery(_) => return done,
+                Message::ReadyForQuery(ready) => {
+                    self.is_in_transaction = ready.status() != b'I';
+                    return done;
+                }
                 Message::ErrorResponse(error) if done.is_ok() => {
                     done = Err(classify_error(error.fields()));
                     // The server closes the connection after such an error, so no further message follows.
@@ -260,6 +311,10 @@ impl Session {
     }
 }
 
+fn is_commit(statement: &str) -> bool {
+    statement.split_whitespace().next().is_some_and(|word| word.eq_ignore_ascii_case("COMMIT"))
+}
+
 /// Returns the hash of the server's certificate for channel binding: by the hash function of its signature, but at least
 /// SHA-256 (RFC 5929, section 4.1).
 fn channel_binding_hash(certificate: &[u8]) -> Vec<u8> {
@@ -281,25 +336,23 @@ fn channel_binding_hash(certificate: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Returns the connection, and the server's certificate if the connection has TLS.
-async fn connect(
-    runtime: &Runtime,
-    connection: &Connection,
-    target: &ConnectTarget,
-    host: &str,
-    port: u16,
-) -> Result<(Stream, Option<Vec<u8>>), DatabaseError> {
+async fn connect(runtime: &Runtime, host: &str, port: u16) -> Result<Stream, DatabaseError> {
     let failed = |address: &str, error: std::io::Error| DatabaseError::Unreachable(format!("{address}: {error}"));
     if host.starts_with('/') {
         let path = format!("{host}/.s.PGSQL.{port}");
-        return Ok((runtime.net.connect_unix(path.as_ref()).await.map_err(|error| failed(&path, error))?, None));
+        return runtime.net.connect_unix(path.as_ref()).await.map_err(|error| failed(&path, error));
     }
     let is_bare = host.contains(':') && !host.starts_with('[');
     let address = if is_bare { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-    let stream = runtime.net.connect(&address).await.map_err(|error| failed(&address, error))?;
-    start_tls(runtime, connection, target, stream, host).await
+    runtime.net.connect(&address).await.map_err(|error| failed(&address, error))
 }
 
+/// Returns whether the connection may try plain text after TLS has failed, as `libpq` does for `prefer` and `allow`.
+fn allows_plain_text(connection: &Connection, target: &ConnectTarget) -> bool {
+    target.mode == SslMode::Prefer && !connection.requires_tls() && !target.binds_channel && !target.needs_tls13
+}
+
+/// Returns the connection, and the server's certificate if the connection has TLS.
 async fn start_tls(
     runtime: &Runtime,
     connection: &Connection,
@@ -307,7 +360,7 @@ async fn start_tls(
     mut stream: Stream,
     host: &str,
 ) -> Result<(Stream, Option<Vec<u8>>), DatabaseError> {
-    if target.mode == SslMode::Never && !connection.requires_tls() {
+    if host.starts_with('/') || target.mode == SslMode::Never && !connection.requires_tls() {
         return Ok((stream, None));
     }
     let mut asked = BytesMut::new();
@@ -336,7 +389,7 @@ async fn start_tls(
 fn tls_files_for(connection: &Connection, target: &ConnectTarget) -> TlsFiles {
     let knows_whom_to_trust = target.ca_cert.is_some() || !connection.tls_ca.is_empty();
     let is_lax = matches!(target.mode, SslMode::Prefer | SslMode::Require) && !knows_whom_to_trust;
-    let ignores_name = matches!(target.mode, SslMode::Require | SslMode::VerifyAuthority);
+    let ignores_name = matches!(target.mode, SslMode::Prefer | SslMode::Require | SslMode::VerifyAuthority);
     TlsFiles {
         ca_cert: target.ca_cert.clone(),
         client_cert: target.client_cert.clone(),
@@ -366,6 +419,10 @@ fn classify_error(mut fields: ErrorFields<'_>) -> DatabaseError {
         _ if code == "25006" => DatabaseError::ReadOnly(said),
         // The object does not exist: the user, or an object that the user had rights to.
         _ if code == "42704" => DatabaseError::Missing(said),
+        // The object exists, or another transaction has just created a user with this name.
+        _ if code == "42710" || code == "23505" && said.contains("pg_authid_rolname_index") => {
+            DatabaseError::Exists(said)
+        }
         // Another transaction changed the same rows; the rights to a table are a row too. "tuple concurrently ..." has
         // no code of its own, so its text is compared.
         Some("40") => DatabaseError::Conflict(said),
@@ -400,6 +457,8 @@ mod tests {
             (Connection::default(), "host=db sslmode=verify-ca", false),
             (Connection::default(), "host=db sslmode=verify-ca sslrootcert=/ca.pem", true),
             (Connection { tls_server_name: "db".into(), ..own.clone() }, "host=db sslmode=require", false),
+            (own.clone(), "host=db", true),
+            (Connection::default(), "host=db sslrootcert=/ca.pem", true),
             (own, "host=db sslmode=verify-ca", true),
             (Connection::default(), "host=db sslmode=verify-full sslrootcert=/ca.pem", false),
         ] {

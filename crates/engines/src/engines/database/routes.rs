@@ -64,7 +64,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("connection_url", FieldKind::Text, "URL or keywords, with `{{username}}` and `{{password}}`."),
             USERNAME,
             Field::new("password", FieldKind::Text, "Password of the connection's user.").secret(),
-            Field::new("allowed_roles", FieldKind::List, "Roles that may use the connection; `*` for all."),
+            Field::new(
+                "allowed_roles",
+                FieldKind::List,
+                "Roles that may use the connection; `*` stands for any text, as in `app-*`.",
+            ),
             Field::new(
                 "verify_connection",
                 FieldKind::Flag,
@@ -150,6 +154,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Closes the open sessions of a connection. The next request opens a new one.",
         fields: &[NAME],
         verbs: &[update("Closes the connection's open sessions.", serve!(config::reset, 0))],
+    },
+    Endpoint {
+        path: "reload/{plugin_name}",
+        about: "Closes the open sessions of all connections of a plugin. The next requests open new ones.",
+        fields: &[Field::new("plugin_name", FieldKind::Text, "Name of the plugin, such as `mysql-database-plugin`.")],
+        verbs: &[update("Closes the open sessions of the plugin's connections.", serve!(config::reload, 0))
+            .with_response_fields(&[
+                Field::new("connections", FieldKind::List, "Names of the connections."),
+                Field::new("count", FieldKind::Integer, "Number of the connections."),
+            ])],
     },
     Endpoint {
         path: "roles",

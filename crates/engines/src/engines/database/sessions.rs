@@ -186,6 +186,8 @@ pub(super) enum DatabaseError {
     Refused(String),
     /// The database refused the statements because an object is missing, such as the user.
     Missing(String),
+    /// The database refused the statements because an object exists already, such as the user.
+    Exists(String),
     /// The server accepts no changes, such as a replica; nothing was done.
     ReadOnly(String),
     /// A concurrent change won and nothing was done; a retry helps.
@@ -200,6 +202,22 @@ pub(super) enum DatabaseError {
     NotSent(Error),
 }
 
+impl DatabaseError {
+    /// Returns whether the server has refused statements, and the session can still be used.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::Missing(_) | Self::Exists(_) | Self::Conflict(_))
+    }
+
+    /// Returns the error for a statement that follows others whose changes stay. If the server has become a replica in
+    /// between, they must not be repeated.
+    pub fn after_changes(self) -> DatabaseError {
+        match self {
+            DatabaseError::ReadOnly(reason) => DatabaseError::ConnectionLost(reason),
+            failure => failure,
+        }
+    }
+}
+
 impl From<Error> for DatabaseError {
     fn from(error: Error) -> DatabaseError {
         DatabaseError::NotSent(error)
@@ -209,7 +227,10 @@ impl From<Error> for DatabaseError {
 impl From<DatabaseError> for Error {
     fn from(failure: DatabaseError) -> Error {
         match failure {
-            DatabaseError::Refused(reason) | DatabaseError::Missing(reason) | DatabaseError::Conflict(reason) => {
+            DatabaseError::Refused(reason)
+            | DatabaseError::Missing(reason)
+            | DatabaseError::Exists(reason)
+            | DatabaseError::Conflict(reason) => {
                 Error::invalid(format!("the database refused the statements: {reason}"))
             }
             DatabaseError::Login(reason) => Error::Unavailable(format!("the database rejected the login: {reason}")),

@@ -42,6 +42,15 @@ pub(super) fn generate_username(
     Ok(name)
 }
 
+/// Returns whether a template can give two users the same name, because it has no random part.
+///
+/// # Errors
+/// As [`generate_username`].
+pub(super) fn repeats_usernames(kind: &DatabaseKind, template: &str, entropy: &Entropy, now: UnixTime) -> Result<bool> {
+    let example = || generate_username(kind, template, entropy, "token", "role", now);
+    Ok(example()? == example()?)
+}
+
 /// Returns the name of an existing user for the statements that change its password: `own`, or else the default one.
 ///
 /// # Errors
@@ -81,8 +90,11 @@ pub(super) fn redact_password(password: &str, text: &str) -> String {
 
 /// Joins the statements to one text, with placeholders replaced by their values.
 pub(super) fn fill_placeholders(statements: &[String], values: &[(&str, &str)]) -> String {
+    let statements: Vec<String> = statements.iter().flat_map(|text| decode_statements(text)).collect();
     let each = statements.iter().map(|text| text.trim().trim_end_matches(';').trim_end());
-    let text: String = each.filter(|text| !text.is_empty()).map(|text| format!("{text};\n")).collect();
+    // A comment in the last line would hide the semicolon.
+    let end = |text: &str| if text.lines().last().is_some_and(|line| line.contains("--")) { "\n;\n" } else { ";\n" };
+    let text: String = each.filter(|text| !text.is_empty()).map(|text| format!("{text}{}", end(text))).collect();
     // In a single pass, so that a placeholder within a value stays as it is.
     let (mut filled, mut rest) = (String::with_capacity(text.len()), text.as_str());
     while let Some((before, after)) = rest.split_once("{{") {
@@ -119,14 +131,24 @@ pub(super) fn fill_statements_or_default(statements: &[String], usual: &str, val
 /// JSON list or base64.
 pub(super) fn parse_statements(request: &Request, field: &str) -> Result<Option<Vec<String>>> {
     let Some(Value::String(text)) = request.data.get(field) else { return request.list(field) };
-    let decoded = STANDARD.decode(text.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    let text = decoded.unwrap_or_else(|| text.clone());
+    let text = decode_base64_or_keep(text);
     Ok(Some(match parse_field::<Vec<String>>(&text) {
         Ok(list) => list,
         Err(_) if text.trim().is_empty() => Vec::new(),
         Err(JsonError::Syntax(_)) => vec![text],
         Err(limit) => return Err(Error::field(field, &limit.to_string())),
     }))
+}
+
+/// Returns the statements in one item of a stored list. Terraform sends a list, whose items may be JSON lists or base64 too.
+pub(super) fn decode_statements(item: &str) -> Vec<String> {
+    let text = decode_base64_or_keep(item);
+    parse_field(&text).unwrap_or_else(|_| vec![text])
+}
+
+fn decode_base64_or_keep(text: &str) -> String {
+    let decoded = STANDARD.decode(text.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    decoded.unwrap_or_else(|| text.to_string())
 }
 
 /// Returns the text of a required setting: from the request, else the earlier one.

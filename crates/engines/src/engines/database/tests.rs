@@ -179,7 +179,6 @@ fn names_and_passwords_follow_the_settings() {
         ("username_template", "{{.Role}}"),
         ("username_template", "it's {{random 8}}"),
         ("username_template", "{{random 64}}"),
-        ("username_template", "{{.DisplayName}}"),
         ("password_policy", "none"),
         ("plugin_name", "oracle"),
         ("rotation_period", "1h"),
@@ -217,5 +216,40 @@ fn unsupported_restrictions_are_refused_and_stored_ones_get_a_warning() {
         mount.store("config/old", &json::encode(&stored));
         mount.update("config/old", given).unwrap();
         assert!(mount.read("config/old", json!({})).unwrap().warnings[0].contains(key), "{key}");
+    }
+}
+
+#[test]
+fn allowed_roles_are_patterns() {
+    let mut mount = mount();
+    mount.update("roles/app-web", json!({"db_name": "main", "creation_statements": "x"})).unwrap();
+    let fixed = json!({"db_name": "main", "username": "old", "rotation_period": "1h"});
+    for (pattern, is_allowed) in
+        [("app-*", true), ("*-web", true), ("a*-w*b", true), ("app-?eb", false), ("APP-*", false), ("app", false)]
+    {
+        mount.update("config/main", json!({"allowed_roles": pattern, "verify_connection": false})).unwrap();
+        let made = mount.run_for_effect(Operation::Read, "creds/app-web", json!({}));
+        let stored = mount.run_for_effect(Operation::Update, "static-roles/app-web", fixed.clone());
+        assert_eq!((made.is_ok(), stored.is_ok()), (is_allowed, is_allowed), "{pattern}");
+    }
+}
+
+#[test]
+fn a_template_without_a_random_part_gets_a_warning() {
+    let mut mount = mount();
+    for (template, warnings) in [("{{.RoleName}}-{{unix_time}}", 1), ("{{.RoleName}}-{{random 8}}", 0)] {
+        let stored = mount.update("config/main", json!({"username_template": template, "verify_connection": false}));
+        assert_eq!(stored.unwrap().warnings.len(), warnings, "{template}");
+    }
+}
+
+#[test]
+fn a_reload_names_the_connections_of_its_plugin() {
+    let mut mount = mount();
+    let other = json!({"plugin_name": "mysql-database-plugin", "connection_url": "@/", "verify_connection": false});
+    mount.update("config/other", other).unwrap();
+    for (plugin, names) in [("postgresql-database-plugin", vec!["main"]), ("none", vec![])] {
+        let reloaded = mount.update(&format!("reload/{plugin}"), json!({})).unwrap().data.unwrap();
+        assert_eq!(Value::Object(reloaded), json!({"connections": names, "count": names.len()}));
     }
 }
