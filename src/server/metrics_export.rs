@@ -1,5 +1,6 @@
 //! Applies the configured names to the metrics, and sends metrics to servers.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
@@ -28,6 +29,7 @@ pub(super) fn start(
     runtime: &Runtime,
     metrics: &Metrics,
     core: &Core,
+    environment: &BTreeMap<String, String>,
 ) -> Vec<tokio::task::JoinHandle<()>> {
     metrics.set_series_max(config.maximum_gauge_cardinality as usize);
     metrics.set_naming(MetricNaming {
@@ -57,7 +59,7 @@ pub(super) fn start(
         }
     }
     if let Some(config) = &config.otlp {
-        tasks.extend(super::otlp::start(config, runtime, metrics, core));
+        tasks.extend(super::otlp::start(config, runtime, metrics, core, environment));
     }
     if !exporters.is_empty() {
         metrics.set_exporters(exporters);

@@ -163,7 +163,7 @@ impl Node {
         let forwards = ForwardCounter::default();
         serve_cluster_port(&core, &raft, &handler, &metrics, &forwards);
         let listeners = config.listeners.iter().map(|listener| build::listener_options(listener, config.ui)).collect();
-        let mut tasks = metrics_export::start(&config.telemetry, &runtime, &metrics, &core);
+        let mut tasks = metrics_export::start(&config.telemetry, &runtime, &metrics, &core, &environment.0);
         let http = http::Server::bind(&runtime, listeners, handler, metrics).await?;
         open(&http);
         tasks.extend([

@@ -1,5 +1,6 @@
 //! Sends metrics and traces to an OpenTelemetry collector: OTLP over HTTP, in JSON.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,13 +12,22 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::config::telemetry::Otlp;
 use crate::core::Core;
 use crate::core::jobs::gauges::update_gauges;
-use crate::outbound::{Http, HttpOptions, Request, TlsFiles};
+use crate::outbound::{BufferedResponse, Http, HttpOptions, Proxies, Request, TlsFiles};
 use crate::runtime::Runtime;
 use crate::telemetry::otlp::{self, Resource, Span, Tracer};
 use crate::telemetry::{LogThrottle, Metrics};
 
 /// Deadline for each request.
 const DEADLINE: Duration = Duration::from_secs(10);
+
+/// Maximum number of attempts to send a message.
+const ATTEMPTS: u32 = 4;
+
+/// Pause before the second attempt. It doubles with each attempt.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Maximum pause that a collector can ask for.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Maximum number of spans in a message.
 const SPANS: usize = 256;
@@ -31,9 +41,11 @@ pub(super) fn start(
     runtime: &Runtime,
     metrics: &Metrics,
     core: &Core,
+    environment: &BTreeMap<String, String>,
 ) -> Vec<tokio::task::JoinHandle<()>> {
     let tls = TlsFiles { ca_cert: config.ca_file.clone(), ..TlsFiles::default() };
-    let http = Http::new(runtime.clone(), HttpOptions { tls, deadline: DEADLINE, ..HttpOptions::default() });
+    let proxies = Proxies::from_env(|name| environment.get(name).cloned());
+    let http = Http::new(runtime.clone(), HttpOptions { tls, proxies, deadline: DEADLINE, ..HttpOptions::default() });
     let resource = vec![
         ("service.name", "holdfast".to_string()),
         ("service.version", crate::VERSION.to_string()),
@@ -84,10 +96,33 @@ impl Collector {
         }
     }
 
-    /// Sends a message. Data that the collector does not accept is lost, which is logged now and then.
+    /// Sends a message, and repeats it while the collector is busy or unreachable. Data that the collector does not accept
+    /// is lost, which is logged now and then.
     async fn post(&self, path: &str, message: &Value) {
-        let endpoint = &self.config.endpoint;
-        let mut request = Request::json(format!("{endpoint}{path}"), message);
+        let mut attempt = 1;
+        let problem = loop {
+            let (problem, wanted_pause) = match self.http.send(self.build_request(path, message)).await {
+                Ok(answer) if answer.status.is_success() => return,
+                Ok(answer) => {
+                    let words: String = String::from_utf8_lossy(&answer.body).chars().take(200).collect();
+                    (format!("it answered {}: {words}", answer.status), retry_after(&answer))
+                }
+                Err(broken) => (broken.to_string(), Some(Duration::ZERO)),
+            };
+            let Some(wanted_pause) = wanted_pause.filter(|_| attempt < ATTEMPTS) else { break problem };
+            // A random part, so that all nodes do not come back at the same time.
+            let spread = Duration::from_millis(self.runtime.entropy.random_below(250));
+            sleep(wanted_pause.clamp(PAUSE * 2_u32.pow(attempt - 1), PAUSE_MAX) + spread).await;
+            attempt += 1;
+        };
+        if self.throttle.allows(&self.runtime.clock, path) {
+            let endpoint = &self.config.endpoint;
+            tracing::warn!(target: "telemetry", endpoint, "could not send {path} to the OpenTelemetry collector: {problem}");
+        }
+    }
+
+    fn build_request(&self, path: &str, message: &Value) -> Request {
+        let mut request = Request::json(format!("{}{path}", self.config.endpoint), message);
         for (name, value) in &self.config.headers {
             let header = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value));
             if let (Ok(name), Ok(mut value)) = header {
@@ -95,16 +130,12 @@ impl Collector {
                 request = request.with_header(name, value);
             }
         }
-        let problem = match self.http.send(request).await {
-            Ok(answer) if answer.status.is_success() => return,
-            Ok(answer) => {
-                let words: String = String::from_utf8_lossy(&answer.body).chars().take(200).collect();
-                format!("it answered {}: {words}", answer.status)
-            }
-            Err(broken) => broken.to_string(),
-        };
-        if self.throttle.allows(&self.runtime.clock, path) {
-            tracing::warn!(target: "telemetry", endpoint, "could not send {path} to the OpenTelemetry collector: {problem}");
-        }
+        request
     }
+}
+
+/// Returns the pause that the collector asks for, or `None` if OTLP forbids to repeat a request after this status.
+fn retry_after(answer: &BufferedResponse) -> Option<Duration> {
+    let seconds = answer.headers.get(http::header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+    matches!(answer.status.as_u16(), 429 | 502..=504).then(|| Duration::from_secs(seconds.unwrap_or(0)))
 }

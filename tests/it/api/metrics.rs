@@ -187,3 +187,33 @@ fn a_cluster_has_the_metrics_of_the_guide() {
         (has("POST /v1/metrics", "vault.raft.apply") && has("POST /v1/traces", &id)).then_some(())
     });
 }
+
+#[test]
+fn metrics_pass_a_proxy_and_are_repeated_while_the_collector_is_busy() {
+    let proxy = MockServer::start(&[(429, ""), (503, ""), (200, "{}")]);
+    // Requests for loopback pass no proxy. This address leads to the same server if the proxy is ignored.
+    let endpoint = proxy.address.replace("127.0.0.1", "0.0.0.0");
+    let top = format!("telemetry {{\n otlp_endpoint = \"{endpoint}\"\n otlp_interval = \"1h\"\n}}");
+    let mut cluster = Cluster::prepare(1, &ExtraConfig { top, ..ExtraConfig::default() });
+    cluster.nodes[0]
+        .environment
+        .extend([("HTTP_PROXY".into(), proxy.address.clone()), ("NO_PROXY".into(), "none".into())]);
+    cluster.nodes[0].start();
+    let seen = poll_until("the third attempt", 20, || Some(proxy.requests()).filter(|seen| seen.len() == 3));
+    assert!(seen.iter().all(|sent| sent.starts_with(&format!("POST {endpoint}/v1/metrics "))), "{seen:?}");
+}
+
+#[test]
+fn gauges_for_statsd_have_the_host_name() {
+    let statsd = UdpSocket::bind("127.0.0.1:0").expect("a port");
+    statsd.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");
+    let top = format!("telemetry {{\n statsd_address = \"{}\"\n}}", statsd.local_addr().expect("an address"));
+    let _cluster = Cluster::start(1, &ExtraConfig { top, ..ExtraConfig::default() });
+    let gauge = poll_until("a gauge", 20, || {
+        let mut datagram = [0; 2000];
+        let length = statsd.recv(&mut datagram).expect("figures");
+        let lines = String::from_utf8_lossy(&datagram[..length]).into_owned();
+        lines.lines().find(|line| line.starts_with("vault.") && line.ends_with("|g")).map(String::from)
+    });
+    assert!(gauge.starts_with(&format!("vault.{}.", holdfast::runtime::real::host_name())), "{gauge}");
+}

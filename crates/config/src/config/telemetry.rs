@@ -15,8 +15,7 @@ pub struct Telemetry {
     pub prometheus_retention_time: Duration,
     /// The setting as written; see `hostname_in_gauges` for its effect.
     pub disable_hostname: bool,
-    /// Whether the names of gauges for statsd and statsite contain the host name. Only if `disable_hostname` is written as
-    /// false: earlier releases never did, and dashboards know their names.
+    /// Whether the names of gauges for statsd and statsite contain the host name.
     pub hostname_in_gauges: bool,
     /// True to add the host name as a label.
     pub enable_hostname_label: bool,
@@ -76,7 +75,7 @@ impl Default for Telemetry {
         Telemetry {
             prometheus_retention_time: Duration::from_secs(24 * 3600),
             disable_hostname: false,
-            hostname_in_gauges: false,
+            hostname_in_gauges: true,
             enable_hostname_label: false,
             metrics_prefix: None,
             usage_gauge_period: Some(Duration::from_secs(600)),
@@ -115,7 +114,7 @@ pub(super) fn read(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Tele
             .duration("prometheus_retention_time")?
             .unwrap_or(default.prometheus_retention_time),
         disable_hostname: disable_hostname.unwrap_or(false),
-        hostname_in_gauges: disable_hostname == Some(false) && !has_label,
+        hostname_in_gauges: disable_hostname != Some(true) && !has_label,
         enable_hostname_label: has_label,
         metrics_prefix: section.text("metrics_prefix")?,
         usage_gauge_period: read_period(&section, "usage_gauge_period", default.usage_gauge_period)?,
@@ -132,18 +131,9 @@ pub(super) fn read(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Tele
         otlp: read_otlp(&section)?,
         others: section.options(OTHERS)?,
     };
-    let message = match disable_hostname {
-        Some(false) if !is_plain => Some(
-            "has no effect: only the names of gauges for statsd and statsite contain the host name; \
-             enable_hostname_label = true adds it as a label",
-        ),
-        None if is_plain && !has_label => Some(
-            "is missing: the gauges of all nodes have the same names, so that they overwrite each other; false adds the \
-             host name, true keeps the names",
-        ),
-        _ => None,
-    };
-    if let Some(message) = message {
+    if disable_hostname == Some(false) && !is_plain {
+        let message = "has no effect: only the names of gauges for statsd and statsite contain the host name; \
+                       enable_hostname_label = true adds it as a label";
         notes.warnings.push(section.key_error("disable_hostname", message).to_string());
     }
     section.ignore_flags(LATER)?;

@@ -138,16 +138,18 @@ fn telemetry_autopilot_and_registration_are_typed() {
     assert!(!format!("{otlp:?}").contains("Bearer"));
     assert!(config.warnings[0].contains("\"other\" has no effect"), "{:?}", config.warnings);
     assert!(telemetry.hostname_in_gauges);
-    for (settings, is_warned) in [
-        (r#"statsd_address = "stats""#, true),
-        (r#"statsd_address = "stats" enable_hostname_label = true"#, false),
-        (r#"statsd_address = "stats" disable_hostname = true"#, false),
-        ("disable_hostname = false", true),
+    for (settings, has_host, is_warned) in [
+        (r#"statsd_address = "stats""#, true, false),
+        (r#"statsd_address = "stats" enable_hostname_label = true"#, false, false),
+        (r#"statsd_address = "stats" disable_hostname = true"#, false, false),
+        ("disable_hostname = false", true, true),
     ] {
         let text = format!(
             r#"storage "raft" {{ path = "/d" }} listener "tcp" {{ tls_disable = 1 }} telemetry {{ {settings} }}"#
         );
-        let warnings = parse_with(&text, &env(&[])).unwrap().warnings;
+        let config = parse_with(&text, &env(&[])).unwrap();
+        assert_eq!(config.telemetry.hostname_in_gauges, has_host, "{settings}");
+        let warnings = config.warnings;
         assert_eq!(warnings.iter().any(|text| text.contains("disable_hostname")), is_warned, "{settings} {warnings:?}");
     }
     let later: Vec<&String> = config.later.iter().filter(|key| key.starts_with("telemetry")).collect();
