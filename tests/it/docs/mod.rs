@@ -3,4 +3,5 @@
 mod audit_guide;
 mod drills;
 mod helm_chart;
+mod packaging;
 mod pages;
