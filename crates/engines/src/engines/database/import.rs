@@ -25,12 +25,6 @@ impl Importer for Database {
         import.for_each_object("config/", "config/", "connections", |import, name, stored| {
             let stored = import.without_root_rotation(&format!("config/{name}"), stored);
             let draft = draft_connection(import, name, stored)?;
-            let connection: Connection = draft.get_json(&config::connection_key(name))?;
-            let is_ignored = |pattern: &&String| connection.check_role_allowed(&pattern.replace('*', "x")).is_err();
-            if let Some(pattern) = connection.allowed_roles.iter().find(is_ignored) {
-                let reason = format!("the pattern {pattern:?} in allowed_roles matches no role: write the names");
-                import.note_change(&format!("config/{name}"), reason);
-            }
             import.store(draft)
         })?;
         import.for_each_object("role/", "roles/", "roles", |import, name, stored| {
