@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use holdfast::logical::Operation;
 use holdfast::policy::{Acl, AclRequest, Policy, name, path as paths};
-use holdfast::runtime::UnixTime;
 use holdfast::runtime::mem_disk::MemDisk;
-use holdfast::template::{OUTPUT_MAX, Query, RenderContext, Syntax, Template, Value};
+use holdfast::runtime::{Entropy, UnixTime};
+use holdfast::template::{Host, OUTPUT_MAX, Query, RenderContext, Syntax, Template, Value};
 
 use crate::server::block_on;
 
@@ -65,14 +65,18 @@ pub fn fuzz_config(data: &[u8]) {
 /// A template of the agent. Its output stays within the size limit.
 pub fn fuzz_template(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let Ok(template) = Template::parse(&text, Syntax::consul_template("fuzz")) else { return };
+    // These functions take up to seconds by design, which a fuzzer would report as a hang.
+    let slow = ["sprig_bcrypt", "sprig_htpasswd", "sprig_derivePassword", "sprig_gen*"];
+    let syntax = Syntax { denied: slow.map(String::from).to_vec(), ..Syntax::consul_template("fuzz") };
+    let Ok(template) = Template::parse(&text, syntax) else { return };
     let known = |query: &Query| match query {
         Query::Read(path) if path.ends_with('b') => None,
         query => Some(Value::from(query.to_string())),
     };
     let world =
         RenderContext { known: &known, variable: &|_| None, now: UnixTime(0), strict: text.len().is_multiple_of(2) };
-    if let Ok(rendered) = template.render(&world).1 {
+    let host = Host { entropy: &Entropy::seeded_u64(0), interfaces: &|| Ok(Vec::new()) };
+    if let Ok(rendered) = template.render_on(&host, &world).1 {
         assert!(rendered.output.len() <= OUTPUT_MAX);
     }
 }

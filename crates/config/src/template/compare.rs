@@ -38,3 +38,19 @@ fn to_f64(value: &Value) -> f64 {
         _ => f64::NAN,
     }
 }
+
+/// Returns whether two values have the same kind and the same contents, also within lists and maps.
+pub fn are_deeply_equal(a: &Value, b: &Value) -> bool {
+    match (a, b) {
+        (Value::List(a), Value::List(b)) => {
+            a.len() == b.len() && a.iter().zip(b.iter()).all(|(a, b)| are_deeply_equal(a, b))
+        }
+        (Value::Map(a), Value::Map(b)) => {
+            a.keys().eq(b.keys()) && a.values().zip(b.values()).all(|(a, b)| are_deeply_equal(a, b))
+        }
+        (Value::Record(a), Value::Record(b)) => {
+            a.name == b.name && a.fields.iter().zip(&b.fields).all(|(a, b)| are_deeply_equal(&a.1, &b.1))
+        }
+        _ => std::mem::discriminant(a) == std::mem::discriminant(b) && are_equal(a, b).is_ok_and(|same| same),
+    }
+}

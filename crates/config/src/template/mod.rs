@@ -10,10 +10,12 @@
 
 mod compare;
 mod functions;
+mod map_versions;
 mod parse;
 mod print;
 mod run;
 mod scan;
+pub(crate) mod sockaddr;
 mod tree;
 mod value;
 
@@ -23,7 +25,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::runtime::UnixTime;
+use crate::runtime::net::Interface;
+use crate::runtime::{Entropy, UnixTime};
 
 pub use functions::{Function, format_time};
 pub use value::{Record, Value};
@@ -52,7 +55,7 @@ pub struct Syntax {
     pub left: String,
     /// Right delimiter of an action: `}}`.
     pub right: String,
-    /// Functions that the template must not call.
+    /// Functions that the template must not call. A `*` in a name stands for any text.
     pub denied: Vec<String>,
     /// Functions in addition to Go's own.
     pub functions: Functions,
@@ -111,9 +114,11 @@ pub enum Query {
     Certificate(String, BTreeMap<String, String>),
     /// `file PATH`
     File(String),
+    /// `plugin PROGRAM ARGUMENT...`
+    Plugin(String, Vec<String>),
 }
 
-/// Omits the arguments of a write, which may be secret.
+/// Omits the arguments of a write or a program, which may be secret.
 impl fmt::Display for Query {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -122,6 +127,7 @@ impl fmt::Display for Query {
             Query::List(path) => write!(f, "secrets {path:?}"),
             Query::Certificate(path, _) => write!(f, "pkiCert {path:?}"),
             Query::File(path) => write!(f, "file {path:?}"),
+            Query::Plugin(program, _) => write!(f, "plugin {program:?}"),
         }
     }
 }
@@ -142,6 +148,15 @@ pub struct RenderContext<'a> {
     pub now: UnixTime,
     /// Whether a missing key of a map is an error.
     pub strict: bool,
+}
+
+/// The machine on which a template is rendered. Functions that are random or slow, or that read the machine's
+/// addresses, need it.
+pub struct Host<'a> {
+    /// Source of salts, keys and random numbers.
+    pub entropy: &'a Entropy,
+    /// Returns the addresses of the machine.
+    pub interfaces: &'a dyn Fn() -> Result<Vec<Interface>, String>,
 }
 
 /// A file that the template writes with `writeToFile`.
@@ -208,9 +223,18 @@ impl Template {
         Ok(Template { syntax, templates })
     }
 
-    /// Renders the template. Also returns all of its queries, even after an error.
+    /// Renders the template without a [`Host`]. Also returns all of its queries, even after an error.
     pub fn render(&self, world: &RenderContext<'_>) -> (BTreeSet<Query>, Result<RenderOutput, RenderError>) {
-        run::render(&self.templates, &self.syntax, world, &|_, _| Err(String::new()), Value::Nil)
+        run::render(&self.templates, &self.syntax, world, None, &|_, _| Err(String::new()), Value::Nil)
+    }
+
+    /// Like [`Template::render`], with all functions. This can take seconds, because a template may generate keys.
+    pub fn render_on(
+        &self,
+        host: &Host<'_>,
+        world: &RenderContext<'_>,
+    ) -> (BTreeSet<Query>, Result<RenderOutput, RenderError>) {
+        run::render(&self.templates, &self.syntax, world, Some(host), &|_, _| Err(String::new()), Value::Nil)
     }
 
     /// Renders a short template from fields and the caller's functions.
@@ -220,7 +244,7 @@ impl Template {
     pub fn render_short(&self, fields: &[(&str, &str)], caller: CallerFunctions<'_>) -> Result<String, String> {
         let world = RenderContext { known: &|_| None, variable: &|_| None, now: UnixTime(0), strict: true };
         let fields = fields.iter().map(|(name, value)| ((*name).to_string(), Value::from(*value))).collect();
-        match run::render(&self.templates, &self.syntax, &world, caller, fields).1 {
+        match run::render(&self.templates, &self.syntax, &world, None, caller, fields).1 {
             Ok(rendered) => String::from_utf8(rendered.output).map_err(|_| "the text is not UTF-8".to_string()),
             Err(RenderError::Failed(error)) => Err(error.reason),
             Err(RenderError::Missing(query)) => Err(format!("{query} cannot be asked here")),

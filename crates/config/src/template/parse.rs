@@ -372,7 +372,7 @@ impl Parser<'_> {
                 "false" => Operand::Value(false.into()),
                 "nil" => Operand::Value(Value::Nil),
                 word if is_keyword(word) => return self.error(format!("{word:?} is not allowed here")),
-                word if self.syntax.denied.iter().any(|denied| denied == word) => {
+                word if self.syntax.denied.iter().any(|denied| matches_name(denied, word)) => {
                     return self.error(format!("the function {word:?} is on this template's function_denylist"));
                 }
                 word => Operand::Function(
@@ -402,6 +402,14 @@ impl Parser<'_> {
         }
         Ok(operand)
     }
+}
+
+/// Returns whether a pattern of the `function_denylist` matches a name. A `*` stands for any text.
+fn matches_name(pattern: &str, name: &str) -> bool {
+    let Some((start, pattern)) = pattern.split_once('*') else { return pattern == name };
+    let (inner, end) = pattern.rsplit_once('*').unwrap_or(("", pattern));
+    let between = name.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+    between.and_then(|rest| inner.split('*').try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))).is_some()
 }
 
 fn is_keyword(word: &str) -> bool {

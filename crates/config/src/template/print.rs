@@ -1,8 +1,8 @@
 //! Formats values as Go's `fmt` does.
 
-use super::OUTPUT_MAX;
 use super::run::Failure;
 use super::value::Value;
+use super::{OUTPUT_MAX, functions};
 
 /// Maximum width and precision in `printf`, as in Go.
 const WIDTH_MAX: usize = 1_000_000;
@@ -64,6 +64,9 @@ pub fn write_value(value: &Value, out: &mut Vec<u8>) {
             out.push(b']');
         }
         Value::Record(record) => {
+            if let Some(text) = record.field("String") {
+                return write_value(text, out);
+            }
             out.push(b'{');
             for (at, (_, value)) in record.fields.iter().enumerate() {
                 if at > 0 {
@@ -78,7 +81,7 @@ pub fn write_value(value: &Value, out: &mut Vec<u8>) {
 }
 
 /// Returns the shortest digits of a number, and the power of ten of the first digit.
-fn shortest_digits(number: f64) -> (String, i32) {
+pub fn shortest_digits(number: f64) -> (String, i32) {
     let text = format!("{:e}", number.abs());
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     (mantissa.replace('.', ""), exponent.parse().unwrap_or(0))
@@ -277,6 +280,11 @@ fn format_verb(form: &FormatSpec, verb: char, value: &Value) -> Vec<u8> {
     if verb == 'T' {
         return go_type_name(value).as_bytes().to_vec();
     }
+    if let (Value::Record(record), 's' | 'q') = (value, verb)
+        && let Some(text) = record.field("String")
+    {
+        return format_verb(form, verb, text);
+    }
     if let (Value::List(values), 's' | 'd' | 'q' | 'x' | 'X' | 'f' | 't') = (value, verb) {
         let parts: Vec<Vec<u8>> = values.iter().map(|value| format_verb(form, verb, value)).collect();
         return [b"[", parts.join(&b' ').as_slice(), b"]"].concat();
@@ -379,7 +387,7 @@ fn write_type_and_value(value: &Value, out: &mut Vec<u8>) {
 }
 
 /// Returns the name of the matching Go type.
-fn go_type_name(value: &Value) -> &'static str {
+pub fn go_type_name(value: &Value) -> &'static str {
     match value {
         Value::Nil | Value::Scratch => "<nil>",
         Value::Bool(_) => "bool",
@@ -389,7 +397,14 @@ fn go_type_name(value: &Value) -> &'static str {
         Value::Text(_) | Value::Bytes(_) => "string",
         Value::List(_) => "[]interface {}",
         Value::Map(_) => "map[string]interface {}",
-        Value::Record(record) => record.name,
+        Value::Record(record) => match record.name {
+            "a secret" => "*dependency.Secret",
+            functions::TIME => "time.Time",
+            functions::DURATION => "time.Duration",
+            functions::VERSION => "*semver.Version",
+            functions::CERTIFICATE => "sprig.certificate",
+            name => name,
+        },
     }
 }
 

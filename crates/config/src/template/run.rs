@@ -3,16 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::map_versions::MapVersions;
 use super::parse::Templates;
 use super::tree::{Branches, Command, Node, Operand, Pipeline};
-use super::value::Value;
+use super::value::{Map, Value};
 use super::{
-    CallerFunctions, ExtraFile, Functions, OUTPUT_MAX, Query, RenderContext, RenderError, RenderOutput,
+    CallerFunctions, ExtraFile, Functions, Host, OUTPUT_MAX, Query, RenderContext, RenderError, RenderOutput,
     SMALL_STEPS_MAX, STEPS_MAX, Syntax, functions, print,
 };
 
 /// Maximum nesting of blocks, parentheses and templates at run time. A template may call itself.
 const DEPTH_MAX: usize = 120;
+
+const NO_FUNCTION: &str = "only functions take arguments";
 
 /// Reason why a function or a command failed.
 pub enum Failure {
@@ -42,6 +45,8 @@ pub struct Interpreter<'a> {
     pub written: Vec<ExtraFile>,
     /// Values that the template has stored with `scratch`.
     pub scratch: BTreeMap<String, Value>,
+    pub maps: MapVersions,
+    host: Option<&'a Host<'a>>,
     caller: CallerFunctions<'a>,
     templates: &'a Templates,
     syntax: &'a Syntax,
@@ -58,6 +63,7 @@ pub fn render(
     templates: &Templates,
     syntax: &Syntax,
     world: &RenderContext<'_>,
+    host: Option<&Host<'_>>,
     caller: CallerFunctions<'_>,
     dot: Value,
 ) -> (BTreeSet<Query>, Result<RenderOutput, RenderError>) {
@@ -69,6 +75,8 @@ pub fn render(
         world,
         written: Vec::new(),
         scratch: BTreeMap::new(),
+        maps: MapVersions::default(),
+        host,
         caller,
         templates,
         syntax,
@@ -92,6 +100,28 @@ impl<'a> Interpreter<'a> {
         let answer = (self.world.known)(&query);
         self.used.insert(query.clone());
         answer.ok_or(Failure::Stop(RenderError::Missing(query)))
+    }
+
+    /// Returns the machine for a function that takes as long as this number of steps.
+    pub fn host(&mut self, steps: u64) -> Result<&'a Host<'a>, Failure> {
+        self.spend_steps(steps)?;
+        self.host.ok_or_else(|| "this function is not available here".into())
+    }
+
+    /// Changes a map for all values that refer to it, and returns the changed map.
+    pub fn change_map(&mut self, map: &Arc<Map>, change: impl FnOnce(&mut Map)) -> Result<Value, Failure> {
+        let mut contents = Map::clone(&self.maps.latest_map(map));
+        change(&mut contents);
+        let changed = self.maps.replace(map, contents)?;
+        self.refresh(changed)
+    }
+
+    /// Returns the value with all changes of the maps in it.
+    pub fn refresh(&mut self, value: Value) -> Result<Value, Failure> {
+        let changed = self.maps.refresh(&value)?;
+        let steps = self.maps.take_steps();
+        self.spend_steps(steps)?;
+        changed.map_or(Ok(value), |changed| self.check_size(changed))
     }
 
     /// Runs a function of the caller.
@@ -138,7 +168,7 @@ impl<'a> Interpreter<'a> {
         self.spend_steps(1)
     }
 
-    fn spend_steps(&mut self, steps: u64) -> Result<(), Failure> {
+    pub fn spend_steps(&mut self, steps: u64) -> Result<(), Failure> {
         self.steps = self.steps.checked_sub(steps).ok_or("the template takes too many steps")?;
         Ok(())
     }
@@ -170,7 +200,8 @@ impl<'a> Interpreter<'a> {
                 Node::Action(pipeline) => {
                     let value = self.eval_pipeline(pipeline, dot)?;
                     if pipeline.variables.is_empty() {
-                        let written = print::format_output(&value).and_then(|bytes| self.write(&bytes));
+                        let bytes = self.refresh(value).and_then(|value| print::format_output(&value));
+                        let written = bytes.and_then(|bytes| self.write(&bytes));
                         self.add_line_to_error(pipeline.line, written)?;
                     }
                     Flow::Next
@@ -279,7 +310,7 @@ impl<'a> Interpreter<'a> {
             let step = self.spend_step();
             self.add_line_to_error(command.line, step)?;
             let result = self.eval_command(command, dot, value.take());
-            value = Some(self.add_line_to_error(command.line, result)?);
+            value = Some(self.maps.latest(self.add_line_to_error(command.line, result)?));
         }
         let value = value.unwrap_or(Value::Nil);
         // A `range` sets its variables for each element instead.
@@ -296,25 +327,32 @@ impl<'a> Interpreter<'a> {
                 self.eval_short_circuit(function.name, rest, dot, last)
             }
             Operand::Function(function) => {
-                let mut values = Vec::with_capacity(rest.len() + 1);
-                for operand in rest {
-                    values.push(self.eval_operand(operand, dot)?);
-                }
-                values.extend(last);
+                let values = self.eval_arguments(rest, dot, last)?;
                 function.call(self, &values)
             }
-            // `scratch.Get "key"`: only the scratchpad has methods.
-            Operand::Fields(inner, names) if matches!(&**inner, Operand::Function(f) if f.name == "scratch") => {
-                let mut values = Vec::with_capacity(rest.len() + 1);
-                for operand in rest {
-                    values.push(self.eval_operand(operand, dot)?);
-                }
-                values.extend(last);
-                functions::call_scratch(self, &names.join("."), &values)
-            }
             _ if rest.is_empty() && last.is_none() => self.eval_operand(first, dot),
-            _ => Err("only functions take arguments".into()),
+            // A method, such as `scratch.Get "key"` or `$time.Format "2006"`.
+            Operand::Fields(inner, names) => {
+                let Some((method, path)) = names.split_last() else { return Err(NO_FUNCTION.into()) };
+                let mut owner = self.eval_operand(inner, dot)?;
+                for name in path {
+                    owner = self.eval_field(&owner, name)?;
+                }
+                let values = self.eval_arguments(rest, dot, last)?;
+                functions::call_method(self, &owner, method, &values).unwrap_or_else(|| Err(NO_FUNCTION.into()))
+            }
+            _ => Err(NO_FUNCTION.into()),
         }
+    }
+
+    /// Evaluates the arguments of a call. `last` is the value of the previous command in the pipeline.
+    fn eval_arguments(&mut self, all: &'a [Operand], dot: &Value, last: Option<Value>) -> Result<Vec<Value>, Failure> {
+        let mut values = Vec::with_capacity(all.len() + 1);
+        for operand in all {
+            values.push(self.eval_operand(operand, dot)?);
+        }
+        values.extend(last);
+        Ok(values)
     }
 
     /// Evaluates `and` and `or`, which skip arguments that they do not need.
@@ -337,7 +375,7 @@ impl<'a> Interpreter<'a> {
     }
 
     fn eval_operand(&mut self, operand: &'a Operand, dot: &Value) -> Result<Value, Failure> {
-        match operand {
+        let value = match operand {
             Operand::Value(value) => Ok(value.clone()),
             Operand::Dot => Ok(dot.clone()),
             Operand::Variable(name) => {
@@ -353,30 +391,33 @@ impl<'a> Interpreter<'a> {
                 }
                 Ok(value)
             }
-        }
+        };
+        Ok(self.maps.latest(value?))
     }
 
     fn eval_field(&mut self, value: &Value, name: &str) -> Result<Value, Failure> {
         match value {
             Value::Map(map) => match map.get(name) {
-                Some(value) => Ok(value.clone()),
+                Some(value) => Ok(self.maps.latest(value.clone())),
                 None if self.world.strict => Err(format!("there is no key {name:?}").into()),
                 None => Ok(Value::Nil),
             },
             Value::Record(record) => {
-                let found = record.fields.iter().find(|(known, _)| *known == name);
+                if let Some(found) = record.field(name) {
+                    return Ok(self.maps.latest(found.clone()));
+                }
                 // A record without the field `Data` is its own data: `.Data.Cert` is `.Cert`.
-                if found.is_none() && name == "Data" {
+                if name == "Data" {
                     return Ok(value.clone());
                 }
-                found.map(|(_, value)| value.clone()).ok_or_else(|| {
+                functions::call_method(self, value, name, &[]).unwrap_or_else(|| {
                     let known: Vec<&str> = record.fields.iter().map(|(name, _)| *name).collect();
-                    format!("{} has no field {name:?}, only {}", record.name, known.join(", ")).into()
+                    Err(format!("{} has no field {name:?}, only {}", record.name, known.join(", ")).into())
                 })
             }
             Value::Nil if self.world.strict => Err(format!("there is no key {name:?}: the value is nil").into()),
             Value::Nil => Ok(Value::Nil),
-            Value::Scratch => functions::call_scratch(self, name, &[]),
+            Value::Scratch => functions::call_scratch(self, name, &[]).map(|value| self.maps.latest(value)),
             other => Err(format!("{} has no field {name:?}", other.kind()).into()),
         }
     }

@@ -8,7 +8,10 @@ use bytes::Bytes;
 use serde_json::Value as Json;
 
 /// Maximum nesting of lists and maps. Dropping a deeper value would overflow the stack.
-const DEPTH_MAX: usize = 100;
+pub(super) const DEPTH_MAX: usize = 100;
+
+/// Contents of a map.
+pub(super) type Map = BTreeMap<String, Value>;
 
 /// A value, which is cheap to clone.
 #[derive(Clone)]
@@ -44,6 +47,14 @@ pub struct Record {
     pub fields: Vec<(&'static str, Value)>,
 }
 
+impl Record {
+    /// Returns a field. As with Go's methods of these names, the field `String` is what an action prints, and
+    /// `MarshalJSON` is the record's form in JSON.
+    pub(super) fn field(&self, name: &str) -> Option<&Value> {
+        self.fields.iter().find(|(known, _)| *known == name).map(|(_, value)| value)
+    }
+}
+
 /// Shows only the kind, because values may be secret.
 impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -58,6 +69,10 @@ impl Value {
             Ok(text) => Value::from(text),
             Err(error) => Value::Bytes(error.into_bytes().into()),
         }
+    }
+
+    pub(super) fn record(name: &'static str, fields: Vec<(&'static str, Value)>) -> Value {
+        Value::Record(Arc::new(Record { name, fields }))
     }
 
     /// Converts a part of a server's response.
@@ -151,6 +166,9 @@ impl Value {
                 Json::Object(map.iter().map(|(key, value)| (key.clone(), value.to_json_with(float))).collect())
             }
             Value::Record(record) => {
+                if let Some(own) = record.field("MarshalJSON") {
+                    return own.to_json_with(float);
+                }
                 let fields = record.fields.iter();
                 Json::Object(fields.map(|(name, value)| ((*name).to_string(), value.to_json_with(float))).collect())
             }
@@ -171,7 +189,10 @@ impl Value {
                 Value::Map(map) if depth > 0 => map
                     .iter()
                     .try_fold(left, |left, (key, value)| subtract_size(value, depth - 1, left.checked_sub(key.len())?)),
-                Value::List(_) | Value::Map(_) => None,
+                Value::Record(record) if depth > 0 => {
+                    record.fields.iter().try_fold(left, |left, (_, value)| subtract_size(value, depth - 1, left))
+                }
+                Value::List(_) | Value::Map(_) | Value::Record(_) => None,
                 _ => Some(left),
             }
         }

@@ -1,18 +1,26 @@
-//! Functions that read from outside: secrets, files, environment variables, and other templates of the file.
+//! Functions that read from outside: secrets, files, environment variables, programs, addresses, and other templates of the file.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use super::super::print::check_length;
 use super::super::run::Interpreter;
 use super::super::value::Value;
-use super::super::{ExtraFile, Query};
+use super::super::{ExtraFile, Query, sockaddr};
 use super::{ANY, Args, Function, Result, function};
+
+/// Number of steps that a call of `sockaddr` costs.
+const SOCKADDR_STEPS: u64 = 2000;
 
 pub const ALL: &[Function] = &[
     function("secret", 1, ANY, |machine, a| {
         let path = normalize_path(a.text(0)?)?;
         machine.resolve_query(if a.len() == 1 { Query::Read(path) } else { Query::Write(path, parse_pairs(a)?) })
     }),
-    function("secrets", 1, 1, |machine, a| machine.resolve_query(Query::List(normalize_path(a.text(0)?)?))),
+    function("secrets", 1, 1, |machine, a| match a.text(0)? {
+        "" => Ok(std::iter::empty::<Value>().collect()),
+        path => machine.resolve_query(Query::List(normalize_path(path)?)),
+    }),
     function("pkiCert", 1, ANY, |machine, a| {
         let query = Query::Certificate(normalize_path(a.text(0)?)?, parse_pairs(a)?);
         machine.resolve_query(query)
@@ -31,6 +39,20 @@ pub const ALL: &[Function] = &[
     function("envOrDefault", 2, 2, |machine, a| match (machine.world.variable)(a.text(0)?) {
         Some(value) => Ok(value.into()),
         None => Ok(a.text(1)?.into()),
+    }),
+    function("plugin", 1, ANY, |machine, a| {
+        let arguments: Vec<&str> = (1..a.len()).map(|at| a.text(at).map(str::trim)).collect::<Result<_>>()?;
+        let arguments = arguments.into_iter().filter(|word| !word.is_empty()).map(str::to_string).collect();
+        match a.text(0)? {
+            "" => Ok("".into()),
+            program => machine.resolve_query(Query::Plugin(program.to_string(), arguments)),
+        }
+    }),
+    function("sockaddr", 1, ANY, |machine, a| {
+        let words: Vec<&str> = (0..a.len()).map(|at| a.text(at)).collect::<Result<_>>()?;
+        check_length(words.iter().map(|word| word.len()).sum())?;
+        let interfaces = (machine.host(SOCKADDR_STEPS)?.interfaces)()?;
+        Ok(sockaddr::evaluate_action(&words.join(" "), &interfaces)?.into())
     }),
     function("executeTemplate", 1, 2, |machine, a| machine.render_to_value(a.text(0)?, a.value(1).clone())),
     function("scratch", 0, 0, |_, _| Ok(Value::Scratch)),
@@ -88,10 +110,10 @@ pub fn call_scratch(machine: &mut Interpreter<'_>, name: &str, values: &[Value])
         return Err(format!("scratch.{name} needs {needs} arguments, not {}", a.len()).into());
     }
     let key = a.text(0)?.to_string();
-    let known = machine.scratch.get(&key);
+    let known = machine.scratch.get(&key).map(|value| machine.maps.latest(value.clone()));
     let value = match name {
         "Key" => return Ok(known.is_some().into()),
-        "Get" => return Ok(known.cloned().unwrap_or(Value::Nil)),
+        "Get" => return Ok(known.unwrap_or(Value::Nil)),
         "MapValues" => {
             return match known {
                 Some(Value::Map(map)) => Ok(map.values().cloned().collect()),
@@ -102,17 +124,16 @@ pub fn call_scratch(machine: &mut Interpreter<'_>, name: &str, values: &[Value])
         "SetX" if known.is_some() => return Ok("".into()),
         "Set" | "SetX" => a.value(1).clone(),
         _ => {
-            let mut map = match known {
-                Some(Value::Map(map)) => (**map).clone(),
-                None => BTreeMap::new(),
+            let map = match known {
+                Some(Value::Map(map)) => map,
+                None => Arc::default(),
                 Some(_) => return Err(format!("{key:?} is not a map").into()),
             };
             let inner = a.text(1)?;
             if name == "MapSetX" && map.contains_key(inner) {
                 return Ok("".into());
             }
-            map.insert(inner.to_string(), a.value(2).clone());
-            map.into_iter().collect()
+            machine.change_map(&map, |map| drop(map.insert(inner.to_string(), a.value(2).clone())))?
         }
     };
     let value = machine.check_size(value)?;

@@ -2,10 +2,12 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use super::super::OUTPUT_MAX;
 use super::super::compare::{are_equal, compare_values};
-use super::super::run::make_list;
-use super::super::value::Value;
+use super::super::run::{Interpreter, make_list};
+use super::super::value::{Map, Value};
 use super::{ANY, Args, Function, Result, function};
 
 /// Go's own functions.
@@ -37,10 +39,10 @@ pub const GO: &[Function] = &[
         };
         Ok(count_to_value(length))
     }),
-    function("index", 1, ANY, |_, a| {
+    function("index", 1, ANY, |machine, a| {
         let mut value = a.value(0).clone();
         for at in 1..a.len() {
-            value = index_into(&value, a, at)?;
+            value = machine.maps.latest(index_into(&value, a, at)?);
         }
         Ok(value)
     }),
@@ -50,14 +52,10 @@ pub const GO: &[Function] = &[
 pub const ALL: &[Function] = &[
     function("in", 2, 2, |_, a| Ok(contains_value(a.value(0), a.value(1)).into())),
     function("contains", 2, 2, |_, a| Ok(contains_value(a.value(1), a.value(0)).into())),
-    function("containsAll", 2, 2, |_, a| Ok(a.list(0)?.iter().all(|value| contains_value(a.value(1), value)).into())),
-    function("containsAny", 2, 2, |_, a| Ok(a.list(0)?.iter().any(|value| contains_value(a.value(1), value)).into())),
-    function("containsNone", 2, 2, |_, a| {
-        Ok((!a.list(0)?.iter().any(|value| contains_value(a.value(1), value))).into())
-    }),
-    function("containsNotAll", 2, 2, |_, a| {
-        Ok((!a.list(0)?.iter().all(|value| contains_value(a.value(1), value))).into())
-    }),
+    function("containsAll", 2, 2, |machine, a| Ok((count_contained(machine, a)? == a.list(0)?.len()).into())),
+    function("containsAny", 2, 2, |machine, a| Ok((count_contained(machine, a)? > 0).into())),
+    function("containsNone", 2, 2, |machine, a| Ok((count_contained(machine, a)? == 0).into())),
+    function("containsNotAll", 2, 2, |machine, a| Ok((count_contained(machine, a)? < a.list(0)?.len()).into())),
     function("byKey", 1, 1, |_, a| group_by_key(a)),
     function("explode", 1, 1, |_, a| {
         let mut all = BTreeMap::new();
@@ -70,13 +68,13 @@ pub const ALL: &[Function] = &[
     }),
     function("explodeMap", 1, 1, |_, a| {
         let mut all = BTreeMap::new();
-        for (key, value) in a.map(0)? {
+        for (key, value) in a.map(0)?.iter() {
             insert_nested(&mut all, key, value.clone())?;
         }
         Ok(all.into_iter().map(|(key, tree)| (key, tree.into())).collect())
     }),
-    function("mergeMap", 2, 2, |_, a| merge_maps(a.value(0), a.value(1), false)),
-    function("mergeMapWithOverride", 2, 2, |_, a| merge_maps(a.value(0), a.value(1), true)),
+    function("mergeMap", 2, 2, |machine, a| merge_maps(machine, a, false)),
+    function("mergeMapWithOverride", 2, 2, |machine, a| merge_maps(machine, a, true)),
 ];
 
 pub fn count_to_value(number: usize) -> Value {
@@ -127,6 +125,13 @@ pub fn contains_value(all: &Value, wanted: &Value) -> bool {
         (Value::Text(text), Value::Text(part)) => text.contains(&**part),
         _ => false,
     }
+}
+
+/// Returns how many elements of the first argument the second one contains.
+fn count_contained(machine: &mut Interpreter<'_>, a: Args<'_>) -> Result<usize> {
+    let size = a.value(1).size_up_to(OUTPUT_MAX).unwrap_or(OUTPUT_MAX);
+    machine.spend_steps(a.list(0)?.len() as u64 * size as u64 / 1000)?;
+    Ok(a.list(0)?.iter().filter(|value| contains_value(a.value(1), value)).count())
 }
 
 /// Groups pairs by the first part of their keys.
@@ -180,19 +185,27 @@ fn insert_nested(all: &mut BTreeMap<String, Tree>, key: &str, value: Value) -> R
     Ok(())
 }
 
-/// Merges two maps. If both have a value that is not a map, the first one wins, or with `overrides` the second.
-fn merge_maps(first: &Value, second: &Value, overrides: bool) -> Result<Value> {
-    let (Value::Map(first), Value::Map(second)) = (first, second) else {
-        return Err(format!("expected two maps, not {} and {}", first.kind(), second.kind()).into());
-    };
-    let mut all = (**first).clone();
-    for (key, value) in second.iter() {
-        let merged = match all.get(key) {
-            Some(old @ Value::Map(_)) if matches!(value, Value::Map(_)) => merge_maps(old, value, overrides)?,
-            Some(old) if old.is_true() && !(overrides && value.is_true()) => old.clone(),
-            _ => value.clone(),
-        };
-        all.insert(key.clone(), merged);
+/// Merges all other arguments into the first one, which changes.
+pub fn merge_maps(machine: &mut Interpreter<'_>, a: Args<'_>, overrides: bool) -> Result<Value> {
+    let target = a.map(0)?;
+    for at in 1..a.len() {
+        if !matches!(a.value(at), Value::Nil) {
+            merge_into(machine, target, a.map(at)?, overrides)?;
+        }
     }
-    Ok(all.into_iter().collect())
+    machine.refresh(a.value(0).clone())
+}
+
+/// Merges two maps, and the maps within them. Other values of the target stay unless they are empty, or with
+/// `overrides` are replaced.
+fn merge_into(machine: &mut Interpreter<'_>, target: &Arc<Map>, source: &Map, overrides: bool) -> Result<()> {
+    let (old, mut new) = (machine.maps.latest_map(target), Map::new());
+    for (key, value) in source {
+        match (old.get(key).map(|old| machine.maps.latest(old.clone())), value) {
+            (Some(Value::Map(old)), Value::Map(inner)) => merge_into(machine, &old, inner, overrides)?,
+            (old, _) if !overrides && (matches!(value, Value::Nil) || old.as_ref().is_some_and(Value::is_true)) => {}
+            _ => drop(new.insert(key.clone(), value.clone())),
+        }
+    }
+    machine.change_map(target, |map| map.extend(new)).map(drop)
 }

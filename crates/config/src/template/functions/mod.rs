@@ -1,6 +1,7 @@
 //! Functions of templates. Each file has a table of its functions; `docs/` lists them for users.
 
 mod data;
+mod debug;
 mod digests;
 mod external;
 mod lists;
@@ -10,13 +11,15 @@ mod strings;
 mod time;
 
 use std::fmt;
+use std::sync::Arc;
 
 use super::Functions;
-use super::run::{Failure, Interpreter};
-use super::value::Value;
+use super::run::{Failure, Interpreter, make_list};
+use super::value::{Map, Value};
 
 pub use external::call_scratch;
 pub use numbers::number_range;
+pub use sprig::{CERTIFICATE, DURATION, TIME, VERSION};
 pub use time::format_time;
 
 type Result<T> = std::result::Result<T, Failure>;
@@ -63,11 +66,15 @@ const GO: &[&[Function]] = &[lists::GO, strings::GO];
 
 /// Functions that Consul Template adds.
 const CONSUL_TEMPLATE: &[&[Function]] =
-    &[external::ALL, strings::ALL, lists::ALL, numbers::ALL, data::ALL, digests::ALL, time::ALL, sprig::ALL];
+    &[external::ALL, strings::ALL, lists::ALL, numbers::ALL, data::ALL, digests::ALL, time::ALL, debug::ALL];
+
+/// Maximum number of elements in a list that a function creates.
+const ELEMENTS_MAX: usize = 1_000_000;
 
 /// Functions of Consul Template that ask Consul or Nomad. Not supported.
 const OF_CONSUL: &[&str] = &[
     "byMeta",
+    "byPort",
     "byTag",
     "caLeaf",
     "caRoots",
@@ -96,10 +103,6 @@ const OF_CONSUL: &[&str] = &[
     "tree",
 ];
 
-/// Functions of Sprig that have several names.
-const ALIASES: &[(&str, &str)] =
-    &[("sprig_tuple", "sprig_list"), ("sprig_push", "sprig_append"), ("sprig_trimall", "sprig_trimAll")];
-
 /// Finds a function by name. As in Go, a function of the caller hides a built-in one.
 pub fn find_function(name: &str, functions: Functions) -> std::result::Result<&'static Function, String> {
     let find = |tables: &[&'static [Function]], wanted: &str| {
@@ -108,14 +111,8 @@ pub fn find_function(name: &str, functions: Functions) -> std::result::Result<&'
     if let Functions::Caller(own) = functions {
         return find(&[own], name).or(find(GO, name)).ok_or_else(|| format!("there is no function {name:?}"));
     }
-    // Functions with the prefix `must` return errors instead of ignoring them. Here all functions do so.
-    let plain = name.strip_prefix("sprig_must").and_then(|rest| {
-        let first = rest.chars().next().filter(char::is_ascii_uppercase)?;
-        Some(format!("sprig_{}{}", first.to_ascii_lowercase(), &rest[1..]))
-    });
-    let wanted = plain.as_deref().unwrap_or(name);
-    let wanted = ALIASES.iter().find(|(alias, _)| *alias == wanted).map_or(wanted, |(_, known)| known);
-    find(GO, wanted).or(find(CONSUL_TEMPLATE, wanted)).ok_or_else(|| match OF_CONSUL.contains(&name) {
+    let found = find(GO, name).or(find(CONSUL_TEMPLATE, name)).or_else(|| sprig::find_function(name));
+    found.ok_or_else(|| match OF_CONSUL.contains(&name) {
         true => format!("the function {name:?} asks Consul or Nomad, which this agent does not support"),
         false => format!("there is no function {name:?}"),
     })
@@ -124,7 +121,33 @@ pub fn find_function(name: &str, functions: Functions) -> std::result::Result<&'
 /// Returns the names of all functions.
 #[cfg(test)]
 pub fn function_names() -> impl Iterator<Item = &'static str> {
-    GO.iter().chain(CONSUL_TEMPLATE).flat_map(|table| table.iter()).map(|function| function.name)
+    GO.iter().chain(CONSUL_TEMPLATE).chain(sprig::TABLES).flat_map(|table| table.iter()).map(|function| function.name)
+}
+
+/// Calls a method of a value. Returns `None` if the value has no such method.
+pub fn call_method(
+    machine: &mut Interpreter<'_>,
+    owner: &Value,
+    name: &str,
+    values: &[Value],
+) -> Option<Result<Value>> {
+    match owner {
+        Value::Scratch => Some(call_scratch(machine, name, values)),
+        Value::Record(record) => {
+            let result = sprig::call_method(record, name, Args(values)).transpose()?;
+            Some(result.and_then(|value| machine.check_size(value)))
+        }
+        _ => None,
+    }
+}
+
+/// Creates a list, unless it would have too many elements.
+fn collect_list(values: impl Iterator<Item = Value>) -> Result<Value> {
+    let values: Vec<Value> = values.take(ELEMENTS_MAX + 1).collect();
+    match values.len() > ELEMENTS_MAX {
+        true => Err(format!("the list has more than {ELEMENTS_MAX} elements").into()),
+        false => Ok(make_list(values)),
+    }
 }
 
 impl Function {
@@ -150,15 +173,28 @@ impl Function {
             };
             return Err(format!("{} needs {wanted}, not {}", self.name, values.len()).into());
         }
-        let result = match self.run {
-            Implementation::BuiltIn(run) => run(machine, Args(values)),
-            Implementation::Caller => machine.call_caller_function(self.name, values),
-        };
+        let result = self.prepare_arguments(machine, values).and_then(|values| match self.run {
+            Implementation::BuiltIn(run) => run(machine, Args(&values)),
+            Implementation::Caller => machine.call_caller_function(self.name, &values),
+        });
         let result = result.and_then(|value| machine.check_size(value));
         result.map_err(|failure| match failure {
             Failure::Reason(reason) => Failure::Reason(format!("{}: {reason}", self.name)),
             stop @ Failure::Stop(_) => stop,
         })
+    }
+
+    /// Returns the arguments with all changes of maps. Large arguments cost steps, because the function reads them.
+    fn prepare_arguments(&self, machine: &mut Interpreter<'_>, values: &[Value]) -> Result<Vec<Value>> {
+        // These functions read one element only, and loops over large values call them often.
+        if matches!(self.name, "index" | "len" | "sprig_get" | "sprig_hasKey") {
+            return Ok(values.iter().map(|value| machine.maps.latest(value.clone())).collect());
+        }
+        let prepare = |value: &Value| {
+            let value = machine.refresh(value.clone())?;
+            machine.check_size(value)
+        };
+        values.iter().map(prepare).collect()
     }
 }
 
@@ -213,7 +249,7 @@ impl<'a> Args<'a> {
         }
     }
 
-    fn map(self, at: usize) -> Result<&'a std::collections::BTreeMap<String, Value>> {
+    fn map(self, at: usize) -> Result<&'a Arc<Map>> {
         match self.value(at) {
             Value::Map(map) => Ok(map),
             _ => self.type_error(at, "a map"),

@@ -2,7 +2,7 @@
 
 use super::super::run::make_list;
 use super::super::value::Value;
-use super::{Args, Function, Result, function};
+use super::{Args, ELEMENTS_MAX, Function, Result, function};
 
 pub const ALL: &[Function] = &[
     function("add", 2, 2, |_, a| apply_arithmetic(a, |a, b| Some(b.wrapping_add(a)), |a, b| b + a)),
@@ -45,13 +45,10 @@ pub const ALL: &[Function] = &[
     }),
 ];
 
-/// Maximum number of elements in a `loop`.
-const LOOP_MAX: i64 = 1_000_000;
-
 /// Returns the numbers from `from` up to, but without, `to`.
 pub fn number_range(from: i64, to: i64) -> Result<Vec<Value>> {
-    match to.saturating_sub(from) > LOOP_MAX {
-        true => Err(format!("more than {LOOP_MAX} numbers").into()),
+    match to.saturating_sub(from) > ELEMENTS_MAX as i64 {
+        true => Err(format!("more than {ELEMENTS_MAX} numbers").into()),
         false => Ok((from..to).map(Value::Int).collect()),
     }
 }

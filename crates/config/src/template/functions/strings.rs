@@ -5,7 +5,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
 use super::super::print::{self, check_length};
 use super::super::value::Value;
-use super::{ANY, Args, Function, Result, function};
+use super::{ANY, Args, Function, Result, collect_list, function};
 
 /// Go's own functions.
 pub const GO: &[Function] = &[
@@ -116,7 +116,7 @@ fn escape_query(bytes: &[u8]) -> String {
 }
 
 /// Capitalizes the first letter of each word, and keeps the others.
-pub fn to_title_case(text: &str) -> String {
+fn to_title_case(text: &str) -> String {
     let (mut out, mut is_begun) = (String::with_capacity(text.len()), false);
     for c in text.chars() {
         match c.is_alphabetic() && !is_begun {
@@ -138,7 +138,7 @@ pub fn replace(from: &str, to: &str, text: &str) -> Result<Value> {
 /// Indents all lines that are not empty.
 pub fn indent(spaces: usize, text: &str) -> Result<Value> {
     check_length(text.len().saturating_add(text.lines().count().saturating_mul(spaces)))?;
-    let prefix = " ".repeat(spaces);
+    let prefix = " ".repeat(if text.is_empty() { 0 } else { spaces });
     let mut out = String::new();
     for line in text.split_inclusive('\n') {
         if line != "\n" {
@@ -151,10 +151,10 @@ pub fn indent(spaces: usize, text: &str) -> Result<Value> {
 
 /// Splits a text. An empty separator splits it into characters.
 pub fn split(separator: &str, text: &str) -> Result<Value> {
-    Ok(match separator {
-        "" => text.chars().map(|c| Value::from(c.to_string())).collect(),
-        separator => text.split(separator).map(Value::from).collect(),
-    })
+    match separator {
+        "" => collect_list(text.chars().map(|c| Value::from(c.to_string()))),
+        separator => collect_list(text.split(separator).map(Value::from)),
+    }
 }
 
 pub fn join(separator: &str, values: &[Value]) -> Result<Value> {
@@ -175,6 +175,7 @@ pub fn replace_pattern(from: &str, with: &str, text: &str) -> Result<Value> {
     for found in compile_regex(from)?.captures_iter(text) {
         let Some(whole) = found.get(0) else { continue };
         out.push_str(&text[end..whole.start()]);
+        check_length(with.matches('$').count().saturating_mul(whole.len()))?;
         found.expand(with, &mut out);
         end = whole.end();
         check_length(out.len())?;

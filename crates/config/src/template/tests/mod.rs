@@ -1,7 +1,10 @@
 //! Tests errors, limits and layouts. The agent's tests compare the output with the peer's.
 
+mod functions;
+
 use serde_json::json;
 
+use super::functions::function_names;
 use super::*;
 
 /// Returns the output, or the error.
@@ -13,8 +16,16 @@ fn render_with(text: &str, strict: bool) -> Result<String, String> {
         _ => None,
     };
     let world = RenderContext { known: &known, variable: &|_| None, now: UnixTime(1_700_000_000_123_456_789), strict };
-    match template.render(&world).1 {
-        Ok(rendered) => Ok(String::from_utf8(rendered.output).unwrap()),
+    let loopback = |address: &str, prefix| Interface {
+        name: "lo".into(),
+        address: address.parse().unwrap(),
+        prefix,
+        is_up: true,
+        is_default: false,
+    };
+    let interfaces = || Ok(vec![loopback("127.0.0.1", 8), loopback("::1", 128)]);
+    match template.render_on(&Host { entropy: &Entropy::seeded_u64(1), interfaces: &interfaces }, &world).1 {
+        Ok(rendered) => Ok(String::from_utf8_lossy(&rendered.output).into_owned()),
         Err(RenderError::Failed(error)) => Err(error.to_string()),
         Err(RenderError::Missing(query)) => Err(format!("missing {query}")),
     }
@@ -58,6 +69,12 @@ fn no_message_shows_a_secret() {
         "index 1",
         "add 1",
         "secret \"a\"",
+        "sprig_mustFromJson",
+        "sprig_semver",
+        "sprig_b32dec",
+        "sprig_mustToDate \"2006\"",
+        "printf \"x://h:%s\" | sprig_urlParse",
+        "sprig_genCAWithKey \"a\" 1",
     ] {
         let text =
             format!("{{{{ with secret \"secret/data/app\" }}}}{{{{ .Data.data.password | {call} }}}}{{{{ end }}}}");
@@ -120,7 +137,7 @@ fn runaway_templates_are_refused() {
 
 #[test]
 fn every_function_is_known_once() {
-    let mut names: Vec<&str> = functions::function_names().collect();
+    let mut names: Vec<&str> = function_names().collect();
     names.sort_unstable();
     let all = names.len();
     names.dedup();
