@@ -49,7 +49,7 @@ async fn supervise(shared: &AgentContext, exec: &Exec, mut variables: watch::Rec
         known = first => known,
     };
     let failed = |error: std::io::Error| format!("{:?}: {error}", exec.command[0]);
-    let words = match &exec.command[..] {
+    let mut words = match &exec.command[..] {
         // A single text is a command line for the shell. With `exec` a single command replaces the shell, and so gets
         // the signals.
         [line] if line.contains(char::is_whitespace) => {
@@ -58,6 +58,13 @@ async fn supervise(shared: &AgentContext, exec: &Exec, mut variables: watch::Rec
         }
         words => words.to_vec(),
     };
+    for (descriptor, file) in [(1, &exec.stdout), (2, &exec.stderr)] {
+        if let Some(file) = file {
+            // The shell opens the file, and the program then replaces the shell.
+            let script = format!("exec \"$@\" {descriptor}>>\"$0\"");
+            words.splice(..0, ["/bin/sh".to_string(), "-c".to_string(), script, file.clone()]);
+        }
+    }
     let mut passed = PASSED.map(|(kind, name)| (signal(kind()), name));
     loop {
         let mut child = Child::start(&words, &known, false).map_err(failed)?;

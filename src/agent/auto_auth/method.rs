@@ -64,12 +64,12 @@ impl Credentials {
                 json!({ "role": role, "jwt": token.danger_expose_text() })
             }
             MethodKind::Jwt { path, role, remove, remove_follows_links } => {
-                self.read_jwt_or_password(shared, path, remove.then_some(*remove_follows_links)).await?;
-                json!({ "role": role, "jwt": text_or_empty(self.proof.as_ref()) })
+                let jwt = self.read_jwt_or_password(shared, path, remove.then_some(*remove_follows_links)).await?;
+                json!({ "role": role, "jwt": jwt.danger_expose_text() })
             }
-            MethodKind::Ldap { password_file, remove, remove_follows_links, .. } => {
-                self.read_jwt_or_password(shared, password_file, remove.then_some(*remove_follows_links)).await?;
-                json!({ "password": text_or_empty(self.proof.as_ref()) })
+            MethodKind::Ldap { password_file: file, remove, remove_follows_links, .. } => {
+                let password = self.read_jwt_or_password(shared, file, remove.then_some(*remove_follows_links)).await?;
+                json!({ "password": password.danger_expose_text() })
             }
             MethodKind::Cert { name, .. } => match name {
                 Some(name) => json!({ "name": name }),
@@ -95,22 +95,21 @@ impl Credentials {
     }
 
     /// Reads the signed token or the password. If `remove` is set, removes the file, and also follows a link if it is true.
-    async fn read_jwt_or_password(
+    pub(super) async fn read_jwt_or_password(
         &mut self,
         shared: &AgentContext,
         file: &Path,
         remove: Option<bool>,
-    ) -> Result<(), String> {
-        match read_trimmed(shared, file).await {
-            Ok(proof) => self.proof = Some(proof),
-            // The file may have been removed after the last login.
-            Err(error) if self.proof.is_none() => return Err(error),
-            Err(_) => {}
-        }
+    ) -> Result<Secret, String> {
+        let proof = match read_trimmed(shared, file).await {
+            Ok(proof) => self.proof.insert(proof).clone(),
+            // The agent may have removed the file earlier, or another program is about to fill it.
+            Err(error) => return self.proof.clone().ok_or(error),
+        };
         if let Some(follow_link) = remove {
             remove_file(shared, file, follow_link).await;
         }
-        Ok(())
+        Ok(proof)
     }
 
     async fn read_role_id(&mut self, shared: &AgentContext, file: &Path) -> Result<(), String> {
@@ -146,10 +145,10 @@ impl Credentials {
         if remove && !matches!(id, Err(UnwrapError::Retryable(_))) {
             remove_file(shared, file, false).await;
         }
-        let told = |refusal| match refusal {
+        let describe = |refusal| match refusal {
             UnwrapError::Retryable(error) | UnwrapError::Final(error) => format!("{}: {error}", file.display()),
         };
-        self.secret_id = Some(id.map_err(told)?);
+        self.secret_id = Some(id.map_err(describe)?);
         Ok(())
     }
 }

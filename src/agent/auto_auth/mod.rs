@@ -4,6 +4,7 @@
 mod encrypt;
 mod method;
 pub(super) mod sink;
+mod watcher;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 
 use self::method::Credentials;
 use self::sink::SinkContent;
+use self::watcher::CredentialWatcher;
 use super::{AgentContext, Login, TaskResult};
 use crate::client::secret::ApiAuth;
 use crate::client::{ApiRequest, Client, ClientError};
@@ -38,6 +40,8 @@ enum RenewalEnd {
     Due,
     /// The server no longer accepts the token.
     Refused,
+    /// The agent has found other credentials than those of its login.
+    NewCredentials,
 }
 
 /// Logs in whenever a new token is needed, until the agent is stopped; with `exit_after_auth` only once. The `former`
@@ -51,8 +55,9 @@ pub(super) async fn run(
     outlets: Arc<TokenChannels>,
     mut former: Option<Secret>,
 ) -> TaskResult {
-    let Some(AutoAuth { method, .. }) = &config.auto_auth else { return Ok(()) };
+    let Some(auto_auth @ AutoAuth { method, .. }) = &config.auto_auth else { return Ok(()) };
     let mut credentials = Credentials::default();
+    let mut watcher = CredentialWatcher::new(&shared, auto_auth);
     // Number of consecutive failed logins, and of consecutive tokens that the server refused soon after the login.
     let (mut failed, mut refused) = (0, 0);
     let mut number = 0;
@@ -61,6 +66,7 @@ pub(super) async fn run(
             biased;
             _ = shared.stop.wait() => return Ok(()),
             answer = async {
+                watcher.note_credentials(&mut credentials).await;
                 match resume_saved_token(&shared, method, &mut former).await? {
                     Some(auth) => Ok(method::LoginResult::Token(auth)),
                     None => credentials.log_in(&shared, method).await,
@@ -88,11 +94,15 @@ pub(super) async fn run(
             method::LoginResult::Wrapped(text) => {
                 tracing::info!(method = method.kind.name(), "the agent has logged in; its token is wrapped");
                 outlets.sinks.send_replace(Some(SinkContent { text, login: None }));
-                if !config.exit_after_auth {
-                    // The agent cannot renew a wrapped token: only a client that unwraps it can.
-                    shared.stop.wait().await;
+                if config.exit_after_auth {
+                    return Ok(());
                 }
-                return Ok(());
+                // The agent cannot renew a wrapped token: only a client that unwraps it can.
+                tokio::select! {
+                    biased;
+                    _ = shared.stop.wait() => return Ok(()),
+                    () = watcher.wait_for_change(&mut credentials) => continue,
+                }
             }
         };
         let is_new = shared
@@ -128,10 +138,12 @@ pub(super) async fn run(
             biased;
             _ = shared.stop.wait() => RenewalEnd::Stopped,
             end = keep_renewing(&shared, &auth) => end,
+            () = watcher.wait_for_change(&mut credentials) => RenewalEnd::NewCredentials,
         };
         match end {
             RenewalEnd::Stopped => return Ok(()),
             RenewalEnd::Due => tracing::info!("the agent's token expires soon, logging in again"),
+            RenewalEnd::NewCredentials => tracing::info!("the agent has new credentials, logging in again"),
             RenewalEnd::Refused => {
                 tracing::warn!(accessor = auth.accessor, "the server refused the agent's token, logging in again");
                 outlets.tokens.send_replace(None);
@@ -362,6 +374,7 @@ mod tests {
             max_backoff: Duration::from_secs(60),
             exit_on_err: false,
             namespace: None,
+            read_period: None,
         };
         let entropy = Runtime::real().entropy;
         for (failures, most) in [(0, 2), (1, 4), (4, 32), (5, 60), (u32::MAX, 60)] {

@@ -10,16 +10,17 @@ use super::response::{SHORTEST, make_record};
 use crate::runtime::UnixTime;
 use crate::template::Value;
 
-/// A certificate with its private key.
 pub struct Certificate {
     /// The value that `pkiCert` returns.
     pub value: Value,
+    /// Whether the private key was found too.
+    pub has_key: bool,
     /// Time until a new certificate is needed.
     pub good_for: Duration,
 }
 
-/// Finds certificate and key among the PEM blocks of a text. Returns `None` if one of them is missing, if the
-/// certificate has expired or is about to, or if it is for another name.
+/// Finds certificate and key among the PEM blocks of a text. Returns `None` if the certificate is missing,
+/// has expired or is about to, or is for another name.
 pub fn find_certificate(text: &str, name: Option<&str>, now: UnixTime) -> Option<Certificate> {
     let [mut certificate, mut key] = [const { None }; 2];
     let mut chain: Vec<String> = Vec::new();
@@ -45,16 +46,17 @@ pub fn find_certificate(text: &str, name: Option<&str>, now: UnixTime) -> Option
         good_for = time_until_reissue(begin, end, now)?;
         certificate = Some(shown);
     }
+    let has_key = key.is_some();
     let value = make_record(
         "a certificate",
         vec![
             ("Cert", certificate?.into()),
-            ("Key", key?.into()),
+            ("Key", key.unwrap_or_default().into()),
             ("CA", chain.first().cloned().unwrap_or_default().into()),
             ("CAChain", chain.into_iter().map(Value::from).collect()),
         ],
     );
-    Some(Certificate { value, good_for })
+    Some(Certificate { value, has_key, good_for })
 }
 
 /// Returns nine tenths of the certificate's remaining time, or `None` if little of its lifetime is left.
@@ -112,6 +114,6 @@ mod tests {
         assert_eq!(shown[2..], [("CA", one.clone().into()), ("CAChain", vec![one, other].into())]);
         assert!(find_certificate(&text, Some("b.example"), at(0)).is_none(), "another name");
         assert!(find_certificate(&text, None, at(9)).is_none(), "about to end");
-        assert!(find_certificate(&certificate.pem(), None, at(0)).is_none(), "no key");
+        assert!(found.has_key && !find_certificate(&certificate.pem(), None, at(0)).unwrap().has_key, "no key");
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the data that templates need, from the server and from files.
+//! Reads the data that templates need, from the server, from files and from programs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 
-use super::certificate;
 use super::response::{self, RefreshAction, RefreshSettings};
-use crate::client::{ApiRequest, ApiSecret, Client, ClientError};
+use super::{certificate, plugin};
+use crate::client::{ApiRequest, ApiSecret, Client, ClientError, encode};
 use crate::runtime::Runtime;
 use crate::template::{Query, SOURCE_MAX, Value};
 
@@ -67,11 +67,17 @@ pub async fn fetch(
         Query::Write(path, arguments) => {
             // KV version 2 expects the pairs in a field of their own.
             let (to, body) = match kv2_mount(client, path).await? {
-                Some(mount) => (insert_after_mount(&mount, path, "data"), json!({ "data": arguments })),
+                Some(mount) => (kv2_path(&mount, path, "data"), json!({ "data": arguments })),
                 None => (path.to_string(), json!(arguments)),
             };
-            let sent = client.send(ApiRequest::put(to, body)).await?;
-            sent.secret().ok_or_else(|| format!("the server returned no data for {path:?}"))?
+            match client.send(ApiRequest::put(to, body)).await?.secret() {
+                Some(secret) => secret,
+                // Many writes have no answer. `with` then skips its block.
+                None => {
+                    let (value, mark) = (Value::Nil, Json::Null);
+                    return Ok(FetchedData { value, mark, next: RefreshAction::Fetch, after: times.every });
+                }
+            }
         }
         Query::List(path) => {
             let listed = list_secrets(client, path).await?;
@@ -86,6 +92,11 @@ pub async fn fetch(
             }
             let (mark, value) = (json!(hex::encode(&bytes)), Value::of_bytes(bytes.to_vec()));
             return Ok(FetchedData { value, mark, next: RefreshAction::Fetch, after: FILE_LOOK });
+        }
+        Query::Plugin(program, arguments) => {
+            let output = plugin::run(runtime, program, arguments, plugin::DEADLINE).await?;
+            let (mark, value) = (json!(hex::encode(&output)), Value::of_bytes(output));
+            return Ok(FetchedData { value, mark, next: RefreshAction::Fetch, after: times.every });
         }
     };
     for warning in secret.warnings() {
@@ -106,8 +117,7 @@ pub async fn renew_lease(client: &Client, lease: &str) -> Result<Duration, Fetch
 async fn read_secret(client: &Client, path: &str) -> Result<ApiSecret, FetchError> {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     let mut request = ApiRequest::get(resolve_kv_path(client, path, "data").await?);
-    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+    for (key, value) in encode::pairs(query) {
         request = request.query(key, value);
     }
     match client.send(request).await {
@@ -125,7 +135,7 @@ async fn list_secrets(client: &Client, path: &str) -> Result<Option<ApiSecret>, 
 /// Returns the API path for a path in a template: KV version 2 has `data` or `metadata` after the mount.
 async fn resolve_kv_path(client: &Client, path: &str, part: &str) -> Result<String, FetchError> {
     let mount = kv2_mount(client, path).await?;
-    Ok(mount.map_or_else(|| path.to_string(), |mount| insert_after_mount(&mount, path, part)))
+    Ok(mount.map_or_else(|| path.to_string(), |mount| kv2_path(&mount, path, part)))
 }
 
 /// Returns the mount of a path, if it is KV version 2.
@@ -142,13 +152,14 @@ async fn kv2_mount(client: &Client, path: &str) -> Result<Option<String>, FetchE
     Ok(mount.get("path").and_then(Json::as_str).filter(|_| version == Some("2")).map(String::from))
 }
 
-/// Adds `part` after the mount, unless the path has it.
-fn insert_after_mount(mount: &str, path: &str, part: &str) -> String {
+/// Adds `part`, which is `data` or `metadata`, after the mount, unless the path is one of the API already.
+fn kv2_path(mount: &str, path: &str, part: &str) -> String {
     let inner = path.strip_prefix(mount.trim_end_matches('/')).unwrap_or(path).trim_start_matches('/');
-    let is_written = ["data", "metadata"]
-        .iter()
-        .any(|part| inner.strip_prefix(part).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')));
-    if is_written { path.to_string() } else { format!("{}/{part}/{inner}", mount.trim_end_matches('/')) }
+    let is_of_api = match part {
+        "data" => ["data/", "metadata/", "subkeys/"].iter().any(|prefix| inner.starts_with(prefix)),
+        _ => inner.split('/').next() == Some(part),
+    };
+    if is_of_api { path.to_string() } else { format!("{}/{part}/{inner}", mount.trim_end_matches('/')) }
 }
 
 async fn issue_certificate(
@@ -167,7 +178,9 @@ async fn issue_certificate(
     };
     for file in files {
         let text = disk.read_if_exists(file).await.ok().flatten().unwrap_or_default();
-        if let Some(found) = certificate::find_certificate(&String::from_utf8_lossy(&text), name, clock.now()) {
+        let found = certificate::find_certificate(&String::from_utf8_lossy(&text), name, clock.now());
+        // A certificate for a CSR comes without its key.
+        if let Some(found) = found.filter(|found| found.has_key || arguments.contains_key("csr")) {
             return Ok(held(found));
         }
     }
@@ -178,13 +191,34 @@ async fn issue_certificate(
     let own = [text("certificate"), text("private_key"), text("issuing_ca")];
     let all: Vec<&str> = own.into_iter().chain(chain.iter().filter_map(Json::as_str)).collect();
     let found = certificate::find_certificate(&all.join("\n"), None, clock.now());
-    found.map(held).ok_or_else(|| format!("{path:?} returned no certificate with its key").into())
+    found.map(held).ok_or_else(|| format!("{path:?} returned no certificate").into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::client::tests::{FakeServer, Reaction};
+
+    /// The paths are those that Vault's agent requests.
+    #[test]
+    fn paths_of_kv_version_2_get_their_prefix() {
+        for (path, part, wanted) in [
+            ("secret/app", "data", "secret/data/app"),
+            ("secret/data/app", "data", "secret/data/app"),
+            ("secret/metadata/app", "data", "secret/metadata/app"),
+            ("secret/subkeys/app", "data", "secret/subkeys/app"),
+            ("secret/datafile", "data", "secret/data/datafile"),
+            ("secret/metadata", "data", "secret/data/metadata"),
+            ("secret/subkeys", "data", "secret/data/subkeys"),
+            ("secret", "metadata", "secret/metadata/"),
+            ("secret/metadata", "metadata", "secret/metadata"),
+            ("secret/metadata/team", "metadata", "secret/metadata/team"),
+            ("secret/data", "metadata", "secret/metadata/data"),
+            ("secret/subkeys/team", "metadata", "secret/metadata/subkeys/team"),
+        ] {
+            assert_eq!(kv2_path("secret/", path, part), wanted);
+        }
+    }
 
     #[tokio::test]
     async fn pairs_are_written_to_kv_version_2() {

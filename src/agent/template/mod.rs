@@ -7,6 +7,7 @@
 mod certificate;
 mod fetch;
 mod output;
+mod plugin;
 mod response;
 #[cfg(test)]
 mod tests;
@@ -28,7 +29,8 @@ use self::response::{RefreshAction, RefreshSettings, SHORTEST};
 use super::{AgentContext, TaskResult};
 use crate::client::Client;
 use crate::config::agent::{self as config, AgentConfig, Command, TemplateSource, TemplateText};
-use crate::template::{Functions, Query, RenderContext, RenderError, RenderOutput, Syntax, Template, Value};
+use crate::runtime::{Entropy, Pool};
+use crate::template::{Functions, Host, Query, RenderContext, RenderError, RenderOutput, Syntax, Template, Value};
 
 /// All variables for the program; `None` until each has been rendered once.
 pub type Variables = Option<Arc<BTreeMap<String, String>>>;
@@ -76,8 +78,12 @@ enum Target {
 
 /// A template, and its state.
 struct RenderJob {
-    template: Template,
+    template: Arc<Template>,
     strict: bool,
+    error_fatal: bool,
+    /// Seed of the template's random values. It stays until a rendering is complete: a template that sends a random
+    /// value to the server must ask the same question again when the answer is there.
+    seed: [u8; 32],
     target: Target,
     /// The data that the template read the last time.
     used: BTreeSet<Query>,
@@ -108,8 +114,10 @@ impl RenderJob {
         let syntax = Syntax { name, left, right, denied, functions: Functions::ConsulTemplate };
         let template = Template::parse(&source, syntax).map_err(|error| error.to_string())?;
         Ok(RenderJob {
-            template,
+            template: Arc::new(template),
             strict: text.error_on_missing_key,
+            error_fatal: text.error_fatal,
+            seed: shared.runtime.entropy.bytes(),
             target,
             used: BTreeSet::new(),
             allowed: BTreeSet::new(),
@@ -261,11 +269,11 @@ impl Renderer {
         steps.chain(jobs).min().map_or(BACKOFF[1], |due| due.saturating_sub(now)).min(BACKOFF[1])
     }
 
-    /// Requests all data again, because the agent has a new token. Certificates and files are kept.
+    /// Requests all data again, because the agent has a new token. Certificates and local data are kept.
     fn refetch_all(&mut self) {
         let now = self.now();
         self.in_flight = FuturesUnordered::new();
-        self.entries.retain(|query, _| matches!(query, Query::Certificate(..) | Query::File(_)));
+        self.entries.retain(|query, _| matches!(query, Query::Certificate(..) | Query::File(_) | Query::Plugin(..)));
         for entry in self.entries.values_mut().filter(|entry| entry.due == Duration::MAX) {
             entry.due = now;
         }
@@ -300,7 +308,10 @@ impl Renderer {
                 // The template is rendered again when its data changes.
                 Err(reason) => {
                     self.jobs[at].due = None;
-                    self.handle_failure(&reason)?;
+                    match self.jobs[at].error_fatal {
+                        true => self.handle_failure(&reason)?,
+                        false => tracing::error!("{reason}"),
+                    }
                 }
             }
         }
@@ -320,29 +331,44 @@ impl Renderer {
         Ok(())
     }
 
-    /// Renders a template with the available data.
-    fn try_render(&self, job: &RenderJob) -> (BTreeSet<Query>, Result<RenderOutput, RenderError>) {
-        let known = |query: &Query| {
-            let is_open = !matches!(query, Query::File(_)) || job.sandbox().is_none() || job.allowed.contains(query);
-            self.entries.get(query).filter(|_| is_open)?.value.clone()
+    /// Renders a template with the available data. That happens on another thread, because a template may hash
+    /// passwords or generate keys while the agent forwards requests.
+    fn try_render(
+        &self,
+        job: &RenderJob,
+    ) -> impl Future<Output = (BTreeSet<Query>, Result<RenderOutput, RenderError>)> + use<> {
+        let is_open =
+            |query: &Query| !matches!(query, Query::File(_)) || job.sandbox().is_none() || job.allowed.contains(query);
+        let known = self.entries.iter().filter(|(query, _)| is_open(query));
+        let known: BTreeMap<Query, Value> =
+            known.filter_map(|(query, entry)| Some((query.clone(), entry.value.clone()?))).collect();
+        let (template, seed, strict) = (Arc::clone(&job.template), job.seed, job.strict);
+        let (runtime, environment) = (self.shared.runtime.clone(), Arc::clone(&self.shared.environment));
+        let offload = runtime.offload.clone();
+        let render = move || {
+            let interfaces = || runtime.net.interfaces().map_err(|error| error.to_string());
+            let context = RenderContext {
+                known: &|query| known.get(query).cloned(),
+                variable: &|name| environment.get(name).cloned(),
+                now: runtime.clock.now(),
+                strict,
+            };
+            template.render_on(&Host { entropy: &Entropy::seeded(seed), interfaces: &interfaces }, &context)
         };
-        let environment = &self.shared.environment;
-        job.template.render(&RenderContext {
-            known: &known,
-            variable: &|name| environment.get(name).cloned(),
-            now: self.shared.runtime.clock.now(),
-            strict: job.strict,
-        })
+        async move { offload.run(Pool::Compute, render).await }
     }
 
     /// Renders a template. Returns `None` if data is missing; the template then waits for that data.
     async fn render(&mut self, at: usize) -> Result<Option<RenderOutput>, String> {
         loop {
-            let (used, result) = self.try_render(&self.jobs[at]);
+            let (used, result) = self.try_render(&self.jobs[at]).await;
             let job = &mut self.jobs[at];
             job.used = used;
             let missing = match result {
-                Ok(rendered) => return Ok(Some(rendered)),
+                Ok(rendered) => {
+                    job.seed = self.shared.runtime.entropy.bytes();
+                    return Ok(Some(rendered));
+                }
                 Err(RenderError::Failed(error)) => return Err(error.to_string()),
                 Err(RenderError::Missing(query)) => query,
             };

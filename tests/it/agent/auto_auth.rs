@@ -2,11 +2,14 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::{Value, json};
 
 use crate::logins::{mock_services, stock_client};
 use crate::support::agent::{Agent, create_approle};
+use crate::support::cloud::serve;
+use crate::support::ports::Ports;
 use crate::support::tls::TestCa;
 use crate::support::{Cluster, call, poll_until};
 
@@ -262,4 +265,78 @@ fn logins_with_certificates_signed_tokens_passwords_and_aws_work() {
         assert_eq!(data["data"]["path"], path);
     }
     assert!(!folder.join("jwt").exists() && !folder.join("password").exists());
+}
+
+/// Starts a server whose logins give the tokens `token-1`, `token-2` and so on, which never end. Returns the
+/// configuration of an agent with these settings in `auto_auth`.
+fn config_with_counting_server(ports: &mut Ports, settings: &str) -> String {
+    let (port, logins) = (ports.next(), AtomicUsize::new(1));
+    serve(port, move |request| match request.line.contains("/login") {
+        true => {
+            let token = format!("token-{}", logins.fetch_add(1, Ordering::SeqCst));
+            (200, json!({ "auth": { "client_token": token, "lease_duration": 0, "renewable": false } }))
+        }
+        false => (200, json!({ "data": {} })),
+    });
+    format!(
+        "vault {{\naddress = \"http://127.0.0.1:{port}\"\n}}\n\
+         auto_auth {{\n{settings}\nsink \"file\" {{\nconfig = {{ path = \"token\" }}\n}}\n}}"
+    )
+}
+
+/// Replaces a file in one step, so that the agent never reads a part of it.
+fn replace_file(path: &Path, text: &str) {
+    std::fs::write(path.with_extension("new"), text).expect("a file");
+    std::fs::rename(path.with_extension("new"), path).expect("a file");
+}
+
+#[test]
+fn new_credentials_cause_a_new_login() {
+    let plain: fn(u8) -> String = |number| format!("proof-{number}");
+    let certificate = |_| {
+        let made = rcgen::generate_simple_self_signed(["web".to_string()]).expect("a certificate");
+        made.cert.pem() + &made.signing_key.serialize_pem()
+    };
+    let keys = |number| format!("[default]\naws_access_key_id = AKIA{number}\naws_secret_access_key = sesame\n");
+    let mut ports = Ports::reserve();
+    for (method, settings, credentials) in [
+        ("jwt", r#"role = "r" path = "file""#, plain),
+        ("ldap", r#"username = "u" password_file_path = "file" password_read_period = "100ms""#, plain),
+        ("cert", r#"client_cert = "file" client_key = "file" reload = true reload_period = "100ms""#, certificate),
+        ("aws", r#"role = "r" credential_poll_interval = 1"#, keys),
+    ] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (file, sink) = (folder.path().join("file"), folder.path().join("token"));
+        replace_file(&file, &credentials(1));
+        let settings =
+            format!("enable_reauth_on_new_credentials = true\nmethod \"{method}\" {{\nconfig = {{ {settings} }}\n}}");
+        let config = config_with_counting_server(&mut ports, &settings);
+        let agent = Agent::start_with(folder.path(), &config, &[("AWS_SHARED_CREDENTIALS_FILE", "file")]);
+        assert_eq!(written(&sink, ""), "token-1", "{method}");
+        replace_file(&file, &credentials(2));
+        assert_eq!(written(&sink, "token-1"), "token-2", "{method}");
+        assert!(!agent.log().contains("no effect"), "{}", agent.log());
+    }
+}
+
+#[test]
+fn only_changed_credentials_cause_a_login_and_only_if_enabled() {
+    let mut ports = Ports::reserve();
+    for (is_enabled, later) in [(false, "another"), (true, "first")] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (file, sink) = (folder.path().join("jwt"), folder.path().join("token"));
+        replace_file(&file, "first");
+        let settings = format!(
+            "enable_reauth_on_new_credentials = {is_enabled}\n\
+             method \"jwt\" {{\nconfig = {{ role = \"r\" path = \"jwt\" jwt_read_period = \"100ms\" }}\n}}"
+        );
+        let _agent = Agent::start(folder.path(), &config_with_counting_server(&mut ports, &settings));
+        assert_eq!(written(&sink, ""), "token-1");
+        // When the agent has removed the third file, it has long acted on the first.
+        for _ in 0..3 {
+            replace_file(&file, later);
+            poll_until("the file is removed", 20, || (!file.exists()).then_some(()));
+        }
+        assert_eq!(written(&sink, ""), "token-1", "{later}");
+    }
 }

@@ -249,3 +249,113 @@ fn a_failing_template_ends_the_agent_if_configured() {
         assert!(!agent.log().contains("hidden"), "the log shows a secret");
     }
 }
+
+/// Returns a stanza that writes the file `name`.
+fn stanza(name: &str, contents: &str) -> String {
+    format!("template {{\n destination = \"{name}\"\n contents = {}\n}}\n", json!(contents))
+}
+
+/// Returns a configuration for an agent that has the root token.
+fn config_for_root(cluster: &Cluster, folder: &Path, stanzas: &str) -> String {
+    std::fs::create_dir_all(folder).expect("a folder");
+    std::fs::write(folder.join("token"), &cluster.root).expect("a file");
+    format!(
+        "vault {{\n address = \"{}\"\n}}\n\
+         auto_auth {{\n method \"token_file\" {{\n config = {{ token_file_path = \"token\" }}\n }}\n}}\n{stanzas}",
+        cluster.active().address()
+    )
+}
+
+/// The agent reads other secrets without a lease every five minutes, which this test does not wait for.
+#[test]
+fn secrets_that_end_without_a_lease_are_replaced() {
+    let cluster = Cluster::start_ready(1);
+    let post = |path: &str, body| cluster.active().http("POST", path, &cluster.root, &body).ok();
+    post("sys/auth/approle", json!({ "type": "approle" }));
+    post("auth/approle/role/app", json!({ "secret_id_ttl": "2s" }));
+    post("sys/mounts/totp", json!({ "type": "totp" }));
+    post("totp/keys/app", json!({ "generate": true, "issuer": "a", "account_name": "b", "period": 2 }));
+    post("sys/mounts/ssh", json!({ "type": "ssh" }));
+    let key = post("ssh/config/ca", json!({ "key_type": "ed25519" }))["data"]["public_key"].clone();
+    let role = json!({ "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "default_user": "ann", "ttl": 2 });
+    post("ssh/roles/app", role);
+    let sign = format!(r#"secret "ssh/sign/app" (print "public_key=" {key})"#);
+    let templates = [
+        ("secret-id", r#"{{ (secret "auth/approle/role/app/secret-id" "").Data.secret_id }}"#.to_string()),
+        ("code", r#"{{ (secret "totp/code/app").Data.code }}"#.to_string()),
+        ("certificate", format!("{{{{ ({sign}).Data.signed_key }}}}")),
+    ];
+    let folder = cluster.folder.path().join("agent");
+    let stanzas = templates.each_ref().map(|(name, contents)| stanza(name, contents)).concat();
+    let _agent = Agent::start(&folder, &config_for_root(&cluster, &folder, &stanzas));
+    for (name, _) in templates {
+        let read = || std::fs::read_to_string(folder.join(name)).ok();
+        let first = poll_until(&format!("{name} is written"), 20, read);
+        poll_until(&format!("{name} is replaced"), 20, || read().filter(|text| *text != first));
+    }
+}
+
+#[test]
+fn templates_for_vaults_agent_work_unchanged() {
+    let cluster = Cluster::start_ready(1);
+    let post = |path: &str, body| cluster.active().http("POST", path, &cluster.root, &body).ok();
+    put(&cluster, "app", "one");
+    post("secret/data/metadata", json!({ "data": { "user": "odd" } }));
+    post("secret/data/data/inner", json!({ "data": { "user": "odd" } }));
+    post("sys/mounts/pki", json!({ "type": "pki" }));
+    post("pki/root/generate/internal", json!({ "common_name": "root", "ttl": "700h", "key_type": "ec" }));
+    post("pki/roles/web", json!({ "allow_any_name": true, "max_ttl": "72h", "key_type": "ec" }));
+    let mut params = rcgen::CertificateParams::default();
+    params.distinguished_name.push(rcgen::DnType::CommonName, "a.example");
+    let csr = params.serialize_request(&rcgen::KeyPair::generate().expect("a key")).and_then(|csr| csr.pem());
+    let sign = format!(r#"pkiCert "pki/sign/web" "common_name=a.example" `csr={}`"#, csr.expect("a request"));
+    let signed = format!("{{{{ with {sign} }}}}{{{{ sprig_trunc 27 .Cert }}}}[{{{{ .Key }}}}]{{{{ end }}}}");
+    let cases = [
+        (r#"{{ (secret "secret/subkeys/app").Data.subkeys }}"#, "map[password:<nil> user:<nil>]"),
+        (r#"{{ (secret "secret/metadata").Data.data.user }}"#, "odd"),
+        (r#"{{ secrets "secret/data" }}"#, "[inner]"),
+        (r#"{{ (secret "secret/app?version=%31").Data.metadata.version }}"#, "1"),
+        (r#"{{ with secret "sys/policies/acl/empty" "policy=#" }}an answer{{ else }}none{{ end }}"#, "none"),
+        (&signed, "-----BEGIN CERTIFICATE-----[]"),
+        (r#"{{ (secret "secret/app").Data | sprig_dig "data" "password" "" | sprig_htpasswd "a" | len }}"#, "62"),
+        (r#"{{ sockaddr "GetAllInterfaces | include \"address\" \"^127.0.0.1$\" | attr \"address\"" }}"#, "127.0.0.1"),
+        (r#"{{ plugin "echo" " a " "" "b" }}"#, "a b"),
+        // The agent would never finish if each attempt sent another random value.
+        (r#"{{ (secret "secret/random" (print "n=" (sprig_randInt 0 1000000000))).Data.version }}"#, "1"),
+    ];
+    let folder = cluster.folder.path().join("agent");
+    let stanzas: Vec<String> = cases.iter().enumerate().map(|(at, case)| stanza(&at.to_string(), case.0)).collect();
+    let config = config_for_root(&cluster, &folder, &format!("{}exit_after_auth = true", stanzas.concat()));
+    assert_eq!(Agent::start(&folder, &config).wait_for_exit(), Some(0));
+    for (at, (contents, wanted)) in cases.into_iter().enumerate() {
+        assert_eq!(std::fs::read_to_string(folder.join(at.to_string())).expect("a file"), wanted, "{contents}");
+    }
+}
+
+#[test]
+fn an_error_that_is_not_fatal_leaves_the_agent_running() {
+    let cluster = Cluster::start_ready(1);
+    put(&cluster, "app", "one");
+    let folder = cluster.folder.path().join("agent");
+    let number = stanza("number", r#"{{ (secret "secret/app").Data.data.password | parseInt }}"#);
+    let stanzas = number.replace("\n}", "\n error_fatal = false\n}");
+    let config = config(&cluster, &folder, &stanzas).replace("\"1s\"", "\"1s\"\n exit_on_retry_failure = true");
+    let agent = Agent::start(&folder, &config);
+    poll_until("the error is logged", 20, || agent.log().contains("expected a whole number").then_some(()));
+    put(&cluster, "app", "2");
+    wait_for(&folder.join("number"), "2");
+}
+
+#[test]
+fn the_output_of_a_program_goes_to_files() {
+    let cluster = Cluster::start_ready(1);
+    let folder = cluster.folder.path().join("agent");
+    let stanzas = "env_template \"A\" {\n contents = \"a\"\n}\n\
+                   exec {\n command = [\"echo $A; echo b >&2; exit 4\"]\n child_process_stdout = \"the output\"\n \
+                   child_process_stderr = \"errors\"\n}";
+    let config = config_for_root(&cluster, &folder, stanzas);
+    std::fs::write(folder.join("errors"), "earlier\n").expect("a file");
+    assert_eq!(Agent::start(&folder, &config).wait_for_exit(), Some(4));
+    let written = ["the output", "errors"].map(|name| std::fs::read_to_string(folder.join(name)).expect("a file"));
+    assert_eq!(written, ["a\n", "earlier\nb\n"]);
+}

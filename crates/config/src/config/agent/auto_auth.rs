@@ -13,6 +13,8 @@ use crate::secret::Secret;
 pub struct AutoAuth {
     pub method: Method,
     pub sinks: Vec<Sink>,
+    /// True if the agent logs in again as soon as it finds new credentials.
+    pub reauth_on_new_credentials: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -30,6 +32,8 @@ pub struct Method {
     pub max_backoff: Duration,
     /// True if a failed login ends the agent.
     pub exit_on_err: bool,
+    /// Interval at which the agent looks for new credentials between logins; `None` if it does not.
+    pub read_period: Option<Duration>,
 }
 
 #[derive(Clone, Debug)]
@@ -165,9 +169,9 @@ pub(super) fn read(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Opti
             return Err(section.key_error("method", "wrap_ttl needs exactly one sink, without a wrap_ttl of its own"));
         }
     }
-    section.ignore_keys(&["enable_reauth_on_new_credentials"]);
+    let reauth_on_new_credentials = section.flag("enable_reauth_on_new_credentials")?.unwrap_or(false);
     section.finish(notes)?;
-    Ok(Some(AutoAuth { method, sinks }))
+    Ok(Some(AutoAuth { method, sinks, reauth_on_new_credentials }))
 }
 
 fn read_method(kind: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> Result<Method, ConfigError> {
@@ -179,17 +183,20 @@ fn read_method(kind: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> 
         return Err(section.key_error("min_backoff", "is longer than max_backoff"));
     }
     let config = Section::last_block(section.blocks("config")?.into_iter().map(|block| ((), block)).collect())?;
+    let (kind, read_period) = match config {
+        Some((_, config)) => {
+            let kind = read_method_kind(kind, &config)?;
+            let period = read_period(&kind, &config)?;
+            config.finish(notes)?;
+            (kind, period)
+        }
+        // Without an own certificate, the login uses the agent's certificate for all requests.
+        None if kind == "cert" => (MethodKind::Cert { name: None, ca_cert: None, client: None }, None),
+        None => return Err(section.block_error("\"config\" is missing: config = { ... }")),
+    };
     let method = Method {
-        kind: match config {
-            Some((_, config)) => {
-                let read = read_method_kind(kind, &config)?;
-                config.finish(notes)?;
-                read
-            }
-            // Without an own certificate, the login uses the agent's certificate for all requests.
-            None if kind == "cert" => MethodKind::Cert { name: None, ca_cert: None, client: None },
-            None => return Err(section.block_error("\"config\" is missing: config = { ... }")),
-        },
+        kind,
+        read_period,
         mount_path: mount_path.trim_matches('/').to_string(),
         namespace: section.text("namespace")?,
         wrap_ttl: section.duration("wrap_ttl")?.filter(|ttl| !ttl.is_zero()),
@@ -218,43 +225,33 @@ fn read_method_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, Conf
             role: text("role")?,
             token_path: config.path("token_path")?.unwrap_or_else(|| SERVICE_ACCOUNT_TOKEN.into()),
         },
-        "jwt" => {
-            config.ignore_keys(&["jwt_read_period"]);
-            MethodKind::Jwt {
-                path: path("path")?,
-                role: text("role")?,
-                remove: flag("remove_jwt_after_reading", true)?,
-                remove_follows_links: flag("remove_jwt_follows_symlinks", false)?,
-            }
-        }
-        "ldap" => {
-            config.ignore_keys(&["password_read_period"]);
-            MethodKind::Ldap {
-                username: text("username")?,
-                password_file: path("password_file_path")?,
-                remove: flag("remove_password_after_reading", true)?,
-                remove_follows_links: flag("remove_password_follows_symlinks", false)?,
-            }
-        }
-        "cert" => {
-            // The files are read at each login, whatever this key says.
-            config.flag("reload")?;
-            MethodKind::Cert {
-                name: config.text("name")?,
-                ca_cert: config.path("ca_cert")?,
-                client: match (config.path("client_cert")?, config.path("client_key")?) {
-                    (None, None) => None,
-                    (Some(cert), Some(key)) => Some((cert, key)),
-                    _ => return Err(config.block_error("client_cert and client_key must be given together")),
-                },
-            }
-        }
+        "jwt" => MethodKind::Jwt {
+            path: path("path")?,
+            role: text("role")?,
+            remove: flag("remove_jwt_after_reading", true)?,
+            remove_follows_links: flag("remove_jwt_follows_symlinks", false)?,
+        },
+        "ldap" => MethodKind::Ldap {
+            username: text("username")?,
+            password_file: path("password_file_path")?,
+            remove: flag("remove_password_after_reading", true)?,
+            remove_follows_links: flag("remove_password_follows_symlinks", false)?,
+        },
+        "cert" => MethodKind::Cert {
+            name: config.text("name")?,
+            ca_cert: config.path("ca_cert")?,
+            client: match (config.path("client_cert")?, config.path("client_key")?) {
+                (None, None) => None,
+                (Some(cert), Some(key)) => Some((cert, key)),
+                _ => return Err(config.block_error("client_cert and client_key must be given together")),
+            },
+        },
         "aws" => {
             config.parse_with("type", |text| match text {
                 "iam" => Ok(()),
                 _ => Err(format!("expected iam, got {text:?}")),
             })?;
-            config.ignore_keys(&["credential_poll_interval", "nonce"]);
+            config.ignore_keys(&["nonce"]);
             let secret = |key| Ok::<_, ConfigError>(config.text(key)?.as_deref().map(Secret::from));
             let credentials = match (secret("access_key")?, secret("secret_key")?) {
                 (None, None) => None,
@@ -274,6 +271,22 @@ fn read_method_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, Conf
             )));
         }
     })
+}
+
+/// Reads the interval at which the agent looks for new credentials. Each method has its own key for it.
+fn read_period(kind: &MethodKind, config: &Section<'_>) -> Result<Option<Duration>, ConfigError> {
+    // A file that the agent removes is not meant to stay on the disk for long.
+    let default = |removes: bool| if removes { Duration::from_millis(500) } else { Duration::from_secs(60) };
+    let (key, default, is_watched) = match kind {
+        MethodKind::Jwt { remove, .. } => ("jwt_read_period", default(*remove), true),
+        MethodKind::Ldap { remove, .. } => ("password_read_period", default(*remove), true),
+        // Each login reads the files, whatever `reload` says.
+        MethodKind::Cert { .. } => ("reload_period", default(false), config.flag("reload")?.unwrap_or(false)),
+        MethodKind::Aws { credentials, .. } => ("credential_poll_interval", default(false), credentials.is_none()),
+        MethodKind::AppRole { .. } | MethodKind::TokenFile { .. } | MethodKind::Kubernetes { .. } => return Ok(None),
+    };
+    let period = config.duration(key)?.filter(|period| !period.is_zero()).unwrap_or(default);
+    Ok(is_watched.then_some(period.max(READ_PERIOD_MIN)))
 }
 
 fn read_sink(kind: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> Result<Sink, ConfigError> {
@@ -305,6 +318,8 @@ fn read_sink(kind: &str, section: Section<'_>, notes: &mut ConfigWarnings) -> Re
     section.finish(notes)?;
     Ok(sink)
 }
+
+const READ_PERIOD_MIN: Duration = Duration::from_millis(100);
 
 const METHOD_KEYS: &[&str] =
     &["config", "mount_path", "namespace", "wrap_ttl", "min_backoff", "max_backoff", "exit_on_err"];

@@ -246,10 +246,10 @@ fn read_cache(
     // Vault Enterprise can cache secrets without a lease. Here each read of them is forwarded.
     section.ignore_keys(&[
         "cache_static_secrets",
-        "disable_caching_dynamic_secrets",
         "static_secret_token_capability_refresh_behavior",
         "static_secret_token_capability_refresh_interval",
     ]);
+    let is_disabled = section.flag("disable_caching_dynamic_secrets")?.unwrap_or(false);
     let mut persist = None;
     for (kind, block) in section.typed_blocks("persist", &["path"])? {
         if kind != "kubernetes" {
@@ -267,7 +267,7 @@ fn read_cache(
         block.finish(notes)?;
     }
     section.finish(notes)?;
-    Ok((Some(Cache { persist }), use_token))
+    Ok(((!is_disabled).then_some(Cache { persist }), use_token))
 }
 
 fn read_api_proxy(

@@ -35,6 +35,8 @@ pub struct TemplateText {
     pub text: TemplateSource,
     /// True if a missing key is an error; otherwise its value is `<no value>`.
     pub error_on_missing_key: bool,
+    /// False if an error in the template does not end the agent, even with `exit_on_retry_failure`.
+    pub error_fatal: bool,
     /// Start of an action: `{{`.
     pub left_delimiter: String,
     /// End of an action: `}}`.
@@ -99,6 +101,10 @@ pub struct Exec {
     pub restart_on_secret_changes: bool,
     /// The signal that stops the program, such as `SIGTERM`.
     pub restart_stop_signal: String,
+    /// File to which the program's standard output is appended; `None` for the agent's own output.
+    pub stdout: Option<String>,
+    /// The same for the program's standard error.
+    pub stderr: Option<String>,
 }
 
 impl Default for TemplateConfig {
@@ -123,8 +129,8 @@ pub(super) fn read_templates(top: &Section<'_>, notes: &mut ConfigWarnings) -> R
                 .ok_or_else(|| section.block_error("\"destination\" is missing"))?,
             create_dest_dirs: flag("create_dest_dirs", true)?,
             perms: section.permissions("perms")?.filter(|mode| *mode != 0),
-            user: section.text("user")?,
-            group: section.text("group")?,
+            user: section.text("user")?.or(section.text("uid")?),
+            group: section.text("group")?.or(section.text("gid")?),
             command: read_command(&section, notes)?,
             sandbox_path: section.path("sandbox_path")?,
             wait: read_wait(&section, notes)?,
@@ -149,6 +155,7 @@ fn read_text(section: &Section<'_>) -> Result<TemplateText, ConfigError> {
         text,
         function_denylist,
         error_on_missing_key: section.flag("error_on_missing_key")?.unwrap_or(false),
+        error_fatal: section.flag("error_fatal")?.unwrap_or(true),
         left_delimiter: section.text("left_delimiter")?.unwrap_or_else(|| "{{".to_string()),
         right_delimiter: section.text("right_delimiter")?.unwrap_or_else(|| "}}".to_string()),
         origin: section.location(),
@@ -263,6 +270,8 @@ pub(super) fn read_exec(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result
         command,
         restart_on_secret_changes: restart.unwrap_or(true),
         restart_stop_signal: signal.unwrap_or_else(|| "SIGTERM".to_string()),
+        stdout: section.text("child_process_stdout")?,
+        stderr: section.text("child_process_stderr")?,
     };
     section.finish(notes)?;
     Ok(Some(exec))

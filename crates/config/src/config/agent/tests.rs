@@ -211,3 +211,44 @@ fn an_agents_listener_has_additional_keys() {
     assert!(api.require_request_header && api.enable_quit && api.listener.serves == ServedPaths::All);
     assert!(!metrics.enable_quit && metrics.listener.serves == ServedPaths::OnlyMetrics);
 }
+
+#[test]
+fn methods_say_how_often_credentials_are_read() {
+    for (kind, settings, millis) in [
+        ("jwt", r#"path = "/j" role = "r""#, Some(500)),
+        ("jwt", r#"path = "/j" role = "r" remove_jwt_after_reading = false"#, Some(60_000)),
+        ("jwt", r#"path = "/j" role = "r" jwt_read_period = "1ms""#, Some(100)),
+        ("ldap", r#"username = "u" password_file_path = "/p" password_read_period = "7s""#, Some(7000)),
+        ("cert", r#"reload = true reload_period = "5s""#, Some(5000)),
+        ("cert", r#"reload_period = "5s""#, None),
+        ("aws", r#"role = "r" credential_poll_interval = 30"#, Some(30_000)),
+        ("kubernetes", r#"role = "r""#, None),
+    ] {
+        let config = parse(&format!(
+            r#"auto_auth {{
+                enable_reauth_on_new_credentials = true
+                method "{kind}" {{ config = {{ {settings} }} }}
+                sink "file" {{ config = {{ path = "/a" }} }}
+            }}"#
+        ));
+        let config = config.unwrap();
+        assert!(config.later.is_empty() && config.warnings.is_empty(), "{config:?}");
+        let auth = config.auto_auth.unwrap();
+        assert!(auth.reauth_on_new_credentials);
+        assert_eq!(auth.method.read_period, millis.map(Duration::from_millis), "{settings}");
+    }
+}
+
+#[test]
+fn rare_keys_of_templates_and_caches_have_an_effect() {
+    let config = parse(&format!(
+        r#"{AUTH}
+        cache {{ disable_caching_dynamic_secrets = true use_auto_auth_token = true }}
+        template {{ contents = "a" destination = "/a" uid = 12 gid = 34 error_fatal = false }}"#
+    ));
+    let config = config.unwrap();
+    assert!(config.later.is_empty() && config.warnings.is_empty(), "{config:?}");
+    assert_eq!((config.cache, config.api_proxy.use_auto_auth_token), (None, UseToken::IfNone));
+    let Template { user, group, text, .. } = &config.templates[0];
+    assert_eq!((user.as_deref(), group.as_deref(), text.error_fatal), (Some("12"), Some("34"), false));
+}
