@@ -1,17 +1,31 @@
 //! Percent-encodes paths and queries like Go's `net/url`, so that messages and logged URLs look like those of other
 //! clients.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+// The characters that are encoded in each part of a URL.
+const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const IN_PATH: &AsciiSet = &IN_QUERY
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b'/')
+    .remove(b':')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b'@');
+
 /// Encodes a path (RFC 3986, section 3.3) without its slashes.
 pub fn path(text: &str) -> String {
-    escape(text, |byte| byte.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@".contains(&byte))
+    utf8_percent_encode(text, IN_PATH).to_string()
 }
 
 /// Encodes query parameters as a form, sorted by key.
 pub fn query(parameters: &[(String, String)]) -> String {
     let mut sorted: Vec<_> = parameters.iter().collect();
     sorted.sort_by(|a, b| a.0.cmp(&b.0));
-    let form =
-        |text: &str| escape(text, |byte| byte.is_ascii_alphanumeric() || b"-_.~ ".contains(&byte)).replace(' ', "+");
+    let form = |text: &str| utf8_percent_encode(text, IN_QUERY).to_string().replace("%20", "+");
     let pairs: Vec<String> = sorted.iter().map(|(key, value)| format!("{}={}", form(key), form(value))).collect();
     pairs.join("&")
 }
@@ -23,30 +37,7 @@ pub fn pairs(query: &str) -> Vec<(String, String)> {
 }
 
 fn unescape(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().replace('+', " ").into_bytes();
-    for part in parts {
-        match part.get(..2).and_then(|code| u8::from_str_radix(code, 16).ok()) {
-            Some(byte) => {
-                bytes.push(byte);
-                bytes.extend(part[2..].replace('+', " ").bytes());
-            }
-            None => bytes.extend(format!("%{part}").bytes()),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-fn escape(text: &str, plain: impl Fn(u8) -> bool) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if plain(byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+    percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]
@@ -54,6 +45,8 @@ mod tests {
     #[test]
     fn encodes_like_go() {
         assert_eq!(super::path("a b/%2f?x=1"), "a%20b/%252f%3Fx=1");
+        assert_eq!(super::path("-_.~$&+,/:;=@"), "-_.~$&+,/:;=@");
+        assert_eq!(super::pairs("a=%+1%z+"), [("a".into(), "% 1%z ".into())]);
         assert_eq!(super::path("é"), "%C3%A9");
         let pairs = vec![("a".to_string(), "é +%&=".to_string()), ("b".to_string(), String::new())];
         assert_eq!(super::pairs(&super::query(&pairs)), pairs);
