@@ -66,8 +66,12 @@ pub async fn run(context: &Context, args: GenerateConfig) -> Outcome {
         &token_file.unwrap_or_default(),
     );
     let written = async {
-        let open = FileOptions { truncate: true, ..FileOptions::WRITE };
-        context.runtime.disk.open(Path::new(&file), open).await?.write_at(0, text.into()).await
+        let opened = context.runtime.disk.open(Path::new(&file), FileOptions::WRITE).await?;
+        if opened.size().await? > 0 {
+            output::print_error(&format!("Warning: {file:?} exists already, and is overwritten."));
+            opened.set_len(0).await?;
+        }
+        opened.write_at(0, text.into()).await
     };
     written.await.map_err(|error| {
         let reason = data::open_error(&file, &error);

@@ -308,7 +308,10 @@ async fn finish_login(context: &Context, client: &Client, login: &Login, secret:
     if login.no_print {
         return Ok(0);
     }
-    if context.field().is_none() && context.format == Format::Table {
+    let is_table = context.field().is_none() && context.format == Format::Table;
+    if is_table && login.no_store {
+        output::print_line("Success! You are now authenticated.\n");
+    } else if is_table {
         output::print_line(&format!(
             "Success! You are now authenticated. The token information displayed below is\nalready stored in the token \
              helper. You do NOT need to run \"{} login\" again.\nFuture {} requests will automatically use this token.\n",

@@ -143,6 +143,31 @@ fn a_generated_configuration_runs_a_program_with_secrets() {
 }
 
 #[test]
+fn overwriting_a_configuration_gives_a_warning() {
+    let cluster = Cluster::start_ready(1);
+    let user = User::of(&cluster);
+    let generate = || {
+        let output = user.run(&["agent", "generate-config", "-type=env-template"]);
+        assert!(output.status.success(), "{output:?}");
+        let warns = String::from_utf8_lossy(&output.stderr).contains("\"agent.hcl\" exists already");
+        (warns, std::fs::read_to_string(user.home.join("agent.hcl")).expect("a file"))
+    };
+    let (warns, text) = generate();
+    assert!(!warns);
+    std::fs::write(user.home.join("agent.hcl"), text.repeat(2)).expect("a file");
+    assert_eq!(generate(), (true, text));
+}
+
+#[test]
+fn a_login_says_whether_it_stored_the_token() {
+    let cluster = Cluster::start_ready(1);
+    let user = User::of(&cluster);
+    assert_contains_all(&user.ok(&["login", &cluster.root]), &["Success!", "already stored"]);
+    let printed = user.ok(&["login", "-no-store", &cluster.root]);
+    assert!(printed.starts_with("Success! You are now authenticated.\n\nKey "), "{printed}");
+}
+
+#[test]
 fn a_proxy_forwards_requests_and_has_paths_of_its_own() {
     let cluster = Cluster::start_ready(1);
     let user = User::of(&cluster);
