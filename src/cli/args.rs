@@ -129,10 +129,10 @@ fn help_path(command: &clap::Command, mut path: Vec<String>, words: impl Iterato
 
 /// Treats all further arguments as positional. A warning names those that look like flags.
 fn end_flags(plain: &mut Vec<String>, rest: impl Iterator<Item = String>, first: Option<String>) {
-    let told = first.is_some();
+    let follows_positional = first.is_some();
     let rest: Vec<String> = first.into_iter().chain(rest).collect();
     let flags: Vec<&str> = rest.iter().filter(|arg| looks_like_flag(arg)).map(String::as_str).collect();
-    if told && !flags.is_empty() {
+    if follows_positional && !flags.is_empty() {
         output::print_error(&format!(
             "Command flags must be provided before positional arguments. The following arguments will not be parsed as \
              flags: [{}]",

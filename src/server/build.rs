@@ -174,8 +174,8 @@ fn cluster_listen_addresses(config: &Config) -> Vec<String> {
         })
         .collect();
     let mut listen = config.cluster_listen_addresses();
-    if let Some(told) = listen.iter().position(|at| *at == config.cluster_addr) {
-        listen.swap(0, told);
+    if let Some(advertised) = listen.iter().position(|at| *at == config.cluster_addr) {
+        listen.swap(0, advertised);
     }
     let others = listen.split_off(1);
     listen.extend(others.into_iter().filter(|at| !apis.contains(&at.port)));

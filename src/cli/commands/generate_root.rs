@@ -124,9 +124,9 @@ async fn init(attempt: &RootGeneration<'_>, args: &GenerateRoot) -> Outcome {
     let begun = attempt.send("attempt", |path| ApiRequest::put(path, body.clone())).await;
     let begun = begun.map_err(|failure| failure.context("Error initializing root generation"))?;
     if context.format == Format::Table && args.otp.is_empty() && pgp_key.is_empty() {
-        let told = "A One-Time-Password has been generated for you and is shown in the OTP field. You will need this value to \
+        let notice = "A One-Time-Password has been generated for you and is shown in the OTP field. You will need this value to \
                     decode the resulting root token, so keep it safe.";
-        output::print_error(&wrap_text(told, 0));
+        output::print_error(&wrap_text(notice, 0));
     }
     print_status(context, &begun)
 }

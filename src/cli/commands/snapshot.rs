@@ -140,11 +140,11 @@ async fn restore(context: &Context, restore: Restore) -> Outcome {
     Ok(0)
 }
 
-fn show_changes(context: &Context, told: &Value) -> Outcome {
+fn show_changes(context: &Context, report: &Value) -> Outcome {
     if context.format != Format::Table {
-        return output::print_structured(context, told);
+        return output::print_structured(context, report);
     }
-    let changes = told["changes"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let changes = report["changes"].as_array().map(Vec::as_slice).unwrap_or_default();
     let row = |change: &Value| {
         let count = |name: &str| change[name].to_string();
         vec![change["name"].as_str().unwrap_or_default().to_string(), count("back"), count("changed"), count("gone")]
@@ -157,7 +157,7 @@ fn show_changes(context: &Context, told: &Value) -> Outcome {
             &rows,
         )),
     }
-    if told["seals"] == true {
+    if report["seals"] == true {
         output::print_line("\nAll nodes would be sealed: unseal them with the unseal keys of the snapshot.");
     }
     Ok(0)

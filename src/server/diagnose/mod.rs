@@ -280,16 +280,19 @@ mod tests {
         };
         // The server creates this directory. It cannot create one below a file.
         let (good, bad) = (log("good", "logs/new/audit.log"), log("bad", "vault.hcl/audit.log"));
-        let told = look(&format!("{good}{bad}")).await;
-        assert_eq!(told.iter().map(|(status, _)| *status).collect::<Vec<_>>(), [Status::Success, Status::Warning]);
-        assert!(told[0].1.contains("can be written") && told[1].1.contains("cannot be written"), "{told:?}");
+        let findings = look(&format!("{good}{bad}")).await;
+        assert_eq!(findings.iter().map(|(status, _)| *status).collect::<Vec<_>>(), [Status::Success, Status::Warning]);
+        assert!(
+            findings[0].1.contains("can be written") && findings[1].1.contains("cannot be written"),
+            "{findings:?}"
+        );
         assert_eq!(look(&bad).await[0].0, Status::Failure, "nothing would be served");
         let collector = Runtime::real().net.listen("127.0.0.1:0").await.unwrap();
         let address = collector.local_addr().unwrap();
         let socket = format!("audit \"socket\" \"far\" {{\noptions {{ address = \"{address}\" }}\n}}\n");
         assert_eq!(look(&socket).await[0].0, Status::Success);
-        let told = look("audit \"file\" \"a\" {\noptions { file_path = \"DIR/a\" mode = \"x\" }\n}\n").await;
-        assert!(told[0].0 == Status::Failure && told[0].1.contains("mode: expected"), "{told:?}");
+        let findings = look("audit \"file\" \"a\" {\noptions { file_path = \"DIR/a\" mode = \"x\" }\n}\n").await;
+        assert!(findings[0].0 == Status::Failure && findings[0].1.contains("mode: expected"), "{findings:?}");
     }
 
     #[tokio::test]

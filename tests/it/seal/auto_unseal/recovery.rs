@@ -182,7 +182,7 @@ fn recovery_keys_work_without_the_kms_and_no_key_is_in_plain_text() {
     poll_until("the failure is known", 30, || {
         (cluster.nodes[0].get("sys/seal-backend-status", "").json()["healthy"] == false).then_some(())
     });
-    let told = [
+    let answers = [
         cluster.nodes[0].get("sys/metrics?format=json", &cluster.root).text(),
         cluster.nodes[0].get("sys/seal-backend-status", "").text(),
         cluster.nodes[0].get("sys/seal-status", "").text(),
@@ -198,7 +198,7 @@ fn recovery_keys_work_without_the_kms_and_no_key_is_in_plain_text() {
             bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).map_or(0, |end| end + 1));
             (path.display().to_string(), bytes)
         })
-        .chain(told.into_iter().map(|text| ("an answer".to_string(), text.into_bytes())))
+        .chain(answers.into_iter().map(|text| ("an answer".to_string(), text.into_bytes())))
         .collect();
     let (seal_key, root_key) = keys_in(&files, &desk);
     let shares = old.iter().chain(&cluster.shares).map(|share| hex::decode(share).expect("hex"));
