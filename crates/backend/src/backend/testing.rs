@@ -252,7 +252,10 @@ fn build_call<'a>(
 ) -> Call<'a> {
     static OPTIONS: BTreeMap<String, String> = BTreeMap::new();
     static ENTROPY: std::sync::LazyLock<Entropy> = std::sync::LazyLock::new(|| Entropy::seeded_u64(1));
-    static OFFLOAD: std::sync::LazyLock<Offload> = std::sync::LazyLock::new(Offload::inline);
+    // A shared pool limits the jobs of its one client, so a test would have to wait for tests on other threads.
+    thread_local! {
+        static OFFLOAD: &'static Offload = Box::leak(Box::new(Offload::inline()));
+    }
     let lease = Duration::from_secs(2_764_800);
     Call {
         request,
@@ -278,7 +281,7 @@ fn build_call<'a>(
         txn,
         now,
         entropy: &ENTROPY,
-        offload: &OFFLOAD,
+        offload: OFFLOAD.with(|offload| *offload),
         limits: &Limits::PRODUCTION,
         kept,
     }
