@@ -15,6 +15,7 @@
 //! | [`lease`] | records and indexes of leases |
 //! | [`object_store`] | object stores for snapshots |
 //! | [`seal`] | unwraps the root key: with shares that operators hold, or with a KMS |
+//! | [`record_writer`] | the target of new records: a transaction, or the import of a foreign snapshot |
 #![forbid(unsafe_code)]
 
 pub mod audit;
@@ -23,6 +24,7 @@ pub mod lease;
 pub mod mounts;
 pub mod node;
 pub mod object_store;
+pub mod record_writer;
 pub mod replication;
 pub mod seal;
 pub mod state;

@@ -63,6 +63,25 @@ impl Record for StoredDevices {
     const SINCE: u32 = 2;
 }
 
+/// Name of the setting with the [`ImportedSalts`].
+pub(crate) const IMPORTED_SALTS: &str = "imported-audit-salts";
+
+/// The salts that devices had in Vault or OpenBao, by [`Definition::salt_id`]. With them old and new logs have the same
+/// hashes.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct ImportedSalts(pub BTreeMap<[u8; 16], String>);
+
+impl Record for ImportedSalts {
+    const NAME: &'static str = "setting";
+    const SINCE: u32 = 4;
+}
+
+impl std::fmt::Debug for ImportedSalts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ImportedSalts")
+    }
+}
+
 /// Request headers to log, by name in lower case, and whether each is hashed. All are in one record.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StoredHeaders(pub BTreeMap<String, bool>);
@@ -76,6 +95,7 @@ impl Record for StoredHeaders {
 enum DecodedSetting {
     Devices(StoredDevices),
     Headers(StoredHeaders),
+    Salts(ImportedSalts),
     Other,
 }
 
@@ -85,6 +105,7 @@ pub(crate) struct AuditTable {
     devices: Vec<Definition>,
     /// Names in lower case, and whether each value is hashed.
     headers: Vec<(String, bool)>,
+    imported_salts: ImportedSalts,
 }
 
 impl AuditTable {
@@ -94,6 +115,7 @@ impl AuditTable {
             match (*found.record).clone() {
                 DecodedSetting::Devices(StoredDevices(devices)) => table.devices = devices,
                 DecodedSetting::Headers(StoredHeaders(headers)) => table.headers = headers.into_iter().collect(),
+                DecodedSetting::Salts(salts) => table.imported_salts = salts,
                 DecodedSetting::Other => {}
             }
         }
@@ -106,6 +128,7 @@ fn decode_setting(key: &[u8], bytes: &[u8]) -> Result<DecodedSetting> {
     Ok(match () {
         () if is(DEVICES) => DecodedSetting::Devices(codec::decode(key, bytes)?),
         () if is(HEADERS) => DecodedSetting::Headers(codec::decode(key, bytes)?),
+        () if is(IMPORTED_SALTS) => DecodedSetting::Salts(codec::decode(key, bytes)?),
         () => DecodedSetting::Other,
     })
 }
@@ -208,7 +231,7 @@ impl AuditDevices {
                 Err(_) => {}
             }
         }
-        self.broker.set_devices(wanted);
+        self.broker.set_devices_with_salts(wanted, table.map_or(&BTreeMap::new(), |table| &table.imported_salts.0));
         if let Some(stand_in) = own.settings.stand_in.as_ref().filter(|_| !own.is_emergency_logged) {
             self.broker.log_notice("override", &json!(stand_in));
             tracing::warn!("this node has an emergency audit device: it {}", stand_in.definition().description);

@@ -1,6 +1,7 @@
 //! Authentication and authorization: finds the token of a request, and checks its policies.
 
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::time::Duration;
 
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
@@ -14,6 +15,7 @@ use crate::policy::{Acl, AclRequest, Policy, Verdict};
 use crate::records::schema::Kind;
 use crate::request::batch_key::{self, BatchKeyView};
 use crate::request::cors::{self, CorsView};
+use crate::request::imported_tokens::{self, ImportedKeysView};
 use crate::request::wrap;
 use crate::runtime::failpoint::{mark_if, mutant};
 use crate::runtime::{Runtime, UnixTime};
@@ -114,6 +116,7 @@ pub struct AccessControl {
     acls: AclCache,
     pub(super) cors: CorsView,
     pub(super) batch_key: BatchKeyView,
+    pub(super) imported_keys: ImportedKeysView,
 }
 
 impl AccessControl {
@@ -131,6 +134,7 @@ impl AccessControl {
             acls,
             cors: cors::new_cache(),
             batch_key: batch_key::new_cache(),
+            imported_keys: imported_tokens::new_cache(),
         }
     }
 
@@ -140,6 +144,7 @@ impl AccessControl {
         self.entities.on_write(key);
         self.cors.mark_dirty(key);
         self.batch_key.mark_dirty(key);
+        self.imported_keys.mark_dirty(key);
         if is(Kind::Token) {
             self.tokens.mark_dirty(key);
         }
@@ -154,6 +159,7 @@ impl AccessControl {
         self.entities.on_write(None);
         self.tokens.mark_dirty(None);
         self.batch_key.mark_dirty(None);
+        self.imported_keys.mark_dirty(None);
         self.policies.mark_dirty(None);
         self.acls.clear();
     }
@@ -239,15 +245,17 @@ impl AccessControl {
         txn: &mut BarrierTxn,
         id: &str,
     ) -> Result<Option<ValidToken>> {
-        let hash = unsealed.secrets.salt.hash(id);
+        let hash = self.token_hash(unsealed, id).await?;
         if !batch::is_batch(id) {
             return self.token_with_parents(unsealed, txn, &hash).await;
         }
-        let Some(entry) = batch::decrypt(&self.batch_key(unsealed).await?, id) else { return Ok(None) };
-        if self.is_expired(&entry) {
-            return Ok(None);
-        }
-        let depth = self.count_valid_parents(unsealed, txn, &entry).await?;
+        let (entry, precision) = match batch::decrypt(&self.batch_key(unsealed).await?, id) {
+            Some(entry) => (Some(entry), Duration::ZERO),
+            // Vault and OpenBao note only the second in which a batch token was created.
+            None => (Box::pin(self.imported_batch_token(unsealed, id)).await?, Duration::from_secs(1)),
+        };
+        let Some(entry) = entry.filter(|entry| !self.is_expired(entry)) else { return Ok(None) };
+        let depth = self.count_valid_parents(unsealed, txn, &entry, precision).await?;
         Ok(depth.map(|depth| ValidToken { hash, entry: Arc::new(entry), revision: 0, depth }))
     }
 
@@ -266,16 +274,18 @@ impl AccessControl {
         if !mutant("token-not-in-read-set") {
             txn.raw_txn().expect_revision(&key, found.revision);
         }
-        let depth = self.count_valid_parents(unsealed, txn, &found.record).await?;
+        let depth = self.count_valid_parents(unsealed, txn, &found.record, Duration::ZERO).await?;
         Ok(depth.map(|depth| ValidToken { hash: *hash, entry: found.record, revision: found.revision, depth }))
     }
 
-    /// Returns the number of a token's parents, or `None` if one of them is invalid.
+    /// Returns the number of a token's parents, or `None` if one of them is invalid. `precision` is that of the token's
+    /// creation time.
     async fn count_valid_parents(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         entry: &Entry,
+        precision: Duration,
     ) -> Result<Option<usize>> {
         let mut next = entry.parent.filter(|_| !mutant("parents-not-asked"));
         let mut depth = 0;
@@ -285,7 +295,7 @@ impl AccessControl {
             let Some(found) = found else { return Ok(None) };
             depth += 1;
             // A later token may have the same chosen id as the deleted parent of a batch token. It is not the parent.
-            let is_stranger = entry.batch && depth == 1 && found.record.created > entry.created;
+            let is_stranger = entry.batch && depth == 1 && found.record.created > entry.created.plus(precision);
             if self.is_expired(&found.record) || is_stranger || depth >= limits::TOKEN_DEPTH_MAX {
                 return Ok(None);
             }

@@ -9,6 +9,7 @@ pub(crate) mod authorize;
 pub(crate) mod batch_key;
 pub mod cors;
 pub(crate) mod external;
+pub(crate) mod imported_tokens;
 pub(crate) mod in_flight;
 pub(crate) mod lease;
 pub(crate) mod lease_counts;

@@ -220,7 +220,7 @@ impl Core {
         let own = || request.token.as_ref().map(|own| own.danger_expose_text().to_string());
         let id = given.or_else(own).ok_or_else(|| Error::invalid("missing \"token\" value in input"))?;
         let salt = &unsealed.secrets.salt;
-        let hash = salt.hash(token::jwt::decode(salt, &id).as_deref().unwrap_or(&id));
+        let hash = self.access.token_hash(unsealed, token::jwt::decode(salt, &id).as_deref().unwrap_or(&id)).await?;
         let is_alive = |entry: &Entry| !entry.is_expired(self.runtime.clock.now()) && !entry.is_used_up();
         match token_store::get(txn, &hash).await? {
             Some(entry) if entry.wraps.is_some() && is_alive(&entry) => Ok((hash, entry)),

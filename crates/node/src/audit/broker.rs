@@ -74,13 +74,25 @@ impl Broker {
 
     /// Starts and stops devices, so that exactly these run. Unchanged devices keep running.
     pub fn set_devices(&self, wanted: Vec<DeviceSpec>) {
+        self.set_devices_with_salts(wanted, &BTreeMap::new());
+    }
+
+    /// Like [`Broker::set_devices`]. A device whose [`Definition::salt_id`] is in `imported` makes its hashes with that
+    /// salt, which it had in Vault or OpenBao.
+    pub fn set_devices_with_salts(&self, wanted: Vec<DeviceSpec>, imported: &BTreeMap<[u8; 16], String>) {
+        let finish = |mut device: Device| {
+            if let Some(salt) = imported.get(&device.definition.salt_id) {
+                device.redactor = super::redact::Redactor::with_salt(salt.as_bytes(), &device.options);
+            }
+            Arc::new(device)
+        };
         let mut devices = self.devices.write().unwrap_or_else(PoisonError::into_inner);
         let known: BTreeMap<String, Arc<Device>> =
             devices.iter().map(|device| (device.definition.path.clone(), Arc::clone(device))).collect();
         let device = |wanted: DeviceSpec| match known.get(&wanted.definition.path) {
             Some(known) if known.matches_spec(&wanted) && known.salt == wanted.salt => Arc::clone(known),
-            Some(known) if known.matches_spec(&wanted) => Arc::new(known.with_salt(self.allocate_device_id(), wanted)),
-            _ => Arc::new(self.start_device(wanted, None)),
+            Some(known) if known.matches_spec(&wanted) => finish(known.with_salt(self.allocate_device_id(), wanted)),
+            _ => finish(self.start_device(wanted, None)),
         };
         *devices = Arc::new(wanted.into_iter().map(device).collect());
     }

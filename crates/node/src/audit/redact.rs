@@ -29,6 +29,11 @@ pub struct Redactor {
 impl Redactor {
     /// Returns the rules for these options and this salt.
     pub fn new(salt: &[u8; 32], options: &Options) -> Redactor {
+        Redactor::with_salt(salt, options)
+    }
+
+    /// Like [`Redactor::new`], for a salt of any length.
+    pub(super) fn with_salt(salt: &[u8], options: &Options) -> Redactor {
         Redactor {
             key: Hmac::new_from_slice(salt).expect("HMAC takes any key"),
             raw: options.log_raw,

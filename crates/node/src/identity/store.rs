@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{Alias, Entity, Group, alias};
 use crate::barrier::{BarrierError, BarrierTxn};
+use crate::record_writer::RecordWriter;
 use crate::records::codec::{self, Record};
 use crate::records::schema::{self, Kind};
 use crate::token::id::Salt;
@@ -36,19 +37,19 @@ fn alias_key(kind: Kind, accessor: &str, name: &str) -> Bytes {
 
 /// Returns the index key of an entity's alias at a mount of [`alias::HASHED`]; `None` for other mounts. No accessor begins
 /// with `#`.
-fn hashed_alias_key(txn: &BarrierTxn, accessor: &str, name: &str) -> Option<Bytes> {
+fn hashed_alias_key(txn: &impl RecordWriter, accessor: &str, name: &str) -> Option<Bytes> {
     let hashing = txn.name_hashing().filter(|_| alias::HASHED.iter().any(|kind| accessor.starts_with(kind)))?;
     let hash = Salt(hashing.salt).hash(&format!("alias\n{accessor}\n{name}"));
     Some(schema::key(Kind::EntityAlias, &[b"#".as_slice(), &hash].concat()))
 }
 
-fn uses_hashed_alias_keys(txn: &BarrierTxn) -> bool {
+fn uses_hashed_alias_keys(txn: &impl RecordWriter) -> bool {
     txn.name_hashing().is_some_and(|hashing| hashing.cluster_version >= HASHES_SINCE)
 }
 
 /// Returns the index key under which this transaction writes an alias. A plain key that a hashed one replaces is left to
 /// [`hash_alias_keys`]: it may belong to another alias, whose name differs only in case.
-fn alias_key_to_write(txn: &BarrierTxn, kind: Kind, alias: &Alias) -> Bytes {
+fn alias_key_to_write(txn: &impl RecordWriter, kind: Kind, alias: &Alias) -> Bytes {
     let (accessor, name) = (&alias.mount_accessor, &alias.name);
     let hashed =
         hashed_alias_key(txn, accessor, name).filter(|_| kind == Kind::EntityAlias && uses_hashed_alias_keys(txn));
@@ -189,12 +190,17 @@ pub fn change_entity(txn: &mut BarrierTxn, old: Option<&Entity>, new: Option<&En
         txn.delete(entity_key(&old.id));
     }
     if let Some(new) = new {
-        txn.put(entity_name_key(&new.name), new.id.as_bytes());
-        new.aliases.iter().for_each(|alias| index_alias(txn, Kind::EntityAlias, alias, &new.id));
-        new.groups.iter().for_each(|group| txn.put(member_key(group, &new.id), b""));
-        new.merged.iter().for_each(|merged| txn.put(alias_id_key(merged), new.id.as_bytes()));
-        txn.put(entity_key(&new.id), &codec::encode(new));
+        insert_entity(txn, new);
     }
+}
+
+/// Writes a new entity with all index entries.
+pub fn insert_entity(txn: &mut impl RecordWriter, new: &Entity) {
+    txn.put(entity_name_key(&new.name), new.id.as_bytes());
+    new.aliases.iter().for_each(|alias| index_alias(txn, Kind::EntityAlias, alias, &new.id));
+    new.groups.iter().for_each(|group| txn.put(member_key(group, &new.id), b""));
+    new.merged.iter().for_each(|merged| txn.put(alias_id_key(merged), new.id.as_bytes()));
+    txn.put(entity_key(&new.id), &codec::encode(new));
 }
 
 /// Does the same as [`change_entity`], for a group.
@@ -205,13 +211,30 @@ pub fn change_group(txn: &mut BarrierTxn, old: Option<&Group>, new: Option<&Grou
         txn.delete(group_key(&old.id));
     }
     if let Some(new) = new {
-        txn.put(group_name_key(&new.name), new.id.as_bytes());
-        new.alias.iter().for_each(|alias| index_alias(txn, Kind::GroupAlias, alias, &new.id));
-        txn.put(group_key(&new.id), &codec::encode(new));
+        insert_group(txn, new);
     }
 }
 
-fn index_alias(txn: &mut BarrierTxn, kind: Kind, alias: &Alias, of: &str) {
+/// Writes a new group with all index entries.
+pub fn insert_group(txn: &mut impl RecordWriter, new: &Group) {
+    txn.put(group_name_key(&new.name), new.id.as_bytes());
+    new.alias.iter().for_each(|alias| index_alias(txn, Kind::GroupAlias, alias, &new.id));
+    txn.put(group_key(&new.id), &codec::encode(new));
+}
+
+/// Returns the index keys of an entity's name and of its aliases, in this order. No two entities may share one.
+pub fn unique_keys_of_entity(txn: &impl RecordWriter, entity: &Entity) -> Vec<Bytes> {
+    let aliases = entity.aliases.iter().map(|alias| alias_key_to_write(txn, Kind::EntityAlias, alias));
+    std::iter::once(entity_name_key(&entity.name)).chain(aliases).collect()
+}
+
+/// Does the same as [`unique_keys_of_entity`], for a group.
+pub fn unique_keys_of_group(txn: &impl RecordWriter, group: &Group) -> Vec<Bytes> {
+    let aliases = group.alias.iter().map(|alias| alias_key_to_write(txn, Kind::GroupAlias, alias));
+    std::iter::once(group_name_key(&group.name)).chain(aliases).collect()
+}
+
+fn index_alias(txn: &mut impl RecordWriter, kind: Kind, alias: &Alias, of: &str) {
     txn.put(alias_key_to_write(txn, kind, alias), of.as_bytes());
     txn.put(alias_id_key(&alias.id), of.as_bytes());
 }

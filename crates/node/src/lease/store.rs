@@ -3,11 +3,12 @@
 use super::keys::{self, DueTime};
 use super::{CLUSTER_VERSION, Lease, MountId};
 use crate::barrier::{BarrierError, BarrierTxn};
+use crate::record_writer::RecordWriter;
 use crate::records::codec;
 
 /// Creates a lease. The caller has checked that the token is valid, and has the token in the read set.
-pub fn create(txn: &mut BarrierTxn, id: &str, lease: &Lease) {
-    txn.raw_txn().require_cluster_version(CLUSTER_VERSION);
+pub fn create(txn: &mut impl RecordWriter, id: &str, lease: &Lease) {
+    txn.require_cluster_version(CLUSTER_VERSION);
     txn.put_record(keys::record_key(id), lease);
     txn.put(keys::schedule_key(lease, id), b"");
     if let Some(token) = &lease.token {

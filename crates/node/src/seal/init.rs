@@ -75,6 +75,33 @@ pub fn init_auto(auto: AutoInitParams, name: &str, now: UnixTime, entropy: &Entr
     })
 }
 
+/// Like [`init`], for a cluster that takes over the shares of another one: they form `key`.
+pub fn init_with_key(key: SealKey, params: ShareParams, name: &str, now: UnixTime, entropy: &Entropy) -> InitResult {
+    build_init_result(name, now, entropy, None, |root| {
+        let (config, people) = (key.wrap_root(root, params, entropy), key.shares_key());
+        (Vec::new(), config, key, Some(people))
+    })
+}
+
+/// Like [`init_auto`], for a cluster that takes over the recovery shares of another one: they form `recovery_key`.
+pub fn init_auto_with_key(
+    auto: AutoInitParams,
+    recovery_key: Option<&SealKey>,
+    name: &str,
+    now: UnixTime,
+    entropy: &Entropy,
+) -> InitResult {
+    let AutoInitParams { cluster_id, key, copies, recovery, .. } = auto;
+    build_init_result(name, now, entropy, Some(cluster_id), |root| {
+        let recovery = match recovery_key.zip(recovery) {
+            Some((people, params)) => RecoveryConfig::from_key(people, params),
+            None => RecoveryConfig::none(&key),
+        };
+        let config = AutoSeal::new(&key, root, copies, entropy).config(recovery);
+        (Vec::new(), config, key, recovery_key.map(SealKey::shares_key))
+    })
+}
+
 fn build_init_result(
     name: &str,
     now: UnixTime,
@@ -108,6 +135,12 @@ fn build_init_result(
 }
 
 impl InitResult {
+    /// Returns the records with their keys. The values of encrypted kinds are not encrypted yet.
+    pub fn records(&self) -> impl Iterator<Item = (&Bytes, &[u8])> {
+        let secret = self.secret.iter().map(|(key, value)| (key, value.as_slice()));
+        self.plain.iter().map(|(key, value)| (key, &value[..])).chain(secret)
+    }
+
     /// Writes the records. The commit fails if the cluster exists already.
     pub fn write(&self, txn: &mut BarrierTxn) {
         txn.raw_txn().expect_revision(&schema::key(Kind::Init, b""), 0);

@@ -5,6 +5,7 @@
 //! Only [`kms`] does I/O: [`init::init`] creates a cluster's first records, [`UnsealProgress`] collects shares.
 
 pub mod auto;
+pub mod foreign;
 pub mod init;
 pub mod key;
 pub mod kms;

@@ -10,6 +10,9 @@ use crate::token::{Entry, Salt};
 
 pub const PREFIX: &str = "hvb.";
 
+/// Prefix of the batch tokens of OpenBao and of older Vaults.
+pub(super) const OLD_PREFIX: &str = "b.";
+
 /// Associated data of the ciphertext; the number is the version of the format.
 const CONTEXT: &[u8] = b"holdfast batch token 1";
 
@@ -20,7 +23,7 @@ const RECORD_BYTES: usize = 64;
 const SEED_BYTES: usize = 16;
 
 pub fn is_batch(id: &str) -> bool {
-    id.starts_with(PREFIX)
+    id.starts_with(PREFIX) || id.starts_with(OLD_PREFIX)
 }
 
 /// Returns the token: seed, nonce, ciphertext and tag in base64.

@@ -1,14 +1,16 @@
 //! Creates, revokes, renews and uses tokens within a transaction. These functions take the HMAC of an id, never the id.
 
 pub mod batch;
+pub mod imported;
 
 use crate::barrier::{BarrierError, BarrierTxn};
+use crate::record_writer::RecordWriter;
 use crate::records::schema;
 use crate::runtime::UnixTime;
 use crate::token::{Entry, Hash, Salt, keys};
 
 /// Creates a token. The caller has checked that the token does not exist and that its parent is valid.
-pub fn create(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Entry) {
+pub fn create(txn: &mut impl RecordWriter, salt: &Salt, hash: &Hash, entry: &Entry) {
     txn.put_record(keys::token(hash), entry);
     txn.put(keys::accessor(&salt.hash(&entry.accessor)), hash);
     if let Some(parent) = &entry.parent {

@@ -8,7 +8,7 @@ use crate::core::jobs::key_rotation::{self, encryption_count};
 use crate::logical::endpoint::OperationHandler;
 use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Response, Result};
-use crate::request::batch_key;
+use crate::request::{batch_key, imported_tokens};
 use crate::state::settings;
 
 pub(crate) use crate::core::jobs::key_rotation::{SETTING, load_schedule};
@@ -100,6 +100,7 @@ async fn rotate_encryption_key(core: &Core, context: &mut EndpointContext<'_>) -
 
 async fn rotate_batch_key(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     batch_key::replace_key(context.txn, &core.runtime.entropy);
+    imported_tokens::forget_batch_keys(context.txn).await?;
     Ok(Response::empty()
         .warn("All earlier batch tokens are invalid now, also those that you keep as DR operation tokens."))
 }

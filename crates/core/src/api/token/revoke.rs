@@ -4,19 +4,20 @@
 use super::*;
 use crate::records::schema;
 use crate::runtime::failpoint::mark_if;
+use crate::state::UnsealedKeys;
 use crate::token_store;
 
 /// Serves `revoke`.
-pub(super) async fn revoke(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(super) async fn revoke(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (id, warning) = required_token(context)?;
-    let hash = revocable_token_hash(context, &id)?;
+    let hash = revocable_token_hash(core, context.unsealed, &id).await?;
     Ok(with_warning(revoke_by_hash(context, &hash).await?, warning))
 }
 
 /// Serves `revoke-self`.
-pub(super) async fn revoke_self(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(super) async fn revoke_self(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let id = context.authorized.caller()?.id.danger_expose_text().to_string();
-    let hash = revocable_token_hash(context, &id)?;
+    let hash = revocable_token_hash(core, context.unsealed, &id).await?;
     revoke_by_hash(context, &hash).await
 }
 
@@ -36,7 +37,7 @@ pub(super) async fn revoke_orphan(core: &Core, context: &mut EndpointContext<'_>
     if !context.authorized.sudo {
         return Err(Error::invalid("root or sudo privileges required to revoke and orphan"));
     }
-    let hash = revocable_token_hash(context, &id)?;
+    let hash = revocable_token_hash(core, context.unsealed, &id).await?;
     // A revoked token may still have its record until its descendants are removed. Those are revoked too, and would
     // be valid again if they became orphans.
     let Some(entry) = core.access.valid_token_by_hash(context.unsealed, context.txn, &hash).await? else {
@@ -56,10 +57,10 @@ pub(super) async fn revoke_orphan(core: &Core, context: &mut EndpointContext<'_>
 }
 
 /// Returns the hash of a token that may be revoked.
-fn revocable_token_hash(context: &EndpointContext<'_>, id: &str) -> Result<Hash> {
+async fn revocable_token_hash(core: &Core, unsealed: &UnsealedKeys, id: &str) -> Result<Hash> {
     match batch::is_batch(id) {
         true => Err(Error::invalid("batch tokens cannot be revoked")),
-        false => Ok(context.unsealed.secrets.salt.hash(id)),
+        false => core.access.token_hash(unsealed, id).await,
     }
 }
 

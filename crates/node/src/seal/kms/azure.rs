@@ -201,6 +201,18 @@ impl Kms for AzureKeyVault {
         format!("{}/keys/{}", self.vault, self.options.key_name)
     }
 
+    fn unwrap_foreign<'a>(
+        &'a self,
+        version: &'a str,
+        blob: &'a [u8],
+    ) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+        // Older versions store the service's text, and not its bytes.
+        let blob = URL_SAFE_NO_PAD.decode(blob).unwrap_or_else(|_| blob.to_vec()).into();
+        let wrapped =
+            WrappedKey { key_id: format!("{}/{version}", self.options.key_name), context: String::new(), blob };
+        Box::pin(async move { self.unwrap(&wrapped).await })
+    }
+
     fn wrap<'a>(&'a self, key: &'a [u8], _context: &'a str) -> BoxFuture<'a, Result<WrappedKey, KmsError>> {
         Box::pin(async move {
             let name = &self.options.key_name;

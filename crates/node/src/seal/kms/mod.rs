@@ -41,6 +41,25 @@ pub trait Kms: Send + Sync + 'static {
     /// Decrypts with the key that encrypted the value. That may be an older key than the one in the configuration.
     fn unwrap<'a>(&'a self, wrapped: &'a WrappedKey) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>>;
 
+    /// Decrypts a value that the same seal of Vault or OpenBao has encrypted, without associated data. `key_id` is their
+    /// name of the key.
+    fn unwrap_foreign<'a>(
+        &'a self,
+        key_id: &'a str,
+        blob: &'a [u8],
+    ) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+        Box::pin(async move {
+            let (key_id, blob) = (self.foreign_key_id(key_id), Bytes::copy_from_slice(blob));
+            self.unwrap(&WrappedKey { key_id, context: String::new(), blob }).await
+        })
+    }
+
+    /// Returns [`WrappedKey::key_id`] for a key that Vault or OpenBao has named `key_id`.
+    fn foreign_key_id(&self, key_id: &str) -> String {
+        let _ = key_id;
+        self.key_id()
+    }
+
     /// Renews credentials that would expire. Returns the time until the next call; `None` if there is nothing to renew.
     fn tend(&self) -> BoxFuture<'_, Result<Option<Duration>, KmsError>> {
         Box::pin(std::future::ready(Ok(None)))

@@ -43,6 +43,17 @@ impl StaticKeys {
         }
         Ok(StaticKeys { current, previous, entropy })
     }
+
+    fn decrypt(&self, key_id: &str, associated: &[u8], blob: &[u8]) -> Result<Zeroizing<Vec<u8>>, KmsError> {
+        match std::iter::once(&self.current).chain(&self.previous).find(|(id, _)| id == key_id) {
+            None => Err(KmsError::configuration(format!(
+                "unknown key id for data: {key_id:?}: give that key as previous_key"
+            ))),
+            Some((id, key)) => key.decrypt(associated, blob).ok_or_else(|| {
+                KmsError::configuration(format!("the key with the id {id:?} has changed, or the data is damaged"))
+            }),
+        }
+    }
 }
 
 /// Reads a key. Its length decides the format: 64 hex digits, 44 characters of base64, 43 of URL-safe base64 without
@@ -79,17 +90,15 @@ impl Kms for StaticKeys {
     }
 
     fn unwrap<'a>(&'a self, wrapped: &'a WrappedKey) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
-        let key = std::iter::once(&self.current).chain(&self.previous).find(|(id, _)| *id == wrapped.key_id);
-        let opened = match key {
-            None => Err(KmsError::configuration(format!(
-                "unknown key id for data: {:?}: give that key as previous_key",
-                wrapped.key_id
-            ))),
-            Some((id, key)) => key.decrypt(&associated_data(&wrapped.context), &wrapped.blob).ok_or_else(|| {
-                KmsError::configuration(format!("the key with the id {id:?} has changed, or the data is damaged"))
-            }),
-        };
-        Box::pin(std::future::ready(opened))
+        Box::pin(std::future::ready(self.decrypt(&wrapped.key_id, &associated_data(&wrapped.context), &wrapped.blob)))
+    }
+
+    fn unwrap_foreign<'a>(
+        &'a self,
+        key_id: &'a str,
+        blob: &'a [u8],
+    ) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+        Box::pin(std::future::ready(self.decrypt(key_id, b"", blob)))
     }
 }
 

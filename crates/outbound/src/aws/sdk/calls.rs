@@ -54,7 +54,9 @@ impl Client {
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
         let (config, identity) = self.build_call_config(to, self.credentials().await?);
         let call = aws_sdk_kms::Client::new(&config).decrypt().key_id(key).ciphertext_blob(Blob::new(ciphertext));
-        let answer = Box::pin(call.encryption_context(context.0, context.1).send()).await;
+        // Vault and OpenBao encrypt without a context.
+        let call = if context.1.is_empty() { call } else { call.encryption_context(context.0, context.1) };
+        let answer = Box::pin(call.send()).await;
         let answer = answer.map_err(|error| from_sdk_error(&error, identity))?;
         answer
             .plaintext

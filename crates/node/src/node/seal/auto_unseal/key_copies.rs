@@ -216,7 +216,7 @@ async fn commit_change(node: &Node, term: u64, present: &SealConfig, change: Sea
 
 impl Seal {
     /// Returns a copy of the seal key that the KMS has encrypted. It must also decrypt the copy, as a test.
-    pub(crate) async fn wrap_seal_key(&self, key: &SealKey, cluster: &str) -> Result<SealKeyCopy, KmsError> {
+    pub async fn wrap_seal_key(&self, key: &SealKey, cluster: &str) -> Result<SealKeyCopy, KmsError> {
         let service = self.kms.as_ref().ok_or_else(|| KmsError::configuration("shares cannot encrypt the seal key"))?;
         let wrapped = service.wrap(key.danger_expose(), cluster).await?;
         let back = service.unwrap(&wrapped).await?;

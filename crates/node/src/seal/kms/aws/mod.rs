@@ -218,6 +218,11 @@ impl Kms for AwsKms {
         self.key.clone()
     }
 
+    /// An alias in the configuration may point to another key by now.
+    fn foreign_key_id(&self, key_id: &str) -> String {
+        if key_id.is_empty() { self.key_id() } else { key_id.to_string() }
+    }
+
     fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<WrappedKey, KmsError>> {
         Box::pin(async move {
             let region = self.region().await;

@@ -1,0 +1,55 @@
+//! Finds the tokens of a Vault or an OpenBao whose data this cluster has taken over.
+
+use std::sync::Arc;
+
+use crate::barrier::BarrierTxn;
+use crate::logical::Result;
+use crate::records::{codec, schema};
+use crate::request::authorize::AccessControl;
+use crate::state::views::TableView;
+use crate::state::{UnsealedKeys, settings};
+use crate::token::{Entry, Hash};
+use crate::token_store::imported::{self, ImportedKeys, SETTING};
+
+/// Cache of the old cluster's keys. It also remembers that there are none.
+pub(crate) type ImportedKeysView = TableView<Option<Arc<ImportedKeys>>, Option<Arc<ImportedKeys>>>;
+
+pub(crate) fn new_cache() -> ImportedKeysView {
+    TableView::new(
+        schema::Kind::Setting,
+        |key, bytes| {
+            Ok((key == settings::key(SETTING)).then(|| codec::decode(key, bytes).map(Arc::new)).transpose()?)
+        },
+        |all| Option::clone(&all.get(&settings::key(SETTING))?.record),
+    )
+}
+
+/// Deletes the old keyring in the transaction. That ends all batch tokens of the old cluster.
+pub(crate) async fn forget_batch_keys(txn: &mut BarrierTxn) -> Result<()> {
+    if let Some(mut keys) = settings::get::<ImportedKeys>(txn, SETTING).await? {
+        keys.batch_keys.clear();
+        settings::put(txn, SETTING, &keys);
+    }
+    Ok(())
+}
+
+impl AccessControl {
+    /// Returns the hash under which the token of a client is stored.
+    pub(crate) async fn token_hash(&self, unsealed: &UnsealedKeys, token: &str) -> Result<Hash> {
+        let salt = &unsealed.secrets.salt;
+        let keys = match imported::may_be_signed(token) {
+            true => Box::pin(self.load_imported_keys(unsealed)).await?,
+            false => None,
+        };
+        Ok(keys.map_or_else(|| salt.hash(token), |keys| keys.hash(salt, token)))
+    }
+
+    /// Returns the record of a batch token of the old cluster.
+    pub(super) async fn imported_batch_token(&self, unsealed: &UnsealedKeys, token: &str) -> Result<Option<Entry>> {
+        Ok(self.load_imported_keys(unsealed).await?.and_then(|keys| keys.open_batch(&unsealed.secrets.salt, token)))
+    }
+
+    async fn load_imported_keys(&self, unsealed: &UnsealedKeys) -> Result<Option<Arc<ImportedKeys>>> {
+        Ok(Option::clone(&*self.imported_keys.get(self.state.replicated(), &unsealed.keyring).await?))
+    }
+}
