@@ -32,6 +32,8 @@ pub use holdfast_base::{
     BUILD_DATE, VERSION, archive, cidr, duration, error, flag, hcl, limits, records, runtime, secret, telemetry, text,
 };
 pub use holdfast_config::{config, template};
+#[cfg(not(madsim))]
+pub use holdfast_core::migration;
 pub use holdfast_core::{api, request};
 #[cfg(not(madsim))]
 pub use holdfast_http::http;

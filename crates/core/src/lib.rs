@@ -5,11 +5,14 @@
 //!
 //! | module | what it is |
 //! |---|---|
+//! | [`migration`] | converts a snapshot of Vault or OpenBao to one of Holdfast |
 //! | [`request`] [`api`] [`core`] | the pipeline of a request and its steps; the server's own endpoints; the parts of the server, snapshots and background jobs. [`core`] has the layers among these three |
 #![forbid(unsafe_code)]
 
 pub mod api;
 pub mod core;
+#[cfg(not(madsim))]
+pub mod migration;
 pub mod request;
 
 // The modules of the lower crates, so that their paths begin with `crate::` too.

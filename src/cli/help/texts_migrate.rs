@@ -33,4 +33,18 @@ pub(super) const MIGRATE: &[CommandHelp] = &[
             ("Also bring what has changed since the last run", "migrate from-server -overwrite https://old:8200"),
         ],
     ),
+    help_entry(
+        "migrate from-snapshot",
+        "Converts a Raft snapshot of Vault or OpenBao, with its secrets, tokens and leases. It needs no server. The new \
+         snapshot has the old seal: the same unseal keys, or the same KMS and recovery keys. Give it to `server -restore`.\n\
+         The command first prints a report: what comes along, and what is left out and why.",
+        &[
+            ("Convert a snapshot, and enter the unseal keys", "migrate from-snapshot -output=new.snap old.snap"),
+            (
+                "Convert the snapshot of a cluster with a KMS",
+                "migrate from-snapshot -config=vault.hcl -output=new.snap old.snap",
+            ),
+            ("Get only the report, as JSON", "migrate from-snapshot -dry-run -format=json old.snap"),
+        ],
+    ),
 ];

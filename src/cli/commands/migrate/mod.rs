@@ -2,6 +2,7 @@
 
 mod compare;
 mod from_server;
+mod from_snapshot;
 mod servers;
 
 use crate::cli::Outcome;
@@ -13,11 +14,14 @@ pub enum Migrate {
     Compare(compare::Compare),
     /// Copy a server through its API.
     FromServer(from_server::FromServer),
+    /// Convert a snapshot of Vault or OpenBao to one of this server.
+    FromSnapshot(from_snapshot::FromSnapshot),
 }
 
 pub async fn run(context: &Context, migrate: Migrate) -> Outcome {
     match migrate {
         Migrate::Compare(args) => compare::run(context, args).await,
         Migrate::FromServer(args) => from_server::run(context, args).await,
+        Migrate::FromSnapshot(args) => from_snapshot::run(context, args).await,
     }
 }

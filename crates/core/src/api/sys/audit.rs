@@ -97,6 +97,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 /// Maximum number of headers in audit entries. All headers are in one record.
 const HEADERS_MAX: usize = 100;
 
+/// Headers that are never logged.
+pub(crate) const SECRET_HEADERS: [&str; 3] = ["x-vault-token", "authorization", "cookie"];
+
 async fn list_devices(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let health = core.auditing.broker.health();
     let shown = |device: Definition| {
@@ -320,7 +323,7 @@ async fn write_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Res
     if name.is_empty() || !name.bytes().all(is_token) {
         return Err(Error::invalid("header: expected the name of a header"));
     }
-    if ["x-vault-token", "authorization", "cookie"].contains(&name.as_str()) {
+    if SECRET_HEADERS.contains(&name.as_str()) {
         return Err(Error::invalid(format!("header: {asked} contains secrets, so it cannot be logged")));
     }
     let mut all = stored_headers(context.txn).await?;

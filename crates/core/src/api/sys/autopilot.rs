@@ -125,6 +125,11 @@ fn update_config(before: Config, request: &Request) -> Result<Config> {
             .duration("server_stabilization_time")?
             .unwrap_or(before.server_stabilization_time),
     };
+    check_config(&config)?;
+    Ok(config)
+}
+
+pub(crate) fn check_config(config: &Config) -> Result<()> {
     if config.cleanup_dead_servers && config.min_quorum < QUORUM_MIN {
         return Err(Error::invalid(format!(
             "min_quorum must be set when cleanup_dead_servers is set and it should at least be {QUORUM_MIN}; \
@@ -138,7 +143,7 @@ fn update_config(before: Config, request: &Request) -> Result<Config> {
             config.dead_server_last_contact_threshold.as_secs()
         )));
     }
-    Ok(config)
+    Ok(())
 }
 
 fn config_to_json(config: &Config) -> Map<String, Value> {

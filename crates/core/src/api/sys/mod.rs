@@ -1,8 +1,8 @@
 //! `sys/*`: the server's own endpoints, one file for each area. Each area has a table of its endpoints with the
 //! functions that serve them; help, the OpenAPI document, audit and forwarding read the same tables.
 
-mod audit;
-mod autopilot;
+pub(crate) mod audit;
+pub(crate) mod autopilot;
 mod capabilities;
 mod cluster;
 mod cors;
@@ -31,9 +31,9 @@ mod replication;
 mod share_backup;
 pub(crate) mod snapshot_auto;
 mod tools;
-mod tune;
+pub(crate) mod tune;
 mod ui;
-mod ui_headers;
+pub(crate) mod ui_headers;
 mod wrapping;
 
 use crate::api::endpoint::Endpoint;

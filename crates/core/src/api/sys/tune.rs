@@ -275,7 +275,7 @@ fn tune_lockout(mount: &mut Mount, lockout: &Map<String, Value>) -> Result<()> {
     Ok(())
 }
 
-const LISTS: [&str; 4] = [
+pub(crate) const LISTS: [&str; 4] = [
     "audit_non_hmac_request_keys",
     "audit_non_hmac_response_keys",
     "passthrough_request_headers",

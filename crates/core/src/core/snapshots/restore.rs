@@ -73,8 +73,8 @@ impl StateValidator {
     pub(crate) fn new(meta: &Meta) -> Result<StateValidator> {
         let Some(own) = &meta.holdfast else {
             return Err(Error::invalid(
-                "this snapshot is from another server, and Holdfast cannot read it: copy the secrets over the API \
-                 while the other server runs",
+                "this snapshot is from another server, such as Vault or OpenBao: convert it with `holdfast migrate \
+                 from-snapshot`, and restore the result",
             ));
         };
         if own.format > FORMAT || own.cluster_version > version::KNOWN {

@@ -97,7 +97,7 @@ pub(crate) async fn send_archive(
 }
 
 /// Appends a record with the text of its key.
-fn put_record(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+pub(crate) fn put_record(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     let mut text = Vec::with_capacity(key_text::length(key));
     key_text::append_text(&mut text, key);
     pairs::append_record(page, &text, value);

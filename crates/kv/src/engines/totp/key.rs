@@ -189,7 +189,7 @@ fn encode_base32(bytes: &[u8]) -> String {
 ///
 /// # Errors
 /// 400 with the position of the first invalid character.
-pub(crate) fn decode_base32(text: &str) -> Result<Secret> {
+pub fn decode_base32(text: &str) -> Result<Secret> {
     let text = text.trim().trim_end_matches('=').to_ascii_uppercase();
     // Some services create keys of random letters in any number. Apps ignore the bits that fill no byte.
     let filled = format!("{text}{}", "A".repeat(text.len().next_multiple_of(8) - text.len()));

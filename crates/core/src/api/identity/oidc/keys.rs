@@ -21,7 +21,7 @@ use crate::runtime::{Entropy, Offload, Pool, UnixTime};
 pub(super) const KEYS: &str = "oidc/key/";
 
 /// Maximum number of named keys.
-const KEYS_MAX: usize = 100;
+pub(super) const KEYS_MAX: usize = 100;
 
 /// Maximum number of old public keys for verification of each named key. Further rotations delete the oldest one.
 const OLD_MAX: usize = 20;
@@ -44,18 +44,18 @@ pub(super) struct NamedKey {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct SigningKeyPair {
     /// PKCS #8 in PEM.
-    pem: String,
+    pub pem: String,
     /// Public key as a JWK, with its id.
     pub public: Value,
     /// When the key started to sign tokens.
-    since: UnixTime,
+    pub since: UnixTime,
 }
 
 /// Public key of a pair that no longer signs tokens.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct RetiredKey {
     pub public: Value,
-    until: UnixTime,
+    pub until: UnixTime,
 }
 
 impl SigningKeyPair {
@@ -101,7 +101,7 @@ impl SigningKeyPair {
     }
 }
 
-fn generate_pem(algorithm: &str, seed: &[u8; 32]) -> Result<String> {
+pub(super) fn generate_pem(algorithm: &str, seed: &[u8; 32]) -> Result<String> {
     let algorithm = match algorithm {
         "ES256" => &rcgen::PKCS_ECDSA_P256_SHA256,
         "ES384" => &rcgen::PKCS_ECDSA_P384_SHA384,

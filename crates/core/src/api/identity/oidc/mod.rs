@@ -1,6 +1,8 @@
 //! `identity/oidc/*`: signed tokens that prove a caller's identity to other systems (OpenID Connect), and the keys that
 //! verify them.
 
+#[cfg(not(madsim))]
+pub(crate) mod import;
 mod keys;
 mod provider;
 mod routes;

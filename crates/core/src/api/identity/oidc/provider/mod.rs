@@ -3,6 +3,8 @@
 //! set of claims that it may request.
 
 mod flow;
+#[cfg(not(madsim))]
+pub(super) mod import;
 mod routes;
 
 use std::collections::BTreeSet;

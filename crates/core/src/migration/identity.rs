@@ -1,0 +1,311 @@
+//! Imports entities, groups and their aliases.
+//!
+//! The old records name each membership only at one end, and ours at both. A first pass writes these links to a
+//! temporary table, together with the names that must be unique. The second pass writes the records.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::mfa::MfaSecret;
+use super::mounts::{ImportedMount, MountTable};
+use super::sorted::{Sorter, Table};
+use super::{Conversion, check_root_namespace, required};
+use crate::api::identity::oidc;
+use crate::backend::import::{ImportResult, Timestamp, decompress};
+use crate::identity::{Alias, Entity, Group, store};
+use crate::policy::name;
+use crate::runtime::UnixTime;
+
+const MOUNT: &str = "identity/";
+const ENTITIES: &str = "packer/buckets/";
+const GROUPS: &str = "packer/group/buckets/";
+/// Aliases at local mounts. They are in the bucket with the number of their entity's.
+const LOCAL_ALIASES: &str = "packer/local-aliases/buckets/";
+
+impl Conversion<'_> {
+    /// A record that cannot be read ends the import: it may contain a group that denies a path.
+    pub(super) fn import_identity(&mut self, mounts: &MountTable) -> ImportResult<()> {
+        let mount = mounts.built_in(MOUNT)?;
+        let links = required("identity", self.collect_links(mount))?;
+        let entities = self.for_each_entity(mount, |this, entity, secrets| {
+            this.import_mfa_secrets(mount, &entity.id, secrets)?;
+            this.import_entity(&links, entity)
+        });
+        required("the entities", entities)?;
+        required("the groups", self.for_each_group(mount, |this, group, _| this.import_group(&links, group)))?;
+        self.import_mfa(mount)?;
+        self.in_mount(mount, oidc::import::import_records)
+    }
+
+    /// Returns a table with the keys `FOLDER/ID`. The folder is an entity with its groups, a group with its groups, or a
+    /// unique name with its owners.
+    fn collect_links(&mut self, mount: &ImportedMount) -> ImportResult<Table> {
+        let mut links = Sorter::new(self.workspace);
+        let mut link = |folder: &str, id: &str| {
+            links.put(format!("{folder}/{id}").into(), Bytes::new());
+            links.spill()
+        };
+        self.for_each_entity(mount, |this, entity, _| {
+            let keys = store::unique_keys_of_entity(&this.output, &entity);
+            keys.iter().try_for_each(|key| link(&hex::encode(key), &entity.id))
+        })?;
+        self.for_each_group(mount, |this, group, entities| {
+            let names = store::unique_keys_of_group(&this.output, &group).into_iter().map(hex::encode);
+            let mut folders = names.chain(entities.iter().cloned()).chain(group.parents.iter().cloned());
+            folders.try_for_each(|folder| link(&folder, &group.id))
+        })?;
+        links.into_table()
+    }
+
+    fn import_entity(&mut self, links: &Table, mut entity: Entity) -> ImportResult<()> {
+        let path = format!("{MOUNT}entity/id/{}", entity.id);
+        let keys = store::unique_keys_of_entity(&self.output, &entity);
+        self.resolve_duplicates(links, &path, &keys, &mut entity.name, &mut entity.aliases)?;
+        entity.groups = linked_ids(links, &entity.id, usize::MAX)?;
+        store::insert_entity(&mut self.output, &entity);
+        self.report.count(MOUNT, "entities");
+        self.report_refused_policies(&path, &entity.policies);
+        self.output.spill()
+    }
+
+    fn import_group(&mut self, links: &Table, mut group: Group) -> ImportResult<()> {
+        let path = format!("{MOUNT}group/id/{}", group.id);
+        let keys = store::unique_keys_of_group(&self.output, &group);
+        let mut aliases = Vec::from_iter(group.alias.take());
+        self.resolve_duplicates(links, &path, &keys, &mut group.name, &mut aliases)?;
+        (group.alias, group.members) = (aliases.pop(), linked_ids(links, &group.id, usize::MAX)?);
+        store::insert_group(&mut self.output, &group);
+        self.report.count(MOUNT, "groups");
+        self.report_refused_policies(&path, &group.policies);
+        self.output.spill()
+    }
+
+    /// Old clusters can have a name twice. No owner keeps such a name or alias, because a login or a templated policy
+    /// would give one owner the rights of the other. `keys` are those of the name and of the aliases.
+    fn resolve_duplicates(
+        &mut self,
+        links: &Table,
+        path: &str,
+        keys: &[Bytes],
+        name: &mut String,
+        aliases: &mut Vec<Alias>,
+    ) -> ImportResult<()> {
+        let is_shared = |key: &Bytes| Ok(linked_ids(links, &hex::encode(key), 2)?.len() > 1);
+        let mut shared = keys.iter().map(is_shared).collect::<ImportResult<Vec<bool>>>()?.into_iter();
+        if shared.next() == Some(true) {
+            let new = format!("{name}-{}", path.rsplit('/').next().unwrap_or_default());
+            self.report.note_change(path, format!("another one has the name {name:?} too: its name is {new:?} now"));
+            *name = new;
+        }
+        aliases.retain(|alias| {
+            let is_shared = shared.next() == Some(true);
+            if is_shared {
+                let reason =
+                    format!("another alias at {} has the same name: create the right one again", alias.mount_accessor);
+                self.report.leave_out(
+                    format!("{}-alias/id/{}", path.split("/id/").next().unwrap_or_default(), alias.id),
+                    reason,
+                );
+            }
+            !is_shared
+        });
+        Ok(())
+    }
+
+    fn for_each_entity(
+        &mut self,
+        mount: &ImportedMount,
+        mut visit: impl FnMut(&mut Self, Entity, &BTreeMap<String, MfaSecret>) -> ImportResult<()>,
+    ) -> ImportResult<()> {
+        for number in u8::MIN..=u8::MAX {
+            let local = self.read_bucket::<LocalAliases>(mount, LOCAL_ALIASES, number)?;
+            let mut local: BTreeMap<String, LocalAliases> = local.into_iter().collect();
+            for (_, old) in self.read_bucket::<OldEntity>(mount, ENTITIES, number)? {
+                // The report names the namespaces.
+                if check_root_namespace(&old.namespace).is_err() {
+                    continue;
+                }
+                let mut aliases = old.aliases;
+                for alias in local.remove(&old.id).unwrap_or_default().aliases {
+                    aliases.retain(|known| known.id != alias.id);
+                    aliases.push(alias);
+                }
+                let entity = Entity {
+                    id: old.id,
+                    name: old.name,
+                    metadata: old.metadata,
+                    policies: identity_policies(&old.policies),
+                    disabled: old.disabled,
+                    aliases: aliases.into_iter().map(Alias::from).collect(),
+                    groups: Vec::new(),
+                    merged: old.merged,
+                    created: time(old.created),
+                    updated: time(old.updated),
+                };
+                visit(self, entity, &old.mfa_secrets)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// `visit` also gets the ids of the group's entities.
+    fn for_each_group(
+        &mut self,
+        mount: &ImportedMount,
+        mut visit: impl FnMut(&mut Self, Group, &[String]) -> ImportResult<()>,
+    ) -> ImportResult<()> {
+        for number in u8::MIN..=u8::MAX {
+            for (_, old) in self.read_bucket::<OldGroup>(mount, GROUPS, number)? {
+                if check_root_namespace(&old.namespace).is_err() {
+                    continue;
+                }
+                let group = Group {
+                    id: old.id,
+                    name: old.name,
+                    metadata: old.metadata,
+                    policies: identity_policies(&old.policies),
+                    external: old.kind == "external",
+                    alias: old.alias.map(Alias::from),
+                    parents: old.parents,
+                    members: Vec::new(),
+                    created: time(old.created),
+                    updated: time(old.updated),
+                };
+                visit(self, group, &old.entities)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the items of a bucket with their ids.
+    fn read_bucket<T: Message + Default>(
+        &mut self,
+        mount: &ImportedMount,
+        folder: &str,
+        number: u8,
+    ) -> ImportResult<Vec<(String, T)>> {
+        let stored = self.in_mount(mount, |import| import.get(&format!("{folder}{number}")))?.unwrap_or_default();
+        let items = Bucket::decode(&*decompress(&stored)?)?.items.into_iter();
+        items.map(|item| Ok((item.id, T::decode(item.content.unwrap_or_default().bytes.as_slice())?))).collect()
+    }
+}
+
+fn linked_ids(links: &Table, folder: &str, limit: usize) -> ImportResult<Vec<String>> {
+    let prefix = format!("{folder}/");
+    Ok(links.keys(&prefix, "", limit)?.into_iter().map(|mut key| key.split_off(prefix.len())).collect())
+}
+
+/// The old servers refuse `root` for an entity or a group too.
+fn identity_policies(policies: &[String]) -> Vec<String> {
+    name::normalize_list(policies).into_iter().filter(|policy| policy != name::ROOT).collect()
+}
+
+fn time(stored: Option<Timestamp>) -> UnixTime {
+    stored.map(Timestamp::time).unwrap_or_default()
+}
+
+impl From<OldAlias> for Alias {
+    fn from(old: OldAlias) -> Alias {
+        let OldAlias { id, mount_accessor, metadata, name, created, updated, custom_metadata } = old;
+        Alias { id, name, mount_accessor, metadata, custom_metadata, created: time(created), updated: time(updated) }
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Bucket {
+    #[prost(message, repeated, tag = "2")]
+    pub items: Vec<BucketItem>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct BucketItem {
+    #[prost(string, tag = "1")]
+    pub id: String,
+    #[prost(message, optional, tag = "2")]
+    pub content: Option<ItemContent>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ItemContent {
+    #[prost(bytes = "vec", tag = "2")]
+    pub bytes: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct LocalAliases {
+    #[prost(message, repeated, tag = "1")]
+    aliases: Vec<OldAlias>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct OldEntity {
+    #[prost(message, repeated, tag = "1")]
+    pub aliases: Vec<OldAlias>,
+    #[prost(string, tag = "2")]
+    pub id: String,
+    #[prost(string, tag = "3")]
+    pub name: String,
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub metadata: BTreeMap<String, String>,
+    #[prost(message, optional, tag = "5")]
+    pub created: Option<Timestamp>,
+    #[prost(message, optional, tag = "6")]
+    pub updated: Option<Timestamp>,
+    #[prost(string, repeated, tag = "7")]
+    pub merged: Vec<String>,
+    #[prost(string, repeated, tag = "8")]
+    pub policies: Vec<String>,
+    /// By the id of the method.
+    #[prost(btree_map = "string, message", tag = "10")]
+    pub mfa_secrets: BTreeMap<String, MfaSecret>,
+    #[prost(bool, tag = "11")]
+    pub disabled: bool,
+    #[prost(string, tag = "12")]
+    pub namespace: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct OldAlias {
+    #[prost(string, tag = "1")]
+    pub id: String,
+    #[prost(string, tag = "4")]
+    pub mount_accessor: String,
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub metadata: BTreeMap<String, String>,
+    #[prost(string, tag = "7")]
+    pub name: String,
+    #[prost(message, optional, tag = "8")]
+    pub created: Option<Timestamp>,
+    #[prost(message, optional, tag = "9")]
+    pub updated: Option<Timestamp>,
+    #[prost(btree_map = "string, string", tag = "12")]
+    pub custom_metadata: BTreeMap<String, String>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct OldGroup {
+    #[prost(string, tag = "1")]
+    id: String,
+    #[prost(string, tag = "2")]
+    name: String,
+    #[prost(string, repeated, tag = "3")]
+    policies: Vec<String>,
+    #[prost(string, repeated, tag = "4")]
+    parents: Vec<String>,
+    #[prost(string, repeated, tag = "5")]
+    entities: Vec<String>,
+    #[prost(btree_map = "string, string", tag = "6")]
+    metadata: BTreeMap<String, String>,
+    #[prost(message, optional, tag = "7")]
+    created: Option<Timestamp>,
+    #[prost(message, optional, tag = "8")]
+    updated: Option<Timestamp>,
+    #[prost(message, optional, tag = "11")]
+    alias: Option<OldAlias>,
+    #[prost(string, tag = "12")]
+    kind: String,
+    #[prost(string, tag = "13")]
+    namespace: String,
+}

@@ -1,0 +1,104 @@
+//! Records that a real server writes only after an accident, or in another edition.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use serde_json::{Value, json};
+
+use super::identity::{Bucket, BucketItem, ItemContent, OldAlias, OldEntity};
+use super::*;
+use crate::runtime::Runtime;
+use crate::seal::{self, ShareParams};
+
+/// Converts a cluster with only the built-in mounts and these records. Returns the report.
+fn convert(more: &[(&str, Vec<u8>)]) -> ImportResult<Report> {
+    let mount = |number: u8, kind, path| json!({ "type": kind, "path": path, "uuid": hex::encode([number; 16]) });
+    let mounts = [mount(1, "system", "sys/"), mount(2, "identity", "identity/"), mount(3, "cubbyhole", "cubbyhole/")];
+    let mut source = BTreeMap::from([
+        ("core/mounts".to_string(), text(json!({ "entries": mounts }))),
+        ("core/auth".to_string(), text(json!({ "entries": [mount(4, "token", "token/")] }))),
+    ]);
+    source.extend(more.iter().map(|(key, value)| (key.to_string(), value.clone())));
+    let workspace = Workspace::new(&Runtime::real(), std::env::temp_dir());
+    let init = seal::init(ShareParams { shares: 1, threshold: 1 }, "", workspace.now, &workspace.entropy);
+    let mut conversion = Conversion::new(&source, &workspace, output::Output::new(&workspace, &init, true))?;
+    conversion.check_version()?;
+    let options = ConvertOptions { catalog: &Catalog::EMPTY, max_lease_ttl: Duration::ZERO, dry_run: true };
+    conversion.import_all(&options, &BTreeMap::new(), &Object::default())?;
+    Ok(conversion.report)
+}
+
+fn text(value: Value) -> Vec<u8> {
+    value.to_string().into_bytes()
+}
+
+fn paths(report: &Report) -> Vec<&str> {
+    report.findings.iter().map(|finding| finding.path.as_str()).collect()
+}
+
+#[test]
+fn a_newer_major_version_is_refused() {
+    let with = |version: &str| {
+        convert(&[("core/versions/1.9.0", Vec::new()), (&format!("core/versions/{version}"), Vec::new())])
+    };
+    assert_eq!(paths(&with("1.21.4").unwrap()), [""; 0]);
+    assert_eq!(paths(&with("2.1.0").unwrap()), ["sys/version-history"]);
+    assert!(with("3.0.0").unwrap_err().to_string().contains("Vault 3.0.0 is newer than 2.0"));
+}
+
+#[test]
+fn a_restriction_that_cannot_be_read_ends_the_import() {
+    let identity = format!("logical/{}/packer/group/buckets/7", hex::encode([2; 16]));
+    for (key, value) in [
+        ("sys/policy/odd", text(json!({ "Raw": "path \"a\" {" }))),
+        ("sys/policy/odd", b"not JSON".to_vec()),
+        ("sys/login-mfa/enforcement/1", vec![0xff]),
+        (identity.as_str(), vec![0xff]),
+    ] {
+        assert!(matches!(convert(&[(key, value)]), Err(ImportError::Failed(_))), "{key}");
+    }
+}
+
+#[test]
+fn dead_tokens_and_tokens_with_unknown_rights_stay_behind() {
+    let imported = |more: Value, has_lease: bool| {
+        let mut token = json!({ "id": "s.a", "accessor": "acc", "path": "p", "policies": ["a"], "ttl": 1 });
+        token.as_object_mut().unwrap().extend(more.as_object().cloned().unwrap());
+        let lease = ("sys/expire/id/p/h1", text(json!({ "expire_time": "2100-01-01T00:00:00Z" })));
+        let report = convert(&[("sys/token/id/h1", text(token)), lease][..1 + usize::from(has_lease)]).unwrap();
+        (report.imported.contains_key("auth/token/"), paths(&report) == ["auth/token/accessors/acc"])
+    };
+    assert_eq!(imported(json!({}), true), (true, false));
+    assert_eq!(imported(json!({}), false), (false, false));
+    assert_eq!(imported(json!({ "ttl": 0 }), false), (false, false));
+    assert_eq!(imported(json!({ "policies": ["root"] }), false), (false, false));
+    assert_eq!(imported(json!({ "policies": ["root"], "ttl": 0 }), false), (true, false));
+    assert_eq!(imported(json!({ "num_uses": -1 }), true), (false, false));
+    assert_eq!(imported(json!({ "no_identity_policies": true }), true), (false, true));
+    assert_eq!(imported(json!({ "inline_policy": "path" }), true), (false, true));
+    assert_eq!(imported(json!({ "bound_cidrs": ["/run/socket"] }), true), (false, true));
+    assert_eq!(imported(json!({ "namespace_id": "VVRnsL" }), true), (false, true));
+}
+
+#[test]
+fn no_entity_keeps_a_name_that_another_has_too() {
+    let entity = |id: &str, name: &str| {
+        let mount_accessor = "auth_userpass_1".into();
+        let alias = OldAlias { id: format!("of-{id}"), name: name.into(), mount_accessor, ..OldAlias::default() };
+        let old = OldEntity { id: id.into(), name: name.into(), aliases: vec![alias], ..OldEntity::default() };
+        BucketItem { id: id.into(), content: Some(ItemContent { bytes: old.encode_to_vec() }) }
+    };
+    let bucket = Bucket { items: vec![entity("1", "ann"), entity("2", "Ann"), entity("3", "bob")] };
+    let key = format!("logical/{}/packer/buckets/0", hex::encode([2; 16]));
+    let report = convert(&[(&key, bucket.encode_to_vec())]).unwrap();
+    let expected = ["entity/id/1", "entity-alias/id/of-1", "entity/id/2", "entity-alias/id/of-2"];
+    assert_eq!(paths(&report), expected.map(|path| format!("identity/{path}")));
+    assert_eq!(report.imported["identity/"]["entities"], 3);
+}
+
+#[test]
+fn records_of_unknown_features_are_reported_once() {
+    let keys = ["sys/policy-egp/a", "sys/policy-egp/b", "sys/counters/a", "sys/other", "core/plugin-catalog/auth/own"];
+    let report = convert(&keys.map(|key| (key, Vec::new()))).unwrap();
+    assert_eq!(paths(&report), ["sys/plugins/catalog/auth/own", "sys/other", "sys/policy-egp"]);
+}
