@@ -5,6 +5,7 @@
 
 mod bounds;
 mod field_formats;
+mod foreign_snapshot;
 mod server;
 mod text;
 mod wire;
@@ -25,6 +26,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("frame", wire::fuzz_frames),
     ("json", field_formats::fuzz_json),
     ("der", field_formats::fuzz_der),
+    ("foreign-snapshot", foreign_snapshot::fuzz_foreign_snapshot),
     ("request", server::fuzz_requests),
 ];
 
@@ -37,6 +39,8 @@ pub fn run(name: &str, data: &[u8]) {
         "request" => Bounds { mebibytes: 256, seconds: 15 },
         // Repeats its input up to the limits.
         "json" => Bounds { mebibytes: 128, seconds: 10 },
+        // A record may expand to 32 MiB, and is then parsed.
+        "foreign-snapshot" => Bounds { mebibytes: 256, seconds: 10 },
         _ => Bounds { mebibytes: 64, seconds: 2 },
     };
     bounds::run_bounded(bounds, || target(data));

@@ -1,5 +1,9 @@
 //! Moves from Vault and OpenBao: their snapshots, their APIs, and the comparison afterwards.
 
 mod compare;
+mod examples;
 mod from_server;
+mod from_snapshot;
+mod live_snapshot;
 mod servers;
+mod snapshot_errors;

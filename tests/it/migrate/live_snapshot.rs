@@ -1,0 +1,233 @@
+//! `migrate from-snapshot` with a real Vault and a real OpenBao, whose credentials and tokens are in use.
+
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use holdfast::engines::totp::key::{Key, decode_base32};
+use holdfast::runtime::Runtime;
+use serde_json::{Value, json};
+
+use super::examples::{findings, take_over};
+use crate::engines::database::Postgres;
+use crate::support::{Cluster, ExtraConfig, NO_METADATA, Node, bao, find_program, poll_until};
+
+#[test]
+fn from_a_real_vault() {
+    needs!("postgresql");
+    if let Some(vault) = find_program("vault") {
+        move_while_in_use(&vault, "mfa_methods = [\"phone\"]");
+    }
+}
+
+#[test]
+fn from_a_real_openbao() {
+    needs!("postgresql", "bao");
+    move_while_in_use(bao::binary(), "pagination_limit = 5");
+}
+
+/// A server with its root token.
+struct Api<'a>(&'a Node, &'a str);
+
+/// Checks of the new cluster, for what was made in the old one.
+type Check<'a> = Box<dyn FnOnce(&Api<'_>, &Value) + 'a>;
+
+impl Api<'_> {
+    #[track_caller]
+    fn post(&self, path: &str, body: Value) -> Value {
+        self.0.http("POST", path, self.1, &body).ok()
+    }
+
+    #[track_caller]
+    fn token(&self, path: &str, body: Value) -> String {
+        text(&self.post(path, body)["auth"]["client_token"])
+    }
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().expect("a text").to_string()
+}
+
+struct Peer(Child);
+
+impl Drop for Peer {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// `refused_key` is a key of policies that the peer has and Holdfast lacks.
+fn move_while_in_use(program: &Path, refused_key: &str) {
+    let database = Postgres::start();
+    let mut old = Cluster::prepare(1, &ExtraConfig { quick: true, ..ExtraConfig::default() });
+    let node = &old.nodes[0];
+    std::fs::create_dir_all(node.data_dir()).expect("a folder");
+    let log = std::fs::File::create(node.folder.join("output")).expect("a file");
+    let mut command = Command::new(program);
+    command
+        .env_clear()
+        .envs(NO_METADATA)
+        .env("HOME", &node.folder)
+        .arg("server")
+        .arg("-config")
+        .arg(node.config_path());
+    let peer = Peer(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().expect("the peer starts"));
+    poll_until("the peer answers", 60, || (node.health() == 501).then_some(()));
+    old.init(3, 2);
+    old.unseal_all();
+    let api = Api(old.active(), &old.root);
+    let checks = [refused_policy(&api, refused_key), logins(&api), identity_tokens(&api), credentials(&api, &database)];
+
+    let file = old.folder.path().join("old.snap");
+    std::fs::write(&file, api.0.get("sys/storage/raft/snapshot", &old.root).body).expect("a file");
+    drop(peer);
+    let (new, report) = take_over(&file, &old.shares[1..], "");
+    checks.into_iter().for_each(|check| check(&Api(new.active(), &old.root), &report));
+}
+
+fn credentials<'a>(old: &Api<'_>, database: &'a Postgres) -> Check<'a> {
+    old.post("sys/mounts/database", json!({ "type": "database" }));
+    old.post("sys/mounts/rabbitmq", json!({ "type": "rabbitmq" }));
+    let url = format!("postgresql://root:first@127.0.0.1:{}/postgres?sslmode=disable", database.port);
+    old.post(
+        "database/config/pg",
+        json!({ "plugin_name": "postgresql-database-plugin", "connection_url": url, "allowed_roles": "*" }),
+    );
+    let create = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"#;
+    for (role, ttl) in [("long", "1h"), ("short", "8s")] {
+        old.post(
+            &format!("database/roles/{role}"),
+            json!({ "db_name": "pg", "creation_statements": create, "default_ttl": ttl }),
+        );
+    }
+    old.post("sys/policies/acl/app", json!({ "policy": r#"path "*" { capabilities = ["read", "update"] }"# }));
+    let parent = old.token("auth/token/create", json!({ "policies": ["app"] }));
+    let batch = Api(old.0, &parent).token("auth/token/create", json!({ "type": "batch" }));
+    let [kept, of_parent, of_batch, short] = [("long", old.1), ("long", &parent), ("long", &batch), ("short", old.1)]
+        .map(|(role, token)| old.0.get(&format!("database/creds/{role}"), token).ok());
+    Box::new(move |new, report| {
+        assert!(findings(report, "left_out").contains(&"rabbitmq/"), "{report}");
+        let works = |lease: &Value| {
+            database.sql(&text(&lease["data"]["username"]), &text(&lease["data"]["password"]), "SELECT 1").is_ok()
+        };
+        let wait_until_dropped = |lease: &Value| {
+            let count = format!("SELECT count(*) FROM pg_roles WHERE rolname = '{}'", text(&lease["data"]["username"]));
+            poll_until("the account is dropped", 60, || {
+                (database.sql("root", "first", &count).as_deref() == Ok("0")).then_some(())
+            });
+        };
+        wait_until_dropped(&short);
+        assert!(works(&kept) && works(&of_parent) && works(&of_batch));
+        assert_eq!(new.0.get("auth/token/lookup-self", &batch).status, 200);
+        new.post("auth/token/revoke", json!({ "token": parent }));
+        assert_eq!(new.0.get("auth/token/lookup-self", &batch).status, 403);
+        wait_until_dropped(&of_parent);
+        wait_until_dropped(&of_batch);
+        assert_eq!(
+            new.post("sys/leases/renew", json!({ "lease_id": kept["lease_id"], "increment": "2h" }))["lease_duration"],
+            7200
+        );
+        assert!(works(&kept) && works(&new.0.get("database/creds/long", new.1).ok()));
+        new.post("sys/leases/revoke", json!({ "lease_id": kept["lease_id"] }));
+        wait_until_dropped(&kept);
+    })
+}
+
+fn refused_policy(old: &Api<'_>, refused_key: &str) -> Check<'static> {
+    old.post("sys/mounts/kv", json!({ "type": "kv" }));
+    for name in ["open", "denied", "guarded"] {
+        old.post(&format!("kv/{name}"), json!({ "a": "b" }));
+    }
+    let narrow = format!(
+        "path \"kv/denied\" {{ capabilities = [\"deny\"] }}\npath \"kv/guarded\" {{\n capabilities = [\"read\"]\n {refused_key}\n}}"
+    );
+    old.post("sys/policies/acl/narrow", json!({ "policy": narrow }));
+    old.post("sys/policies/acl/wide", json!({ "policy": r#"path "kv/*" { capabilities = ["read"] }"# }));
+    let auth = old.post("auth/token/create", json!({ "policies": ["narrow", "wide"] }))["auth"].take();
+    Box::new(move |new, report| {
+        assert!(findings(report, "left_out").contains(&"sys/policies/acl/narrow"), "{report}");
+        let token = format!("auth/token/accessors/{}", text(&auth["accessor"]));
+        assert!(findings(report, "changed").contains(&token.as_str()), "{report}");
+        let statuses = ["open", "denied", "guarded"]
+            .map(|name| new.0.get(&format!("kv/{name}"), &text(&auth["client_token"])).status);
+        assert_eq!(statuses, [200, 403, 403]);
+    })
+}
+
+fn logins(old: &Api<'_>) -> Check<'static> {
+    old.post("sys/auth/userpass", json!({ "type": "userpass" }));
+    let lockout = json!({ "lockout_threshold": "7", "lockout_duration": "2m", "lockout_counter_reset_duration": "3m", "lockout_disable": true });
+    old.post("sys/auth/userpass/tune", json!({ "user_lockout_config": lockout }));
+    let tune = old.0.get("sys/auth/userpass/tune", old.1).ok()["data"].take();
+    let password = json!({ "password": "secret" });
+    let [ann, bob] = ["ann", "bob"].map(|name| {
+        old.post(&format!("auth/userpass/users/{name}"), password.clone());
+        old.post(&format!("auth/userpass/login/{name}"), password.clone())["auth"].take()
+    });
+    let duo = json!({ "secret_key": "a", "integration_key": "b", "api_hostname": "127.0.0.1:1" });
+    let [totp, duo] = [("totp", json!({ "issuer": "me" }), &ann), ("duo", duo, &bob)].map(|(kind, body, user)| {
+        let id = text(&old.post(&format!("identity/mfa/method/{kind}"), body)["data"]["method_id"]);
+        let enforcement = json!({ "mfa_method_ids": [id], "identity_entity_ids": [user["entity_id"]] });
+        old.post(&format!("identity/mfa/login-enforcement/{kind}"), enforcement);
+        id
+    });
+    let made = old
+        .post("identity/mfa/method/totp/admin-generate", json!({ "method_id": totp, "entity_id": ann["entity_id"] }));
+    Box::new(move |new, report| {
+        assert!(findings(report, "left_out").contains(&format!("identity/mfa/method/{duo}").as_str()), "{report}");
+        let now = new.0.get("sys/auth/userpass/tune", new.1).ok()["data"].take();
+        for name in
+            ["threshold", "duration", "counter_reset_duration", "disable"].map(|name| format!("user_lockout_{name}"))
+        {
+            assert!(!tune[&name].is_null() && now[&name] == tune[&name], "{name}: {tune} is now {now}");
+        }
+        Api(new.0, &text(&ann["client_token"])).post("auth/token/renew-self", json!({}));
+        let log_in = |name: &str, method: &str, code: &str| {
+            let asked = new.post(&format!("auth/userpass/login/{name}"), password.clone())["auth"].take();
+            let body = json!({ "mfa_request_id": asked["mfa_requirement"]["mfa_request_id"], "mfa_payload": { method: [code] } });
+            new.0.http("POST", "sys/mfa/validate", "", &body)
+        };
+        let url = text(&made["data"]["url"]);
+        let secret = url.split(['?', '&']).find_map(|pair| pair.strip_prefix("secret=")).expect("a secret");
+        let key = Key::new(&decode_base32(secret).expect("base32"));
+        let code = key.code(key.time_step(Runtime::real().clock.now()));
+        assert_eq!(log_in("ann", &totp, &code).ok()["auth"]["entity_id"], ann["entity_id"]);
+        assert_eq!([log_in("bob", &duo, &code).status, log_in("bob", &totp, &code).status], [403, 403]);
+    })
+}
+
+fn identity_tokens(old: &Api<'_>) -> Check<'static> {
+    old.post("identity/oidc/config", json!({ "issuer": "https://vault.example" }));
+    old.post(
+        "sys/policies/acl/sign",
+        json!({ "policy": r#"path "identity/oidc/token/*" { capabilities = ["read"] }"# }),
+    );
+    old.post("auth/token/roles/sign", json!({ "allowed_policies": "sign", "allowed_entity_aliases": "job" }));
+    let token = old.token("auth/token/create/sign", json!({ "entity_alias": "job" }));
+    let sign = move |api: &Api<'_>, algorithm: &str| {
+        api.0.get(&format!("identity/oidc/token/{algorithm}"), &token).ok()["data"]["token"].take()
+    };
+    let signed = ["RS256", "ES256", "ES384", "ES512", "EdDSA"].map(|algorithm| {
+        old.post(
+            &format!("identity/oidc/key/{algorithm}"),
+            json!({ "algorithm": algorithm, "allowed_client_ids": "*" }),
+        );
+        old.post(&format!("identity/oidc/role/{algorithm}"), json!({ "key": algorithm }));
+        let retired = sign(old, algorithm);
+        old.post(&format!("identity/oidc/key/{algorithm}/rotate"), json!({}));
+        (algorithm, [retired, sign(old, algorithm)])
+    });
+    Box::new(move |new, _| {
+        for (algorithm, tokens) in signed {
+            for token in tokens.into_iter().chain([sign(new, algorithm)]) {
+                assert_eq!(
+                    new.post("identity/oidc/introspect", json!({ "token": token })),
+                    json!({ "active": true }),
+                    "{algorithm}"
+                );
+            }
+        }
+        let keys = new.0.get("identity/oidc/.well-known/keys", "").ok();
+        assert!(keys["keys"].as_array().expect("keys").iter().all(|key| key["d"].is_null()), "a private key is public");
+    })
+}
