@@ -44,6 +44,14 @@ impl<K: Kms> Kms for Retrying<K> {
         Box::pin(with_retries(move || self.0.unwrap(wrapped)))
     }
 
+    fn unwrap_foreign<'a>(
+        &'a self,
+        key_id: &'a str,
+        blob: &'a [u8],
+    ) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+        Box::pin(with_retries(move || self.0.unwrap_foreign(key_id, blob)))
+    }
+
     fn tend(&self) -> BoxFuture<'_, Result<Option<Duration>, KmsError>> {
         self.0.tend()
     }
