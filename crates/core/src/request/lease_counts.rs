@@ -14,7 +14,7 @@ use crate::mounts::table::Mount;
 use crate::records::codec::Record;
 use crate::records::schema::Kind;
 use crate::request::limits::ClientLimits;
-use crate::request::rate_limits::{is_same_role, match_rule};
+use crate::request::rate_limits::{QuotaId, is_same_role, match_rule};
 use crate::runtime::TaskLock;
 use crate::state::UnsealedKeys;
 use crate::token::{Entry, entry};
@@ -56,10 +56,10 @@ pub(crate) struct LeaseRequest<'a> {
     pub counts: bool,
 }
 
-/// Results of the last counts, by the revision of the quota's record.
+/// Results of the last counts, by quota.
 #[derive(Default)]
 pub(crate) struct Counters {
-    cached: Mutex<BTreeMap<u64, Counter>>,
+    cached: Mutex<BTreeMap<QuotaId, Counter>>,
     /// This lock is held during a count. Other requests wait for it and use its result.
     counting: TaskLock,
 }
@@ -74,9 +74,9 @@ struct Counter {
 
 impl Counters {
     /// Adds `room` if the limit `most` is not reached. Returns whether it was added, or `None` before the first count.
-    fn try_reserve(&self, revision: u64, most: u64, room: u64) -> Option<bool> {
+    fn try_reserve(&self, id: &QuotaId, most: u64, room: u64) -> Option<bool> {
         let mut known = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
-        let counter = known.get_mut(&revision)?;
+        let counter = known.get_mut(id)?;
         let is_free = counter.count < most;
         if is_free {
             counter.count += room;
@@ -84,16 +84,16 @@ impl Counters {
         Some(is_free)
     }
 
-    fn time_until_recount(&self, revision: u64, now: Duration) -> Option<Duration> {
+    fn time_until_recount(&self, id: &QuotaId, now: Duration) -> Option<Duration> {
         let known = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(&revision).map(|counter| counter.next_count_at.saturating_sub(now)).filter(|wait| !wait.is_zero())
+        known.get(id).map(|counter| counter.next_count_at.saturating_sub(now)).filter(|wait| !wait.is_zero())
     }
 
-    fn set(&self, revision: u64, counter: Counter) {
+    fn set(&self, id: &QuotaId, counter: Counter) {
         let mut known = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         // Counters of deleted quotas are left in the map, so its size is limited.
         while known.len() >= limits::LEASE_COUNTERS && known.pop_first().is_some() {}
-        known.insert(revision, counter);
+        known.insert(id.clone(), counter);
     }
 }
 
@@ -108,8 +108,8 @@ impl ClientLimits {
             let fit = match_rule(&found.1.path, &found.1.role, given.path, &given.mount.path, given.role)?;
             Some((fit, found))
         });
-        let Some((_, (revision, rule))) = fitting.max_by_key(|(fit, _)| *fit) else { return Ok(()) };
-        let take = || self.lease_counts.try_reserve(*revision, rule.max_leases, u64::from(given.counts));
+        let Some((_, (id, rule))) = fitting.max_by_key(|(fit, _)| *fit) else { return Ok(()) };
+        let take = || self.lease_counts.try_reserve(id, rule.max_leases, u64::from(given.counts));
         if take() == Some(true) {
             return Ok(());
         }
@@ -118,13 +118,13 @@ impl ClientLimits {
             return Ok(());
         }
         let began = self.runtime.clock.boot();
-        let wait = match self.lease_counts.time_until_recount(*revision, began) {
+        let wait = match self.lease_counts.time_until_recount(id, began) {
             Some(wait) => wait,
             None => {
                 let count = self.count_leases(unsealed, rule, rule.max_leases).await?;
                 let now = self.runtime.clock.boot();
                 let wait = (5 * now.saturating_sub(began)).max(PAUSE);
-                self.lease_counts.set(*revision, Counter { count, next_count_at: now + wait });
+                self.lease_counts.set(id, Counter { count, next_count_at: now + wait });
                 if take() == Some(true) {
                     return Ok(());
                 }
@@ -196,11 +196,12 @@ mod tests {
     #[test]
     fn new_leases_are_added_to_the_last_count() {
         let (counters, seconds) = (Counters::default(), Duration::from_secs);
-        assert_eq!(counters.try_reserve(1, 2, 1), None);
-        counters.set(1, Counter { count: 0, next_count_at: seconds(5) });
-        assert_eq!([1, 0, 1, 1].map(|room| counters.try_reserve(1, 2, room)), [true, true, true, false].map(Some));
+        let id = QuotaId { revision: 1, key: "a".into() };
+        assert_eq!(counters.try_reserve(&id, 2, 1), None);
+        counters.set(&id, Counter { count: 0, next_count_at: seconds(5) });
+        assert_eq!([1, 0, 1, 1].map(|room| counters.try_reserve(&id, 2, room)), [true, true, true, false].map(Some));
         assert_eq!(
-            (counters.time_until_recount(1, seconds(3)), counters.time_until_recount(1, seconds(5))),
+            (counters.time_until_recount(&id, seconds(3)), counters.time_until_recount(&id, seconds(5))),
             (Some(seconds(2)), None)
         );
         assert_eq!(

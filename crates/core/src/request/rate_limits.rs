@@ -18,7 +18,7 @@ use crate::request::lease_counts::{self, LeaseCountQuota};
 use crate::request::limits::ClientLimits;
 use crate::state::UnsealedKeys;
 use crate::state::cache::WeightedCache;
-use crate::state::views::TableView;
+use crate::state::views::{Table, TableView};
 
 /// Prefix of the settings that hold the rules.
 pub(crate) const RULES: &str = "rate-limit/";
@@ -94,15 +94,38 @@ pub(crate) enum QuotaRecord {
     Other,
 }
 
-/// All quotas, each with the revision of its record.
+/// Identifies the counters of a quota. They start again when its record is written. The revision alone is not enough:
+/// the writes of one log entry share it, and so do all records after a restore.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct QuotaId {
+    pub(super) revision: u64,
+    /// Storage key of the record.
+    pub(super) key: bytes::Bytes,
+}
+
+/// All quotas.
 #[derive(Default)]
 pub(crate) struct QuotaRules {
-    rules: Vec<(u64, RateLimit)>,
-    pub(crate) lease_counts: Vec<(u64, LeaseCountQuota)>,
+    rules: Vec<(QuotaId, RateLimit)>,
+    pub(crate) lease_counts: Vec<(QuotaId, LeaseCountQuota)>,
     common: QuotaConfig,
 }
 
 impl QuotaRules {
+    fn from_table(table: Table<QuotaRecord>) -> QuotaRules {
+        let mut all = QuotaRules::default();
+        for (key, found) in table {
+            let id = QuotaId { revision: found.revision, key };
+            match &*found.record {
+                QuotaRecord::Rule(rule) => all.rules.push((id, rule.clone())),
+                QuotaRecord::LeaseCount(rule) => all.lease_counts.push((id, rule.clone())),
+                QuotaRecord::Common(common) => all.common = common.clone(),
+                QuotaRecord::Other => {}
+            }
+        }
+        all
+    }
+
     /// Returns whether the request is a login at a mount that has a rule for a role.
     fn needs_role(&self, routed: &RouteMatch) -> bool {
         let is_for_role =
@@ -129,18 +152,7 @@ pub(crate) fn new_cache() -> QuotaView {
                 false => Ok(QuotaRecord::Other),
             }
         },
-        |table| {
-            let mut all = QuotaRules::default();
-            for found in table.into_values() {
-                match &*found.record {
-                    QuotaRecord::Rule(rule) => all.rules.push((found.revision, rule.clone())),
-                    QuotaRecord::LeaseCount(rule) => all.lease_counts.push((found.revision, rule.clone())),
-                    QuotaRecord::Common(common) => all.common = common.clone(),
-                    QuotaRecord::Other => {}
-                }
-            }
-            all
-        },
+        QuotaRules::from_table,
     )
 }
 
@@ -182,8 +194,8 @@ pub(crate) fn is_same_role(one: &str, other: &str) -> bool {
     one.trim().to_lowercase() == other.trim().to_lowercase()
 }
 
-/// Remaining requests, by the revision of the rule and the address of the client.
-pub(crate) struct RateCounters(Mutex<WeightedCache<(u64, Arc<str>), RateWindow>>);
+/// Remaining requests, by the rule and the address of the client.
+pub(crate) struct RateCounters(Mutex<WeightedCache<(QuotaId, Arc<str>), RateWindow>>);
 
 #[derive(Clone, Copy)]
 struct RateWindow {
@@ -221,14 +233,14 @@ pub(crate) enum CountMode {
 impl RateCounters {
     fn consume(
         &self,
-        revision: u64,
+        id: &QuotaId,
         rule: &RateLimit,
         client: &Arc<str>,
         now: Duration,
         counting: CountMode,
     ) -> Allowance {
         let limit = (rule.rate.ceil() as u64).max(1);
-        let key = (revision, Arc::clone(client));
+        let key = (id.clone(), Arc::clone(client));
         let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let fresh = RateWindow { ends: now + rule.interval, left: limit, blocked: Duration::ZERO };
         let mut window =
@@ -334,9 +346,8 @@ impl ClientLimits {
         let mount = routed.map_or("", |routed| &routed.mount.path);
         let fitting =
             all.rules.iter().filter_map(|found| Some((found.1.match_level(&request.path, mount, role)?, found)));
-        let (_, (revision, rule)) = fitting.max_by_key(|(fit, _)| *fit)?;
-        let allowance =
-            self.rates.consume(*revision, rule, &request.client.address, self.runtime.clock.boot(), counting);
+        let (_, (id, rule)) = fitting.max_by_key(|(fit, _)| *fit)?;
+        let allowance = self.rates.consume(id, rule, &request.client.address, self.runtime.clock.boot(), counting);
         let mut headers = allowance.headers();
         if !all.common.headers {
             headers.retain(|(name, _)| *name == "Retry-After");
@@ -395,16 +406,33 @@ mod tests {
         assert_eq!(fit("auth/a", "Web"), Some(MatchLevel::Role));
     }
 
+    fn id(revision: u64) -> QuotaId {
+        QuotaId { revision, key: rule_key("a") }
+    }
+
+    #[test]
+    fn rules_with_one_revision_have_their_own_counters() {
+        let record = Arc::new(QuotaRecord::Rule(RateLimit { rate: 1.0, ..rule("", "") }));
+        let found = crate::state::views::VersionedRecord { revision: 7, record };
+        let all = QuotaRules::from_table(["a", "b"].map(|name| (rule_key(name), found.clone())).into());
+        let rates = RateCounters::default();
+        let take = |(id, rule): &(QuotaId, RateLimit)| {
+            rates.consume(id, rule, &"client".into(), Duration::ZERO, CountMode::Always).allowed
+        };
+        assert_eq!([0, 1, 0, 1].map(|rule| take(&all.rules[rule])), [true, true, false, false]);
+    }
+
     #[test]
     fn requests_of_each_client_are_limited() {
         let (rates, rule) = (RateCounters::default(), rule("", ""));
         let take = |client: &str, at: u64| {
-            rates.consume(1, &rule, &client.into(), Duration::from_millis(at), CountMode::Always).allowed
+            rates.consume(&id(1), &rule, &client.into(), Duration::from_millis(at), CountMode::Always).allowed
         };
         assert_eq!([take("a", 0), take("a", 1), take("a", 2), take("b", 2)], [true, true, false, true]);
         assert!(take("a", 1000));
         let blocking = RateLimit { block_interval: Duration::from_secs(9), ..rule.clone() };
-        let take = |at: u64| rates.consume(2, &blocking, &"a".into(), Duration::from_millis(at), CountMode::Always);
+        let take =
+            |at: u64| rates.consume(&id(2), &blocking, &"a".into(), Duration::from_millis(at), CountMode::Always);
         assert_eq!([take(0), take(0), take(0), take(8999)].map(|one| one.allowed), [true, true, false, false]);
         assert_eq!(take(8999).headers().last(), Some(&("Retry-After", "1".to_string())));
         assert!(take(9000).allowed);
