@@ -22,16 +22,15 @@ const LIVES: &[(u64, &str)] = &[
 ];
 
 impl Core {
-    /// Counts a request that a mount has served. It was received at `began` (boot time).
+    /// Counts a request that a mount has served in the time `took`.
     pub(crate) fn record_request_metrics(
         &self,
         request: &Request,
         verb: Option<&OperationSpec>,
         mount: &Mount,
-        began: Duration,
+        took: Duration,
         response: Option<&Response>,
     ) {
-        let took = self.runtime.clock.boot().saturating_sub(began);
         let metrics = &self.metrics;
         metrics.observe_with_labels(Metric::Route, &[operation_name(request.operation), &mount.path], took);
         verb.iter().flat_map(|verb| verb.figures).for_each(|figure| metrics.observe(*figure, took));

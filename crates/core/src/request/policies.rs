@@ -1,15 +1,25 @@
 //! Reads policies, and deletes expired ones.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crate::logical::Result;
-use crate::policy::builtin;
+use crate::policy::{builtin, name};
 use crate::records::{codec, schema};
 use crate::request::authorize::AccessControl;
 use crate::runtime::UnixTime;
 use crate::state::UnsealedKeys;
 use crate::state::policies::{PolicyRecord, StoredPolicy, expiry_key, key};
 use crate::state::views::VersionedRecord;
+
+/// The built-in policies that are not in storage. They are parsed once, not for each request.
+static UNSTORED: LazyLock<Vec<Arc<PolicyRecord>>> = LazyLock::new(|| {
+    let record = |name| {
+        let parsed = builtin::find_unstored(name)?;
+        let stored = StoredPolicy { version: 0, ..StoredPolicy::new(name, &parsed.text, UnixTime(0)) };
+        Some(Arc::new(PolicyRecord { stored, parsed: Arc::new(parsed) }))
+    };
+    [name::ROOT, name::RESPONSE_WRAPPING].into_iter().filter_map(record).collect()
+});
 
 /// Returns the policy's name in a key from [`expiry_key`].
 fn name_from_expiry_key(key: &[u8]) -> Option<&str> {
@@ -35,10 +45,8 @@ impl AccessControl {
         unsealed: &UnsealedKeys,
         name: &str,
     ) -> Result<Option<VersionedRecord<PolicyRecord>>> {
-        if let Some(parsed) = builtin::find_unstored(name) {
-            let stored = StoredPolicy { version: 0, ..StoredPolicy::new(name, &parsed.text, UnixTime(0)) };
-            let record = PolicyRecord { stored, parsed: Arc::new(parsed) };
-            return Ok(Some(VersionedRecord { revision: 0, record: Arc::new(record) }));
+        if let Some(record) = UNSTORED.iter().find(|record| record.stored.name == name) {
+            return Ok(Some(VersionedRecord { revision: 0, record: Arc::clone(record) }));
         }
         self.policies.get(self.state.replicated(), &unsealed.keyring, &key(name)).await
     }

@@ -19,14 +19,14 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::logical::Client;
-use crate::runtime::Stream;
 use crate::runtime::net::Io;
+use crate::runtime::{Stream, box_in_place};
 
 use super::app::App;
 use super::connections::ConnectionUsage;
@@ -181,7 +181,7 @@ fn request_handler(
     move |request| {
         let (app, client, begun) = (app.clone(), client.clone(), activity.begin_request());
         let activity = Arc::clone(&activity);
-        Box::pin(async move {
+        box_in_place(|| async move {
             let under_way =
                 begun.ok_or_else(|| io::Error::other("the connection was closed to make room for another one"))?;
             // hyper applies its limit only to an incomplete head, and one read may complete a longer one.
@@ -248,7 +248,6 @@ struct ConnectionState {
     usage: Arc<ConnectionUsage>,
     /// Time at which the first byte of an incomplete head arrived.
     head_since: Mutex<Option<Instant>>,
-    head_begins: Notify,
     /// Places for running requests, including those whose client has disconnected.
     request_permits: Arc<Semaphore>,
     /// Number of answers that are being sent in parts.
@@ -262,7 +261,6 @@ impl ConnectionState {
         ConnectionState {
             usage,
             head_since: Mutex::new(None),
-            head_begins: Notify::new(),
             request_permits: Arc::new(Semaphore::new(limits::HTTP2_STREAMS as usize)),
             streaming: AtomicUsize::new(0),
             ending: watch::Sender::new(false),
@@ -304,11 +302,7 @@ impl ConnectionState {
         if self.usage.idle_since().is_none() {
             return;
         }
-        let mut since = self.head_since.lock().unwrap_or_else(PoisonError::into_inner);
-        if since.is_none() {
-            *since = Some(Instant::now());
-            self.head_begins.notify_one();
-        }
+        self.head_since.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(Instant::now);
     }
 
     /// Returns when the connection has had no request for this time.
@@ -322,15 +316,16 @@ impl ConnectionState {
         }
     }
 
-    /// Returns when a head takes longer than this time.
+    /// Returns when a head takes longer than this time. Poll this after the connection, in the same task: a head begins
+    /// only while the connection is polled, so no waker is needed. A waker would poll each request once more.
     async fn wait_for_head_timeout(&self, time: Duration) {
+        let head_since = || *self.head_since.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
-            let since = *self.head_since.lock().unwrap_or_else(PoisonError::into_inner);
-            match since {
-                Some(since) if since.elapsed() >= time => return,
-                Some(since) => tokio::time::sleep_until(since + time).await,
-                None => self.head_begins.notified().await,
+            let since = poll_fn(|_| head_since().map_or(Poll::Pending, Poll::Ready)).await;
+            if since.elapsed() >= time {
+                return;
             }
+            tokio::time::sleep_until(since + time).await;
         }
     }
 }

@@ -8,9 +8,9 @@ use crate::logical::{Error, Result};
 use crate::raft::command::{CommandBody, Outcome};
 use crate::records::codec;
 use crate::records::schema::{self, Kind};
-use crate::runtime::TaskLock;
 use crate::runtime::delay::hold_point;
 use crate::runtime::failpoint::mark_if;
+use crate::runtime::{TaskLock, box_in_place};
 use crate::state::SharedState;
 use crate::state::UnsealedKeys;
 use crate::telemetry::Metric;
@@ -87,7 +87,7 @@ impl SharedState {
         let clock = &self.runtime.clock;
         let begun = clock.boot();
         // The future is boxed, because it has two kilobytes: reads, which are most requests, do not need that space.
-        match Box::pin(self.raft.propose_with_reserve(body, uses_reserve)).await {
+        match box_in_place(|| self.raft.propose_with_reserve(body, uses_reserve)).await {
             Ok(applied) => match applied.outcome {
                 Outcome::Done { more } => {
                     let took = clock.boot().saturating_sub(begun);

@@ -11,6 +11,7 @@ use crate::logical::route::{AccessRule, OperationSpec, WrappingUse};
 use crate::logical::{Error, Request, Result};
 use crate::replication::secondary_error;
 use crate::request::rate_limits::{CountMode, RateDecision};
+use crate::runtime::box_in_place;
 use crate::state::UnsealedKeys;
 
 /// A limit for the body of one request, below that of the listener.
@@ -33,7 +34,7 @@ pub fn admit_body<'a>(
     request: &'a Request,
     may_be_large: bool,
 ) -> BoxFuture<'a, Result<Option<BodyLimit>>> {
-    Box::pin(async move {
+    box_in_place(|| async move {
         check_rate_limits_early(core, request, CountMode::OnlyIfRefused).await?;
         Ok(if may_be_large { Box::pin(body_limit(core, request)).await } else { None })
     })

@@ -39,8 +39,8 @@ pub(super) async fn dispatch_and_wrap(
     let began = core.runtime.clock.boot();
     let done = call_endpoint(core, unsealed, txn, &authorized, request, progress, progress.audit_receipt()?).await;
     let response = if let Ok(NextStep::Respond(response)) = &done { Some(response) } else { None };
-    core.record_request_metrics(request, progress.target.operation_spec, &authorized.mount, began, response);
-    progress.record_time(core, RequestStep::Engine);
+    let took = progress.record_time(core, RequestStep::Engine).saturating_sub(began);
+    core.record_request_metrics(request, progress.target.operation_spec, &authorized.mount, took, response);
     let next = match done? {
         NextStep::Respond(mut response) => {
             if response.is_plain() && !progress.target.needs_no_policy() {

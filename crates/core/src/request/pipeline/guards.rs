@@ -50,10 +50,10 @@ pub(super) async fn authorize_and_dispatch(
         return dispatch_and_wrap(core, unsealed, txn, request, progress, authorized?).await;
     }
     let (caller, mut authorized) = check_access(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+    let took = progress.record_time(core, RequestStep::Policy).saturating_sub(began);
     for figure in [Metric::CheckToken, Metric::FetchAclAndToken] {
-        core.metrics.observe(figure, core.runtime.clock.boot().saturating_sub(began));
+        core.metrics.observe(figure, took);
     }
-    progress.record_time(core, RequestStep::Policy);
     let mount = routed.as_ref().map(|routed| &routed.mount);
     if progress.on_standby {
         check_standby_may_serve(&authorized)?;

@@ -44,6 +44,7 @@ use crate::request::pipeline::standby::read_on_standby;
 use crate::request::pipeline::target::Target;
 use crate::request::rate_limits::CountMode;
 use crate::request::upgrades::await_upgrades;
+use crate::runtime::box_in_place;
 use crate::runtime::failpoint::{mark, mark_if};
 use crate::telemetry::{RequestStep, RequestTimes};
 
@@ -54,7 +55,7 @@ use crate::telemetry::{RequestStep, RequestTimes};
 // An `async fn` would be compiled again, with all that it awaits, by each crate that calls it.
 #[inline(never)]
 pub fn process_request<'a>(core: &'a Core, request: &'a Request) -> BoxFuture<'a, Result<Response>> {
-    Box::pin(run_and_measure(core, request))
+    box_in_place(|| run_and_measure(core, request))
 }
 
 /// Runs a request and reports the time of its parts. An error gets the headers of the rate limits.
@@ -185,7 +186,8 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
         txn.raw_txn().bind_to_term(term);
     }
     let epoch = txn.raw_txn().epoch();
-    let done = authorize_and_dispatch(core, &unsealed, &mut txn, request, &mut proof, progress).await;
+    // This future is large and seldom waits. On the heap, the next request reuses its memory while that is in the cache.
+    let done = box_in_place(|| authorize_and_dispatch(core, &unsealed, &mut txn, request, &mut proof, progress)).await;
     let only_reads = matches!(request.operation, Operation::Read | Operation::List) && txn.is_read_only();
     if mark_if("restored-during-read", only_reads && core.raft.state().is_replaced_since(epoch)) {
         // A snapshot was restored during the request: the old state allowed the request, but the answer contains the

@@ -1,5 +1,7 @@
 //! The state that a request keeps from one attempt to the next.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use crate::core::Core;
@@ -51,8 +53,10 @@ impl RequestState {
         self.audit_receipt.as_ref().ok_or_else(|| Error::Internal("a request continued without its audit entry".into()))
     }
 
-    /// Adds the time since the last step of the request to this part.
-    pub(super) fn record_time(&mut self, core: &Core, part: RequestStep) {
-        self.times.record_step(part, core.runtime.clock.boot());
+    /// Adds the time since the last step of the request to this part. Returns the boot time.
+    pub(super) fn record_time(&mut self, core: &Core, part: RequestStep) -> Duration {
+        let now = core.runtime.clock.boot();
+        self.times.record_step(part, now);
+        now
     }
 }

@@ -1,5 +1,7 @@
 //! `data/` and `subkeys/`: reading, writing and patching the versions of a key.
 
+use std::borrow::Cow;
+
 use serde_json::{Map, Value};
 
 use super::authors::Author;
@@ -35,8 +37,8 @@ pub(super) async fn write(call: Call<'_>, path: &str) -> Result<Response> {
     let path = fields::check_write_path(path)?;
     let data = match call.request.data.get("data") {
         None => return Err(Error::invalid("no data provided")),
-        Some(Value::Null) => Value::Null,
-        Some(data) => Value::Object(as_object(data).ok_or_else(|| not_object_error("data"))?.into_owned()),
+        Some(data @ (Value::Null | Value::Object(_))) => Cow::Borrowed(data),
+        Some(data) => Cow::Owned(Value::Object(as_object(data).ok_or_else(|| not_object_error("data"))?.into_owned())),
     };
     let cas = parse_cas(call.request)?;
     let config = Config::load(call.txn).await?;

@@ -182,7 +182,7 @@ impl Version {
 
     fn to_json(&self) -> Map<String, Value> {
         Map::from_iter([
-            ("created_time".to_string(), json!(self.created.rfc3339())),
+            ("created_time".to_string(), self.created.rfc3339().into()),
             ("deletion_time".to_string(), json!(self.deleted.map(UnixTime::rfc3339).unwrap_or_default())),
             ("destroyed".to_string(), json!(self.destroyed)),
         ])
