@@ -7,11 +7,14 @@ use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-use crate::http::{Connection, format_request};
+use crate::http::{Connection, Endpoint, format_request};
 
 /// Number of nodes in a cluster.
 pub const NODES: usize = 3;
@@ -21,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A running cluster. Its processes end when it is dropped.
 pub struct Cluster {
-    /// `holdfast` or `bao`.
+    /// The name in reports, such as `holdfast` or `bao`.
     pub name: &'static str,
     pub token: String,
     /// A ciphertext or signature for each key of the transit engine. Empty until [`crate::load::prepare_transit`].
@@ -30,6 +33,8 @@ pub struct Cluster {
     directory: PathBuf,
     first_port: u16,
     key: String,
+    /// `None` if the listeners have no TLS.
+    tls: Option<TlsConnector>,
     /// Group of the processes that are started from now on, by which a firewall can recognise their packets.
     pub group: Option<u32>,
     nodes: [Option<Child>; NODES],
@@ -44,6 +49,17 @@ impl Cluster {
         directory: &Path,
         first_port: u16,
     ) -> Result<Cluster, String> {
+        Cluster::start_with(name, program, directory, first_port, false).await
+    }
+
+    /// Like [`Cluster::start`]. With `is_production` the listeners have TLS, and a file audit device is enabled.
+    pub async fn start_with(
+        name: &'static str,
+        program: &Path,
+        directory: &Path,
+        first_port: u16,
+        is_production: bool,
+    ) -> Result<Cluster, String> {
         let mut cluster = Cluster {
             name,
             token: String::new(),
@@ -52,9 +68,13 @@ impl Cluster {
             directory: directory.join(name),
             first_port,
             key: String::new(),
+            tls: None,
             group: None,
             nodes: [const { None }; NODES],
         };
+        if is_production {
+            cluster.tls = Some(cluster.create_certificate().map_err(|error| format!("{name}: {error}"))?);
+        }
         for node in 0..NODES {
             cluster.write_config(node).map_err(|error| format!("{name}: {error}"))?;
             cluster.start_node(node)?;
@@ -71,7 +91,37 @@ impl Cluster {
         cluster.retry_until_status(active, "POST", "sys/mounts/secret", &mount, 204).await?;
         cluster.retry_until_status(active, "POST", "secret/data/first", &json!({ "data": { "a": "b" } }), 200).await?;
         cluster.wait_for_voters(active).await?;
+        if is_production {
+            fs::create_dir_all(cluster.audit_dir()).map_err(|error| format!("{name}: {error}"))?;
+            let device = json!({ "type": "file", "options": { "file_path": cluster.audit_dir().join("log") } });
+            cluster.call_active("POST", "sys/audit/file", &device).await?;
+        }
         Ok(cluster)
+    }
+
+    /// Writes a certificate and its key for all nodes. Returns a client that trusts it.
+    fn create_certificate(&self) -> Result<TlsConnector, Box<dyn std::error::Error>> {
+        let created = rcgen::generate_simple_self_signed(["127.0.0.1".to_string()])?;
+        fs::create_dir_all(&self.directory)?;
+        fs::write(self.directory.join("cert.pem"), created.cert.pem())?;
+        fs::write(self.directory.join("key.pem"), created.signing_key.serialize_pem())?;
+        let mut roots = RootCertStore::empty();
+        roots.add(created.cert.der().clone())?;
+        Ok(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()).into())
+    }
+
+    /// Holdfast refuses a log in a folder with its own files.
+    fn audit_dir(&self) -> PathBuf {
+        self.directory.with_extension("audit")
+    }
+
+    /// Empties the audit log, if there is one: reads add some ten megabytes to it each second.
+    pub fn empty_audit_log(&self) {
+        let _ = File::options().write(true).truncate(true).open(self.audit_dir().join("log"));
+    }
+
+    pub fn endpoint(&self, node: usize) -> Endpoint {
+        Endpoint { address: self.address(node), tls: self.tls.clone() }
     }
 
     /// Returns the API address of a node.
@@ -118,6 +168,11 @@ impl Cluster {
         (0..NODES).map(|node| self.node_cpu_time(node)).sum()
     }
 
+    /// Returns how often the threads of all nodes have given up their processor to wait.
+    pub fn thread_switches(&self) -> u64 {
+        self.nodes.iter().flatten().filter_map(|child| voluntary_switches(child.id())).sum()
+    }
+
     /// Returns the CPU time that one node has used.
     pub fn node_cpu_time(&self, node: usize) -> Duration {
         let ticks = self.nodes[node].as_ref().and_then(|child| cpu_ticks(child.id())).unwrap_or_default();
@@ -158,14 +213,26 @@ impl Cluster {
         let (api, cluster) = (self.address(node), self.cluster_address(node));
         let data = self.data_dir(node);
         fs::create_dir_all(&data)?;
+        let (cert, key) = (self.directory.join("cert.pem"), self.directory.join("key.pem"));
+        let (scheme, tls, trust) = match self.tls {
+            Some(_) => (
+                "https",
+                format!("tls_cert_file = {cert:?}\n  tls_key_file = {key:?}"),
+                format!("    leader_ca_cert_file = {cert:?}\n"),
+            ),
+            None => ("http", "tls_disable = true".to_string(), String::new()),
+        };
+        // Otherwise OpenBao takes audit devices only from its configuration.
+        let audit = if self.name == "bao" { "unsafe_allow_api_audit_creation = true\n" } else { "" };
         let joins: String = (0..NODES)
             .filter(|other| *other != node)
-            .map(|other| format!("  retry_join {{ leader_api_addr = \"http://{}\" }}\n", self.address(other)))
+            .map(|other| self.address(other))
+            .map(|other| format!("  retry_join {{\n    leader_api_addr = \"{scheme}://{other}\"\n{trust}  }}\n"))
             .collect();
         let text = format!(
             "storage \"raft\" {{\n  path = \"{}\"\n  node_id = \"n{node}\"\n  performance_multiplier = 1\n{joins}}}\n\
-             listener \"tcp\" {{\n  address = \"{api}\"\n  cluster_address = \"{cluster}\"\n  tls_disable = true\n}}\n\
-             api_addr = \"http://{api}\"\ncluster_addr = \"https://{cluster}\"\ndisable_mlock = true\n",
+             listener \"tcp\" {{\n  address = \"{api}\"\n  cluster_address = \"{cluster}\"\n  {tls}\n}}\n\
+             api_addr = \"{scheme}://{api}\"\ncluster_addr = \"https://{cluster}\"\ndisable_mlock = true\n{audit}",
             data.display()
         );
         fs::write(self.config_path(node), text)
@@ -266,7 +333,8 @@ impl Cluster {
         body: &Value,
     ) -> Result<(u16, Value), String> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let mut connection = Connection::open(self.address(node)).await.map_err(|error| error.to_string())?;
+        let mut connection =
+            Connection::open_endpoint(&self.endpoint(node)).await.map_err(|error| error.to_string())?;
         let sent = format_request(method, path, &self.token, &body);
         let answer = tokio::time::timeout(patience, connection.send(&sent)).await;
         let answer = answer.map_err(|_| "no answer in time")?.map_err(|error| error.to_string())?;
@@ -308,6 +376,15 @@ fn cpu_ticks(pid: u32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     Some(fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?)
+}
+
+/// Sums `voluntary_ctxt_switches` over the present threads of a process.
+fn voluntary_switches(pid: u32) -> Option<u64> {
+    let of_thread = |thread: fs::DirEntry| {
+        let status = fs::read_to_string(thread.path().join("status")).ok()?;
+        status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?.trim().parse::<u64>().ok()
+    };
+    Some(fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten().filter_map(of_thread).sum())
 }
 
 fn resident_bytes(pid: u32) -> Option<u64> {

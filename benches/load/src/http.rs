@@ -4,12 +4,25 @@
 use std::io;
 use std::net::SocketAddr;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+/// The API of a node.
+#[derive(Clone)]
+pub struct Endpoint {
+    pub address: SocketAddr,
+    /// `None` for plain HTTP.
+    pub tls: Option<TlsConnector>,
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// A persistent connection.
 pub struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     input: Vec<u8>,
 }
 
@@ -21,15 +34,25 @@ pub struct HttpResponse<'a> {
 }
 
 impl Connection {
+    /// Opens a connection without TLS.
     pub async fn open(address: SocketAddr) -> io::Result<Connection> {
-        let stream = TcpStream::connect(address).await?;
+        Connection::open_endpoint(&Endpoint { address, tls: None }).await
+    }
+
+    pub async fn open_endpoint(endpoint: &Endpoint) -> io::Result<Connection> {
+        let stream = TcpStream::connect(endpoint.address).await?;
         stream.set_nodelay(true)?;
+        let stream: Box<dyn Stream> = match &endpoint.tls {
+            Some(tls) => Box::new(tls.connect(endpoint.address.ip().into(), stream).await?),
+            None => Box::new(stream),
+        };
         Ok(Connection { stream, input: Vec::with_capacity(4096) })
     }
 
     /// Sends a complete request and reads the answer, which must have a length.
     pub async fn send(&mut self, request: &[u8]) -> io::Result<HttpResponse<'_>> {
         self.stream.write_all(request).await?;
+        self.stream.flush().await?;
         self.input.clear();
         loop {
             if self.stream.read_buf(&mut self.input).await? == 0 {

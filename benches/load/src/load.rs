@@ -1,7 +1,6 @@
 //! The loads: as many requests as possible in a given time over several connections. Also the time without writes after
 //! a kill of the active node.
 
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -9,7 +8,7 @@ use serde_json::json;
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::cluster::{Cluster, NODES};
-use crate::http::{Connection, format_request};
+use crate::http::{Connection, Endpoint, format_request};
 
 /// Kind of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +39,8 @@ pub struct LoadResults {
     pub latencies: Vec<Duration>,
     /// CPU time of all three nodes for each request.
     pub cpu: Duration,
+    /// Voluntary switches of threads on all three nodes for each request.
+    pub switches: f64,
 }
 
 impl LoadResults {
@@ -69,13 +70,13 @@ pub async fn run(
     connections: usize,
     time: Duration,
 ) -> Result<LoadResults, String> {
-    let (before, began) = (cluster.cpu_time(), Instant::now());
+    let (switches, before, began) = (cluster.thread_switches(), cluster.cpu_time(), Instant::now());
     let end = began + time;
     let mut tasks = JoinSet::new();
     let local = LocalSet::new();
     for connection in 0..connections {
         let requests = Rc::new(build_requests(kind, connection, cluster));
-        tasks.spawn_local_on(run_connection(cluster.address(node), requests, end), &local);
+        tasks.spawn_local_on(run_connection(cluster.endpoint(node), requests, end), &local);
     }
     let mut latencies = Vec::new();
     let outcome = local
@@ -90,15 +91,12 @@ pub async fn run(
     let (elapsed, cpu) = (began.elapsed(), cluster.cpu_time().saturating_sub(before));
     latencies.sort();
     let count = latencies.len().max(1);
-    Ok(LoadResults { rate: count as f64 / elapsed.as_secs_f64(), latencies, cpu: cpu / count as u32 })
+    let switches = cluster.thread_switches().saturating_sub(switches) as f64 / count as f64;
+    Ok(LoadResults { rate: count as f64 / elapsed.as_secs_f64(), latencies, cpu: cpu / count as u32, switches })
 }
 
-async fn run_connection(
-    address: SocketAddr,
-    requests: Rc<Vec<Vec<u8>>>,
-    end: Instant,
-) -> Result<Vec<Duration>, String> {
-    let mut connection = Connection::open(address).await.map_err(|error| error.to_string())?;
+async fn run_connection(endpoint: Endpoint, requests: Rc<Vec<Vec<u8>>>, end: Instant) -> Result<Vec<Duration>, String> {
+    let mut connection = Connection::open_endpoint(&endpoint).await.map_err(|error| error.to_string())?;
     let mut latencies = Vec::with_capacity(1 << 14);
     for request in requests.iter().cycle() {
         let began = Instant::now();
@@ -178,10 +176,10 @@ pub async fn write_all_keys(cluster: &Cluster, node: usize, connections: usize) 
     let local = LocalSet::new();
     let mut tasks = JoinSet::new();
     for connection in 0..connections {
-        let (address, requests) = (cluster.address(node), build_requests(RequestKind::Write, connection, cluster));
+        let (endpoint, requests) = (cluster.endpoint(node), build_requests(RequestKind::Write, connection, cluster));
         tasks.spawn_local_on(
             async move {
-                let mut connection = Connection::open(address).await.map_err(|error| error.to_string())?;
+                let mut connection = Connection::open_endpoint(&endpoint).await.map_err(|error| error.to_string())?;
                 for request in &requests {
                     let answer = connection.send(request).await.map_err(|error| error.to_string())?;
                     if answer.status != 200 {
@@ -214,7 +212,7 @@ pub async fn measure_failover(cluster: &mut Cluster) -> Result<Duration, String>
     let mut probes = JoinSet::new();
     let local = LocalSet::new();
     for node in (0..NODES).filter(|node| *node != active) {
-        probes.spawn_local_on(write_until_accepted(cluster.address(node), Rc::clone(&write)), &local);
+        probes.spawn_local_on(write_until_accepted(cluster.endpoint(node), Rc::clone(&write)), &local);
     }
     let first = local.run_until(probes.join_next());
     match tokio::time::timeout(GIVE_UP, first).await {
@@ -228,10 +226,10 @@ pub async fn measure_failover(cluster: &mut Cluster) -> Result<Duration, String>
 }
 
 /// Repeats a write to one node until it is accepted.
-async fn write_until_accepted(address: SocketAddr, write: Rc<Vec<u8>>) {
+async fn write_until_accepted(endpoint: Endpoint, write: Rc<Vec<u8>>) {
     loop {
         let attempt = async {
-            let mut connection = Connection::open(address).await.ok()?;
+            let mut connection = Connection::open_endpoint(&endpoint).await.ok()?;
             connection.send(&write).await.ok().map(|answer| answer.status)
         };
         if let Ok(Some(200)) = tokio::time::timeout(PROBE, attempt).await {

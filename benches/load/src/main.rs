@@ -1,6 +1,6 @@
-//! Compares a cluster of three Holdfast nodes with one of three OpenBao nodes: on the same machine and disk, with the
-//! same load, at the same time. The loads alternate between both clusters in short rounds, so that other work on the
-//! machine affects both. The ratios are medians over pairs of rounds.
+//! Compares a cluster of three Holdfast nodes with clusters of OpenBao, Vault or another Holdfast: on the same machine
+//! and disk, with the same load, at the same time. The loads alternate between the clusters in short rounds, so that
+//! other work on the machine affects all. The ratios are medians over the rounds.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -31,7 +31,7 @@ use cluster::Cluster;
 use load::RequestKind;
 use report::{Comparison, Report};
 
-/// Compares Holdfast with OpenBao.
+/// Compares Holdfast with OpenBao, and with Vault or another Holdfast.
 #[derive(Parser)]
 struct Args {
     /// Path of the Holdfast program.
@@ -40,10 +40,19 @@ struct Args {
     /// Path of the OpenBao program.
     #[arg(long, default_value = "bao")]
     bao: PathBuf,
+    /// Path of a Vault program, to compare with too.
+    #[arg(long)]
+    vault: Option<PathBuf>,
+    /// Path of another Holdfast program, to compare with too.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
+    /// Afterwards, compare again on new clusters with TLS and a file audit device, without kills.
+    #[arg(long)]
+    production: bool,
     /// Folder on the disk to measure. The data goes into a temporary folder in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// First of 24 free ports.
+    /// First of 40 free ports.
     #[arg(long, default_value_t = 23100)]
     port: u16,
     /// Number of rounds for each load.
@@ -55,7 +64,7 @@ struct Args {
     /// Number of kills of the active node.
     #[arg(long, default_value_t = 10)]
     kills: usize,
-    /// Measure only Holdfast.
+    /// Leave OpenBao out.
     #[arg(long)]
     alone: bool,
     /// Run only the loads with this text in their names.
@@ -158,9 +167,7 @@ async fn measure(args: &Args) -> Result<String, String> {
         (None, None) if args.audit => {
             measure_audit(args, &directory).await.map(|figures| audit::format_table(&figures))
         }
-        (None, None) => compare_servers(args, &directory)
-            .await
-            .map(|report| if json { report.to_json().to_string() } else { report.format_table() }),
+        (None, None) => compare_setups(args, &directory, json).await,
     };
     if result.is_ok() {
         let _ = std::fs::remove_dir_all(&directory);
@@ -234,22 +241,49 @@ async fn measure_leases(args: &Args, directory: &std::path::Path) -> Result<leas
     leases::measure(&mut ours, theirs.as_ref(), args).await
 }
 
-async fn compare_servers(args: &Args, directory: &std::path::Path) -> Result<Report, String> {
-    let mut clusters = vec![Cluster::start("holdfast", &args.holdfast, directory, args.port).await?];
-    if !args.alone {
-        clusters.push(Cluster::start("bao", &args.bao, directory, args.port + 10).await?);
+async fn compare_setups(args: &Args, directory: &std::path::Path, json: bool) -> Result<String, String> {
+    let plain = compare_servers(args, directory, false).await?;
+    if !args.production {
+        return Ok(if json { plain.to_json().to_string() } else { plain.format_table() });
     }
-    let versions = clusters.iter().map(Cluster::version).collect::<Result<Vec<_>, _>>()?;
-    let idle_memory = clusters.iter().map(Cluster::resident_bytes_per_node).collect();
+    let production = compare_servers(args, &directory.join("production"), true).await;
+    // A failure of the second part must not lose the figures of the first.
+    let production = production.map_err(|error| format!("{}\n{error}", plain.format_table()))?;
+    if json {
+        let mut both = plain.to_json();
+        both["production"] = production.to_json();
+        return Ok(both.to_string());
+    }
+    Ok(format!("{}\nWith TLS and a file audit device:\n\n{}", plain.format_table(), production.format_table()))
+}
+
+/// Starts the clusters of all programs at the same time. Holdfast's is the first.
+async fn start_clusters(args: &Args, directory: &std::path::Path, is_production: bool) -> Result<Vec<Cluster>, String> {
+    let programs = [
+        ("holdfast", Some(&args.holdfast)),
+        ("bao", Some(&args.bao).filter(|_| !args.alone)),
+        ("vault", args.vault.as_ref()),
+        ("baseline", args.baseline.as_ref()),
+    ];
+    let starts = programs.into_iter().zip((args.port..).step_by(10)).filter_map(|((name, program), port)| {
+        program.map(|program| Cluster::start_with(name, program, directory, port, is_production))
+    });
+    futures_util::future::try_join_all(starts).await
+}
+
+async fn compare_servers(args: &Args, directory: &std::path::Path, is_production: bool) -> Result<Report, String> {
+    let mut clusters = start_clusters(args, directory, is_production).await?;
+    let mut report = Report::new(&clusters)?;
     let loads = LOADS.into_iter().filter(|(name, ..)| name.contains(&args.load));
     let reads = loads.clone().any(|(_, kind, _)| matches!(kind, RequestKind::Read | RequestKind::ReadAtStandby));
     for cluster in &mut clusters {
-        load::prepare_transit(cluster).await?;
+        if loads.clone().any(|(name, ..)| name.starts_with("transit")) {
+            load::prepare_transit(cluster).await?;
+        }
         if reads {
             load::write_all_keys(cluster, cluster.active_node().await?, 64).await?;
         }
     }
-    let mut report = Report::new(versions, idle_memory);
     for round in 0..args.rounds {
         report.syncs.extend(disk::sync_latencies(directory, 200).map_err(|error| error.to_string())?);
         for (name, kind, connections) in loads.clone() {
@@ -258,15 +292,19 @@ async fn compare_servers(args: &Args, directory: &std::path::Path) -> Result<Rep
             for cluster in &clusters {
                 outcomes
                     .push(run_load_with_retry(cluster, kind, connections, Duration::from_secs(args.seconds)).await?);
+                cluster.empty_audit_log();
             }
             report.add(name, Comparison::new(outcomes));
         }
     }
-    for kill in 0..args.kills {
-        for (at, cluster) in clusters.iter_mut().enumerate() {
+    for (server, cluster) in report.servers.iter_mut().zip(&clusters) {
+        server.loaded_memory = cluster.resident_bytes_per_node();
+    }
+    for kill in 0..if is_production { 0 } else { args.kills } {
+        for (server, cluster) in report.servers.iter_mut().zip(&mut clusters) {
             let gap = load::measure_failover(cluster).await?;
             eprintln!("kill {} of {}: {}: {gap:?}", kill + 1, args.kills, cluster.name);
-            report.gaps[at].push(gap);
+            server.gaps.push(gap);
         }
     }
     report.sort_results();

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::audit::median;
+use crate::cluster::Cluster;
 use crate::cold_start::ColdStartResults as ColdStart;
 use crate::leases::LeaseResults as Leases;
 use crate::load::{LoadResults, quantile};
 use crate::scale::ScaleResults as Scale;
 
-/// Results of the same load on both clusters, one directly after the other: rate, p50, p99 and CPU time.
+/// Results of the same load on all clusters, one directly after the other.
 pub struct Comparison(Vec<LoadSummary>);
 
 #[derive(Clone, Copy)]
@@ -20,16 +22,18 @@ struct LoadSummary {
     p50: f64,
     p99: f64,
     cpu: f64,
+    switches: f64,
 }
 
 impl Comparison {
-    /// The first outcome is Holdfast's. The second one is OpenBao's, if it was measured.
+    /// The outcomes are in the order of [`Report::servers`].
     pub fn new(outcomes: Vec<LoadResults>) -> Comparison {
         let figures = |outcome: &LoadResults| LoadSummary {
             rate: outcome.rate,
             p50: micros(outcome.quantile(0.5)),
             p99: micros(outcome.quantile(0.99)),
             cpu: micros(outcome.cpu),
+            switches: outcome.switches,
         };
         Comparison(outcomes.iter().map(figures).collect())
     }
@@ -37,96 +41,120 @@ impl Comparison {
 
 /// All results.
 pub struct Report {
-    versions: Vec<String>,
-    idle_memory: Vec<Vec<u64>>,
+    /// Holdfast is the first.
+    pub servers: Vec<ServerResults>,
     /// Latencies of a small write with fdatasync.
     pub syncs: Vec<Duration>,
-    /// Times without writes after a kill, for each cluster.
-    pub gaps: [Vec<Duration>; 2],
     loads: BTreeMap<&'static str, Vec<Comparison>>,
+}
+
+/// The results of one cluster that belong to no single load.
+pub struct ServerResults {
+    name: &'static str,
+    version: String,
+    /// Resident bytes of each node before the loads.
+    idle_memory: Vec<u64>,
+    /// Resident bytes of each node after the loads.
+    pub loaded_memory: Vec<u64>,
+    /// Times without writes after a kill.
+    pub gaps: Vec<Duration>,
 }
 
 type Column = (&'static str, fn(&LoadSummary) -> f64);
 
-const COLUMNS: [Column; 4] =
-    [("per second", |f| f.rate), ("p50 us", |f| f.p50), ("p99 us", |f| f.p99), ("CPU us a request", |f| f.cpu)];
+const COLUMNS: [Column; 5] = [
+    ("per second", |f| f.rate),
+    ("p50 us", |f| f.p50),
+    ("p99 us", |f| f.p99),
+    ("CPU us a request", |f| f.cpu),
+    ("switches a request", |f| f.switches),
+];
 
 impl Report {
-    /// Creates an empty report for clusters with these versions and this memory before any load.
-    pub fn new(versions: Vec<String>, idle_memory: Vec<Vec<u64>>) -> Report {
-        Report { versions, idle_memory, syncs: Vec::new(), gaps: Default::default(), loads: BTreeMap::new() }
+    /// Creates an empty report for clusters that have had no load yet.
+    pub fn new(clusters: &[Cluster]) -> Result<Report, String> {
+        let mut servers = Vec::new();
+        for cluster in clusters {
+            let (name, version, idle_memory) = (cluster.name, cluster.version()?, cluster.resident_bytes_per_node());
+            servers.push(ServerResults { name, version, idle_memory, loaded_memory: Vec::new(), gaps: Vec::new() });
+        }
+        Ok(Report { servers, syncs: Vec::new(), loads: BTreeMap::new() })
     }
 
-    pub fn add(&mut self, name: &'static str, pair: Comparison) {
-        self.loads.entry(name).or_default().push(pair);
+    pub fn add(&mut self, name: &'static str, round: Comparison) {
+        self.loads.entry(name).or_default().push(round);
     }
 
     /// Sorts the results.
     pub fn sort_results(&mut self) {
         self.syncs.sort();
-        self.gaps.iter_mut().for_each(|gaps| gaps.sort());
+        self.servers.iter_mut().for_each(|server| server.gaps.sort());
     }
 
     /// Returns the results as a table.
     pub fn format_table(&self) -> String {
         let mut text = String::new();
-        for version in &self.versions {
-            let _ = writeln!(text, "{version}");
-        }
-        for (name, memory) in ["holdfast", "bao"].iter().zip(&self.idle_memory) {
-            let megabytes: Vec<String> = memory.iter().map(|bytes| format!("{:.0}", *bytes as f64 / 1e6)).collect();
-            let _ = writeln!(text, "resident memory before the load, {name}: {} MB", megabytes.join(", "));
+        let megabytes = |nodes: &[u64]| nodes.iter().map(|bytes| bytes / 1_000_000).collect::<Vec<_>>();
+        for ServerResults { name, version, idle_memory, loaded_memory, .. } in &self.servers {
+            let (before, after) = (megabytes(idle_memory), megabytes(loaded_memory));
+            let _ =
+                writeln!(text, "{name}: {version}\n  resident MB before the loads {before:?}, after them {after:?}");
         }
         let (p50, p99) = (micros(quantile(&self.syncs, 0.5)), micros(quantile(&self.syncs, 0.99)));
         let _ = writeln!(text, "write and fdatasync of 512 bytes on the same disk: p50 {p50:.0} us, p99 {p99:.0} us\n");
-        let _ =
-            writeln!(text, "{:<26} {:<18} {:>10} {:>10} {:>16}", "load", "figure", "holdfast", "bao", "holdfast / bao");
-        for (name, pairs) in &self.loads {
+        let _ = write!(text, "{:<26} {:<18} {:>10}", "load", "figure", "holdfast");
+        for peer in &self.servers[1..] {
+            let _ = write!(text, " {:>10} {:>6}", peer.name, "ratio");
+        }
+        for (name, rounds) in &self.loads {
             for (figure, of) in COLUMNS {
-                let _ = writeln!(text, "{name:<26} {figure:<18} {}", format_row(pairs, of));
+                self.write_row(&mut text, name, figure, |server| median_and_ratio(rounds, of, server));
             }
         }
-        if !self.gaps[0].is_empty() {
-            let median = |gaps: &[Duration]| quantile(gaps, 0.5).as_secs_f64() * 1e3;
-            let (ours, theirs) = (median(&self.gaps[0]), median(&self.gaps[1]));
-            let _ = writeln!(
-                text,
-                "{:<26} {:<18} {ours:>10.0} {theirs:>10.0} {:>16.2}",
-                "kill -9 of the active",
-                "gap, median ms",
-                ours / theirs
-            );
+        if !self.servers[0].gaps.is_empty() {
+            let gap = |server: usize| micros(quantile(&self.servers[server].gaps, 0.5)) / 1e3;
+            let figures = |server| (gap(server), gap(0) / gap(server));
+            self.write_row(&mut text, "kill -9 of the active", "gap, median ms", figures);
         }
-        text
+        text + "\n"
     }
 
-    /// Returns the results as JSON.
+    /// `figures` returns the value of a server, and the ratio of Holdfast's value to it.
+    fn write_row(&self, text: &mut String, load: &str, figure: &str, figures: impl Fn(usize) -> (f64, f64)) {
+        let _ = write!(text, "\n{load:<26} {figure:<18} {:>10.1}", figures(0).0);
+        for (value, ratio) in (1..self.servers.len()).map(&figures) {
+            let _ = write!(text, " {value:>10.1} {ratio:>6.2}");
+        }
+    }
+
+    /// Returns the results as JSON. `ratio` compares Holdfast with OpenBao, and `ratio_NAME` with another server.
     pub fn to_json(&self) -> Value {
-        let loads: serde_json::Map<String, Value> = self
-            .loads
-            .iter()
-            .map(|(name, pairs)| {
-                let figures = COLUMNS.iter().map(|(figure, of)| {
-                    let sides = json!({
-                        "holdfast": median(pairs.iter().map(|pair| of(&pair.0[0]))),
-                        "bao": median(pairs.iter().filter_map(|pair| pair.0.get(1).map(of))),
-                        "ratio": ratio(pairs, *of),
-                    });
-                    (figure.to_string(), sides)
-                });
-                (name.to_string(), Value::Object(figures.collect()))
-            })
-            .collect();
-        let milliseconds = |gaps: &[Duration]| gaps.iter().map(|gap| gap.as_secs_f64() * 1e3).collect::<Vec<_>>();
+        let figure = |rounds: &[Comparison], of| {
+            let mut sides = json!({ "bao": null, "ratio": null });
+            for (at, ServerResults { name, .. }) in self.servers.iter().enumerate() {
+                let (value, ratio) = median_and_ratio(rounds, of, at);
+                sides[name] = json!(value);
+                match *name {
+                    "holdfast" => {}
+                    "bao" => sides["ratio"] = json!(ratio),
+                    _ => sides[format!("ratio_{name}")] = json!(ratio),
+                }
+            }
+            sides
+        };
+        let load = |rounds| COLUMNS.iter().map(|(name, of)| (*name, figure(rounds, *of))).collect::<Value>();
+        let gaps = |server: &ServerResults| server.gaps.iter().map(|gap| micros(*gap) / 1e3).collect::<Value>();
+        let servers = || self.servers.iter();
         json!({
-            "versions": self.versions,
-            "idle_memory_bytes": self.idle_memory,
+            "versions": servers().map(|server| &server.version).collect::<Vec<_>>(),
+            "idle_memory_bytes": servers().map(|server| &server.idle_memory).collect::<Vec<_>>(),
+            "loaded_memory_bytes": servers().map(|server| &server.loaded_memory).collect::<Vec<_>>(),
             "fdatasync_us": {
                 "p50": micros(quantile(&self.syncs, 0.5)),
                 "p99": micros(quantile(&self.syncs, 0.99)),
             },
-            "loads": loads,
-            "gap_after_kill_ms": { "holdfast": milliseconds(&self.gaps[0]), "bao": milliseconds(&self.gaps[1]) },
+            "loads": self.loads.iter().map(|(name, rounds)| (*name, load(rounds))).collect::<Value>(),
+            "gap_after_kill_ms": servers().map(|server| (server.name, gaps(server))).collect::<Value>(),
         })
     }
 }
@@ -200,21 +228,10 @@ fn format_values(figures: &[(&str, Value)], json: bool) -> String {
     }
 }
 
-fn format_row(pairs: &[Comparison], of: fn(&LoadSummary) -> f64) -> String {
-    let ours = median(pairs.iter().map(|pair| of(&pair.0[0])));
-    let theirs = median(pairs.iter().filter_map(|pair| pair.0.get(1).map(of)));
-    let show = |value: Option<f64>, digits: usize| value.map_or("-".to_string(), |value| format!("{value:.digits$}"));
-    format!("{:>10} {:>10} {:>16}", show(ours, 0), show(theirs, 0), show(ratio(pairs, of), 2))
-}
-
-fn ratio(pairs: &[Comparison], of: fn(&LoadSummary) -> f64) -> Option<f64> {
-    median(pairs.iter().filter_map(|pair| Some(of(&pair.0[0]) / of(pair.0.get(1)?))))
-}
-
-fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied()
+/// Returns the median of a server's figure, and the median ratio of Holdfast's figure to it.
+fn median_and_ratio(rounds: &[Comparison], of: fn(&LoadSummary) -> f64, server: usize) -> (f64, f64) {
+    let ratios = rounds.iter().map(|round| of(&round.0[0]) / of(&round.0[server]));
+    (median(rounds.iter().map(|round| of(&round.0[server]))), median(ratios))
 }
 
 fn micros(duration: Duration) -> f64 {
