@@ -115,13 +115,25 @@ limits! {
     /// values are large.
     deleted_bytes: usize = 4 * 1024 * 1024,
 
+    /// Number of batches that share one log entry.
+    group_batches: usize = 256,
+
+    /// Size of the batches that share one log entry, in bytes. A larger batch gets an entry of its own.
+    group_bytes: usize = 128 * 1024,
+
+    /// Time that a batch waits for the entries in flight. A slow link or disk delays a write by no more than this.
+    group_wait: Duration = Duration::from_millis(5),
+
+    /// Size of the stored values that are kept in front of the state's engine, in bytes: about 8,000 small secrets.
+    recent_value_bytes: usize = 7 * 1024 * 1024,
+
     /// Number of log entries that are applied in one commit.
     commit_entries: usize = 512,
 
     /// Size of the commands in bytes after which a commit takes no further entry.
     commit_bytes: usize = 2 * 1024 * 1024,
 
-    /// Number of entries that are applied on the runtime's thread, if no disk access is needed: moving to another
+    /// Number of commands that are applied on the runtime's thread, if no disk access is needed: moving to another
     /// thread and back would cost more.
     inline_entries: usize = 32,
 

@@ -14,6 +14,7 @@ pub fn draw_limits(seed: u64, node: &str) -> &'static Limits {
     let shared = SeededRng::new(seed, "limits");
     let own = SeededRng::new(seed, &format!("limits {node}"));
     let sites = SeededRng::new(seed, &format!("limits of replication {node}"));
+    let state = SeededRng::new(seed, &format!("limits of groups and values {node}"));
     let (few, bytes) = (|usual| draw_count(&own, usual), |usual| draw_size(&own, usual));
     Box::leak(Box::new(Limits {
         scan_page: few(usual.scan_page),
@@ -46,6 +47,11 @@ pub fn draw_limits(seed: u64, node: &str) -> &'static Limits {
         audit_batch_bytes: bytes(usual.audit_batch_bytes),
         deleted_keys: self::draw_count(&shared, usual.deleted_keys as usize) as u32,
         deleted_bytes: self::draw_size(&shared, usual.deleted_bytes),
+        group_batches: self::draw_count(&state, usual.group_batches).max(2),
+        // A write of the load has about 400 bytes.
+        group_bytes: self::draw_size(&state, usual.group_bytes).max(1024),
+        group_wait: if state.one_in(3) { usual.group_wait } else { Duration::from_millis(1 + state.number_below(40)) },
+        recent_value_bytes: self::draw_size(&state, usual.recent_value_bytes),
         // A member with a slow disk must apply entries faster than clients write.
         commit_entries: usual.commit_entries,
         commit_bytes: usual.commit_bytes,

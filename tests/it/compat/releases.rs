@@ -39,6 +39,18 @@ fn two_sites_of_aafa7ad4_follow_and_switch() {
     run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "aafa7ad4-sites.txz"]);
 }
 
+#[test]
+#[ignore = "needs the program of release aafa7ad4: `ci/upgrade aafa7ad4` builds it"]
+fn nodes_of_aafa7ad4_and_a_primary_of_this_version_replicate() {
+    needs!("curl", "jq", "xz");
+    let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release aafa7ad4");
+    let _ports = [22410, 22420].map(Ports::reserve_around);
+    let folder = root().join("tests/releases");
+    let mut sites = Command::new(folder.join("sites"));
+    sites.current_dir(&folder).args(["check", env!("CARGO_BIN_EXE_holdfast"), "aafa7ad4-sites.txz"]);
+    assert!(sites.env("OLD_SECONDARY", old).status().expect("bash is there").success());
+}
+
 /// The keys in this snapshot are bytes. Today they are text.
 #[test]
 fn a_snapshot_of_d7c4f37_is_restored_whole() {

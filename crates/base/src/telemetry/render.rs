@@ -301,7 +301,7 @@ mod tests {
             text.lines().filter(|line| line.contains("_cpu_") || line.contains("raft_apply")).collect();
         insta::assert_snapshot!(lines.join("\n"), @r#"
         # TYPE vault_raft_apply unknown
-        # HELP vault_raft_apply Log entries that this node has applied.
+        # HELP vault_raft_apply Writes that this node has committed as the leader.
         vault_raft_apply 3
         # TYPE process_cpu_seconds counter
         # HELP process_cpu_seconds Processor time used, in seconds.

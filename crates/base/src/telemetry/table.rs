@@ -74,7 +74,7 @@ figures! {
     ForwardErrors            Counter   "vault.ha.rpc.client.forward.errors" "Requests that this standby could not forward to the active node.";
     ForwardTime              Summary   "vault.ha.rpc.client.forward" "Time until the active node answers a forwarded request.";
 
-    RaftApply                Counter   "vault.raft.apply" "Log entries that this node has applied.";
+    RaftApply                Counter   "vault.raft.apply" "Writes that this node has committed as the leader.";
     RaftCommitTime           Summary   "vault.raft.commitTime" "Time from proposing an entry to its commit, at the leader.";
     RaftCommitTimeSeconds    Histogram "vault.raft.commit.duration_seconds" "Time from proposing an entry to its commit, at the leader.";
     RaftLastContact          Summary   "vault.raft.leader.lastContact" "Time since a quorum last acknowledged this leader.";

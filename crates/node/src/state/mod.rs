@@ -3,7 +3,6 @@
 //! It decides what a transaction sees and when a cached record is stale. It does not use `mounts`, `node`, `core` or
 //! `api`.
 
-pub mod cache;
 pub mod commit;
 pub mod policies;
 pub mod settings;
@@ -17,6 +16,7 @@ use crate::raft::state::State;
 use crate::runtime::Runtime;
 use crate::telemetry::Metrics;
 
+pub use crate::raft::state::cache;
 pub use unsealed::{Secrets, UnsealedKeys};
 
 /// Access to the replicated state for all other modules. Cheap to clone.

@@ -19,11 +19,13 @@ use super::sites::{FollowSteps, InstallCopy, ModeChange};
 /// | 2 | version 2 of the cluster | [`CommandBody::Restore`] |
 /// | 3 | version 3 | [`CommandBody::Turn`], [`CommandBody::Follow`] |
 /// | 4 | version 3 | [`CommandBody::Adopt`] |
-pub const FORMAT: u8 = 4;
+/// | 5 | version 4 | [`CommandBody::Group`] |
+pub const FORMAT: u8 = 5;
 
 const RESTORES: u8 = 2;
 const REPLICATES: u8 = 3;
 const ADOPTS: u8 = 4;
+const GROUPS: u8 = 5;
 
 /// An encoded command: one format byte and the postcard form of [`CommandBody`].
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,11 +37,13 @@ impl Command {
             CommandBody::Restore { .. } => RESTORES,
             CommandBody::Turn(_) | CommandBody::Follow(_) => REPLICATES,
             CommandBody::Adopt(_) => ADOPTS,
+            CommandBody::Group(_) => GROUPS,
             _ => 1,
         };
-        let bytes = postcard::to_extend(body, vec![format]).expect("a command body always encodes");
         // The log keeps these bytes in memory for a while, so they must not have spare capacity.
-        Command(bytes.into_boxed_slice().into())
+        let mut bytes = Vec::with_capacity(body.encoded_size());
+        bytes.push(format);
+        Command(postcard::to_extend(body, bytes).expect("a command body always encodes").into())
     }
 
     /// # Errors
@@ -55,6 +59,15 @@ impl Command {
     /// Returns whether the command may replace the whole state, without decoding the command.
     pub fn replaces_state(&self) -> bool {
         matches!(self.0.first(), Some(&(RESTORES | ADOPTS)))
+    }
+
+    /// Returns the number of batches in a group, or 1 for any other command, without decoding the command.
+    pub(crate) fn count(&self) -> usize {
+        match self.0.split_first() {
+            // A group begins with the number of its variant and its length.
+            Some((&GROUPS, rest)) => postcard::from_bytes::<(u32, usize)>(rest).map_or(1, |(_, count)| count),
+            _ => 1,
+        }
     }
 
     pub fn size(&self) -> usize {
@@ -125,9 +138,18 @@ pub enum CommandBody {
     Turn(Box<ModeChange>),
     Follow(Box<FollowSteps>),
     Adopt(Box<InstallCopy>),
+    /// Batches that were proposed at the same time (ADR 21). Each is applied or refused by itself, in order, and has a
+    /// result of its own.
+    Group(Vec<Batch>),
 }
 
 impl CommandBody {
+    /// Returns the size of the encoded command in bytes.
+    pub(crate) fn encoded_size(&self) -> usize {
+        let size = postcard::serialize_with_flavor(self, postcard::ser_flavors::Size::default());
+        1 + size.expect("a command body always encodes")
+    }
+
     /// Returns the state epoch in which the command was prepared. In another epoch the command is a conflict
     /// (protocol.md, section 6).
     pub fn epoch(&self) -> Option<u64> {
@@ -141,7 +163,8 @@ impl CommandBody {
             CommandBody::Turn(turn) => Some(turn.epoch),
             CommandBody::Follow(follow) => Some(follow.epoch),
             CommandBody::Adopt(adopt) => Some(adopt.epoch),
-            CommandBody::Noop => None,
+            // Each batch of a group has its own epoch.
+            CommandBody::Noop | CommandBody::Group(_) => None,
         }
     }
 }
@@ -208,7 +231,7 @@ impl Write {
 /// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyResult {
-    /// Log index of the command, which becomes the revision of the keys it writes.
+    /// Log index of the command's entry, which becomes the revision of the keys it writes.
     pub index: u64,
     pub outcome: Outcome,
 }

@@ -60,9 +60,9 @@ pub(super) fn entries() -> Vec<Entry> {
     ]
 }
 
-fn batch() -> CommandBody {
+fn batch() -> Batch {
     let key = Bytes::from_static(b"\x80key");
-    CommandBody::Batch(Batch {
+    Batch {
         epoch: 1,
         term: Some(300),
         checks: vec![KeyCheck { key: key.clone(), revision: 600 }],
@@ -75,7 +75,7 @@ fn batch() -> CommandBody {
         }],
         writes: vec![Write::Put { key: key.clone(), value: Bytes::from_static(b"value") }, Write::Delete { key }],
         sealed: vec![(1, 2)],
-    })
+    }
 }
 
 #[test]
@@ -84,7 +84,8 @@ fn commands_and_their_answers() {
     let signature = Bytes::from_static(&[9; 64]);
     let command = |body: CommandBody| Command::encode(&body).0.to_vec();
     assert_golden(&[
-        ("command-batch", command(batch())),
+        ("command-batch", command(CommandBody::Batch(batch()))),
+        ("command-group", command(CommandBody::Group(vec![batch(), Batch::default()]))),
         ("command-delete-prefix", command(CommandBody::DeletePrefix { epoch: 1, prefix, limit: 500 })),
         ("command-seal", command(CommandBody::Seal { epoch: 1, id: [3; 16] })),
         ("command-unseal", command(CommandBody::Unseal { epoch: 1, id: [3; 16], signature })),

@@ -6,6 +6,7 @@ mod gate;
 #[cfg(test)]
 mod golden;
 pub mod grant;
+mod group;
 pub mod identity;
 pub mod join;
 pub mod leadership;

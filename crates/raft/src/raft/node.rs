@@ -9,10 +9,13 @@ use std::time::Duration;
 use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::metrics::RaftServerMetrics;
+use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{RaftMetrics, ServerState};
 
 use super::command::{ApplyResult, Command, CommandBody};
 use super::gate::ProposalGate;
+use super::group::ProposalQueue;
 use super::identity::Identity;
 use super::log::Log;
 use super::read_index::ReadIndexState;
@@ -50,6 +53,7 @@ pub(super) struct RaftInner {
     /// The highest version of the cluster that this node has seen.
     pub(super) version: AtomicU32,
     pub(super) gate: ProposalGate,
+    pub(super) queue: ProposalQueue,
     pub(super) reads: ReadIndexState,
     pub(super) locks: WorkLocks,
     pub(super) followers: SecondaryPositions,
@@ -109,6 +113,12 @@ pub enum ProposeError {
     Unknown(String),
 }
 
+impl ProposeError {
+    pub(super) fn timed_out() -> ProposeError {
+        ProposeError::Unknown("no answer in time".into())
+    }
+}
+
 impl From<ProposeError> for crate::error::Error {
     fn from(error: ProposeError) -> Self {
         match error {
@@ -159,6 +169,7 @@ impl Raft {
             past_end: AtomicU64::new(u64::MAX),
             version: AtomicU32::default(),
             gate: ProposalGate::default(),
+            queue: ProposalQueue::default(),
             reads: ReadIndexState::default(),
             locks: WorkLocks::default(),
             followers: SecondaryPositions::default(),
@@ -228,8 +239,7 @@ impl Raft {
         uses_reserve: bool,
         deadline: Duration,
     ) -> Result<ApplyResult, ProposeError> {
-        let command = Command::encode(&body);
-        let bytes = command.size();
+        let bytes = body.encoded_size();
         // A secondary must take every entry of its primary, whatever its own limit is.
         if bytes > self.0.options.entry_bytes_max && !matches!(body, CommandBody::Follow(_) | CommandBody::Adopt(_)) {
             return Err(ProposeError::TooLarge { bytes });
@@ -243,17 +253,23 @@ impl Raft {
         }
         delay(DelayPoint::Proposal).await;
         let passed = self.0.gate.acquire_permit(bytes).await?;
-        let written = tokio::time::timeout(deadline, self.0.openraft.client_write(command)).await;
+        let written = tokio::time::timeout(deadline, self.write_command(body, bytes)).await;
         drop(passed);
         delay(DelayPoint::Proposal).await;
-        match written {
-            Ok(Ok(written)) => Ok(written.data),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(ProposeError::NotLeader),
-            Ok(Err(error)) => {
+        written.unwrap_or_else(|_| Err(ProposeError::timed_out()))
+    }
+
+    /// Appends one entry and waits until this node has applied it. Returns the result of each command in it.
+    pub(super) async fn write_entry(&self, body: CommandBody) -> Result<Vec<ApplyResult>, ProposeError> {
+        let command = Command::encode(&body);
+        drop(body);
+        match self.0.openraft.client_write(command).await {
+            Ok(written) => Ok(written.data),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotLeader),
+            Err(error) => {
                 tracing::debug!(%error, "the outcome of a proposal is unknown");
                 Err(ProposeError::Unknown("this node lost leadership in the meantime".into()))
             }
-            Err(_) => Err(ProposeError::Unknown("no answer in time".into())),
         }
     }
 
@@ -337,7 +353,8 @@ impl Raft {
 
     /// Returns notices of a new result of [`Raft::leader_term`] or [`Raft::leader`], and of a new membership.
     pub fn watch_leadership(&self) -> LeadershipWatcher {
-        LeadershipWatcher { raft: self.clone(), all: self.watch_metrics(), seen: None }
+        let role = self.0.openraft.server_metrics();
+        LeadershipWatcher { raft: self.clone(), all: self.watch_metrics(), role, seen: None }
     }
 
     /// Returns notices of every change in openraft, which happens with each message.
@@ -539,6 +556,8 @@ fn membership_index(metrics: &RaftMetrics<TypeConfig>) -> u64 {
 pub struct LeadershipWatcher {
     raft: Raft,
     all: MetricsWatcher,
+    /// Changes only with the vote, the role or the membership, not with each message.
+    role: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     seen: Option<(Option<u64>, Option<Incarnation>, u64)>,
 }
 
@@ -547,21 +566,35 @@ impl LeadershipWatcher {
     pub async fn changed(&mut self) {
         loop {
             let is_faulted = self.raft.fault().is_some();
-            let now = {
+            let role = self.role.borrow_and_update().clone();
+            let (now, is_settled) = {
                 let metrics = self.all.0.borrow_watched();
                 let leading = if is_faulted { None } else { self.raft.leader_term_from(&metrics) };
-                (leading, metrics.current_leader, membership_index(&metrics))
+                // openraft publishes the role first, so the other metrics may still have the old one.
+                let has_role = (metrics.vote, metrics.state, metrics.current_leader, &metrics.membership_config)
+                    == (role.vote, role.state, role.current_leader, &role.membership_config);
+                let awaits_quorum = metrics.state == ServerState::Leader && leading.is_none();
+                ((leading, metrics.current_leader, membership_index(&metrics)), has_role && !awaits_quorum)
             };
             if Some(now) != self.seen {
                 self.seen = Some(now);
                 return;
             }
-            self.all.changed().await;
+            if !is_settled {
+                self.all.changed().await;
+                continue;
+            }
+            // Waking for each message would cost each write a switch of threads. A fault and the loss of the quorum do
+            // not change the role, so the timer finds them.
+            let heartbeat = self.raft.0.options.timing.heartbeat;
+            if let Ok(Err(_stopped)) = tokio::time::timeout(heartbeat, self.role.changed()).await {
+                self.all.changed().await;
+            }
         }
     }
 }
 
-pub(super) struct MetricsWatcher(openraft::type_config::alias::WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>);
+pub(super) struct MetricsWatcher(WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>);
 
 impl MetricsWatcher {
     pub async fn changed(&mut self) {

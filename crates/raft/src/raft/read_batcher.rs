@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::read_index::{ReadIndexError, ReadIndexResult};
 
-/// Maximum number of times that other tasks may run before a confirmation begins.
+/// Maximum number of times that other tasks may run before the shared work begins.
 const TURNS_MAX: usize = 8;
 
 /// Collects callers that need a read index.
@@ -48,7 +48,7 @@ impl ReadBatcher {
         // If this task is aborted, the waiting callers get an error, and the next caller starts a new task.
         let mut running = RunGuard(Some(self.clone()));
         loop {
-            self.gather_callers().await;
+            gather_callers(|| self.lock().waiters.len()).await;
             let mut waiters = {
                 let mut waiting = self.lock();
                 if waiting.waiters.is_empty() {
@@ -69,22 +69,22 @@ impl ReadBatcher {
         }
     }
 
-    /// Lets other tasks run while that brings more callers: a confirmation costs every node more work than a request
-    /// does.
-    async fn gather_callers(&self) {
-        let mut asking = 0;
-        for _ in 0..TURNS_MAX {
-            tokio::task::yield_now().await;
-            let now = self.lock().waiters.len();
-            if now == asking {
-                break;
-            }
-            asking = now;
-        }
-    }
-
     fn lock(&self) -> std::sync::MutexGuard<'_, WaiterQueue> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Lets other tasks run while that raises the `count` of callers: a confirmation or an entry costs every node more work
+/// than a request does.
+pub(super) async fn gather_callers(count: impl Fn() -> usize) {
+    let mut asking = 0;
+    for _ in 0..TURNS_MAX {
+        tokio::task::yield_now().await;
+        let now = count();
+        if now == asking {
+            break;
+        }
+        asking = now;
     }
 }
 

@@ -163,6 +163,7 @@ impl StateMachine {
     }
 
     /// Applies the entries that follow the applied index, in one commit, and makes the new state visible to readers.
+    /// Returns a result for each batch of a group, and one for each other entry.
     ///
     /// # Errors
     /// An I/O error; the state is then faulted.
@@ -177,7 +178,8 @@ impl StateMachine {
         } else {
             Vec::new()
         };
-        let applied = match self.engine.never_blocks() || entries.len() <= limits.inline_entries {
+        let commands = entries.iter().map(command_count).fold(0, usize::saturating_add);
+        let applied = match self.engine.never_blocks() || commands <= limits.inline_entries {
             true => apply::apply(&engine, meta.clone(), &entries, node, &self.shared, Blocking::No),
             false => Err(io::ErrorKind::WouldBlock.into()),
         };
@@ -205,7 +207,7 @@ impl StateMachine {
     fn handle_event(&self, note: ReplicationEvent) {
         let tell = |text: std::fmt::Arguments<'_>| self.trace.event("replication", text);
         match note {
-            ReplicationEvent::Void(index) => self.shared.record_no_op(index),
+            ReplicationEvent::Void(command) => self.shared.record_no_op(command),
             ReplicationEvent::Shared { reign, index, content } => {
                 tell(format_args!("shared reign={reign} index={index} content={content}"))
             }
@@ -428,9 +430,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
                 None => self.apply_entries(chunk).await?,
             };
-            for (responder, answer) in responders.into_iter().zip(answers) {
+            let by_entry = answers.chunk_by(|one, next| one.index == next.index);
+            for (responder, answers) in responders.into_iter().zip(by_entry) {
                 if let Some(responder) = responder {
-                    responder.send(answer);
+                    responder.send(answers.to_vec());
                 }
             }
             self.flush_if_due().await?;
@@ -575,6 +578,10 @@ where
         }
     }
     Ok((chunk, responders))
+}
+
+fn command_count(entry: &Entry) -> usize {
+    if let openraft::EntryPayload::Normal(command) = &entry.payload { command.count() } else { 1 }
 }
 
 fn replaces_state(entry: &Entry) -> bool {

@@ -28,10 +28,11 @@ impl fmt::Display for Member {
 }
 
 openraft::declare_raft_types!(
-    /// Holdfast's instance of openraft: one leader in each term, as in the Raft paper.
+    /// Holdfast's instance of openraft: one leader in each term, as in the Raft paper. An entry has a result for each
+    /// of its commands.
     pub TypeConfig:
         D = Command,
-        R = ApplyResult,
+        R = Vec<ApplyResult>,
         NodeId = Incarnation,
         Node = Member,
         Term = u64,

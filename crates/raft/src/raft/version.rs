@@ -29,8 +29,11 @@ pub const FIRST: u32 = 1;
 /// | 1 | the formats that release 9ed32c6 reads |
 /// | 2 | formats per kind of record; commands of format 2 (`raft/command.rs`); engines and auth methods beside `kv` and `token` |
 /// | 3 | the commands and records of replication |
-/// | 4 | the kinds and fields of records that release aafa7ad4 does not know |
+/// | 4 | the kinds and fields of records that release aafa7ad4 does not know; groups of batches |
 pub const KNOWN: u32 = 4;
+
+/// The first version in which several batches can share a log entry.
+pub(crate) const GROUPS: u32 = 4;
 
 /// The first version in which a cluster can be a primary or a secondary.
 pub const REPLICATES: u32 = 3;

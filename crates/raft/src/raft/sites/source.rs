@@ -14,9 +14,10 @@ use super::{HashedPosition, Position, ReplicatedStep, is_replicated};
 use crate::raft::Raft;
 use crate::raft::command::{CommandBody, Write};
 use crate::raft::state::SetHash;
+use crate::raft::state::site::CommandId;
 use crate::raft::types::Entry;
 use crate::records::schema;
-use crate::runtime::failpoint::{mark, mutant};
+use crate::runtime::failpoint::{mark, mark_if, mutant};
 
 /// Maximum number of deletions by prefix in one answer: the secondary carries them out in one commit.
 const DELETIONS_MAX: usize = 8;
@@ -33,18 +34,25 @@ pub struct StepBatch {
 }
 
 impl StepBatch {
-    /// Returns the steps of the entries that follow `after`, or of the first ones. `voids` are the indexes of the
-    /// commands without effect.
-    pub(crate) fn from_entries(after: Position, entries: &[Entry], voids: &BTreeSet<u64>) -> StepBatch {
+    /// Returns the steps of the entries that follow `after`, or of the first ones. `voids` are the commands without
+    /// effect.
+    pub(crate) fn from_entries(after: Position, entries: &[Entry], voids: &BTreeSet<CommandId>) -> StepBatch {
         let mut found = StepBatch { steps: Vec::new(), upto: after, content: None, seal: Vec::new() };
         let mut deletions = 0;
         for entry in entries {
             found.upto = Position::from_log_id(after.reign, entry.log_id);
             let EntryPayload::Normal(command) = &entry.payload else { continue };
-            if voids.contains(&entry.log_id.index) && !mutant("ships-void-entries") {
-                continue;
-            }
+            let index = entry.log_id.index;
+            let is_void = |place| voids.contains(&CommandId { index, place }) && !mutant("ships-void-entries");
             match command.decode() {
+                Ok(CommandBody::Group(batches)) => {
+                    for (place, batch) in batches.into_iter().enumerate() {
+                        if !mark_if("void-batch-in-group", is_void(place)) || mutant("ships-void-batches") {
+                            found.add_writes(batch.writes, batch.sealed);
+                        }
+                    }
+                }
+                _ if is_void(0) => {}
                 Ok(CommandBody::Batch(batch)) => found.add_writes(batch.writes, batch.sealed),
                 Ok(CommandBody::DeletePrefix { prefix, limit, .. }) => {
                     found.steps.push(ReplicatedStep::DeletePrefix { prefix, limit });

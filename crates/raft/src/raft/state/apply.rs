@@ -20,8 +20,9 @@ use super::shared::StateInner;
 use super::size::StateSize;
 use super::{Site, VersionedValue};
 use crate::limits::Limits;
-use crate::raft::command::{ApplyResult, Batch, Command, CommandBody, DecodeError, FORMAT, Outcome, RangeCheck, Write};
+use crate::raft::command::{ApplyResult, Batch, CommandBody, DecodeError, FORMAT, Outcome, RangeCheck, Write};
 use crate::raft::types::{Entry, Incarnation, LogId, StoredMembership};
+use crate::raft::version::GROUPS;
 use crate::records::codec;
 use crate::records::plain::{self, ClusterVersion, EncryptionCount, Init, LiftedSeals, SealConfig, SealRecord};
 use crate::records::schema::{self, Kind};
@@ -32,7 +33,7 @@ pub(crate) struct AppliedCommit {
     pub(crate) meta: StateMeta,
     pub(crate) site: Site,
     pub(crate) changes: Changes,
-    /// The result of each entry.
+    /// The result of each command, and at least one for each entry.
     pub(crate) results: Vec<ApplyResult>,
     /// The change of the state's extent.
     pub(crate) grown: StateSize,
@@ -59,7 +60,11 @@ pub(crate) fn apply(
     let (limits, site, notes) = (shared.limits, shared.site(), Vec::new());
     let mut applier =
         Applier { engine, meta, site, notes, changes, grown, leases, incarnation, knows, limits, blocking };
-    let answers = entries.iter().map(|entry| applier.apply_entry(entry)).collect::<io::Result<Vec<_>>>()?;
+    let mut answers = Vec::with_capacity(entries.len());
+    for entry in entries {
+        let outcomes = applier.apply_entry(entry)?;
+        answers.extend(outcomes.into_iter().map(|outcome| ApplyResult { index: entry.log_id.index, outcome }));
+    }
     shared.observed_index.fetch_max(applier.meta.index(), Ordering::AcqRel);
     shared.leases.record_changes(applier.leases.clone());
     engine
@@ -89,32 +94,62 @@ struct Applier<'a> {
 }
 
 impl Applier<'_> {
-    fn apply_entry(&mut self, entry: &Entry) -> io::Result<ApplyResult> {
+    fn apply_entry(&mut self, entry: &Entry) -> io::Result<Vec<Outcome>> {
         let id = entry.log_id;
         // openraft's first entry has index 0.
         let next = self.meta.applied.map_or(0, |applied| applied.index + 1);
         if id.index != next || self.meta.applied.is_some_and(|applied| id < applied) {
             return Err(io::Error::other(format!("entry {id} cannot follow the applied index {}", self.meta.index())));
         }
-        let outcome = match &entry.payload {
-            EntryPayload::Blank => Outcome::Done { more: false },
+        let outcomes = match &entry.payload {
+            EntryPayload::Blank => vec![Outcome::Done { more: false }],
             EntryPayload::Normal(command) => {
                 self.meta.log_bytes = self.meta.log_bytes.saturating_add(command.size() as u64);
-                self.apply_command(id, command)?
+                match command.decode() {
+                    Ok(CommandBody::Group(batches)) if !batches.is_empty() => self.apply_group(id, batches)?,
+                    body => vec![self.apply_command(id, body)?],
+                }
             }
             EntryPayload::Membership(membership) => {
                 self.meta.membership = StoredMembership::new(Some(id), membership.clone());
-                Outcome::Done { more: false }
+                vec![Outcome::Done { more: false }]
             }
         };
         self.meta.applied = Some(id);
-        self.record_event(id, &outcome);
+        self.record_event(id, &outcomes);
         self.meta.log_bytes = self.meta.log_bytes.saturating_add(ENTRY_ALLOWANCE);
-        Ok(ApplyResult { index: id.index, outcome })
+        Ok(outcomes)
     }
 
-    fn apply_command(&mut self, id: LogId, command: &Command) -> io::Result<Outcome> {
-        let body = command.decode();
+    /// Applies each batch as if it had an entry of its own, except that all writes get the same revision. A check still
+    /// notices each write of an earlier batch: no proposer can have read the revision of this entry.
+    fn apply_group(&mut self, id: LogId, batches: Vec<Batch>) -> io::Result<Vec<Outcome>> {
+        if self.knows < GROUPS {
+            let message = format!("a group of batches, which version {} of the cluster does not have", self.knows);
+            return Err(io::Error::new(io::ErrorKind::Unsupported, message));
+        }
+        let mut outcomes = Vec::with_capacity(batches.len());
+        for mut batch in batches {
+            let is_later = !outcomes.is_empty();
+            if is_later && mutant("group-checks-old-values") {
+                let revision = |key: &Bytes| Some(self.changes.get(key)?.as_ref()?.revision);
+                batch.checks.retain(|check| revision(&check.key) != Some(id.index));
+            }
+            if is_later && mutant("group-loses-batch") {
+                batch.writes.clear();
+            }
+            let again = (is_later && mutant("group-applies-twice")).then(|| batch.clone());
+            let mut outcome = self.apply_command(id, Ok(CommandBody::Batch(batch)))?;
+            if let Some(batch) = again {
+                outcome = self.apply_command(id, Ok(CommandBody::Batch(batch)))?;
+            }
+            mark_if("conflict-in-group", is_later && matches!(outcome, Outcome::Conflict { .. }));
+            outcomes.push(outcome);
+        }
+        Ok(outcomes)
+    }
+
+    fn apply_command(&mut self, id: LogId, body: Result<CommandBody, DecodeError>) -> io::Result<Outcome> {
         if let Ok(body) = &body
             && mark_if("commit-of-earlier-epoch", body.epoch().is_some_and(|epoch| epoch != self.meta.epoch))
         {
@@ -130,6 +165,7 @@ impl Applier<'_> {
             Ok(CommandBody::Unseal { id: record, signature, .. }) => self.apply_unseal(id, record, &signature),
             Ok(CommandBody::ClusterVersion { version, .. }) => self.apply_cluster_version(id, version),
             Ok(CommandBody::Noop) => Ok(Outcome::Done { more: false }),
+            Ok(CommandBody::Group(_)) => Ok(refusal_outcome("a group without batches")),
             Ok(CommandBody::Turn(turn)) => self.apply_mode_change(id, *turn),
             Ok(CommandBody::Follow(follow)) => self.apply_follow(id, *follow),
             // The state machine itself applies a copy whose checks hold.
@@ -312,16 +348,16 @@ impl Applier<'_> {
     fn get(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
         match self.changes.get(key) {
             Some(change) => Ok(change.clone()),
-            None => match self.blocking {
-                Blocking::Yes => self.engine.get_uncached(key),
-                Blocking::No => self.engine.get_cached(key).unwrap_or_else(|| Err(io::ErrorKind::WouldBlock.into())),
-            },
+            None => self.engine.get_for_check(key, self.blocking),
         }
     }
 
     /// Sets or removes a key, and updates set hash and extent.
     fn set(&mut self, key: Bytes, value: Option<Bytes>, revision: u64) -> io::Result<()> {
-        let before = self.get(&key)?;
+        let before = match self.changes.get(&key) {
+            Some(change) => change.clone(),
+            None => self.engine.get_for_write(&key, self.blocking)?,
+        };
         if let Some(before) = &before {
             self.meta.hashes.remove(&key, before);
             self.grown.remove(&key, &before.value);

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::generations::StateDirs;
 use super::hash::Hashes;
 use super::mem::MemoryEngine;
+use super::recent::RecentValues;
 use super::rocks::RocksEngine;
 use super::{Pair, VersionedValue};
 use crate::raft::types::{LogId, SnapshotMeta, StoredMembership};
@@ -101,24 +102,34 @@ pub(crate) type Visitor<'a> = dyn FnMut(&[u8], u64, &[u8]) -> ControlFlow<()> + 
 
 /// One generation of state. Cheap to clone.
 #[derive(Clone)]
-pub(crate) enum Engine {
+pub(crate) struct Engine {
+    store: Store,
+    recent: Arc<RecentValues>,
+}
+
+#[derive(Clone)]
+enum Store {
     Rocks(Arc<RocksEngine>),
     Memory(Arc<MemoryEngine>),
 }
 
 impl Engine {
+    fn new(store: Store, recent_bytes: usize) -> Engine {
+        Engine { store, recent: Arc::new(RecentValues::new(recent_bytes)) }
+    }
+
     /// Creates an empty generation in `directory`, which must be empty.
     pub(crate) async fn create(home: &StateDirs, directory: &Path) -> io::Result<Engine> {
         match home.kind {
             EngineKind::Rocks => {
                 let (directory, compaction) = (directory.to_path_buf(), home.compaction);
                 let rocks = home.offload.run(Pool::State, move || RocksEngine::create(&directory, compaction)).await?;
-                Ok(Engine::Rocks(Arc::new(rocks)))
+                Ok(Engine::new(Store::Rocks(Arc::new(rocks)), home.limits.recent_value_bytes))
             }
             EngineKind::Memory => {
                 let memory = MemoryEngine::default();
                 memory.write_image(&home.disk, directory).await?;
-                Ok(Engine::Memory(Arc::new(memory)))
+                Ok(Engine::new(Store::Memory(Arc::new(memory)), home.limits.recent_value_bytes))
             }
         }
     }
@@ -129,9 +140,12 @@ impl Engine {
             EngineKind::Rocks => {
                 let (directory, compaction) = (directory.to_path_buf(), home.compaction);
                 let rocks = home.offload.run(Pool::State, move || RocksEngine::open(&directory, compaction)).await?;
-                Ok(Engine::Rocks(Arc::new(rocks)))
+                Ok(Engine::new(Store::Rocks(Arc::new(rocks)), home.limits.recent_value_bytes))
             }
-            EngineKind::Memory => Ok(Engine::Memory(Arc::new(MemoryEngine::open(&home.disk, directory).await?))),
+            EngineKind::Memory => Ok(Engine::new(
+                Store::Memory(Arc::new(MemoryEngine::open(&home.disk, directory).await?)),
+                home.limits.recent_value_bytes,
+            )),
         }
     }
 
@@ -146,61 +160,76 @@ impl Engine {
             EngineKind::Rocks => {
                 let directory = directory.to_path_buf();
                 let rocks = offload.run(Pool::State, move || RocksEngine::open_read_only(&directory)).await?;
-                Ok(Engine::Rocks(Arc::new(rocks)))
+                Ok(Engine::new(Store::Rocks(Arc::new(rocks)), 0))
             }
-            EngineKind::Memory => Ok(Engine::Memory(Arc::new(MemoryEngine::open(disk, directory).await?))),
+            EngineKind::Memory => {
+                Ok(Engine::new(Store::Memory(Arc::new(MemoryEngine::open(disk, directory).await?)), 0))
+            }
         }
     }
 
     pub(crate) fn kind(&self) -> EngineKind {
-        match self {
-            Engine::Rocks(_) => EngineKind::Rocks,
-            Engine::Memory(_) => EngineKind::Memory,
+        match &self.store {
+            Store::Rocks(_) => EngineKind::Rocks,
+            Store::Memory(_) => EngineKind::Memory,
         }
     }
 
     /// Returns whether all calls work without disk access.
     pub(crate) fn never_blocks(&self) -> bool {
-        matches!(self, Engine::Memory(_))
+        matches!(self.store, Store::Memory(_))
     }
 
     /// Returns whether this is the only handle to the generation.
     pub(crate) fn is_last_handle(&self) -> bool {
-        match self {
-            Engine::Rocks(rocks) => Arc::strong_count(rocks) == 1,
-            Engine::Memory(memory) => Arc::strong_count(memory) == 1,
+        match &self.store {
+            Store::Rocks(rocks) => Arc::strong_count(rocks) == 1,
+            Store::Memory(memory) => Arc::strong_count(memory) == 1,
         }
     }
 
     /// Returns the metadata. May block.
     pub(crate) fn meta(&self) -> io::Result<StateMeta> {
-        match self {
-            Engine::Rocks(rocks) => rocks.meta(),
-            Engine::Memory(memory) => Ok(memory.meta()),
+        match &self.store {
+            Store::Rocks(rocks) => rocks.meta(),
+            Store::Memory(memory) => Ok(memory.meta()),
         }
     }
 
     /// Returns the value of `key`. May block.
     pub(crate) fn get(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
-        match self {
-            Engine::Rocks(rocks) => rocks.get(key),
-            Engine::Memory(memory) => Ok(memory.get(key)),
-        }
-    }
-
-    /// Like [`Engine::get`], for a value that is about to be replaced: does not keep the value in the cache.
-    pub(crate) fn get_uncached(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
-        match self {
-            Engine::Rocks(rocks) => rocks.get_uncached(key),
-            Engine::Memory(memory) => Ok(memory.get(key)),
-        }
+        self.recent.get_or_load(key, || match &self.store {
+            Store::Rocks(rocks) => rocks.get(key),
+            Store::Memory(memory) => Ok(memory.get(key)),
+        })
     }
 
     /// Returns the value of `key`, if no disk access is needed.
     pub(crate) fn get_cached(&self, key: &[u8]) -> Option<io::Result<Option<VersionedValue>>> {
-        match self {
-            Engine::Rocks(rocks) => rocks.get_cached(key),
-            Engine::Memory(memory) => Some(Ok(memory.get(key))),
+        match self.get_for_check(key, Blocking::No) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
+            found => Some(found),
+        }
+    }
+
+    /// Like [`Engine::get`], but adds nothing to RocksDB's cache: a follower would fill it with blocks that no client
+    /// reads.
+    pub(crate) fn get_for_check(&self, key: &[u8], blocking: Blocking) -> io::Result<Option<VersionedValue>> {
+        self.recent.get_or_load(key, || self.read_store(key, blocking))
+    }
+
+    /// Like [`Engine::get`], for a value that is about to be replaced: adds nothing to any cache.
+    pub(crate) fn get_for_write(&self, key: &[u8], blocking: Blocking) -> io::Result<Option<VersionedValue>> {
+        self.recent.get(key).map_or_else(|| self.read_store(key, blocking), Ok)
+    }
+
+    fn read_store(&self, key: &[u8], blocking: Blocking) -> io::Result<Option<VersionedValue>> {
+        match (&self.store, blocking) {
+            (Store::Rocks(rocks), Blocking::Yes) => rocks.get_uncached(key),
+            (Store::Rocks(rocks), Blocking::No) => {
+                rocks.get_cached(key).unwrap_or_else(|| Err(io::ErrorKind::WouldBlock.into()))
+            }
+            (Store::Memory(memory), _) => Ok(memory.get(key)),
         }
     }
 
@@ -209,9 +238,9 @@ impl Engine {
         if from >= to {
             return Ok(());
         }
-        match self {
-            Engine::Rocks(rocks) => rocks.visit(from, to, visitor),
-            Engine::Memory(memory) => {
+        match &self.store {
+            Store::Rocks(rocks) => rocks.visit(from, to, visitor),
+            Store::Memory(memory) => {
                 memory.visit(from, to, visitor);
                 Ok(())
             }
@@ -258,13 +287,13 @@ impl Engine {
 
     /// Writes changes and metadata, all or nothing. Readers see them at once, but they are not durable yet.
     pub(crate) fn commit(&self, changes: &Changes, meta: &StateMeta, blocking: Blocking) -> io::Result<()> {
-        match self {
-            Engine::Rocks(rocks) => rocks.commit(changes, meta, blocking),
-            Engine::Memory(memory) => {
+        self.recent.commit(changes, || match &self.store {
+            Store::Rocks(rocks) => rocks.commit(changes, meta, blocking),
+            Store::Memory(memory) => {
                 memory.commit(changes, meta);
                 Ok(())
             }
-        }
+        })
     }
 
     /// Makes all commits so far durable. With `wait = false`, which only RocksDB supports, they are written in the
@@ -272,24 +301,24 @@ impl Engine {
     ///
     /// The caller must first sync the log up to the applied index, and must not commit anything until this returns.
     pub(crate) async fn flush(&self, home: &StateDirs, directory: &Path, wait: bool) -> io::Result<()> {
-        match self {
-            Engine::Rocks(rocks) => {
+        match &self.store {
+            Store::Rocks(rocks) => {
                 let rocks = Arc::clone(rocks);
                 home.offload.run(Pool::State, move || rocks.flush(wait)).await
             }
-            Engine::Memory(memory) => memory.write_image(&home.disk, directory).await,
+            Store::Memory(memory) => memory.write_image(&home.disk, directory).await,
         }
     }
 
     /// Writes a durable copy of the current state to `directory`, which must not exist, while its parent must. The
     /// caller must flush first, and must not commit anything until this returns.
     pub(crate) async fn checkpoint(&self, home: &StateDirs, directory: &Path) -> io::Result<()> {
-        match self {
-            Engine::Rocks(rocks) => {
+        match &self.store {
+            Store::Rocks(rocks) => {
                 let (rocks, directory) = (Arc::clone(rocks), directory.to_path_buf());
                 home.offload.run(Pool::State, move || rocks.checkpoint(&directory)).await
             }
-            Engine::Memory(memory) => {
+            Store::Memory(memory) => {
                 home.disk.create_dir_all(directory).await?;
                 memory.write_image(&home.disk, directory).await
             }

@@ -5,12 +5,14 @@
 //! two engines, RocksDB and an ordered map in memory, and `home`, which manages generations on disk.
 
 pub(crate) mod apply;
+pub mod cache;
 pub(crate) mod engine;
 pub(crate) mod generations;
 pub(crate) mod hash;
 mod lease_count;
 mod mem;
 mod pages;
+mod recent;
 #[cfg_attr(not(feature = "rocksdb"), path = "rocks_disabled.rs")]
 mod rocks;
 pub(crate) mod shared;
@@ -215,9 +217,9 @@ impl State {
         let _ = self.shared.turn.subscribe().wait_for(|now| *now != turn).await;
     }
 
-    /// Returns the indexes of a primary's commands without effect, after `after` and up to `upto`. Returns `None` if
+    /// Returns a primary's commands without effect, after `after` and up to `upto`. Returns `None` if
     /// this process has not applied all of these entries.
-    pub(crate) fn no_op_indexes(&self, after: u64, upto: u64) -> Option<std::collections::BTreeSet<u64>> {
+    pub(crate) fn no_op_indexes(&self, after: u64, upto: u64) -> Option<std::collections::BTreeSet<site::CommandId>> {
         self.shared.no_ops().between(after, upto)
     }
 

@@ -305,6 +305,9 @@ fn family_options(cache: &Cache, extra: &str, compaction: bool) -> Result<Option
     options.set_compression_type(DBCompressionType::None);
     options.set_bottommost_compression_type(DBCompressionType::None);
     options.set_write_buffer_size(MEMTABLE_LIMIT);
+    // A write looks up keys that are new or old, and so seldom in a memtable. The filter spares it the search there.
+    options.set_memtable_whole_key_filtering(true);
+    options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER as f64 / MEMTABLE_LIMIT as f64);
     options.set_arena_block_size(256 * 1024);
     options.set_max_write_buffer_number(MEMTABLES);
     options.set_target_file_size_base(64 * 1024 * 1024);
@@ -340,6 +343,9 @@ const READ_AHEAD: usize = 256 * 1024;
 /// The size at which RocksDB would flush by itself. It is never reached (see above).
 const MEMTABLE_LIMIT: usize = 512 * 1024 * 1024;
 
+/// Size of a memtable's filter in bytes: 16 bits for each of the 32,000 small pairs that are written between two flushes.
+const MEMTABLE_FILTER: usize = 64 * 1024;
+
 /// Maximum number of memtables that wait to be written. The state machine limits the size of each.
 const MEMTABLES: i32 = 8;
 
@@ -354,6 +360,23 @@ mod tests {
     use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
     use super::*;
+
+    #[test]
+    fn a_memtable_is_not_searched_for_keys_that_it_lacks() {
+        let folder = tempfile::tempdir().unwrap();
+        let key = |number: u32| Bytes::from(format!("key {number:08}"));
+        let value = VersionedValue { revision: 1, value: Bytes::new() };
+        let changes: Changes = (0..1000).map(|number| (key(2 * number), Some(value.clone()))).collect();
+        let rocks = RocksEngine::create(folder.path(), true).unwrap();
+        rocks.commit(&changes, &StateMeta::default(), Blocking::Yes).unwrap();
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counters = PerfContext::default();
+        counters.reset();
+        for number in 0..2000 {
+            assert_eq!(rocks.get_uncached(&key(number)).unwrap().is_some(), number % 2 == 0);
+        }
+        assert!(counters.metric(PerfMetric::BloomMemtableMissCount) > 990);
+    }
 
     #[test]
     fn reads_after_a_restart_do_not_load_filters_and_indexes_again() {

@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 use super::engine::{Engine, StateMeta};
 use super::hash::Hashes;
 use super::lease_count::LeaseCounter;
-use super::site::{NoOpIndexes, Site};
+use super::site::{CommandId, NoOpIndexes, Site};
 use crate::limits::Limits;
 use crate::raft::sites::Mode;
 use crate::runtime::Offload;
@@ -115,9 +115,9 @@ impl StateInner {
         self.no_ops.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that the command at `index` had no effect. Call this before the index is visible.
-    pub(crate) fn record_no_op(&self, index: u64) {
-        self.no_ops().add(index);
+    /// Notes that a command had no effect. Call this before its index is visible.
+    pub(crate) fn record_no_op(&self, command: CommandId) {
+        self.no_ops().add(command);
     }
 
     pub(crate) fn add_listener(&self, listener: ChangeListener) {

@@ -99,29 +99,44 @@ pub(crate) fn read_site_records(engine: &Engine) -> io::Result<Vec<Pair>> {
     Ok(found)
 }
 
-/// The indexes of a primary's commands that had no effect. The log does not show that. They are only in memory: a node
+/// A command in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct CommandId {
+    /// Index of its entry.
+    pub(crate) index: u64,
+    /// Number of the commands before it in that entry.
+    pub(crate) place: usize,
+}
+
+impl CommandId {
+    fn first_after(index: u64) -> CommandId {
+        CommandId { index: index.saturating_add(1), place: 0 }
+    }
+}
+
+/// The commands of a primary that had no effect. The log does not show that. They are only in memory: a node
 /// knows those of the entries that this process has applied.
 #[derive(Default)]
 pub(super) struct NoOpIndexes {
     /// All voids after this index are known.
     since: u64,
-    indexes: BTreeSet<u64>,
+    commands: BTreeSet<CommandId>,
 }
 
 impl NoOpIndexes {
-    pub(super) fn add(&mut self, index: u64) {
-        self.indexes.insert(index);
+    pub(super) fn add(&mut self, command: CommandId) {
+        self.commands.insert(command);
     }
 
     /// Forgets the entries up to `index`.
     pub(super) fn prune(&mut self, index: u64) {
         self.since = self.since.max(index);
-        self.indexes = self.indexes.split_off(&index.saturating_add(1));
+        self.commands = self.commands.split_off(&CommandId::first_after(index));
     }
 
     /// Returns the voids after `after` and up to `upto`; `None` if they are not known.
-    pub(super) fn between(&self, after: u64, upto: u64) -> Option<BTreeSet<u64>> {
-        let found = self.indexes.range(after.saturating_add(1)..).take_while(|index| **index <= upto);
+    pub(super) fn between(&self, after: u64, upto: u64) -> Option<BTreeSet<CommandId>> {
+        let found = self.commands.range(CommandId::first_after(after)..).take_while(|command| command.index <= upto);
         (after >= self.since).then(|| found.copied().collect())
     }
 }

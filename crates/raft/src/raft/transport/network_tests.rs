@@ -62,7 +62,7 @@ impl Node {
         let command = Command::encode(&CommandBody::Batch(Batch { writes: vec![put], ..Batch::default() }));
         for _ in 0..300 {
             match self.raft.client_write(command.clone()).await {
-                Ok(written) => return written.data.index,
+                Ok(written) => return written.log_id.index,
                 // This means that the entry was not appended: a leader accepts none before a quorum has acknowledged
                 // it.
                 Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {

@@ -8,6 +8,7 @@ use super::{Applier, RecordLookup, refusal_outcome};
 use crate::raft::command::{CommandBody, Outcome, Write};
 use crate::raft::sites::{DrState, FollowProgress, FollowSteps, Mode, ModeChange, REFUSAL, ReplicatedStep};
 use crate::raft::state::SetHash;
+use crate::raft::state::site::CommandId;
 use crate::raft::types::LogId;
 use crate::records::codec;
 use crate::records::plain::EncryptionCount;
@@ -17,8 +18,8 @@ use crate::runtime::failpoint::{mark, mark_if, mutant};
 /// A result of an entry that matters for replication.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ReplicationEvent {
-    /// The command at this index of a primary's log had no effect.
-    Void(u64),
+    /// This command of a primary's log had no effect.
+    Void(CommandId),
     /// A primary has applied an entry.
     Shared {
         reign: u64,
@@ -126,8 +127,8 @@ impl Applier<'_> {
         }
     }
 
-    /// Notes the result of an entry that belongs to this cluster's reign.
-    pub(super) fn record_event(&mut self, id: LogId, outcome: &Outcome) {
+    /// Notes the results of an entry that belongs to this cluster's reign.
+    pub(super) fn record_event(&mut self, id: LogId, outcomes: &[Outcome]) {
         let Some(source) = &self.site.standing.source else { return };
         if source.end.is_some_and(|end| end.position.index < id.index) {
             return;
@@ -137,8 +138,10 @@ impl Applier<'_> {
             index: id.index,
             content: self.content_hash(),
         };
-        if !matches!(outcome, Outcome::Done { .. }) {
-            self.notes.push(ReplicationEvent::Void(id.index));
+        for (place, outcome) in outcomes.iter().enumerate() {
+            if !matches!(outcome, Outcome::Done { .. }) {
+                self.notes.push(ReplicationEvent::Void(CommandId { index: id.index, place }));
+            }
         }
         self.notes.push(shared);
     }

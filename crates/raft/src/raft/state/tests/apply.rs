@@ -39,6 +39,51 @@ async fn checks_epoch_and_term_are_all_or_nothing() {
 }
 
 #[tokio::test]
+async fn batches_of_a_group_see_the_batches_before_them() {
+    for kind in BOTH {
+        let mut node = Node::new(kind).await;
+        node.put(b"\x80a", b"old").await;
+        let write = |key: &'static [u8], revision, value: &[u8]| Batch {
+            checks: vec![KeyCheck { key: Bytes::from_static(key), revision }],
+            writes: vec![put(key, value)],
+            sealed: vec![(1, 1)],
+            ..Batch::default()
+        };
+        let (from, to) = (Bytes::from_static(b"\x80"), Bytes::from_static(b"\x81"));
+        let listed =
+            Batch { ranges: vec![RangeCheck { from, to, limit: 9, count: 1, revision: 1 }], ..Batch::default() };
+        let (batches, expected): (Vec<Batch>, Vec<Outcome>) = [
+            (listed.clone(), DONE),
+            (write(b"\x80a", 1, b"first"), DONE),
+            (write(b"\x80a", 1, b"second"), conflict(b"\x80a")),
+            (listed, conflict(b"\x80")),
+            (Batch { epoch: 1, ..write(b"\x80b", 0, b"other epoch") }, conflict(b"")),
+            (Batch { term: Some(TERM + 1), ..write(b"\x80b", 0, b"other term") }, conflict(b"")),
+            (write(b"\x80b", 0, b"first"), DONE),
+            (write(b"\x80b", 0, b"second"), conflict(b"\x80b")),
+            (Batch { writes: vec![put(b"\x80b", b"unchecked")], ..Batch::default() }, DONE),
+        ]
+        .into_iter()
+        .unzip();
+        let group = Command::encode(&CommandBody::Group(batches));
+        assert_eq!(group.count(), expected.len());
+        let results = node.apply(vec![EntryPayload::Normal(group)]).await;
+        assert_eq!(results, expected.into_iter().map(|outcome| ApplyResult { index: 2, outcome }).collect::<Vec<_>>());
+        for _before_and_after_a_crash in 0..2 {
+            let count = codec::encode(&EncryptionCount(2));
+            let count_key = schema::key(Kind::SealedCount, &1_u32.to_be_bytes());
+            for (key, value) in [(&b"\x80a"[..], &b"first"[..]), (b"\x80b", b"unchecked"), (&count_key, &count)] {
+                let found = node.state().get(key).await.unwrap().unwrap();
+                assert_eq!((found.revision, found.value.as_ref()), (2, value));
+            }
+            assert_eq!(node.state().fingerprint().hashes, node.state().shared.engine().compute_hashes().unwrap());
+            node.crash().await;
+        }
+        assert!(is_refused(&node.run(CommandBody::Group(Vec::new())).await));
+    }
+}
+
+#[tokio::test]
 async fn entries_of_one_batch_see_the_entries_before_them() {
     for kind in BOTH {
         let mut node = Node::new(kind).await;

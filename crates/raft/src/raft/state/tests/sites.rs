@@ -94,16 +94,23 @@ fn any_command(entropy: &Entropy) -> CommandBody {
             limit: 1 + entropy.random_below(3) as u32,
         };
     }
+    match entropy.random_below(3) {
+        0 => CommandBody::Group((0..2 + entropy.random_below(3)).map(|_| any_batch(entropy)).collect()),
+        _ => CommandBody::Batch(any_batch(entropy)),
+    }
+}
+
+fn any_batch(entropy: &Entropy) -> Batch {
     let write = |_| match entropy.random_below(4) {
         0 => Write::Delete { key: any_key(entropy) },
         _ => put(&any_key(entropy), &entropy.bytes::<3>()),
     };
-    CommandBody::Batch(Batch {
+    Batch {
         checks: (0..entropy.random_below(2)).map(|_| KeyCheck { key: any_key(entropy), revision: 0 }).collect(),
         writes: (0..=entropy.random_below(3)).map(write).collect(),
         sealed: (0..entropy.random_below(2)).map(|_| (1 + entropy.random_below(2) as u32, 2)).collect(),
         ..Batch::default()
-    })
+    }
 }
 
 /// Returns whether the secondary has the primary's shared records whenever it has reached the head. It gets each
@@ -146,7 +153,8 @@ async fn steps_give_the_secondary_the_primarys_content() {
 #[tokio::test]
 async fn the_planted_bugs_of_steps_are_seen() {
     use crate::runtime::failpoint::activate_in_thread;
-    let plants: [fn(); 4] = [
+    let plants: [fn(); 5] = [
+        || activate_in_thread("ships-void-batches"),
         || activate_in_thread("ships-void-entries"),
         || activate_in_thread("follow-twice"),
         || activate_in_thread("sends-site-keys"),
