@@ -203,6 +203,21 @@ fn postgresql_is_reached_without_tls_only_where_that_is_allowed() {
 }
 
 #[test]
+fn a_postgresql_that_is_not_ready_is_not_tried_without_tls() {
+    needs!("postgresql");
+    let (server, engine) = (Postgres::start(), Mount::start());
+    // Such a standby completes the handshake of TLS, and then refuses each client.
+    let data = format!("{}/data", server.folder.display());
+    let settings = "hot_standby = off\nlog_connections = on";
+    run(&["sh", "-c", &format!("echo '{settings}' >> {data}/postgresql.conf && touch {data}/standby.signal")]);
+    restart(&server);
+    let refused = engine.connect_postgres(&server, "root:first", "", json!({})).text();
+    assert!(refused.contains("the database system is"), "{refused}");
+    let log = std::fs::read_to_string(server.folder.join("log")).expect("a log");
+    assert_eq!(log.matches("connection received").count(), 1, "{log}");
+}
+
+#[test]
 fn postgresql_may_have_a_certificate_of_version_1_for_another_name() {
     needs!("openssl", "postgresql");
     let (server, engine) = (Postgres::start(), Mount::start());

@@ -110,8 +110,12 @@ impl Session {
                 let mut session = Session::new(stream);
                 match session.log_in(target, certificate.as_deref()).await {
                     Ok(()) => return session.check_writable(target, host, port).await,
-                    // A wrong password is not sent again without TLS.
-                    Err(failure) => (failure, certificate.is_some() && !session.is_admitted),
+                    // Only a refusal by `pg_hba.conf` counts. A wrong password is not sent again without TLS, and a server
+                    // that is busy or starting must not leave a session without TLS in the pool.
+                    Err(failure) => {
+                        let is_refused = matches!(failure, DatabaseError::Login(_)) && !session.is_admitted;
+                        (failure, certificate.is_some() && is_refused)
+                    }
                 }
             }
             // A certificate that the given CA has not signed is no reason to go on without TLS.
