@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::backend::Call;
+use crate::cidr::Cidr;
 use crate::logical::{Error, Request, Result};
 use crate::policy::template::{self, AllowedChars};
 
@@ -103,6 +104,10 @@ impl Role {
             not_before_duration: seconds("not_before_duration")?.unwrap_or(30),
             ttl: seconds("ttl")?.unwrap_or(0),
         };
+        // An invalid block would exclude no host.
+        for block in role.exclude_cidr_list.split(',').map(str::trim).filter(|block| !block.is_empty()) {
+            Cidr::parse(block).map_err(|error| Error::field("exclude_cidr_list", &error.to_string()))?;
+        }
         match role.key_type.as_str() {
             "" => Err(Error::invalid("missing key type")),
             "otp" if role.default_user.is_empty() => Err(Error::invalid("missing default user")),

@@ -163,6 +163,16 @@ fn a_password_is_valid_once() {
 }
 
 #[test]
+fn an_invalid_excluded_block_is_refused() {
+    let mut mount = TestMount::new(Ssh);
+    let role = |excluded: &str| json!({ "key_type": "otp", "default_user": "ubuntu", "exclude_cidr_list": excluded });
+    for excluded in ["10.9.0.0/33", "10.8.0.0/16 10.9.0.0/16", r#"["10.9.0.0/16"]"#] {
+        assert!(error_message(mount.update("roles/o", role(excluded))).contains("exclude_cidr_list"), "{excluded}");
+    }
+    mount.update("roles/o", role("10.8.0.0/16, 10.9.0.1,")).expect("a role");
+}
+
+#[test]
 fn a_password_is_for_the_first_default_user() {
     let mut mount = TestMount::new(Ssh);
     let role = json!({ "key_type": "otp", "default_user": "ubuntu, ec2-user", "cidr_list": "10.0.0.0/8" });
