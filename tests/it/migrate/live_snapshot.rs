@@ -76,7 +76,13 @@ fn move_while_in_use(program: &Path, refused_key: &str) {
     old.init(3, 2);
     old.unseal_all();
     let api = Api(old.active(), &old.root);
-    let checks = [refused_policy(&api, refused_key), logins(&api), identity_tokens(&api), credentials(&api, &database)];
+    let checks = [
+        refused_policy(&api, refused_key),
+        logins(&api),
+        locked_user(&api),
+        identity_tokens(&api),
+        credentials(&api, &database),
+    ];
 
     let file = old.folder.path().join("old.snap");
     std::fs::write(&file, api.0.get("sys/storage/raft/snapshot", &old.root).body).expect("a file");
@@ -193,6 +199,24 @@ fn logins(old: &Api<'_>) -> Check<'static> {
         let code = key.code(key.time_step(Runtime::real().clock.now()));
         assert_eq!(log_in("ann", &totp, &code).ok()["auth"]["entity_id"], ann["entity_id"]);
         assert_eq!([log_in("bob", &duo, &code).status, log_in("bob", &totp, &code).status], [403, 403]);
+    })
+}
+
+fn locked_user(old: &Api<'_>) -> Check<'static> {
+    let log_in = |api: &Api<'_>, password: &str| {
+        api.0.http("POST", "auth/guessed/login/eve", "", &json!({ "password": password })).status
+    };
+    old.post("sys/auth/guessed", json!({ "type": "userpass" }));
+    old.post("auth/guessed/users/eve", json!({ "password": "secret" }));
+    for _ in 0..6 {
+        log_in(old, "wrong");
+    }
+    assert_eq!(log_in(old, "secret"), 403);
+    Box::new(move |new, _| {
+        poll_until("the lockout is loaded", 60, || {
+            (new.0.get("sys/locked-users", new.1).ok()["data"]["total"] == 1).then_some(())
+        });
+        assert_eq!(log_in(new, "secret"), 403);
     })
 }
 

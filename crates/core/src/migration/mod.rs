@@ -15,6 +15,7 @@ mod files;
 mod identity;
 mod keys;
 mod leases;
+mod lockouts;
 mod mfa;
 mod mounts;
 mod output;
@@ -33,6 +34,7 @@ use serde::Serialize;
 
 use crate::backend::catalog::Catalog;
 use crate::backend::import::{self, ForeignRecords, ImportError, ImportResult, Object, Product, Report};
+use crate::config::lockout::Lockouts;
 use crate::record_writer::RecordWriter;
 use crate::records::codec::Record;
 use crate::runtime::{Entropy, UnixTime};
@@ -54,6 +56,8 @@ pub struct ConvertOptions {
     pub catalog: &'static Catalog,
     /// `max_lease_ttl` of the old server's configuration.
     pub max_lease_ttl: Duration,
+    /// The `user_lockout` stanzas of the old server's configuration.
+    pub user_lockout: Lockouts,
     /// Whether to make only the report.
     pub dry_run: bool,
 }
@@ -127,6 +131,7 @@ impl<'a> Conversion<'a> {
         let token_keys = self.import_token_keys(keyring, &mounts, options.max_lease_ttl)?;
         self.import_tokens(&mounts, &token_keys)?;
         self.import_leases(&mounts, &token_keys)?;
+        self.import_lockouts(&mounts, &options.user_lockout)?;
         self.import_settings(rotation)?;
         self.import_audit()?;
         self.output.spill()

@@ -30,9 +30,8 @@ const KNOWN_BELOW_SYS: [&str; 12] = [
 ];
 
 /// Records that are left out: their prefix, their path in the API, and the reason.
-const LEFT_OUT: [(&str, &str, &str); 3] = [
+const LEFT_OUT: [(&str, &str, &str); 2] = [
     ("core/plugin-catalog/", "sys/plugins/catalog/", "this server runs no external plugins"),
-    ("core/login/lockedUsers/", "sys/locked-users/", "the user can log in again"),
     ("sys/quotas/lease-count/", "sys/quotas/lease-count/", "its stored format is not public: create it again"),
 ];
 

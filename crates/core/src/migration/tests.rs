@@ -23,7 +23,12 @@ fn convert(more: &[(&str, Vec<u8>)]) -> ImportResult<Report> {
     let init = seal::init(ShareParams { shares: 1, threshold: 1 }, "", workspace.now, &workspace.entropy);
     let mut conversion = Conversion::new(&source, &workspace, output::Output::new(&workspace, &init, true))?;
     conversion.check_version()?;
-    let options = ConvertOptions { catalog: &Catalog::EMPTY, max_lease_ttl: Duration::ZERO, dry_run: true };
+    let options = ConvertOptions {
+        catalog: &Catalog::EMPTY,
+        max_lease_ttl: Duration::ZERO,
+        user_lockout: Lockouts::new(),
+        dry_run: true,
+    };
     conversion.import_all(&options, &BTreeMap::new(), &Object::default())?;
     Ok(conversion.report)
 }

@@ -37,7 +37,7 @@ const HANDED_ON_EVERY: Duration = Duration::from_secs(10);
 const TIDY_EVERY: Duration = Duration::from_secs(10);
 
 /// Name of the setting that holds the locked names.
-const SETTING: &str = "lockouts";
+pub(crate) const SETTING: &str = "lockouts";
 
 /// Failed logins by the accessor of the mount and the user name. Names of users that do not exist are counted too.
 pub(crate) struct Lockouts(Mutex<LockoutState>);
@@ -93,9 +93,31 @@ impl LockoutState {
 
 /// Locked names at the time `at`, each with the remaining time of its lockout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct StoredLockouts {
+pub(crate) struct StoredLockouts {
     at: UnixTime,
     names: Vec<(String, String, Duration)>,
+}
+
+impl StoredLockouts {
+    pub(crate) fn new(at: UnixTime) -> StoredLockouts {
+        StoredLockouts { at, names: Vec::new() }
+    }
+
+    /// Adds a name that another server has locked out at `since`, unless its lockout has ended. Returns false if the
+    /// list has no room for it.
+    pub(crate) fn add(&mut self, mount: &Mount, configured: &config::Lockouts, name: &str, since: UnixTime) -> bool {
+        let duration = LockoutPolicy::for_mount(mount, configured).map_or(Duration::ZERO, |rules| rules.duration);
+        let left = duration.saturating_sub(self.at.since(since));
+        if left.is_zero() {
+            return true;
+        }
+        if self.names.len() == HANDED_ON {
+            return false;
+        }
+        let (accessor, name) = lockout_key(&mount.accessor, name);
+        self.names.push((accessor, name, left));
+        true
+    }
 }
 
 impl Record for StoredLockouts {

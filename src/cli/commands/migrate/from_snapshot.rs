@@ -88,8 +88,10 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
         }
     };
 
+    let user_lockout = config.as_ref().map(|config| config.user_lockout.clone()).unwrap_or_default();
     let max_lease_ttl = config.map_or(config::DEFAULT_LEASE_TTL, |config| config.max_lease_ttl);
-    let options = ConvertOptions { catalog: &crate::catalog::ALL, max_lease_ttl, dry_run: output.is_none() };
+    let options =
+        ConvertOptions { catalog: &crate::catalog::ALL, max_lease_ttl, user_lockout, dry_run: output.is_none() };
     let convert = move |progress: ProgressFn<'_>| opened.convert(&options, progress);
     let (mut summary, converted) = run_step(context, "Converting the records", size, convert).await?;
     if !args.config.is_empty() {
