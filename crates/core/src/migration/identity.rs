@@ -62,12 +62,37 @@ impl Conversion<'_> {
     fn import_entity(&mut self, links: &Table, mut entity: Entity) -> ImportResult<()> {
         let path = format!("{MOUNT}entity/id/{}", entity.id);
         let keys = store::unique_keys_of_entity(&self.output, &entity);
+        let aliases = entity.aliases.clone();
         self.resolve_duplicates(links, &path, &keys, &mut entity.name, &mut entity.aliases)?;
+        for (alias, key) in aliases.into_iter().zip(keys.iter().skip(1)) {
+            let owners = linked_ids(links, &hex::encode(key), 2)?;
+            if owners.len() > 1 && owners[0] == entity.id {
+                self.block_alias(alias);
+            }
+        }
         entity.groups = linked_ids(links, &entity.id, usize::MAX)?;
         store::insert_entity(&mut self.output, &entity);
         self.report.count(MOUNT, "entities");
         self.report_refused_policies(&path, &entity.policies);
         self.output.spill()
+    }
+
+    /// Gives an alias that several entities had to a new, disabled entity. Otherwise its next login would create an
+    /// entity without the denying policies and the second factor of the old ones, even if those were disabled.
+    fn block_alias(&mut self, alias: Alias) {
+        let holder = Entity {
+            id: self.entropy.uuid(),
+            name: format!("duplicate-alias-{}", alias.id),
+            disabled: true,
+            aliases: vec![alias],
+            created: self.now,
+            updated: self.now,
+            ..Entity::default()
+        };
+        store::insert_entity(&mut self.output, &holder);
+        let reason = "this disabled entity has an alias that several entities had, so its logins fail: delete this \
+                      entity, and create the alias for the right one";
+        self.report.note_change(format!("{MOUNT}entity/name/{}", holder.name), reason);
     }
 
     fn import_group(&mut self, links: &Table, mut group: Group) -> ImportResult<()> {

@@ -65,6 +65,22 @@ impl Output {
     }
 }
 
+#[cfg(test)]
+impl Output {
+    /// Returns the decrypted values of one kind of records.
+    pub(super) fn values(&self, kind: Kind) -> Vec<Vec<u8>> {
+        let mut values = Vec::new();
+        let visited = self.snapshot.records.for_each(|key, value| {
+            if key.first() == Some(&(kind as u8)) {
+                values.push(self.snapshot.keyring.open(key, value).unwrap().to_vec());
+            }
+            Ok(())
+        });
+        visited.unwrap();
+        values
+    }
+}
+
 impl RecordWriter for Output {
     fn put(&mut self, key: Bytes, value: &[u8]) {
         if self.dry_run {

@@ -7,11 +7,18 @@ use serde_json::{Value, json};
 
 use super::identity::{Bucket, BucketItem, ItemContent, OldAlias, OldEntity};
 use super::*;
+use crate::identity::Entity;
+use crate::records::codec;
+use crate::records::schema::Kind;
 use crate::runtime::Runtime;
 use crate::seal::{self, ShareParams};
 
 /// Converts a cluster with only the built-in mounts and these records. Returns the report.
 fn convert(more: &[(&str, Vec<u8>)]) -> ImportResult<Report> {
+    convert_with_output(more).map(|(report, _)| report)
+}
+
+fn convert_with_output(more: &[(&str, Vec<u8>)]) -> ImportResult<(Report, output::Output)> {
     let mount = |number: u8, kind, path| json!({ "type": kind, "path": path, "uuid": hex::encode([number; 16]) });
     let mounts = [mount(1, "system", "sys/"), mount(2, "identity", "identity/"), mount(3, "cubbyhole", "cubbyhole/")];
     let mut source = BTreeMap::from([
@@ -21,16 +28,16 @@ fn convert(more: &[(&str, Vec<u8>)]) -> ImportResult<Report> {
     source.extend(more.iter().map(|(key, value)| (key.to_string(), value.clone())));
     let workspace = Workspace::new(&Runtime::real(), std::env::temp_dir());
     let init = seal::init(ShareParams { shares: 1, threshold: 1 }, "", workspace.now, &workspace.entropy);
-    let mut conversion = Conversion::new(&source, &workspace, output::Output::new(&workspace, &init, true))?;
+    let mut conversion = Conversion::new(&source, &workspace, output::Output::new(&workspace, &init, false))?;
     conversion.check_version()?;
     let options = ConvertOptions {
         catalog: &Catalog::EMPTY,
         max_lease_ttl: Duration::ZERO,
         user_lockout: Lockouts::new(),
-        dry_run: true,
+        dry_run: false,
     };
     conversion.import_all(&options, &BTreeMap::new(), &Object::default())?;
-    Ok(conversion.report)
+    Ok((conversion.report, conversion.output))
 }
 
 fn text(value: Value) -> Vec<u8> {
@@ -95,10 +102,25 @@ fn no_entity_keeps_a_name_that_another_has_too() {
     };
     let bucket = Bucket { items: vec![entity("1", "ann"), entity("2", "Ann"), entity("3", "bob")] };
     let key = format!("logical/{}/packer/buckets/0", hex::encode([2; 16]));
-    let report = convert(&[(&key, bucket.encode_to_vec())]).unwrap();
-    let expected = ["entity/id/1", "entity-alias/id/of-1", "entity/id/2", "entity-alias/id/of-2"];
+    let (report, output) = convert_with_output(&[(&key, bucket.encode_to_vec())]).unwrap();
+    let expected = [
+        "entity/id/1",
+        "entity-alias/id/of-1",
+        "entity/name/duplicate-alias-of-1",
+        "entity/id/2",
+        "entity-alias/id/of-2",
+    ];
     assert_eq!(paths(&report), expected.map(|path| format!("identity/{path}")));
     assert_eq!(report.imported["identity/"]["entities"], 3);
+
+    // No login gets a new entity in place of the two.
+    let mut owners = Vec::new();
+    for value in output.values(Kind::Entity) {
+        let owner: Entity = codec::decode(b"entity", &value).unwrap();
+        owners.extend(owner.aliases.iter().map(|alias| (alias.name.clone(), owner.disabled)));
+    }
+    owners.sort();
+    assert_eq!(owners, [("ann".to_string(), true), ("bob".to_string(), false)]);
 }
 
 #[test]
