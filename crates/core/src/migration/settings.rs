@@ -149,7 +149,13 @@ impl<'a> Conversion<'a> {
         while let Some(key) = self.source.keys("sys/", &after, 1)?.pop() {
             let name = key.split('/').nth(1).unwrap_or_default();
             if !KNOWN_BELOW_SYS.contains(&name) {
-                self.report.leave_out(format!("sys/{name}"), "this server does not have the feature of these records");
+                let reason = match name {
+                    "policy-egp" | "policy-rgp" => {
+                        "this server has no Sentinel: it ALLOWS the requests that only these policies refused"
+                    }
+                    _ => "this server does not have the feature of these records",
+                };
+                self.report.leave_out(format!("sys/{name}"), reason);
             }
             // Skips the rest of a folder.
             after = if key.matches('/').count() > 1 { format!("sys/{name}/{}", char::MAX).max(key) } else { key };

@@ -128,4 +128,5 @@ fn records_of_unknown_features_are_reported_once() {
     let keys = ["sys/policy-egp/a", "sys/policy-egp/b", "sys/counters/a", "sys/other", "core/plugin-catalog/auth/own"];
     let report = convert(&keys.map(|key| (key, Vec::new()))).unwrap();
     assert_eq!(paths(&report), ["sys/plugins/catalog/auth/own", "sys/other", "sys/policy-egp"]);
+    assert!(report.findings[2].reason.contains("Sentinel"));
 }

@@ -63,6 +63,14 @@ impl Importer for Database {
         if user.username.is_empty() || user.database.is_empty() {
             return Err(ImportError::unusable("the lease names no user or no connection"));
         }
+        if let Err(missing) = load_connection(import, &user.database) {
+            let reason = format!(
+                "{missing}, so nothing removes the account {:?}: revoke the lease in the old cluster, or write a \
+                 connection with that name",
+                user.username
+            );
+            import.report.note_change(format!("sys/leases/lookup/{}", lease.id), reason);
+        }
         Ok(creds::to_json(&user)?)
     }
 }
@@ -158,7 +166,8 @@ mod tests {
 
     use super::*;
     use crate::backend::import::testing::Example;
-    use crate::backend::import::{FindingKind, Product};
+    use crate::backend::import::{FindingKind, Product, Report};
+    use crate::runtime::Entropy;
 
     const LEFT_OUT: &[&str] = &["config/other", "roles/rsa"];
 
@@ -197,6 +206,31 @@ mod tests {
             let (mount, _) = example.import(Database, LEFT_OUT);
             let root: RootPassword = json::decode("", &mount.stored_value("root/pg").unwrap()).unwrap();
             assert_eq!((root.password.as_str(), root.former.as_deref()), ("admin", Some("new")));
+        }
+    }
+
+    #[test]
+    fn a_lease_whose_connection_is_left_out_is_reported() {
+        for example in examples() {
+            for (connection, expected) in [("pg", &[][..]), ("other", &["sys/leases/lookup/id"][..])] {
+                let own = Object::default().with("db_name", connection).with("username", "v-ann");
+                let data = Object::default();
+                let lease = ForeignLease { id: "id", path: "", internal_data: &own, data: &data, expires: UnixTime(0) };
+                let mut sink = std::collections::BTreeMap::<String, Vec<u8>>::new();
+                let (mut report, entropy) = (Report::default(), Entropy::seeded_u64(1));
+                let mut import = Import {
+                    product: example.product,
+                    mount: &example.mount,
+                    source: &example.records,
+                    sink: &mut sink,
+                    report: &mut report,
+                    now: UnixTime(0),
+                    entropy: &entropy,
+                };
+                Importer::import_lease(&Database, &mut import, &lease).unwrap();
+                let paths: Vec<&str> = report.findings.iter().map(|finding| finding.path.as_str()).collect();
+                assert_eq!(paths, expected);
+            }
         }
     }
 
