@@ -28,6 +28,16 @@ fn openbao_and_holdfast_with_the_same_requests_do_not_differ() {
 }
 
 #[test]
+fn a_wrapping_token_does_not_count_as_a_lease() {
+    let (old, new) = (DevServer::holdfast(), DevServer::holdfast());
+    old.client().run("read -wrap-ttl=1h sys/mounts");
+    let leases = old.client().run("list -format=json sys/leases/lookup/sys/mounts").json();
+    assert_eq!(leases.as_array().map(Vec::len), Some(1));
+    let found = findings(&compare("-format=json", &old, &new), 3);
+    assert!(!found.iter().any(|finding| finding.contains("sys/leases/")), "{found:?}");
+}
+
+#[test]
 fn each_planted_difference_from_vault_is_found() {
     needs!("ssh-keygen");
     let Some(old) = DevServer::vault() else { return };

@@ -11,11 +11,11 @@ use crate::policy::{PathRule, Policy, name};
 use crate::runtime::UnixTime;
 
 /// Fields that say nothing in any object.
-const IGNORED: &[&str] = &["last_update_time", "namespace_id", "namespace_path", "plugin_version"];
+const IGNORED: &[&str] =
+    &["last_update_time", "merged_from_canonical_ids", "namespace_id", "namespace_path", "plugin_version"];
 
 /// Fields that the server chooses in any object.
-const ASSIGNED: &[&str] =
-    &["created_time", "creation_time", "id", "merged_entity_ids", "merged_from_canonical_ids", "updated_time"];
+const ASSIGNED: &[&str] = &["created_time", "creation_time", "id", "merged_entity_ids", "updated_time"];
 
 /// Times of which a copy keeps only that they are set.
 const EVENTS: &[&str] = &["deletion_time", "revocation_time", "revocation_time_rfc3339"];

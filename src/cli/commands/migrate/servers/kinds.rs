@@ -414,9 +414,8 @@ const TOKEN: &[Kind] = &[
         transfer: Transfer::AllByHand(
             "the API gives no tokens, cubbyholes or wrapped answers: each client must log in again or get a new token",
         ),
-        ignored: &["ttl"],
-        // Vault does not show it for the first root token.
-        optional: &["issue_time"],
+        // In Vault, `issue_time` can be a second later than `creation_time`. Holdfast has one time for both.
+        ignored: &["issue_time", "ttl"],
         ..named("accessors", "tokens")
     },
 ];

@@ -170,6 +170,8 @@ impl Object {
             Class::Policy if self.name.is_empty() => !matches!(name.as_str(), "root" | "response-wrapping"),
             // These leases are the tokens, by hashes that differ between the servers.
             Class::Lease if self.name.is_empty() => name != "auth/",
+            // The lease of a wrapping token is below the path of the wrapped request.
+            Class::Lease => !name.is_empty() && !is_token_hash(name),
             _ => !name.is_empty(),
         });
         Ok(listing)
@@ -341,6 +343,11 @@ impl Object {
         let slash = if folder.is_empty() { "" } else { "/" };
         format!("{}{folder}{slash}{name}", self.mount.path)
     }
+}
+
+/// Returns whether the last part of a lease's id is the hash of a token. That of a secret is shorter.
+fn is_token_hash(name: &str) -> bool {
+    name.strip_prefix('h').is_some_and(|hash| hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Returns the type and the bytes of a public SSH key. Not every product keeps its comment.
