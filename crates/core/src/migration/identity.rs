@@ -98,9 +98,17 @@ impl Conversion<'_> {
     fn import_group(&mut self, links: &Table, mut group: Group) -> ImportResult<()> {
         let path = format!("{MOUNT}group/id/{}", group.id);
         let keys = store::unique_keys_of_group(&self.output, &group);
-        let mut aliases = Vec::from_iter(group.alias.take());
-        self.resolve_duplicates(links, &path, &keys, &mut group.name, &mut aliases)?;
-        (group.alias, group.members) = (aliases.pop(), linked_ids(links, &group.id, usize::MAX)?);
+        // Without its alias, the members would lose the group's denying policies and its second factor.
+        if let (Some(alias), Some(key)) = (&group.alias, keys.get(1))
+            && let [first, second] = &linked_ids(links, &hex::encode(key), 2)?[..]
+        {
+            return Err(ImportError::unusable(format!(
+                "the groups {first} and {second} both have the alias {:?}: delete one alias, and save a new snapshot",
+                alias.name
+            )));
+        }
+        self.resolve_duplicates(links, &path, &keys, &mut group.name, &mut Vec::new())?;
+        group.members = linked_ids(links, &group.id, usize::MAX)?;
         store::insert_group(&mut self.output, &group);
         self.report.count(MOUNT, "groups");
         self.report_refused_policies(&path, &group.policies);
@@ -129,10 +137,7 @@ impl Conversion<'_> {
             if is_shared {
                 let reason =
                     format!("another alias at {} has the same name: create the right one again", alias.mount_accessor);
-                self.report.leave_out(
-                    format!("{}-alias/id/{}", path.split("/id/").next().unwrap_or_default(), alias.id),
-                    reason,
-                );
+                self.report.leave_out(format!("{MOUNT}entity-alias/id/{}", alias.id), reason);
             }
             !is_shared
         });
@@ -310,27 +315,27 @@ pub(super) struct OldAlias {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct OldGroup {
+pub(super) struct OldGroup {
     #[prost(string, tag = "1")]
-    id: String,
+    pub id: String,
     #[prost(string, tag = "2")]
-    name: String,
+    pub name: String,
     #[prost(string, repeated, tag = "3")]
-    policies: Vec<String>,
+    pub policies: Vec<String>,
     #[prost(string, repeated, tag = "4")]
-    parents: Vec<String>,
+    pub parents: Vec<String>,
     #[prost(string, repeated, tag = "5")]
-    entities: Vec<String>,
+    pub entities: Vec<String>,
     #[prost(btree_map = "string, string", tag = "6")]
-    metadata: BTreeMap<String, String>,
+    pub metadata: BTreeMap<String, String>,
     #[prost(message, optional, tag = "7")]
-    created: Option<Timestamp>,
+    pub created: Option<Timestamp>,
     #[prost(message, optional, tag = "8")]
-    updated: Option<Timestamp>,
+    pub updated: Option<Timestamp>,
     #[prost(message, optional, tag = "11")]
-    alias: Option<OldAlias>,
+    pub alias: Option<OldAlias>,
     #[prost(string, tag = "12")]
-    kind: String,
+    pub kind: String,
     #[prost(string, tag = "13")]
-    namespace: String,
+    pub namespace: String,
 }

@@ -148,14 +148,14 @@ impl<'a> Conversion<'a> {
         let mut after = String::new();
         while let Some(key) = self.source.keys("sys/", &after, 1)?.pop() {
             let name = key.split('/').nth(1).unwrap_or_default();
+            if matches!(name, "policy-egp" | "policy-rgp") {
+                return Err(ImportError::Failed(format!(
+                    "the Sentinel policy {key} cannot be imported, and callers would gain what it refuses: narrow the \
+                     ACL policies, delete the Sentinel policies, and save a new snapshot"
+                )));
+            }
             if !KNOWN_BELOW_SYS.contains(&name) {
-                let reason = match name {
-                    "policy-egp" | "policy-rgp" => {
-                        "this server has no Sentinel: it ALLOWS the requests that only these policies refused"
-                    }
-                    _ => "this server does not have the feature of these records",
-                };
-                self.report.leave_out(format!("sys/{name}"), reason);
+                self.report.leave_out(format!("sys/{name}"), "this server does not have the feature of these records");
             }
             // Skips the rest of a folder.
             after = if key.matches('/').count() > 1 { format!("sys/{name}/{}", char::MAX).max(key) } else { key };

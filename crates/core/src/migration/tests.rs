@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 use serde_json::{Value, json};
 
-use super::identity::{Bucket, BucketItem, ItemContent, OldAlias, OldEntity};
+use super::identity::{Bucket, BucketItem, ItemContent, OldAlias, OldEntity, OldGroup};
 use super::*;
 use crate::identity::Entity;
 use crate::records::codec;
@@ -65,6 +65,8 @@ fn a_restriction_that_cannot_be_read_ends_the_import() {
         ("sys/policy/odd", text(json!({ "Raw": "path \"a\" {" }))),
         ("sys/policy/odd", b"not JSON".to_vec()),
         ("sys/login-mfa/enforcement/1", vec![0xff]),
+        ("sys/policy-egp/office-hours", Vec::new()),
+        ("sys/policy-rgp/office-hours", Vec::new()),
         (identity.as_str(), vec![0xff]),
     ] {
         assert!(matches!(convert(&[(key, value)]), Err(ImportError::Failed(_))), "{key}");
@@ -124,9 +126,26 @@ fn no_entity_keeps_a_name_that_another_has_too() {
 }
 
 #[test]
+fn an_alias_of_two_groups_ends_the_import() {
+    let convert_groups = |aliases: [&str; 2]| {
+        let items = aliases.iter().zip(["1", "2"]).map(|(name, id)| {
+            let mount_accessor = "auth_ldap_1".into();
+            let alias =
+                OldAlias { id: format!("of-{id}"), name: name.to_string(), mount_accessor, ..OldAlias::default() };
+            let old = OldGroup { id: id.into(), name: id.into(), alias: Some(alias), ..OldGroup::default() };
+            BucketItem { id: id.into(), content: Some(ItemContent { bytes: old.encode_to_vec() }) }
+        });
+        let key = format!("logical/{}/packer/group/buckets/0", hex::encode([2; 16]));
+        convert(&[(&key, Bucket { items: items.collect() }.encode_to_vec())])
+    };
+    assert_eq!(convert_groups(["ops", "dev"]).unwrap().imported["identity/"]["groups"], 2);
+    let error = convert_groups(["ops", "ops"]).unwrap_err().to_string();
+    assert!(error.contains("the groups 1 and 2 both have the alias \"ops\""), "{error}");
+}
+
+#[test]
 fn records_of_unknown_features_are_reported_once() {
-    let keys = ["sys/policy-egp/a", "sys/policy-egp/b", "sys/counters/a", "sys/other", "core/plugin-catalog/auth/own"];
+    let keys = ["sys/sync/a", "sys/sync/b", "sys/counters/a", "sys/other", "core/plugin-catalog/auth/own"];
     let report = convert(&keys.map(|key| (key, Vec::new()))).unwrap();
-    assert_eq!(paths(&report), ["sys/plugins/catalog/auth/own", "sys/other", "sys/policy-egp"]);
-    assert!(report.findings[2].reason.contains("Sentinel"));
+    assert_eq!(paths(&report), ["sys/plugins/catalog/auth/own", "sys/other", "sys/sync"]);
 }
