@@ -2,12 +2,14 @@
 //!
 //! A batch that finds no entry in flight is appended at once. Otherwise it waits in a queue, and the first batch in the
 //! queue starts a task. That task waits for the entries in flight, but at most for `group_wait`, and then appends the
-//! whole queue. So the queue is empty unless such a task exists.
+//! queue. So the queue is empty unless such a task exists.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
 use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, timeout_at};
 
 use super::command::{ApplyResult, Batch, CommandBody, KeyCheck, Outcome};
 use super::read_batcher::gather_callers;
@@ -23,8 +25,8 @@ type ProposeResult = Result<ApplyResult, ProposeError>;
 #[derive(Default)]
 pub(super) struct ProposalQueue {
     waiting: Mutex<Vec<Proposal>>,
-    /// Number of [`InFlightGuard`]s.
-    in_flight: watch::Sender<usize>,
+    /// Checksums of the keys that the batches in flight write, by the number of their [`InFlightGuard`].
+    in_flight: watch::Sender<BTreeMap<u64, Vec<u32>>>,
 }
 
 struct Proposal {
@@ -35,7 +37,10 @@ struct Proposal {
 }
 
 /// Makes later batches wait, until it is dropped.
-struct InFlightGuard<'a>(&'a ProposalQueue);
+struct InFlightGuard<'a> {
+    queue: &'a ProposalQueue,
+    number: u64,
+}
 
 impl Raft {
     /// Appends a command of `bytes` bytes, alone or in a group, and waits until this node has applied it. The caller
@@ -46,7 +51,7 @@ impl Raft {
             CommandBody::Batch(batch) if self.may_join_group(&batch) => batch,
             body => return self.write_alone(body).await,
         };
-        match queue.begin_if_idle() {
+        match queue.begin_if_idle(&batch) {
             Some(_in_flight) => self.write_alone(CommandBody::Batch(batch)).await,
             None => self.enqueue(batch, bytes).await.unwrap_or_else(|_| Err(missing_result_error())),
         }
@@ -70,30 +75,53 @@ impl Raft {
             waiting.len() == 1
         };
         if is_first {
-            // No proposer does this work, because any of them may stop waiting.
-            tokio::spawn(self.clone().write_queue());
+            self.spawn_queue_writer();
         }
         result
     }
 
+    /// No proposer does this work, because any of them may stop waiting.
+    fn spawn_queue_writer(&self) {
+        tokio::spawn(self.clone().write_queue());
+    }
+
     async fn write_queue(self) {
         let (queue, limits) = (&self.inner().queue, self.inner().runtime.limits);
-        let mut in_flight = queue.in_flight.subscribe();
-        if tokio::time::timeout(limits.group_wait, in_flight.wait_for(|count| *count == 0)).await.is_err() {
-            mark("group-stops-waiting");
-        }
-        if !self.reject_outdated_batches() {
-            return;
+        let (deadline, mut in_flight) = (Instant::now() + limits.group_wait, queue.in_flight.subscribe());
+        loop {
+            let is_idle = in_flight.borrow_and_update().is_empty();
+            if !self.reject_outdated_batches() {
+                return;
+            }
+            if is_idle || mark_if("group-stops-waiting", timeout_at(deadline, in_flight.changed()).await.is_err()) {
+                break;
+            }
         }
         gather_callers(|| queue.lock().len()).await;
-        let _in_flight = queue.begin();
-        let mut waiting = std::mem::take(&mut *queue.lock());
-        // A proposer that has stopped waiting has no permit of the gate any more.
-        waiting.retain(|proposal| !mark_if("queued-proposal-cancelled", proposal.reply.is_closed()));
+        let Some((waiting, _in_flight)) = self.take_ready_batches() else { return };
         let bytes_max = limits.group_bytes.min(self.inner().options.entry_bytes_max);
         let groups = split_into_groups(waiting, limits.group_batches, bytes_max);
         mark_if("group-second-entry", groups.len() > 1);
         join_all(groups.into_iter().map(|group| self.write_group(group))).await;
+    }
+
+    /// Takes the batches to append now, if there are any. A batch that checks a key which an entry in flight writes
+    /// stays in the queue, with a new task: it will most likely be outdated. A node that has lost its leadership holds
+    /// nothing back, because its entries may stay in flight for long.
+    fn take_ready_batches(&self) -> Option<(Vec<Proposal>, InFlightGuard<'_>)> {
+        let (queue, leads) = (&self.inner().queue, self.leader_term().is_some());
+        let mut waiting = queue.lock();
+        // A proposer that has stopped waiting has no permit of the gate any more.
+        waiting.retain(|proposal| !mark_if("queued-proposal-cancelled", proposal.reply.is_closed()));
+        let written: BTreeSet<u32> = queue.in_flight.borrow().values().flatten().copied().collect();
+        let is_written = |check: &KeyCheck| written.contains(&crc32c::crc32c(&check.key));
+        let is_ready = |proposal: &mut Proposal| !(leads && proposal.batch.checks.iter().any(is_written));
+        let ready: Vec<Proposal> = waiting.extract_if(.., is_ready).collect();
+        if mark_if("batch-awaits-its-key", !waiting.is_empty()) {
+            self.spawn_queue_writer();
+        }
+        let guard = (!ready.is_empty()).then(|| queue.begin(ready.iter().map(|proposal| &proposal.batch)))?;
+        Some((ready, guard))
     }
 
     /// Answers the waiting batches that an applied entry has put in conflict. Returns whether any batch is left.
@@ -143,15 +171,20 @@ impl Raft {
 
 impl ProposalQueue {
     /// Returns a guard if no batch is in flight or waits.
-    fn begin_if_idle(&self) -> Option<InFlightGuard<'_>> {
+    fn begin_if_idle(&self, batch: &Batch) -> Option<InFlightGuard<'_>> {
         let waiting = self.lock();
-        let is_idle = waiting.is_empty() && *self.in_flight.borrow() == 0;
-        is_idle.then(|| self.begin())
+        let is_idle = waiting.is_empty() && self.in_flight.borrow().is_empty();
+        is_idle.then(|| self.begin([batch]))
     }
 
-    fn begin(&self) -> InFlightGuard<'_> {
-        self.in_flight.send_modify(|count| *count += 1);
-        InFlightGuard(self)
+    fn begin<'b>(&self, batches: impl IntoIterator<Item = &'b Batch>) -> InFlightGuard<'_> {
+        let writes = batches.into_iter().flat_map(|batch| &batch.writes);
+        let (keys, mut number) = (writes.map(|write| crc32c::crc32c(write.key())).collect(), 0);
+        self.in_flight.send_modify(|all| {
+            number = all.last_key_value().map_or(0, |(last, _)| last + 1);
+            all.insert(number, keys);
+        });
+        InFlightGuard { queue: self, number }
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Proposal>> {
@@ -161,7 +194,7 @@ impl ProposalQueue {
 
 impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
-        self.0.in_flight.send_modify(|count| *count -= 1);
+        self.queue.in_flight.send_modify(|all| drop(all.remove(&self.number)));
     }
 }
 

@@ -1,7 +1,5 @@
 //! Tests which proposals share an entry, and what their proposers get.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use futures_util::poll;
 
@@ -91,16 +89,30 @@ async fn a_cancelled_proposer_stops_no_other() {
     drop((in_flight, cancelled));
     assert_eq!(last.await.unwrap().outcome, DONE);
     assert_eq!(a.raft.state().get(b"\x80b").await.unwrap(), None);
-    assert!(!a.raft.inner().gate.is_busy() && a.raft.inner().queue.begin_if_idle().is_some());
+    assert!(!a.raft.inner().gate.is_busy() && a.raft.inner().queue.begin_if_idle(&Batch::default()).is_some());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stuck_entry_delays_others_only_for_the_longest_wait() {
     let [a] = cluster().await;
-    let (_stuck, began) = (a.raft.inner().queue.begin(), tokio::time::Instant::now());
+    let (_stuck, began) = (a.raft.inner().queue.begin([]), tokio::time::Instant::now());
     assert_eq!(propose(&a.raft, b"\x80a").await.unwrap().outcome, DONE);
     let wait = Limits::PRODUCTION.group_wait;
     assert!((wait..2 * wait).contains(&began.elapsed()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_waits_for_a_slow_entry_that_writes_its_key() {
+    let [a] = cluster().await;
+    let winner = create(b"\x80a", 1);
+    let slow = a.raft.inner().queue.begin([&winner]);
+    let mut loser = Box::pin(propose(&a.raft, b"\x80a"));
+    assert!(tokio::time::timeout(10 * Limits::PRODUCTION.group_wait, loser.as_mut()).await.is_err());
+    assert_eq!(propose(&a.raft, b"\x80b").await.unwrap().outcome, DONE);
+    let won = a.raft.write_alone(CommandBody::Batch(winner)).await.unwrap();
+    drop(slow);
+    let outcome = Outcome::Conflict { key: Bytes::from_static(b"\x80a") };
+    assert_eq!((won.outcome, loser.await), (DONE, Ok(ApplyResult { index: won.index, outcome })));
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,7 +135,7 @@ async fn a_transfer_of_leadership_waits_for_queued_batches() {
     let [a, b] = cluster().await;
     b.raft.set_leader_eligibility(true, true);
     wait_until("the leader knows a fit voter", || a.raft.transport().peers().iter().any(|peer| peer.fit)).await;
-    let _stuck = a.raft.inner().queue.begin();
+    let _stuck = a.raft.inner().queue.begin([]);
     let queued = join_all([b"\x80a", b"\x80b"].map(|key| propose(&a.raft, key)));
     let (results, stepped_down) = futures_util::future::join(queued, a.raft.step_down()).await;
     assert!(stepped_down.is_ok() && results.iter().all(Result::is_ok), "{stepped_down:?} {results:?}");
