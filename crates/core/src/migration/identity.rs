@@ -13,7 +13,7 @@ use super::mounts::{ImportedMount, MountTable};
 use super::sorted::{Sorter, Table};
 use super::{Conversion, check_root_namespace, required};
 use crate::api::identity::oidc;
-use crate::backend::import::{ImportResult, Timestamp, decompress};
+use crate::backend::import::{ImportError, ImportResult, Timestamp, decompress};
 use crate::identity::{Alias, Entity, Group, store};
 use crate::policy::name;
 use crate::runtime::UnixTime;
