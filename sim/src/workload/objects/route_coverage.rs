@@ -114,6 +114,17 @@ const NOT_CALLED: &[(&str, &[&str])] = &[
             "POST identity/oidc/provider/{name}/userinfo",
         ],
     ),
+    (
+        "it is an older path of `identity/entity-alias`, whose functions serve it",
+        &[
+            "POST identity/alias",
+            "POST identity/alias/id/{id}",
+            "DELETE identity/alias/id/{id}",
+            "POST identity/persona",
+            "POST identity/persona/id/{id}",
+            "DELETE identity/persona/id/{id}",
+        ],
+    ),
     ("not simulated: nodes join only by `retry_join`", &["POST sys/storage/raft/join"]),
     (
         "not simulated: the fault atlas takes the voters as fixed",
@@ -146,7 +157,7 @@ const NOT_CALLED: &[(&str, &[&str])] = &[
     ),
     (
         "not simulated: there is no model of lockouts, whose counts a failover may lose",
-        &["POST sys/locked-users/{mount_accessor}/unlock/{alias_identifier}"],
+        &["POST sys/locked-users/{mount_accessor}/unlock/{alias_identifier...}"],
     ),
     ("not simulated: the clients call only `admin-generate`", &["POST identity/mfa/method/totp/generate"]),
     (

@@ -108,8 +108,8 @@ const CONFIG_FIELDS: &[Field] = with_token_fields![
     .one_of(&["tls12", "tls13"]),
     Field::new("password_policy", FieldKind::Text, "The password policy for `config/rotate-root`."),
     Field::new("rotation_url", FieldKind::Text, "URLs for `config/rotate-root`, if the servers of `url` cannot write."),
-    Field::new("schema", FieldKind::Text, "`ad` if `config/rotate-root` changes the password in Active Directory.")
-        .one_of(&["ad", "openldap"]),
+    // Only a rotation refuses other values, such as Vault's `racf`: logins work with them.
+    Field::new("schema", FieldKind::Text, "The directory for `config/rotate-root`: `openldap` (the default) or `ad`."),
 ];
 const OLD_GROUP_NAMES: Field = Field::unsupported(
     "use_pre111_group_cn_behavior",
