@@ -38,11 +38,13 @@ ALIKE = [
 # The remaining seconds of a duration may have decreased.
 TICKING = {"ttl", "lease_duration"}
 MOMENTS = {"creation_time", "last_renewal_time", "server_time_utc"}
+# Vault's answers name the type of the mount and the authors of KV versions, and OpenBao's do not.
+ONLY_IN_VAULT = {"mount_type", "created_by", "deleted_by", "last_updated_by"}
 
 
 def alike(value, key=None):
     if isinstance(value, dict):
-        return {name: alike(item, name) for name, item in sorted(value.items()) if name != "mount_type"}
+        return {name: alike(item, name) for name, item in sorted(value.items()) if name not in ONLY_IN_VAULT}
     if isinstance(value, (list, tuple)):
         return [alike(item) for item in value]
     if key in MOMENTS and isinstance(value, int):

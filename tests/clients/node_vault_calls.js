@@ -24,12 +24,13 @@ const ALIKE = [
     [/2 errors occurred:\n\t\* permission denied\n\t\* invalid token\n\n/g, 'permission denied'],
 ];
 const MOMENTS = ['creation_time', 'last_renewal_time', 'server_time_utc'];
+// Vault's answers name the type of the mount and the authors of KV versions, and OpenBao's do not.
+const ONLY_IN_VAULT = ['mount_type', 'created_by', 'deleted_by', 'last_updated_by'];
 
 function alike(value, key) {
-    // Vault's answers name the type of the mount, and OpenBao's do not.
-    if (Array.isArray(value)) return value.filter((item) => item !== 'mount_type').map((item) => alike(item));
+    if (Array.isArray(value)) return value.filter((item) => !ONLY_IN_VAULT.includes(item)).map((item) => alike(item));
     if (value && typeof value === 'object') {
-        const names = Object.keys(value).filter((name) => name !== 'mount_type');
+        const names = Object.keys(value).filter((name) => !ONLY_IN_VAULT.includes(name));
         return Object.fromEntries(names.sort().map((name) => [name, alike(value[name], name)]));
     }
     if (MOMENTS.includes(key) && typeof value === 'number') return 'UNIX';

@@ -27,6 +27,7 @@ MEANT = [
     r"passthrough_request_headers",
     r"^GET sys/policies/acl/.*own='absent'",  # a simple policy has only a name and a text, as in Vault
     r"@/mount_type |own='2 errors occurred:.*invalid token",  # as in Vault 2.0
+    r"@/data/\S*/?(created|deleted|last_updated)_by peer='absent'",  # the authors of KV versions, as in Vault
     r"CLI, use",  # the client has another name
     r"server log, tagged",
     r"exceeded the effective max_ttl",  # a second more or less
