@@ -85,18 +85,27 @@ impl UnsealState {
 
     /// Adds a share for `config`. Returns whether there are enough now. If so, they replace a key from earlier shares:
     /// that key must not unseal the node if the new shares are wrong. A key from a KMS stays; otherwise strangers could
-    /// keep the node sealed with wrong shares.
+    /// keep the node sealed with wrong shares. `log` is the end of the node's log.
     ///
     /// # Errors
     /// If the text cannot be a share.
-    fn add_share_for(&self, config: &plain::SealConfig, share: &str, entropy: &Entropy) -> Result<bool> {
+    fn add_share_for(
+        &self,
+        config: &plain::SealConfig,
+        share: &str,
+        log: Option<LogId>,
+        entropy: &Entropy,
+    ) -> Result<bool> {
         let is_auto = AutoSeal::from_config(config)?.is_some();
-        // The shares are locked until the old key is deleted, because the driver may use them at any moment.
+        // The shares are locked until the old key and position are gone, because the driver may use them at any moment.
         let mut shares = self.shares();
         shares.add(share, entropy)?;
         let is_complete = shares.is_complete(config);
-        if is_complete && !is_auto {
-            self.drop_key();
+        if is_complete {
+            if !is_auto {
+                self.drop_key();
+            }
+            self.set_shares_position(SharesPosition { log, committed: 0 });
         }
         Ok(is_complete)
     }
@@ -213,10 +222,11 @@ pub async fn unseal(node: &Node, request: &Request) -> Result<Response> {
         return Err(Error::Unavailable(text.into()));
     }
     node.seals.set_refusal(None);
-    if !node.unsealing.add_share_for(&config, &share, &node.runtime.entropy)? {
+    let log = node.raft.log_end();
+    if !node.unsealing.add_share_for(&config, &share, log, &node.runtime.entropy)? {
         return seal_status(node, Vec::new()).await;
     }
-    record_shares_position(node).await;
+    record_commit_index(node, log).await;
     node.unsealing.wake();
     match tokio::time::timeout(UNSEAL_WAIT, wait_until_unsealed(node)).await {
         Ok(Ok(())) => {
@@ -256,10 +266,8 @@ async fn store_early_share(node: &Node, share: &str) -> Result<Response> {
     seal_status(node, vec![TO_BE_ADMITTED.into()]).await
 }
 
-/// Stores the log position of this node when its shares are complete.
-async fn record_shares_position(node: &Node) {
-    let log = node.raft.log_end();
-    node.unsealing.set_shares_position(SharesPosition { log, committed: 0 });
+/// Adds the commit index of a leader to the position of complete shares.
+async fn record_commit_index(node: &Node, log: Option<LogId>) {
     if let Ok(Ok(committed)) = tokio::time::timeout(KNOWN_WAIT, node.raft.read_index()).await {
         node.unsealing.set_shares_position(SharesPosition { log, committed });
     }

@@ -108,6 +108,18 @@ async fn a_seal_that_is_applied_during_an_unseal_keeps_the_node_sealed() {
 }
 
 #[tokio::test]
+async fn shares_lift_an_earlier_seal_as_soon_as_they_are_complete() {
+    let node = start(&MemDisk::new()).await;
+    let made = init(&node, &request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.unwrap();
+    let made: Value = serde_json::from_slice(&made.raw.unwrap().body).unwrap();
+    propose_seal(&node, [1; 16]).await.unwrap();
+    let (config, share) = (config_of(&node).await, made["keys"][0].as_str().unwrap());
+    assert!(node.unsealing.add_share_for(&config, share, node.raft.log_end(), &node.runtime.entropy).unwrap());
+    // The driver runs before the request takes its next step.
+    assert!(try_unseal(&node).await.unwrap());
+}
+
+#[tokio::test]
 async fn the_answer_to_an_unseal_waits_only_until_the_leader_is_active() {
     let (node, root) = start_initialized().await;
     unseal_with_root_key(&node, &root).await.unwrap();
