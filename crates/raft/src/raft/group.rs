@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 use super::command::{ApplyResult, Batch, CommandBody, KeyCheck, Outcome};
 use super::read_batcher::gather_callers;
@@ -93,7 +93,15 @@ impl Raft {
             if !self.reject_outdated_batches() {
                 return;
             }
-            if is_idle || mark_if("group-stops-waiting", timeout_at(deadline, in_flight.changed()).await.is_err()) {
+            if is_idle {
+                break;
+            }
+            let is_late = tokio::select! {
+                biased;
+                _ = in_flight.changed() => false,
+                () = sleep_until(deadline) => true,
+            };
+            if mark_if("group-stops-waiting", is_late) {
                 break;
             }
         }
