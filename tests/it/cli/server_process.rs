@@ -440,7 +440,8 @@ fn pid_file_log_file_and_rotation() {
     let flag = format!("-config={}", cluster.nodes[0].config_path().display());
     cluster.nodes[0].spawn(&[&flag, "-log-file", &folder.join("other.log").display().to_string(), "-log-level=info"]);
     cluster.nodes[0].wait_for_api();
-    assert!(cluster.nodes[0].folder.join("vault.pid").exists());
+    // The server writes the file after it has opened its listeners.
+    poll_until("a pid file at the new path", 10, || cluster.nodes[0].folder.join("vault.pid").exists().then_some(()));
     poll_until("the other log has entries", 10, || folder.join("other.log").exists().then_some(()));
 }
 
