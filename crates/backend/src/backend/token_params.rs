@@ -62,14 +62,16 @@ pub const FIELDS: [Field; 11] = [
         FieldKind::Duration,
         "TTL after each renewal. A token with a period can be renewed forever.",
     ),
-    Field::new("token_policies", FieldKind::List, "Policies of the token."),
+    Field::new("token_policies", FieldKind::List, "Policies of the token.").main().names_from("/sys/policies/acl"),
     Field::new(
         "token_ttl",
         FieldKind::Duration,
         "TTL of the token until its first renewal; 0 for the mount's default.",
-    ),
+    )
+    .main(),
     Field::new("token_type", FieldKind::Text, "Type of the token; `default` for the type that the mount sets.")
-        .one_of(&["default", "service", "batch", "default-service", "default-batch"]),
+        .one_of(&["default", "service", "batch", "default-service", "default-batch"])
+        .defaults_to("default"),
     Field::new(
         "token_strictly_bind_ip",
         FieldKind::Flag,
@@ -87,12 +89,12 @@ pub const OLDER: [&str; 6] = ["bound_cidrs", "max_ttl", "num_uses", "period", "p
 
 /// The fields with the names of [`OLDER`], in the same order.
 pub const OLDER_FIELDS: [Field; 6] = [
-    Field::new("bound_cidrs", FieldKind::List, "The older name of token_bound_cidrs."),
-    Field::new("max_ttl", FieldKind::Duration, "The older name of token_max_ttl."),
-    Field::new("num_uses", FieldKind::Integer, "The older name of token_num_uses."),
-    Field::new("period", FieldKind::Duration, "The older name of token_period."),
-    Field::new("policies", FieldKind::List, "The older name of token_policies."),
-    Field::new("ttl", FieldKind::Duration, "The older name of token_ttl."),
+    Field::new("bound_cidrs", FieldKind::List, "The older name of token_bound_cidrs.").deprecated(),
+    Field::new("max_ttl", FieldKind::Duration, "The older name of token_max_ttl.").deprecated(),
+    Field::new("num_uses", FieldKind::Integer, "The older name of token_num_uses.").deprecated(),
+    Field::new("period", FieldKind::Duration, "The older name of token_period.").deprecated(),
+    Field::new("policies", FieldKind::List, "The older name of token_policies.").deprecated(),
+    Field::new("ttl", FieldKind::Duration, "The older name of token_ttl.").deprecated(),
 ];
 
 /// Returns the fields of an auth method, followed by the `token_*` fields.

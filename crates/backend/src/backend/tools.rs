@@ -12,16 +12,22 @@ use crate::runtime::Entropy;
 
 pub const FORMAT: Field =
     Field::new("format", FieldKind::Text, "Encoding of the result: `hex` or `base64`.").one_of(&["hex", "base64"]);
-pub const BYTES: Field = Field::new("bytes", FieldKind::Integer, "Number of random bytes, at most 131072; default 32.");
+pub const BYTES: Field = Field::new("bytes", FieldKind::Integer, "Number of random bytes, at most 131072; default 32.")
+    .defaults_to("32")
+    .main();
 pub const SOURCE: Field =
     Field::new("source", FieldKind::Text, "`platform`, `seal` or `all`. All three use the platform's random source.");
 const SOURCES: &[&str] = &["platform", "seal", "all"];
 pub const COUNT: Field = Field::new("urlbytes", FieldKind::Text, "Number of random bytes, at most 131072.");
 pub const SUM: &[Field] = &[Field::new("sum", FieldKind::Text, "The hash.")];
 pub const RANDOM: &[Field] = &[Field::new("random_bytes", FieldKind::Text, "The random bytes in the chosen encoding.")];
-pub const HASHED: Field = Field::new("input", FieldKind::Text, "Data to hash, base64-encoded.").user_data();
+pub const HASHED: Field =
+    Field::new("input", FieldKind::Text, "Data to hash, base64-encoded.").user_data().base64().main();
 pub const ALGORITHM: Field = Field::new("algorithm", FieldKind::Text, "Hash algorithm; default `sha2-256`.")
-    .one_of(&["sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"]);
+    .one_of(&["sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"])
+    .defaults_to(DEFAULT_HASH)
+    .main();
+const DEFAULT_HASH: &str = "sha2-256";
 
 /// Maximum number of random bytes in one response.
 const RANDOM_MAX: i64 = 128 * 1024;
@@ -32,7 +38,7 @@ const RANDOM_MAX: i64 = 128 * 1024;
 /// 400 if a field is invalid.
 pub fn hash(request: &Request, in_path: Option<&str>) -> Result<Response> {
     let given = request.text("algorithm")?.filter(|name| !name.is_empty());
-    let algorithm = in_path.map(String::from).or(given).unwrap_or_else(|| "sha2-256".into());
+    let algorithm = in_path.map(String::from).or(given).unwrap_or_else(|| DEFAULT_HASH.into());
     let input = request.text("input")?.unwrap_or_default();
     let input =
         decode_base64(&input).map_err(|error| Error::invalid(format!("unable to decode input as base64: {error}")))?;
@@ -90,7 +96,7 @@ pub fn random(request: &Request, in_path: &[&str], entropy: &Entropy) -> Result<
             let text = format!("error parsing url-set byte count: strconv.Atoi: parsing {count:?}: invalid syntax");
             Error::invalid(text)
         })?,
-        None => request.integer("bytes")?.unwrap_or(32),
+        None => request.integer_or_default(&BYTES)?,
     };
     let format = find_encoder(request, "base64", |format| {
         format!("unsupported encoding format {format:?}; must be \"hex\" or \"base64\"")

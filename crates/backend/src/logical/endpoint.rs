@@ -193,6 +193,25 @@ impl<F: Copy> OperationHandler<F> {
         self.verb.figures = figures;
         self
     }
+
+    /// Gives the operation a place on the mount's page in the console. The title of a list is a noun (`Roles`), and that
+    /// of an action is a command (`Issue a certificate`).
+    pub const fn daily(mut self, title: &'static str) -> OperationHandler<F> {
+        self.verb.daily = Some(title);
+        self
+    }
+
+    /// Makes the console ask first, with a sentence about the consequence. It asks before every delete anyway.
+    pub const fn risky(mut self, consequence: &'static str) -> OperationHandler<F> {
+        self.verb.risk = Some(consequence);
+        self
+    }
+
+    /// Sets the row that serves the names of a list, such as `issuer/{issuer_ref}` for `issuers`.
+    pub const fn with_item_path(mut self, path: &'static str) -> OperationHandler<F> {
+        self.verb.item_path = Some(path);
+        self
+    }
 }
 
 impl EndpointInfo {

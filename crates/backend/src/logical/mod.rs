@@ -2,6 +2,7 @@
 //! the core use them.
 
 pub mod contract;
+mod defaults;
 pub mod endpoint;
 pub mod envelope;
 pub mod metadata;

@@ -42,6 +42,12 @@ pub struct OperationSpec {
     pub audit: AuditMode,
     /// Metrics that count the duration of the operation.
     pub figures: &'static [Metric],
+    /// Title in the console, if the operation is part of the daily work with its mount.
+    pub daily: Option<&'static str>,
+    /// Consequence that the console lets the user confirm.
+    pub risk: Option<&'static str>,
+    /// For a list, the path of the row that serves its names, if that is not the list's path with one more parameter.
+    pub item_path: Option<&'static str>,
 }
 
 /// How the requests and answers of an operation are audited.
@@ -134,6 +140,33 @@ pub struct Field {
     /// `Some` for a field of Vault that is not supported, with Vault's default. A write may only leave the field empty
     /// or give it this default. [`Field::about`] is then the message for other values.
     pub unsupported: Option<&'static str>,
+    /// The value that applies if a request leaves the field out of a new object or an action, as a client would write it.
+    pub default: Option<&'static str>,
+    pub prominence: Prominence,
+    pub text_form: TextForm,
+    /// Path of the list that has the names for this field: relative to the mount, or from the root with a first slash.
+    pub names_from: Option<&'static str>,
+}
+
+/// Where a form shows a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Prominence {
+    /// At once.
+    Main,
+    /// Among the further options.
+    Other,
+    /// Nowhere: the field is an older name of another field, or has no effect.
+    Deprecated,
+}
+
+/// How a form takes and shows the text of a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextForm {
+    Line,
+    /// Several lines, such as PEM, SQL or a policy. Each entry of a list may contain commas.
+    Multiline,
+    /// The user's data in base64. A form encodes and decodes it.
+    Base64,
 }
 
 /// Type of a field's value.
@@ -180,6 +213,9 @@ impl OperationSpec {
             creates: false,
             audit: AuditMode::Strict,
             figures: &[],
+            daily: None,
+            risk: None,
+            item_path: None,
         }
     }
 }
@@ -196,6 +232,10 @@ impl Field {
             ignores_case: false,
             user_data: false,
             unsupported: None,
+            default: None,
+            prominence: Prominence::Other,
+            text_form: TextForm::Line,
+            names_from: None,
         }
     }
 
@@ -238,6 +278,44 @@ impl Field {
     /// Sets the allowed values.
     pub const fn one_of(mut self, values: &'static [&'static str]) -> Field {
         self.values = values;
+        self
+    }
+
+    /// States the default, such as `true`, `2048`, `72h` or, for a list, `a,b`. A default that is empty, false or 0 needs
+    /// no statement. The pipeline does not add the value to requests, because an update keeps the fields that it leaves out.
+    pub const fn defaults_to(mut self, value: &'static str) -> Field {
+        self.default = Some(value);
+        self
+    }
+
+    /// Marks one of the few fields that a form shows at once. A required field needs no mark.
+    pub const fn main(mut self) -> Field {
+        self.prominence = Prominence::Main;
+        self
+    }
+
+    /// Marks a field that only older clients need. Forms leave it out.
+    pub const fn deprecated(mut self) -> Field {
+        self.prominence = Prominence::Deprecated;
+        self
+    }
+
+    /// See [`TextForm::Multiline`].
+    pub const fn multiline(mut self) -> Field {
+        self.text_form = TextForm::Multiline;
+        self
+    }
+
+    /// See [`TextForm::Base64`].
+    pub const fn base64(mut self) -> Field {
+        self.text_form = TextForm::Base64;
+        self
+    }
+
+    /// Names the list whose names a form suggests, such as `roles` or `/sys/policies/acl`. The console also offers a daily
+    /// operation with this field on the page of each of these names.
+    pub const fn names_from(mut self, list: &'static str) -> Field {
+        self.names_from = Some(list);
         self
     }
 }
