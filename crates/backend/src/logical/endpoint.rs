@@ -207,6 +207,12 @@ impl<F: Copy> OperationHandler<F> {
         self
     }
 
+    /// Marks a write that resets the fields that it leaves out.
+    pub const fn replaces_object(mut self) -> OperationHandler<F> {
+        self.verb.replaces = true;
+        self
+    }
+
     /// Sets the row that serves the names of a list, such as `issuer/{issuer_ref}` for `issuers`.
     pub const fn with_item_path(mut self, path: &'static str) -> OperationHandler<F> {
         self.verb.item_path = Some(path);

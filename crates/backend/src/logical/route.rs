@@ -48,6 +48,8 @@ pub struct OperationSpec {
     pub risk: Option<&'static str>,
     /// For a list, the path of the row that serves its names, if that is not the list's path with one more parameter.
     pub item_path: Option<&'static str>,
+    /// Whether a write resets the fields that it leaves out, so that a form must send all fields.
+    pub replaces: bool,
 }
 
 /// How the requests and answers of an operation are audited.
@@ -142,6 +144,8 @@ pub struct Field {
     pub unsupported: Option<&'static str>,
     /// The value that applies if a request leaves the field out of a new object or an action, as a client would write it.
     pub default: Option<&'static str>,
+    /// A typical value, for a field whose syntax is hard to guess.
+    pub example: Option<&'static str>,
     pub prominence: Prominence,
     pub text_form: TextForm,
     /// Path of the list that has the names for this field: relative to the mount, or from the root with a first slash.
@@ -216,6 +220,7 @@ impl OperationSpec {
             daily: None,
             risk: None,
             item_path: None,
+            replaces: false,
         }
     }
 }
@@ -233,6 +238,7 @@ impl Field {
             user_data: false,
             unsupported: None,
             default: None,
+            example: None,
             prominence: Prominence::Other,
             text_form: TextForm::Line,
             names_from: None,
@@ -285,6 +291,12 @@ impl Field {
     /// no statement. The pipeline does not add the value to requests, because an update keeps the fields that it leaves out.
     pub const fn defaults_to(mut self, value: &'static str) -> Field {
         self.default = Some(value);
+        self
+    }
+
+    /// Sets a typical value. For a list it is one entry.
+    pub const fn with_example(mut self, value: &'static str) -> Field {
+        self.example = Some(value);
         self
     }
 
