@@ -41,14 +41,14 @@ pub fn render_text(story: &Timeline) -> String {
     );
     let mut calls: Vec<_> = story.calls.iter().map(|call| (call.to, call.outcome)).collect();
     calls.sort_unstable();
-    let mut told = 0;
+    let mut printed = 0;
     for (at, _, text) in &rows {
         let until = calls.partition_point(|(to, _)| to < at);
-        out += &format_call_counts(&calls[told..until]);
-        told = until;
+        out += &format_call_counts(&calls[printed..until]);
+        printed = until;
         out += &format!("{:>9}  {text}\n", format_seconds(*at));
     }
-    out += &format_call_counts(&calls[told..]);
+    out += &format_call_counts(&calls[printed..]);
     match story.violations.is_empty() {
         true if story.is_complete => out += "all properties hold\n",
         true => out += "no verdict: the trace ends before the run did\n",

@@ -76,8 +76,8 @@ pub fn run(arguments: &[String], log: Option<&Path>) -> RunResult {
         }
         Err(error) => (ViolationClass::Harness as i32, error.to_string()),
     };
-    let told = text.lines().find_map(|line| line.strip_prefix(COST)?.parse().ok());
-    let cost = told.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let reported_cost = text.lines().find_map(|line| line.strip_prefix(COST)?.parse().ok());
+    let cost = reported_cost.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     let reached = text.lines().find_map(|line| line.strip_prefix(REACHED)).map(Coverage::parse).unwrap_or_default();
     let last_line = text.lines().last().filter(|line| line.starts_with("scenario=")).map(str::to_string);
     let last_line = last_line.unwrap_or_else(|| {

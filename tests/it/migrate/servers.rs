@@ -175,7 +175,7 @@ pub fn findings(output: &Output, code: i32) -> Vec<String> {
     report["findings"].as_array().expect("findings").iter().map(line).collect()
 }
 
-/// What a [`Proxy`] does with a request.
+/// The reaction of a [`Proxy`] to a request.
 pub enum Treatment {
     Pass,
     /// Answers with this status in place of the server.

@@ -173,8 +173,8 @@ impl Metrics {
         };
         let mut all: Vec<(Labels, MetricValue)> = Vec::new();
         for (labels, value) in series.into_iter().take(self.0.series_max.load(Ordering::Relaxed)) {
-            let told: Vec<&str> = labels.iter().map(String::as_str).collect();
-            self.export(figure, &told, "g", || value);
+            let label_values: Vec<&str> = labels.iter().map(String::as_str).collect();
+            self.export(figure, &label_values, "g", || value);
             let value = MetricValue::Gauge(AtomicU64::new(value.to_bits()));
             all.push((labels.into_iter().map(String::into_boxed_str).collect(), value));
         }

@@ -71,8 +71,8 @@ const WAITING: usize = 2048;
 impl Tracer {
     /// Returns a tracer and its queue.
     pub fn new(all: bool) -> (Tracer, mpsc::Receiver<Span>) {
-        let (spans, told) = mpsc::channel(WAITING);
-        (Tracer { all, spans }, told)
+        let (spans, span_receiver) = mpsc::channel(WAITING);
+        (Tracer { all, spans }, span_receiver)
     }
 
     pub fn send_span(&self, span: Span) {
@@ -251,9 +251,9 @@ mod tests {
         };
         let sent = render_traces(&vec![("service.name", "holdfast".into())], &[span], &Entropy::seeded_u64(1));
         let spans = sent["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap();
-        let told: Vec<String> =
+        let span_names: Vec<String> =
             spans.iter().map(|span| format!("{} {}", span["name"], span["endTimeUnixNano"])).collect();
-        assert_eq!(told, [r#""read secret/" "15000""#, r#""policy" "8000""#, r#""audit" "15000""#]);
+        assert_eq!(span_names, [r#""read secret/" "15000""#, r#""policy" "8000""#, r#""audit" "15000""#]);
         assert_eq!(spans[0]["parentSpanId"], "00f067aa0ba902b7");
         assert_eq!(spans[1]["parentSpanId"], spans[0]["spanId"]);
         assert!(spans.iter().all(|span| span["traceId"] == "4bf92f3577b34da6a3ce929d0e0e4736"));

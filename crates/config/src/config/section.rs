@@ -243,8 +243,8 @@ impl<'a> Section<'a> {
             let quoted = label.map_or_else(|| key.to_string(), |label| format!("{key} {label:?}"));
             let name = if self.name.is_empty() { quoted } else { format!("{}: {quoted}", self.name) };
             let section = Section::new(name, vec![(file, body)], line);
-            let told = section.text("type")?;
-            match label.map(str::to_string).or(told) {
+            let type_key = section.text("type")?;
+            match label.map(str::to_string).or(type_key) {
                 Some(kind) => blocks.push((kind, section)),
                 None => return Err(section.block_error(&format!("the type is missing: {key} \"TYPE\" {{ ... }}"))),
             }

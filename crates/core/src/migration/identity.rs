@@ -62,14 +62,8 @@ impl Conversion<'_> {
     fn import_entity(&mut self, links: &Table, mut entity: Entity) -> ImportResult<()> {
         let path = format!("{MOUNT}entity/id/{}", entity.id);
         let keys = store::unique_keys_of_entity(&self.output, &entity);
-        let aliases = entity.aliases.clone();
-        self.resolve_duplicates(links, &path, &keys, &mut entity.name, &mut entity.aliases)?;
-        for (alias, key) in aliases.into_iter().zip(keys.iter().skip(1)) {
-            let owners = linked_ids(links, &hex::encode(key), 2)?;
-            if owners.len() > 1 && owners[0] == entity.id {
-                self.block_alias(alias);
-            }
-        }
+        self.rename_duplicate(links, &path, &keys, &mut entity.name)?;
+        self.remove_duplicate_aliases(links, &keys, &mut entity)?;
         entity.groups = linked_ids(links, &entity.id, usize::MAX)?;
         store::insert_entity(&mut self.output, &entity);
         self.report.count(MOUNT, "entities");
@@ -107,7 +101,7 @@ impl Conversion<'_> {
                 alias.name
             )));
         }
-        self.resolve_duplicates(links, &path, &keys, &mut group.name, &mut Vec::new())?;
+        self.rename_duplicate(links, &path, &keys, &mut group.name)?;
         group.members = linked_ids(links, &group.id, usize::MAX)?;
         store::insert_group(&mut self.output, &group);
         self.report.count(MOUNT, "groups");
@@ -115,32 +109,34 @@ impl Conversion<'_> {
         self.output.spill()
     }
 
-    /// Old clusters can have a name twice. No owner keeps such a name or alias, because a login or a templated policy
-    /// would give one owner the rights of the other. `keys` are those of the name and of the aliases.
-    fn resolve_duplicates(
-        &mut self,
-        links: &Table,
-        path: &str,
-        keys: &[Bytes],
-        name: &mut String,
-        aliases: &mut Vec<Alias>,
-    ) -> ImportResult<()> {
-        let is_shared = |key: &Bytes| Ok(linked_ids(links, &hex::encode(key), 2)?.len() > 1);
-        let mut shared = keys.iter().map(is_shared).collect::<ImportResult<Vec<bool>>>()?.into_iter();
-        if shared.next() == Some(true) {
+    /// Old clusters can have a name twice. No owner keeps such a name, because a templated policy would give one owner
+    /// the rights of the other. The first of `keys` is that of the name.
+    fn rename_duplicate(&mut self, links: &Table, path: &str, keys: &[Bytes], name: &mut String) -> ImportResult<()> {
+        let Some(key) = keys.first() else { return Ok(()) };
+        if linked_ids(links, &hex::encode(key), 2)?.len() > 1 {
             let new = format!("{name}-{}", path.rsplit('/').next().unwrap_or_default());
             self.report.note_change(path, format!("another one has the name {name:?} too: its name is {new:?} now"));
             *name = new;
         }
-        aliases.retain(|alias| {
-            let is_shared = shared.next() == Some(true);
-            if is_shared {
-                let reason =
-                    format!("another alias at {} has the same name: create the right one again", alias.mount_accessor);
-                self.report.leave_out(format!("{MOUNT}entity-alias/id/{}", alias.id), reason);
+        Ok(())
+    }
+
+    /// No entity keeps an alias that another one has too, because a login would get the rights of the wrong one. `keys`
+    /// are those of the name and of the aliases.
+    fn remove_duplicate_aliases(&mut self, links: &Table, keys: &[Bytes], entity: &mut Entity) -> ImportResult<()> {
+        for (alias, key) in std::mem::take(&mut entity.aliases).into_iter().zip(keys.iter().skip(1)) {
+            let owners = linked_ids(links, &hex::encode(key), 2)?;
+            if owners.len() < 2 {
+                entity.aliases.push(alias);
+                continue;
             }
-            !is_shared
-        });
+            let reason =
+                format!("another alias at {} has the same name: create the right one again", alias.mount_accessor);
+            self.report.leave_out(format!("{MOUNT}entity-alias/id/{}", alias.id), reason);
+            if owners[0] == entity.id {
+                self.block_alias(alias);
+            }
+        }
         Ok(())
     }
 

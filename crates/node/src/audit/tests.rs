@@ -316,8 +316,8 @@ async fn lost_entries_are_counted_in_the_log() {
     world.disk.full.store(false, Ordering::SeqCst);
     wait_until(|| world.broker.can_audit()).await;
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
-    let told: Vec<Value> = world.lines().iter().filter_map(|line| line.get("missed").cloned()).collect();
-    assert_eq!(told, [json!(missed)]);
+    let missed_counts: Vec<Value> = world.lines().iter().filter_map(|line| line.get("missed").cloned()).collect();
+    assert_eq!(missed_counts, [json!(missed)]);
 }
 
 #[tokio::test]

@@ -105,11 +105,11 @@ impl Node {
     /// Returns the program versions of all members that answer.
     pub async fn fetch_versions(&self) -> BTreeMap<Incarnation, String> {
         // All members are asked at the same time, because dead ones take until the deadline.
-        let told = join_all(self.raft.members().into_iter().map(async |member| {
-            let told = self.fetch_node_info(member.incarnation).await;
-            (member.incarnation, told.map(|told| told.version))
+        let infos = join_all(self.raft.members().into_iter().map(async |member| {
+            let peer_info = self.fetch_node_info(member.incarnation).await;
+            (member.incarnation, peer_info.map(|peer_info| peer_info.version))
         }));
-        told.await.into_iter().filter_map(|(member, version)| Some((member, version?))).collect()
+        infos.await.into_iter().filter_map(|(member, version)| Some((member, version?))).collect()
     }
 
     /// Returns the data of this node. `non_voter` is only that of the configuration.
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn old_releases_get_no_version() {
-        let told = |non_voter| NodeInfo {
+        let info_of = |non_voter| NodeInfo {
             api_address: "https://a:8200".into(),
             host: "a".into(),
             non_voter,
@@ -145,10 +145,10 @@ mod tests {
             (non_voter, version)
         };
         for non_voter in [false, true] {
-            assert_eq!(seen(&told(non_voter).to_text(WITH_VERSION)), (non_voter, "1.20.0+hf.0.2.0".into()));
+            assert_eq!(seen(&info_of(non_voter).to_text(WITH_VERSION)), (non_voter, "1.20.0+hf.0.2.0".into()));
         }
         // Release 9ed32c6 sends an empty question, and answers like this.
-        assert_eq!(told(false).to_text(b""), "https://a:8200\na");
+        assert_eq!(info_of(false).to_text(b""), "https://a:8200\na");
         assert_eq!(seen("https://a:8200\na"), (false, FIRST_VERSION.into()));
     }
 }

@@ -81,7 +81,7 @@ pub(crate) async fn should_become_voter(node: &Node, unsealed: &UnsealedKeys, le
         Some(known) => known.votes,
         // If the node does not answer, the next round asks again.
         None => match node.fetch_node_info_within(learner.incarnation, ANSWER_WAIT).await {
-            Some(told) => !told.non_voter,
+            Some(peer_info) => !peer_info.non_voter,
             None => return Ok(false),
         },
     };

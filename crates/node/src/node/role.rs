@@ -204,7 +204,7 @@ impl Node {
         let address = match leader {
             None => None,
             Some(leader) => match self.fetch_node_info(leader).await {
-                Some(told) => Some((leader, told.api_address)),
+                Some(peer_info) => Some((leader, peer_info.api_address)),
                 None => return,
             },
         };

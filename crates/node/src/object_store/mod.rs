@@ -254,12 +254,12 @@ impl StoreError {
         let code = body.text_of("Code");
         // S3 sends this code with status 400 if a part arrives too slowly.
         let is_late = code.as_deref() == Some("RequestTimeout");
-        let told = [code, body.text_of("Message")].into_iter().flatten().collect::<Vec<_>>();
+        let details = [code, body.text_of("Message")].into_iter().flatten().collect::<Vec<_>>();
         let mut text = format!("{doing}: {}", answer.status);
-        if !told.is_empty() {
+        if !details.is_empty() {
             // Azure adds the id and time of the request on separate lines.
-            let told = told.join(": ");
-            text += &format!(": {}", told.lines().next().unwrap_or_default());
+            let details = details.join(": ");
+            text += &format!(": {}", details.lines().next().unwrap_or_default());
         }
         if let Some(region) = answer.headers.get("x-amz-bucket-region").and_then(|region| region.to_str().ok()) {
             text += &format!(" (the bucket is in region {region:?})");

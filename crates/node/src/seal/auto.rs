@@ -250,11 +250,11 @@ mod tests {
         let (key, root) = (SealKey::generate(&entropy), RootKey::generate(&entropy));
         let recovery = RecoveryConfig::none(&key);
         let auto = AutoSeal::new(&key, &root, vec![copy(&key)], &entropy);
-        let told = AutoSeal::from_config(&without_root_key(&auto.config(recovery)).expect("readable"));
-        let told = told.expect("readable").expect("it is none of Shamir's");
-        assert_eq!((told.root_key.len(), &told.copies), (0, &auto.copies));
-        let unwrapped = Zeroizing::new(told.copies[0].blob.to_vec());
-        assert!(told.verify_seal_key(&unwrapped).is_ok());
+        let parsed_seal = AutoSeal::from_config(&without_root_key(&auto.config(recovery)).expect("readable"));
+        let parsed_seal = parsed_seal.expect("readable").expect("it is none of Shamir's");
+        assert_eq!((parsed_seal.root_key.len(), &parsed_seal.copies), (0, &auto.copies));
+        let unwrapped = Zeroizing::new(parsed_seal.copies[0].blob.to_vec());
+        assert!(parsed_seal.verify_seal_key(&unwrapped).is_ok());
         let damaged = SealConfig { wrapped_root_key: Bytes::from_static(b"\x01\x02"), ..auto.config(recovery) };
         assert!(matches!(AutoSeal::from_config(&damaged), Err(SealError::Record(_))));
     }

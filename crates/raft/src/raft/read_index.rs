@@ -81,17 +81,17 @@ impl Raft {
         // A leader acknowledges only applied entries, so reads need not wait for entries that are committed but not
         // applied.
         let seen = self.inner().state.observed_index();
-        let (tell, told) = tokio::sync::oneshot::channel();
+        let (sender, receiver) = tokio::sync::oneshot::channel();
         // This reads openraft's own state: its metrics may be outdated, and a quorum of former members proves nothing.
         let look = move |state: &RaftState<TypeConfig>| {
             let vote = *state.vote_ref();
             let leads = vote.committed && vote.leader_id.voted_for == own;
             let committed = state.local_committed().filter(|id| leads && id.leader_id.term == vote.leader_id.term);
             let voters = state.membership_state.effective().membership().get_joint_config();
-            let _ = tell.send(committed.map(|id| (vote, id.index, voters.clone())));
+            let _ = sender.send(committed.map(|id| (vote, id.index, voters.clone())));
         };
         self.inner().openraft.external_request(look).await.ok()?;
-        let (vote, committed, voters) = told.await.ok()??;
+        let (vote, committed, voters) = receiver.await.ok()??;
         let floor = self
             .inner()
             .reads

@@ -97,9 +97,9 @@ pub(super) fn serve_log_end(transport: &Transport, log: &Log, recovers: bool) {
     transport.register(
         MessageKind::LogEnd,
         Arc::new(move |_, _| {
-            let told = PeerReply { end: log.last(), recovers };
+            let peer_reply = PeerReply { end: log.last(), recovers };
             Box::pin(async move {
-                postcard::to_allocvec(&told).map(Bytes::from).map_err(|error| format!("the log's end: {error}"))
+                postcard::to_allocvec(&peer_reply).map(Bytes::from).map_err(|error| format!("the log's end: {error}"))
             })
         }),
     );
@@ -182,14 +182,16 @@ async fn recover_data_dir(
         ));
     }
     let end = stored.log.last();
-    let ahead = here.iter().filter(|(id, told)| told.end > end || told.recovers && told.end == end && **id > own);
-    if let Some((id, told)) = ahead.max_by_key(|(id, told)| (told.end, **id)) {
+    let ahead = here
+        .iter()
+        .filter(|(id, peer_reply)| peer_reply.end > end || peer_reply.recovers && peer_reply.end == end && **id > own);
+    if let Some((id, peer_reply)) = ahead.max_by_key(|(id, peer_reply)| (peer_reply.end, **id)) {
         let label = others.get(id).map_or_else(String::new, |member| member.label.clone());
-        return match told.recovers {
+        return match peer_reply.recovers {
             true => Ok(RecoveryOutcome::Elsewhere { label }),
             false => refused(format!(
                 "{label} has a longer log (up to {}, here up to {}). Stop {label} and run the recovery there",
-                LogEndDisplay(told.end),
+                LogEndDisplay(peer_reply.end),
                 LogEndDisplay(end)
             )),
         };

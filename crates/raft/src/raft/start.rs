@@ -178,12 +178,12 @@ impl Raft {
     /// Passes each new membership to the transport, until the node stops.
     async fn watch_membership(self) {
         let mut changes = self.watch_leadership();
-        let mut told = None;
+        let mut last_logged = None;
         loop {
             let index = self.membership_index();
-            if told != Some(index) {
+            if last_logged != Some(index) {
                 self.transport().set_members(self.member_map());
-                told = Some(index);
+                last_logged = Some(index);
             }
             changes.changed().await;
         }

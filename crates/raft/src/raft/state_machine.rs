@@ -112,8 +112,8 @@ impl StateMachine {
         let read = move || reader.meta().and_then(|meta| Ok((Site::read(&reader, &meta)?, meta)));
         let (site, meta) =
             home.offload.run(Pool::State, read).await.map_err(|source| OpenError::from_generation(path, source))?;
-        let told = trace_stored_hash(&runtime.trace, "found", &engine, &meta);
-        told.map_err(|source| OpenError::from_generation(home.generation_dir(generation), source))?;
+        let traced = trace_stored_hash(&runtime.trace, "found", &engine, &meta);
+        traced.map_err(|source| OpenError::from_generation(home.generation_dir(generation), source))?;
         let store = CheckpointStore::open(home.clone(), generation, meta.index()).await;
         let store = store.map_err(|source| OpenError::Io { path: home.snapshots_dir(), source })?;
         let shared = Arc::new(StateInner::new(home.offload.clone(), home.limits, engine.clone(), &meta, site));
@@ -173,7 +173,7 @@ impl StateMachine {
         self.shared.check_fault()?;
         let (engine, meta) = (self.engine.clone(), self.meta.clone());
         let (node, limits) = ((self.options.incarnation, self.options.knows), self.shared.limits);
-        let told: Vec<(LogId, String)> = if self.trace.is_on() {
+        let traced_entries: Vec<(LogId, String)> = if self.trace.is_on() {
             entries.iter().map(|entry| (entry.log_id, entry_digest(entry))).collect()
         } else {
             Vec::new()
@@ -199,7 +199,7 @@ impl StateMachine {
         self.counted.grow(grown);
         notes.into_iter().for_each(|note| self.handle_event(note));
         self.shared.publish_commit(&self.meta, site, changes.keys());
-        self.trace_applied_entries(&told);
+        self.trace_applied_entries(&traced_entries);
         Ok(answers)
     }
 

@@ -71,17 +71,17 @@ impl Raft {
 
     /// Raises the version when all members support the next one. Runs until the node stops.
     pub(super) async fn raise_version_loop(self) {
-        let mut told = None;
+        let mut last_logged = None;
         let mut obstacle = String::new();
         loop {
             if let Ok(version) = read_cluster_version(self.state()).await {
                 self.inner().version.fetch_max(version, Ordering::SeqCst);
             }
             let version = self.cluster_version();
-            if told != Some(version) {
+            if last_logged != Some(version) {
                 self.transport().set_cluster_version(version);
                 match self.identity().require_cluster_version(version).await {
-                    Ok(()) => told = Some(version),
+                    Ok(()) => last_logged = Some(version),
                     Err(error) => {
                         tracing::warn!(%error, "could not protect this node's data from older releases, will retry")
                     }

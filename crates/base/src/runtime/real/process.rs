@@ -17,9 +17,9 @@ pub fn notify_systemd(state: sd_notify::NotifyState<'_>) {
 /// Notifies the service manager that a reload begins. The manager then waits for [`sd_notify::NotifyState::Ready`], and matches it
 /// to this reload by the time (`Type=notify-reload`).
 pub fn notify_systemd_reload() {
-    let told = sd_notify::NotifyState::monotonic_usec_now()
+    let notified = sd_notify::NotifyState::monotonic_usec_now()
         .and_then(|now| sd_notify::notify(false, &[sd_notify::NotifyState::Reloading, now]));
-    if let Err(error) = told {
+    if let Err(error) = notified {
         tracing::warn!(%error, "could not notify the service manager of a reload");
     }
 }

@@ -149,14 +149,14 @@ pub(super) fn mark_if_no_quorum(core: &Core, response: Response) -> Response {
 async fn ha_status(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     // Asks all members in parallel, since a dead one answers only with a timeout.
     let nodes = join_all(core.raft.members().into_iter().map(async |member| {
-        let told = core.node.fetch_node_info(member.incarnation).await.unwrap_or_default();
+        let node_info = core.node.fetch_node_info(member.incarnation).await.unwrap_or_default();
         let shown = json!({
-            "hostname": if told.host.is_empty() { &member.label } else { &told.host },
-            "api_address": told.api_address,
+            "hostname": if node_info.host.is_empty() { &member.label } else { &node_info.host },
+            "api_address": node_info.api_address,
             "cluster_address": format!("https://{}", member.address),
             "active_node": member.leader,
             "last_echo": member.last_heard.map(|at| at.rfc3339()),
-            "version": told.version,
+            "version": node_info.version,
         });
         mark_if_sealed(core, &member, shown)
     }));

@@ -411,7 +411,7 @@ mod tests {
 
     #[test]
     fn errors_of_durations_are_those_of_go() {
-        for (text, told) in [
+        for (text, expected_message) in [
             ("1h30", "time: missing unit in duration \"1h30\""),
             ("-1h30", "time: missing unit in duration \"-1h30\""),
             ("1.5", "time: missing unit in duration \"1.5\""),
@@ -421,7 +421,7 @@ mod tests {
             ("h", "time: invalid duration \"h\""),
             ("", "time: invalid duration \"\""),
         ] {
-            assert_eq!(invalid_duration_message(text), told);
+            assert_eq!(invalid_duration_message(text), expected_message);
         }
     }
 

@@ -63,14 +63,14 @@ async fn call_endpoint(
     progress: &RequestState,
     _audited: &AuditReceipt,
 ) -> Result<NextStep> {
-    let told = progress.external_answer.as_ref();
+    let service_answer = progress.external_answer.as_ref();
     let mount = &authorized.mount;
     if request.operation == Operation::Help {
         return help(&core.mounts, authorized).map(NextStep::Respond);
     }
     match progress.target.endpoint {
         Some(found) => {
-            Box::pin(api::endpoint::call_builtin(core, found, unsealed, txn, authorized, request, told)).await
+            Box::pin(api::endpoint::call_builtin(core, found, unsealed, txn, authorized, request, service_answer)).await
         }
         None => {
             let Some(row) = progress.target.backend_endpoint else {
@@ -90,7 +90,7 @@ async fn call_endpoint(
                 caller: caller.map(|caller| &*caller.entry),
                 cubbyhole: caller.map(|caller| &caller.hash),
                 identity: &identity,
-                told,
+                told: service_answer,
                 ..core.mounts.call_context(request, mount, &authorized.rest, &mut view, &kept)
             };
             Ok(match endpoint::run(row, call).await? {

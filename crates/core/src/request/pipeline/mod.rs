@@ -221,9 +221,9 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
                 return Err(Error::Internal("a backend has asked other services too many questions".into()));
             }
             // The future is boxed, because most requests ask no other service and do not need space for it.
-            let told = Box::pin(core.query_external(&unsealed, &mount, &question)).await;
+            let service_answer = Box::pin(core.query_external(&unsealed, &mount, &question)).await;
             progress.record_time(core, RequestStep::Outside);
-            progress.external_answer = Some(told?);
+            progress.external_answer = Some(service_answer?);
             return Ok(None);
         }
         NextStep::ChangeExternal(intent) => {

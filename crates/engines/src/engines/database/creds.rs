@@ -204,8 +204,8 @@ impl DatabaseTask {
                 let (name, until) = (user.username.clone(), until.plus(GRACE).rfc3339());
                 let connection = config::load(outside.data, &user.database).await?.connection;
                 let kind = sessions::find_kind(&connection.kind)?;
-                let told = password_literal(kind, &connection, &password);
-                let values = [("name", &*name), ("username", &*name), ("password", &*told), ("expiration", &*until)];
+                let literal = password_literal(kind, &connection, &password);
+                let values = [("name", &*name), ("username", &*name), ("password", &*literal), ("expiration", &*until)];
                 let done = sessions::run_statements(outside, &user.database, |_| {
                     statements::fill_placeholders(&creation, &values)
                 })
@@ -220,7 +220,7 @@ impl DatabaseTask {
                          username_template"
                     )));
                 }
-                done.map_err(|failure| redact_error(failure, &told))?;
+                done.map_err(|failure| redact_error(failure, &literal))?;
                 let data = json!({ "username": name, "password": password }).as_object().cloned();
                 let lease = NewLease { secret: to_json(&user)?, ttl, max_ttl, renewable: true };
                 Ok(ExternalResult { data, lease: Some(lease), ..ExternalResult::default() })
@@ -386,13 +386,14 @@ async fn set_password(
     password: &str,
 ) -> Result<()> {
     let kind = sessions::find_kind(&connection.kind)?;
-    let (name, told) = (statements::safe_username(kind, username, own)?, password_literal(kind, connection, password));
-    let values = [("name", &*name), ("username", &*name), ("password", &*told)];
+    let (name, literal) =
+        (statements::safe_username(kind, username, own)?, password_literal(kind, connection, password));
+    let values = [("name", &*name), ("username", &*name), ("password", &*literal)];
     let done = sessions::run_statements(outside, database, |kind| {
         statements::fill_statements_or_default(own, kind.set_password, &values)
     })
     .await;
-    done.map_err(|failure| redact_error(failure, &told))
+    done.map_err(|failure| redact_error(failure, &literal))
 }
 
 /// Returns the error for a failure of statements with this password. The error goes to the client and into the log.

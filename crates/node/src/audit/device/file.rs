@@ -248,8 +248,8 @@ impl LogFile {
 }
 
 /// Returns whether to warn about low disk space: below `mark`, and again each time the free space has halved.
-fn should_warn_of_space(free: u64, mark: u64, told: Option<u64>) -> bool {
-    free < mark && told.is_none_or(|told| free <= told / 2)
+fn should_warn_of_space(free: u64, mark: u64, warned_at: Option<u64>) -> bool {
+    free < mark && warned_at.is_none_or(|warned_at| free <= warned_at / 2)
 }
 
 /// Returns the end of the last complete entry in the file.
@@ -336,13 +336,13 @@ mod tests {
 
     #[test]
     fn a_disk_that_fills_up_causes_several_warnings() {
-        let mut told = None;
+        let mut warned_at = None;
         let free = [100, 99, 60, 50, 49, 25, 24, 12];
         let seen: Vec<u64> = free
             .into_iter()
             .filter(|free| {
-                let tells = should_warn_of_space(*free, 100, told);
-                told = if tells { Some(*free) } else { told };
+                let tells = should_warn_of_space(*free, 100, warned_at);
+                warned_at = if tells { Some(*free) } else { warned_at };
                 tells
             })
             .collect();

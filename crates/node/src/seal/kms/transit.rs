@@ -104,10 +104,10 @@ impl Transit {
     }
 
     fn warn_once(&self, text: String) {
-        let mut told = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
-        if *told != text {
+        let mut logged_warning = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        if *logged_warning != text {
             tracing::warn!(address = self.options.address, "seal \"transit\": {text}");
-            *told = text;
+            *logged_warning = text;
         }
     }
 }

@@ -164,7 +164,7 @@ impl Transport {
             }
         }
         let ours = self.introduction(hello.purpose);
-        let told = ours.fitness;
+        let sent_fitness = ours.fitness;
         let (peer, answer) = match decision {
             Ok(peer) => (Some(peer), HelloReply::Admitted(Box::new(ours))),
             Err(answer) => {
@@ -182,15 +182,7 @@ impl Transport {
         if let Peer::Tcp(address) = from {
             peer.remote = Some(*address);
         }
-        Ok(Some(AdmittedPeer {
-            peer,
-            stream,
-            input,
-            theirs: hello.introduction,
-            knows,
-            sent_fitness: told,
-            _joiner: joiner,
-        }))
+        Ok(Some(AdmittedPeer { peer, stream, input, theirs: hello.introduction, knows, sent_fitness, _joiner: joiner }))
     }
 
     fn log_not_admitted(&self, from: &Peer, hello: &Hello, answer: &HelloReply) {

@@ -131,7 +131,7 @@ impl Transport {
     ) -> Result<AdmittedStream, DialError> {
         let unreachable = |reason: String| DialError::Unreachable { address: address.to_string(), reason };
         let introduction = self.introduction(purpose);
-        let told = introduction.fitness;
+        let sent_fitness = introduction.fitness;
         let exchange = async {
             let stream = self.0.runtime.net.connect(address).await.map_err(|error| unreachable(error.to_string()))?;
             let (mut stream, key) = self.0.tls.connect(stream).await.map_err(|error| unreachable(error.to_string()))?;
@@ -167,7 +167,7 @@ impl Transport {
         if purpose == ConnectionPurpose::Member {
             self.peer_table().refusals.remove(address);
         }
-        Ok(AdmittedStream { stream, input, key, theirs, knows, sent_fitness: told })
+        Ok(AdmittedStream { stream, input, key, theirs, knows, sent_fitness })
     }
 
     /// Evaluates the answer to a hello.

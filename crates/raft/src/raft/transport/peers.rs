@@ -241,7 +241,7 @@ impl Transport {
 
     /// Stores the data that a member sent when a connection was made. Sends the member a new fitness report if it
     /// differs from `told`, the last report that this node sent.
-    pub(super) fn on_connected(&self, mux: &Mux, theirs: &Introduction, knows: u32, told: FitnessReport) {
+    pub(super) fn on_connected(&self, mux: &Mux, theirs: &Introduction, knows: u32, sent_fitness: FitnessReport) {
         let peer = mux.peer().incarnation;
         let own = {
             let mut facts = self.peer_table();
@@ -249,7 +249,7 @@ impl Transport {
             facts.peers.entry(peer).or_default().knows = Some(knows);
             self.own_fitness_report(&facts)
         };
-        if own != told {
+        if own != sent_fitness {
             mux.notify(MessageKind::Fitness, encode(&own).into());
         }
     }

@@ -131,14 +131,14 @@ async fn handle_heartbeat<SM: RaftStateMachine<TypeConfig>>(
     append: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendEntriesResponse<TypeConfig>, String> {
     let (vote, previous) = (append.vote, append.prev_log_id);
-    let (tell, told) = tokio::sync::oneshot::channel();
+    let (sender, receiver) = tokio::sync::oneshot::channel();
     let followed = async {
         // This question is queued after the heartbeat, so that the heartbeat renews the vote first.
         let look = move |state: &RaftState<TypeConfig>| {
             // The caller may already have openraft's answer.
-            let _ = tell.send(*state.vote_ref() == vote && has_entry(state, previous));
+            let _ = sender.send(*state.vote_ref() == vote && has_entry(state, previous));
         };
-        raft.external_request(look).await.is_ok() && told.await == Ok(true)
+        raft.external_request(look).await.is_ok() && receiver.await == Ok(true)
     };
     tokio::select! {
         biased;

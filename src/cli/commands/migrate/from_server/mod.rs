@@ -61,7 +61,7 @@ struct Copier {
     deferred: Mutex<Vec<Object>>,
 }
 
-/// What became of an object.
+/// The outcome of copying an object.
 enum Verdict {
     Copied,
     /// The new server had it already.

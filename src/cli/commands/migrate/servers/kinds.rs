@@ -69,7 +69,7 @@ pub enum Class {
     User,
 }
 
-/// What `from-server` does with an object. Each text tells the operator what to do.
+/// The treatment of an object by `from-server`. Each text tells the operator what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transfer {
     Copy,

@@ -1,4 +1,4 @@
-//! What `compare` and `from-server` share: they read an old and a new server through the API.
+//! Reads an old and a new server through the API, for `compare` and `from-server`.
 //!
 //! | module | job |
 //! |---|---|

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::ids::IdMap;
 use super::kinds::{self, Class, Kind, Shape};
-use super::server::{Listing, RequestError, Server, Side};
+use super::server::{ListResponse, RequestError, Server, Side};
 use super::{Data, Servers, number, text};
 use crate::cli::Failure;
 use crate::client::ApiRequest;
@@ -164,7 +164,7 @@ impl Object {
     }
 
     /// Lists a folder, without the objects that are no data of the users.
-    pub async fn list(&self, server: &Server) -> Result<Listing, RequestError> {
+    pub async fn list(&self, server: &Server) -> Result<ListResponse, RequestError> {
         let mut listing = server.list(&self.path()).await?;
         listing.names.retain(|name| match self.kind.class {
             Class::Policy if self.name.is_empty() => !matches!(name.as_str(), "root" | "response-wrapping"),
@@ -260,7 +260,11 @@ impl Object {
     }
 
     /// Returns the label of each listed id. Reads the objects whose labels the list does not have.
-    async fn read_labels(&self, server: &Server, listing: Listing) -> Result<BTreeMap<String, String>, RequestError> {
+    async fn read_labels(
+        &self,
+        server: &Server,
+        listing: ListResponse,
+    ) -> Result<BTreeMap<String, String>, RequestError> {
         let mut found = BTreeMap::new();
         let Shape::ById { at, labels, named_at } = self.kind.shape else { return Ok(found) };
         let label = |data: &Data| {

@@ -59,7 +59,7 @@ pub enum Cause {
 
 /// The answer to a list.
 #[derive(Debug, Default)]
-pub struct Listing {
+pub struct ListResponse {
     pub names: Vec<String>,
     /// Some fields of each object, if the list has them.
     pub details: Data,
@@ -130,7 +130,7 @@ impl Server {
         self.repeat(|| self.read(ApiRequest::post(path, body.clone()))).await
     }
 
-    pub async fn list(&self, folder: &str) -> Result<Listing, RequestError> {
+    pub async fn list(&self, folder: &str) -> Result<ListResponse, RequestError> {
         match self.send(ApiRequest::list(folder.strip_suffix('/').unwrap_or(folder))).await {
             Ok(data) => {
                 let mut data = data.unwrap_or_default();
@@ -139,10 +139,10 @@ impl Server {
                     Some(Value::Object(details)) => details,
                     _ => Data::new(),
                 };
-                Ok(Listing { names, details, is_unserved: false })
+                Ok(ListResponse { names, details, is_unserved: false })
             }
             Err(error) if error.code() == Some(404) => {
-                Ok(Listing { is_unserved: error.mentions("unsupported path"), ..Listing::default() })
+                Ok(ListResponse { is_unserved: error.mentions("unsupported path"), ..ListResponse::default() })
             }
             Err(error) => Err(error),
         }

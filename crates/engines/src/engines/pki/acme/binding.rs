@@ -13,14 +13,14 @@ use crate::runtime::UnixTime;
 use crate::secret::Secret;
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Binding {
+pub(super) struct AccountBinding {
     /// Secret in base64url, as returned to the user.
     pub key: String,
     pub directory: String,
     pub created: UnixTime,
 }
 
-impl Binding {
+impl AccountBinding {
     fn to_json(&self) -> Map<String, Value> {
         Map::from_iter([
             ("key_type".to_string(), json!("hs")),
@@ -34,7 +34,7 @@ impl Binding {
 pub(super) fn create(call: Call<'_>, directory: &str) -> Result<Response> {
     // Clients decode the whole text as base64url, so the readable prefix is part of the key.
     let key = format!("vault-eab-0-{}", URL_SAFE_NO_PAD.encode(call.entropy.bytes::<32>()));
-    let (id, binding) = (call.entropy.uuid(), Binding { key, directory: directory.into(), created: call.now });
+    let (id, binding) = (call.entropy.uuid(), AccountBinding { key, directory: directory.into(), created: call.now });
     json::put(call.txn, &format!("{BINDINGS}{id}"), &binding);
     let mut shown = binding.to_json();
     shown.insert("id".into(), json!(id));
@@ -48,7 +48,7 @@ pub(in super::super) async fn list(call: Call<'_>) -> Result<Response> {
     let ids = fields::list_names(call.txn, BINDINGS, "", &after, limit.min(crate::limits::LIST_PAGE)).await?;
     let mut info = Map::new();
     for id in &ids {
-        let binding: Option<Binding> = json::get(call.txn, &format!("{BINDINGS}{id}")).await?;
+        let binding: Option<AccountBinding> = json::get(call.txn, &format!("{BINDINGS}{id}")).await?;
         info.extend(binding.map(|binding| (id.clone(), Value::Object(binding.to_json()))));
     }
     Ok(Response::data(json!({ "keys": ids, "key_info": info })))
@@ -71,7 +71,7 @@ pub(super) async fn redeem(
 ) -> Result<(), AcmeError> {
     let path = format!("{BINDINGS}{id}");
     let known = !id.is_empty() && !id.contains('/');
-    let binding: Option<Binding> = if known { json::get(call.txn, &path).await? } else { None };
+    let binding: Option<AccountBinding> = if known { json::get(call.txn, &path).await? } else { None };
     let fits = binding.filter(|binding| binding.directory == place.directory).is_some_and(|binding| {
         let key = Secret::new(URL_SAFE_NO_PAD.decode(binding.key).unwrap_or_default());
         !key.is_empty() && is_signed(key.danger_expose())

@@ -51,7 +51,7 @@ pub(super) async fn serve_challenge(
         if status != "pending" {
             return Err(malformed_error(format!("the authorization is {status} and accepts no more challenges")));
         }
-        let Some(told) = call.told else {
+        let Some(service_answer) = call.told else {
             return Ok(AcmeOutcome::Ask(json!({
                 "kind": kind,
                 "name": found.identifier.value,
@@ -62,7 +62,7 @@ pub(super) async fn serve_challenge(
                 "excluded": place.settings.challenge_excluded_ip_ranges,
             })));
         };
-        match told["failure"].as_str() {
+        match service_answer["failure"].as_str() {
             None => {
                 challenge.status = "valid".into();
                 challenge.validated = Some(call.now);

@@ -6,14 +6,14 @@ use jsonwebtoken::jwk::{Jwk, ThumbprintHash};
 use serde_json::json;
 
 use super::account::{ACCOUNTS, Account, thumbprint_index_key};
-use super::binding::{BINDINGS, Binding};
+use super::binding::{AccountBinding, BINDINGS};
 use crate::backend::import::{Import, ImportError, ImportResult, Object};
 
 pub(in super::super) fn import_accounts(import: &mut Import<'_>) -> ImportResult<()> {
     import.for_each_object("acme/eab/", "eab/", "ACME bindings", |import, id, stored| {
         let key = URL_SAFE_NO_PAD.encode(stored.bytes("private-bytes")?);
         let created = stored.time("created-on")?.unwrap_or(import.now);
-        import.put_json(&format!("{BINDINGS}{id}"), &Binding { key, directory: directory(&stored)?, created })
+        import.put_json(&format!("{BINDINGS}{id}"), &AccountBinding { key, directory: directory(&stored)?, created })
     })?;
     let mut has_orders = false;
     import.for_each_key("acme/accounts/", |import, id| {

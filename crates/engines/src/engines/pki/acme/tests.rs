@@ -121,7 +121,7 @@ impl Client {
         &self,
         mount: &mut TestMount<Pki>,
         order: &ClientResponse,
-        told: Value,
+        service_answer: Value,
     ) -> ClientResponse {
         let authorization = order.body["authorizations"][0].as_str().expect("a URL");
         let shown = self.post(mount, authorization, Value::Null);
@@ -130,7 +130,7 @@ impl Client {
         let Effect::Ask(question) = self.post_for_effect(mount, url, json!({})) else { panic!("nobody is asked") };
         let thumbprint = self.jwk.thumbprint(ThumbprintHash::SHA256).expect("a key");
         assert_eq!(question["expected"], format!("{}.{thumbprint}", challenge["token"].as_str().expect("a token")));
-        mount.external_reply = Some(told);
+        mount.external_reply = Some(service_answer);
         let answered = self.post(mount, url, json!({}));
         mount.external_reply = None;
         answered
