@@ -22,6 +22,7 @@ pub mod jws;
 mod login;
 pub mod passwords;
 pub mod redirect_uri;
+pub mod root_key;
 pub mod rsa;
 pub mod signature;
 #[cfg(any(test, feature = "testing"))]

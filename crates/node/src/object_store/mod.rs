@@ -4,7 +4,6 @@
 
 mod azure;
 mod s3;
-mod xml;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use futures_util::future::BoxFuture;
 pub use azure::{AzureAccess, AzureOptions};
 pub use s3::{S3Access, S3Encryption, S3Options};
 
-use crate::outbound::{BufferedResponse, Http, HttpOptions, Proxies, TransportError, percent_encode};
+use crate::outbound::{BufferedResponse, Http, HttpOptions, Proxies, TransportError, percent_encode, xml};
 use crate::runtime::Runtime;
 use crate::runtime::disk::File;
 use crate::seal::kms::KmsError;

@@ -12,10 +12,10 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use super::{ListPage, StoreError, escape_path, format_query, parse_response, xml};
+use super::{ListPage, StoreError, escape_path, format_query, parse_response};
 use crate::aws::{self, Endpoint, Keys, Service};
 use crate::outbound::address::Target;
-use crate::outbound::{Address, BufferedResponse, Http, Request};
+use crate::outbound::{Address, BufferedResponse, Http, Request, xml};
 use crate::runtime::Runtime;
 use crate::seal::kms::GoogleTokens;
 use crate::secret::Secret;

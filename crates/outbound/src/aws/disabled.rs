@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use zeroize::Zeroizing;
 
-use super::{Endpoint, Error, KeyState, Keys, Options, Service};
+use super::{Endpoint, Error, KeyState, Keys, Options, Service, Session, SessionRequest};
 use crate::outbound::{Http, Request};
 use crate::runtime::Runtime;
 
@@ -68,6 +68,14 @@ impl Client {
     }
 
     pub async fn assume_role(&self, _: &Endpoint, _: &str, _: Option<&str>) -> Result<Keys, Error> {
+        match *self {}
+    }
+
+    pub async fn create_session(&self, _: &Endpoint, _: &SessionRequest) -> Result<Session, Error> {
+        match *self {}
+    }
+
+    pub async fn query(&self, _: &Endpoint, _: &str, _: &str, _: &[(&str, &str)]) -> Result<String, Error> {
         match *self {}
     }
 }

@@ -1,4 +1,4 @@
-//! Access to AWS by AWS's own crates: credentials, regions, endpoints, signatures, and the calls to KMS and STS.
+//! Access to AWS by AWS's own crates: credentials, regions, endpoints, signatures, and the calls to its services.
 //! `docs/adr/0014-clients-for-clouds.md` gives the reasons.
 //!
 //! Only this module names those crates and the cargo feature `aws`. Without the feature, no [`Client`] can be created.
@@ -10,8 +10,12 @@ mod client;
 #[cfg(all(test, feature = "aws"))]
 #[allow(dead_code, reason = "tests of the usual build compile and test it too")]
 mod disabled;
+mod iam;
+
+use std::time::Duration;
 
 pub use client::{Client, check_supported, sts_hosts};
+pub use iam::{AccessKeyInfo, Iam};
 
 use crate::outbound::TransportError;
 use crate::runtime::UnixTime;
@@ -69,6 +73,7 @@ pub enum Service {
     Kms,
     S3,
     Sts,
+    Ec2,
 }
 
 impl Service {
@@ -79,6 +84,7 @@ impl Service {
             Service::Kms => "KMS",
             Service::S3 => "S3",
             Service::Sts => "STS",
+            Service::Ec2 => "EC2",
         }
     }
 }
@@ -101,6 +107,36 @@ pub struct KeyState {
     /// Such as `Enabled` or `PendingDeletion`; empty if KMS returned none.
     pub name: String,
     pub deletion: Option<UnixTime>,
+}
+
+/// A request to STS for temporary keys.
+#[derive(Clone, Debug)]
+pub struct SessionRequest {
+    pub kind: SessionKind,
+    pub duration: Duration,
+    /// A policy in JSON that limits the session. `GetSessionToken` takes none.
+    pub policy: Option<String>,
+    /// Managed policies that limit the session. `GetSessionToken` takes none.
+    pub policy_arns: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub enum SessionKind {
+    /// `AssumeRole`.
+    AssumedRole { role_arn: String, name: String, external_id: Option<String>, tags: Vec<(String, String)> },
+    /// `GetFederationToken`.
+    Federation { name: String },
+    /// `GetSessionToken`.
+    Caller { mfa_serial_number: Option<String>, mfa_code: Option<String> },
+}
+
+/// Temporary keys from STS.
+#[derive(Clone, Debug)]
+pub struct Session {
+    pub keys: Keys,
+    pub expires: UnixTime,
+    /// The ARN of the session of an assumed role.
+    pub arn: Option<String>,
 }
 
 /// No text of an error contains a credential or a key.
@@ -144,6 +180,14 @@ pub fn iam_signing_region(partition: &str) -> &'static str {
         "aws-iso-f" => "us-isof-south-1",
         _ => DEFAULT_REGION,
     }
+}
+
+/// Returns the region in which IAM takes signatures, for any region of the same partition.
+pub fn iam_signing_region_for(region: &str) -> &'static str {
+    // The regions of a partition other than `aws` all begin alike.
+    let area = |region: &str| region.rsplitn(3, '-').nth(2).map(String::from);
+    let partitions = ["aws-cn", "aws-us-gov", "aws-eusc", "aws-iso", "aws-iso-b", "aws-iso-e", "aws-iso-f"];
+    partitions.map(iam_signing_region).into_iter().find(|home| area(home) == area(region)).unwrap_or(DEFAULT_REGION)
 }
 
 /// Returns whether a text has the form of a region's name, such as `eu-west-1` or `us-gov-west-1`. Other names below

@@ -11,6 +11,7 @@ mod escape;
 pub mod pool;
 pub mod proxy;
 pub mod tls;
+pub mod xml;
 
 use std::sync::Arc;
 use std::time::Duration;

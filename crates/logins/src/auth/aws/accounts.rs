@@ -7,7 +7,7 @@ use serde_json::json;
 use super::config::Config;
 use super::iam::request_error;
 use crate::auth::http_client;
-use crate::aws::{self, Keys, Service};
+use crate::aws::{self, Iam, Keys, Service};
 use crate::backend::{Call, ExternalContext, fields, json as record};
 use crate::logical::{Error, Response, Result};
 use crate::outbound::Http;
@@ -80,7 +80,7 @@ pub(super) async fn build_iam_client(
     home: &str,
     config: &Config,
     outside: &mut ExternalContext<'_>,
-) -> Result<aws::Client> {
+) -> Result<Iam> {
     let account: Option<Account> = record::get(outside.data, &storage_key(number)).await?;
     let region = config.region().filter(|_| !config.sts_endpoint.is_empty()).unwrap_or(home);
     let failed = |error| request_error(Service::Sts, error);
@@ -91,8 +91,13 @@ pub(super) async fn build_iam_client(
     };
     let (id, secret) = (config.access_key.as_str().into(), config.secret_key.as_str().into());
     let own = with(config.has_access_key().then_some(Keys { id, secret, session_token: None }))?;
-    let Some(account) = account else { return Ok(own) };
-    let sts = own.endpoint(Service::Sts, region, Some(&config.sts_endpoint)).await.map_err(failed)?;
-    let external_id = Some(account.external_id.as_str()).filter(|id| !id.is_empty());
-    with(Some(own.assume_role(&sts, &account.sts_role, external_id).await.map_err(failed)?))
+    let client = match account {
+        Some(account) => {
+            let sts = own.endpoint(Service::Sts, region, Some(&config.sts_endpoint)).await.map_err(failed)?;
+            let external_id = Some(account.external_id.as_str()).filter(|id| !id.is_empty());
+            with(Some(own.assume_role(&sts, &account.sts_role, external_id).await.map_err(failed)?))?
+        }
+        None => own,
+    };
+    Iam::new(client, home, &config.iam_endpoint).await.map_err(|error| request_error(Service::Iam, error))
 }

@@ -6,9 +6,8 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::rotation;
 use crate::aws;
-use crate::backend::{Call, MountTxn, json as record};
+use crate::backend::{Call, MountTxn, json as record, root_key};
 use crate::logical::{Error, Response, Result};
 use crate::outbound::Address;
 
@@ -120,14 +119,14 @@ impl Config {
 }
 
 pub(super) async fn load(txn: &mut dyn MountTxn) -> Result<Config> {
-    let mut config = record::get(txn, KEY).await?.unwrap_or_default();
-    rotation::apply_new_key(txn, &mut config).await?;
+    let mut config: Config = record::get(txn, KEY).await?.unwrap_or_default();
+    root_key::apply_new_key(txn, &mut config.access_key, &mut config.secret_key).await?;
     Ok(config)
 }
 
 pub(super) fn store(txn: &mut dyn MountTxn, config: &Config) {
     record::put(txn, KEY, config);
-    txn.delete(rotation::NEW_KEY);
+    root_key::clear_new_key(txn);
 }
 
 /// The record also has the settings of `config/identity`, so the client exists if one of its own settings is set.

@@ -4,21 +4,17 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use bytes::Bytes;
-use http::{HeaderValue, Method};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use super::accounts;
 use super::config::{self, Config};
 use super::principal::CallerIdentity;
 use super::role::Role;
-use super::xml::only_text;
 use crate::auth::roles;
 use crate::aws::{self, Refusal, Service};
 use crate::backend::ExternalContext;
 use crate::logical::{Error, Result};
-use crate::outbound::{self, percent_encode};
+use crate::outbound::xml::only_text;
 
 /// Name of the mount's memory for the paths of IAM roles. The path of a role never changes.
 const PATHS: &str = "paths";
@@ -123,11 +119,10 @@ async fn look_up_principal(arn: &str, config: &Config, outside: &mut ExternalCon
     let named = ArnParts::parse(arn);
     let named = named.ok_or_else(|| Error::invalid(format!("{arn:?} is neither an IAM user nor an IAM role")))?;
     let (action, parameter) = if named.kind == "user" { ("GetUser", "UserName") } else { ("GetRole", "RoleName") };
-    let body = format!("Action={action}&{parameter}={}&Version=2010-05-08", percent_encode(named.name));
     let home = aws::iam_signing_region(named.partition);
-    let client = accounts::build_iam_client(named.account, home, config, outside).await?;
-    let answer =
-        send_iam_request(&client, home, config, body).await.map_err(|error| request_error(Service::Iam, error))?;
+    let iam = accounts::build_iam_client(named.account, home, config, outside).await?;
+    let answer = iam.call(action, &[(parameter, named.name)]).await;
+    let answer = answer.map_err(|error| request_error(Service::Iam, error))?;
     let known = IamPrincipal::from_xml(&answer, named.kind);
     let known = known.ok_or_else(|| Error::Unavailable(format!("AWS IAM returned no user or role for {arn}")))?;
     // The request to IAM has only a name. The answer is about the account of the credentials.
@@ -139,33 +134,6 @@ async fn look_up_principal(arn: &str, config: &Config, outside: &mut ExternalCon
              account to config/sts",
             known.arn
         ))),
-    }
-}
-
-/// Sends a signed request to IAM. Returns the body of the answer, which is XML.
-pub(super) async fn send_iam_request(
-    client: &aws::Client,
-    region: &str,
-    config: &Config,
-    body: String,
-) -> std::result::Result<String, aws::Error> {
-    let iam = client.endpoint(Service::Iam, region, Some(&config.iam_endpoint)).await?;
-    let (hash, may_repeat) = (Sha256::digest(&body).into(), !body.starts_with("Action=Create"));
-    let form = HeaderValue::from_static("application/x-www-form-urlencoded");
-    let mut request = outbound::Request::new(Method::POST, format!("{}/", iam.url), Bytes::from(body))
-        .with_header(http::header::CONTENT_TYPE, form);
-    client.sign(&mut request, &iam, &hash).await?;
-    let http = client.http().await;
-    let answer = if may_repeat { http.send_idempotent(request).await } else { http.send(request).await };
-    let answer = answer.map_err(aws::Error::Unanswered)?;
-    let text = String::from_utf8_lossy(&answer.body).into_owned();
-    let said = |element: &str| only_text(&text, &[element]).unwrap_or_default();
-    match answer.status.as_u16() {
-        200 => Ok(text),
-        status => {
-            let (code, message) = (said("Code"), said("Message"));
-            Err(aws::Error::Refused(Refusal { status, code, message, ..Refusal::default() }))
-        }
     }
 }
 

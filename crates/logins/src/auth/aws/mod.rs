@@ -12,7 +12,6 @@ mod role;
 mod rotation;
 mod routes;
 mod signed_request;
-mod xml;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,6 +22,7 @@ use serde_json::Value;
 use super::roles;
 use crate::backend::endpoint::Endpoint;
 use crate::backend::import::Importer;
+use crate::backend::root_key::{self, RootKey};
 use crate::backend::{Backend, Call, ExternalContext, ExternalIntent, ExternalResult, RecordWrite, RenewalLimits};
 use crate::logical::{Error, Result};
 use role::{Caller, Role};
@@ -46,22 +46,31 @@ impl Backend for Aws {
         Box::pin(async move {
             match question.get(role::RESOLVE) {
                 Some(arns) => iam::fetch_unique_ids(arns, outside).await,
-                None if question == rotation::LIST_KEYS => rotation::list_key_ids(outside).await,
+                None if question == root_key::LIST_KEYS => {
+                    let config = config::load(outside.data).await?;
+                    root_key::list_key_ids(&config, outside).await
+                }
                 None => signed_request::send_to_sts(question, outside).await,
             }
         })
     }
 
     fn act<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
-        Box::pin(rotation::create_key(intent, outside))
+        Box::pin(async move {
+            let config = config::load(outside.data).await.map(|config| Box::new(config) as Box<dyn RootKey>);
+            root_key::create_key(intent, config, outside).await
+        })
     }
 
     fn undo<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
-        Box::pin(rotation::delete_unused_key(intent, outside))
+        Box::pin(async move {
+            let config = config::load(outside.data).await?;
+            root_key::delete_unused_key(intent, &config, outside).await
+        })
     }
 
     fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
-        Box::pin(rotation::begin_due_deletion(call))
+        Box::pin(root_key::begin_due_deletion(call))
     }
 
     fn waits_for_secondaries(&self) -> bool {

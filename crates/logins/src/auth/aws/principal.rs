@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::xml::only_text;
+use crate::outbound::xml::only_text;
 
 /// The answer to `GetCallerIdentity`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,7 @@ use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::{Region, SdkConfig};
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::SharedCredentialsProvider;
+use aws_sdk_sts::types::{PolicyDescriptorType, Tag};
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::Blob;
@@ -15,7 +16,7 @@ use zeroize::Zeroizing;
 
 use super::credentials::{SESSION_NAME, SourcedCredentials};
 use super::{Client, behavior_version, error_chain};
-use crate::aws::{Endpoint, Error, KeyState, Keys, Refusal};
+use crate::aws::{Endpoint, Error, KeyState, Keys, Refusal, Session, SessionKind, SessionRequest};
 use crate::outbound::{TransportError, response_excerpt};
 use crate::runtime::UnixTime;
 
@@ -91,6 +92,54 @@ impl Client {
             id: keys.access_key_id().into(),
             secret: keys.secret_access_key().into(),
             session_token: keys.session_token().map(Into::into),
+        })
+    }
+
+    /// Returns temporary keys for a client of this server, from STS.
+    ///
+    /// # Errors
+    /// As [`Client::assume_role`].
+    pub async fn create_session(&self, to: &Endpoint, request: &SessionRequest) -> Result<Session, Error> {
+        let (config, identity) = self.build_call_config(to, self.credentials().await?);
+        let sts = aws_sdk_sts::Client::new(&config);
+        let seconds = i32::try_from(request.duration.as_secs()).unwrap_or(i32::MAX);
+        let arns = request.policy_arns.iter().map(|arn| PolicyDescriptorType::builder().arn(arn).build());
+        let arns = Some(arns.collect::<Vec<_>>()).filter(|arns| !arns.is_empty());
+        let (keys, arn) = match &request.kind {
+            SessionKind::AssumedRole { role_arn, name, external_id, tags } => {
+                let mut call = sts.assume_role().role_arn(role_arn).role_session_name(name).duration_seconds(seconds);
+                for (key, value) in tags {
+                    let tag = Tag::builder().key(key).value(value).build();
+                    call = call.tags(tag.map_err(|error| Error::Settings(error.to_string()))?);
+                }
+                let call = call.set_policy(request.policy.clone()).set_policy_arns(arns);
+                let answer = Box::pin(call.set_external_id(external_id.clone()).send()).await;
+                let answer = answer.map_err(|error| from_sdk_error(&error, identity))?;
+                (answer.credentials, answer.assumed_role_user.map(|user| user.arn))
+            }
+            SessionKind::Federation { name } => {
+                let call = sts.get_federation_token().name(name).duration_seconds(seconds);
+                let answer = Box::pin(call.set_policy(request.policy.clone()).set_policy_arns(arns).send()).await;
+                (answer.map_err(|error| from_sdk_error(&error, identity))?.credentials, None)
+            }
+            SessionKind::Caller { mfa_serial_number, mfa_code } => {
+                let call = sts.get_session_token().duration_seconds(seconds);
+                let call = call.set_serial_number(mfa_serial_number.clone()).set_token_code(mfa_code.clone());
+                let answer = Box::pin(call.send()).await;
+                (answer.map_err(|error| from_sdk_error(&error, identity))?.credentials, None)
+            }
+        };
+        // The crate fills missing elements with empty texts.
+        let keys = keys.filter(|keys| !keys.access_key_id.is_empty() && !keys.secret_access_key.is_empty());
+        let keys = keys.ok_or_else(|| missing_field_error(to, "credentials"))?;
+        Ok(Session {
+            keys: Keys {
+                id: keys.access_key_id.as_str().into(),
+                secret: keys.secret_access_key.as_str().into(),
+                session_token: Some(keys.session_token.as_str().into()),
+            },
+            expires: from_unix_seconds(keys.expiration.secs()),
+            arn,
         })
     }
 

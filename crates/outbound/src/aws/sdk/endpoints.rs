@@ -1,5 +1,5 @@
-//! The addresses of services. The crates of KMS and STS have the rules for their own. The addresses of S3 and IAM are
-//! built here, with the domain that the rules of STS give for the region.
+//! The addresses of services. The crates of KMS and STS have the rules for their own. The addresses of S3, IAM and EC2
+//! are built here, with the domain that the rules of STS give for the region.
 
 use aws_config::SdkConfig;
 use aws_sdk_kms::config::endpoint as kms;
@@ -100,6 +100,8 @@ pub(super) fn service_host(service: Service, region: &str, variant: EndpointVari
         Service::Sts => sts_host(region, variant),
         Service::S3 => s3_host(region, variant),
         Service::Iam => iam_host(region, variant),
+        // The rules of EC2 equal those of the regional addresses of STS.
+        Service::Ec2 => sts_host(region, variant).map(|host| host.replacen("sts", "ec2", 1)),
     };
     found.ok_or_else(|| {
         let EndpointVariant { fips, dual_stack } = variant;

@@ -9,6 +9,7 @@ mod credentials;
 mod endpoints;
 mod lenient;
 mod process;
+mod query;
 mod sign;
 mod transport;
 

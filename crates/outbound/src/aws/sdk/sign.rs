@@ -1,4 +1,4 @@
-//! Signs requests that the caller sends itself: those to S3 and IAM, and the request of a login.
+//! Signs requests that the caller sends itself: those to S3, IAM and EC2, and the request of a login.
 
 use aws_sigv4::http_request::{
     PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings, UriPathNormalizationMode,
@@ -19,6 +19,15 @@ impl Client {
     /// # Errors
     /// If there are no credentials, or if the URL or a header is invalid.
     pub async fn sign(&self, request: &mut Request, to: &Endpoint, body: &[u8; 32]) -> Result<(), Error> {
+        self.sign_with_body(request, to, SignableBody::Precomputed(hex::encode(body))).await
+    }
+
+    pub(super) async fn sign_with_body(
+        &self,
+        request: &mut Request,
+        to: &Endpoint,
+        body: SignableBody<'_>,
+    ) -> Result<(), Error> {
         let identity = Identity::from(self.credentials().await?.credentials);
         let unfit = |error| Error::Settings(format!("cannot sign the request to AWS {}: {error}", to.service.id()));
         self.sign_as(&identity, request, to, body).map_err(unfit)
@@ -29,7 +38,7 @@ impl Client {
         identity: &Identity,
         request: &mut Request,
         to: &Endpoint,
-        body: &[u8; 32],
+        body: SignableBody<'_>,
     ) -> Result<(), BoxError> {
         let mut settings = SigningSettings::default();
         if to.service == Service::S3 {
@@ -45,7 +54,6 @@ impl Client {
         for (name, value) in &request.headers {
             headers.push((name.as_str(), value.to_str()?));
         }
-        let body = SignableBody::Precomputed(hex::encode(body));
         let signable = SignableRequest::new(request.method.as_str(), request.url.as_str(), headers.into_iter(), body)?;
         let (instructions, _) = aws_sigv4::http_request::sign(signable, &params)?.into_parts();
         for header in instructions.into_parts().0 {

@@ -1,13 +1,13 @@
-//! The responses of object stores as trees. `xmlparser` reads the text.
+//! Reads the XML answers of AWS and of object stores, as a tree ([`Element`]) or by the path of a text ([`texts`]).
 
 use xmlparser::{ElementEnd, Reference, Stream, Token, Tokenizer};
 
-/// Maximum depth of elements. The stores use five.
+/// Maximum depth of elements. The services use about ten.
 const DEPTH_MAX: usize = 32;
 
 /// An element without its attributes and its namespace.
 #[derive(Debug, Default)]
-pub(super) struct Element {
+pub struct Element {
     pub name: String,
     text: String,
     children: Vec<Element>,
@@ -39,6 +39,16 @@ impl Element {
         None
     }
 
+    /// Returns the first element of this name directly below this one.
+    pub fn child(&self, name: &str) -> Option<&Element> {
+        self.children.iter().find(|child| child.name == name)
+    }
+
+    /// Returns the text directly inside this element.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
     /// Returns the outermost elements of this name below this one, in order.
     pub fn find_all(&self, name: &str) -> Vec<&Element> {
         let found =
@@ -50,6 +60,37 @@ impl Element {
     pub fn text_of(&self, name: &str) -> Option<String> {
         self.find_all(name).first().map(|found| found.text.clone()).filter(|text| !text.is_empty())
     }
+}
+
+/// Returns the texts of all elements whose path ends with these names. An empty first name stands for the document.
+/// `None` if the XML is malformed, has a DTD, or has elements inside such a text.
+pub fn texts(xml: &str, path: &[&str]) -> Option<Vec<String>> {
+    let (mut open, mut found) = (vec![""], Vec::<String>::new());
+    for token in Tokenizer::from(xml.trim_start()) {
+        let is_wanted = open.ends_with(path);
+        match token.ok()? {
+            Token::ElementStart { .. } if is_wanted => return None,
+            Token::ElementStart { local, .. } => {
+                open.push(local.as_str());
+                found.extend(open.ends_with(path).then(String::new));
+            }
+            Token::ElementEnd { end: ElementEnd::Empty, .. } => drop(open.pop()),
+            Token::ElementEnd { end: ElementEnd::Close(_, local), .. } => {
+                open.pop().filter(|name| *name == local.as_str())?;
+            }
+            Token::Text { text } if is_wanted => append_unescaped(text.as_str(), found.last_mut()?)?,
+            Token::Cdata { text, .. } if is_wanted => found.last_mut()?.push_str(text.as_str()),
+            Token::DtdStart { .. } | Token::EmptyDtd { .. } => return None,
+            _ => {}
+        }
+    }
+    (open.len() == 1).then(|| found.iter().map(|text| text.trim().to_string()).collect())
+}
+
+/// Like [`texts`], if there is exactly one such element and it is not empty.
+pub fn only_text(xml: &str, path: &[&str]) -> Option<String> {
+    let [text] = <[String; 1]>::try_from(texts(xml, path)?).ok()?;
+    (!text.is_empty()).then_some(text)
 }
 
 fn append_unescaped(escaped: &str, text: &mut String) -> Option<()> {
@@ -71,6 +112,21 @@ fn append_unescaped(escaped: &str, text: &mut String) -> Option<()> {
     }
 }
 
-pub(super) fn escape(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_are_read_as_xml_defines_them() {
+        let xml = "<a x='1'><!-- <b>no</b> --><b y='2'> R&amp;D &#65; </b><c><b><![CDATA[<]]></b></c><b/></a>";
+        assert_eq!(texts(xml, &["b"]).unwrap(), ["R&D A", "<", ""]);
+        assert_eq!((only_text(xml, &["c", "b"]).as_deref(), only_text(xml, &["b"])), (Some("<"), None));
+        for other in ["<a><b>1</a></b>", "<a><b>1</b>", "<b><c/></b>", "<b>&own;</b>", "<!DOCTYPE b><b>1</b>"] {
+            assert_eq!(texts(other, &["b"]), None, "{other}");
+        }
+    }
 }

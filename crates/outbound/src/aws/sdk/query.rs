@@ -1,0 +1,48 @@
+//! Calls by AWS's Query protocol, which IAM and EC2 use: the request is a form, and the answer is XML.
+
+use aws_sigv4::http_request::SignableBody;
+use bytes::Bytes;
+use http::{HeaderValue, Method};
+
+use super::Client;
+use crate::aws::{Endpoint, Error, Refusal};
+use crate::outbound::xml::Element;
+use crate::outbound::{Request, percent_encode};
+
+impl Client {
+    /// Sends a signed request and returns the XML of its answer. `version` is that of the service's API, such as
+    /// `2016-11-15` for EC2. If the connection breaks, the request is sent once more, unless the action creates something.
+    ///
+    /// # Errors
+    /// If there are no credentials, or if the service refuses or does not answer.
+    pub async fn query(
+        &self,
+        to: &Endpoint,
+        version: &str,
+        action: &str,
+        parameters: &[(&str, &str)],
+    ) -> Result<String, Error> {
+        let mut body = format!("Action={action}");
+        for (name, value) in parameters {
+            body.push_str(&format!("&{}={}", percent_encode(name), percent_encode(value)));
+        }
+        let body = Bytes::from(format!("{body}&Version={version}"));
+        let form = HeaderValue::from_static("application/x-www-form-urlencoded");
+        let mut request = Request::new(Method::POST, format!("{}/", to.url), body.clone())
+            .with_header(http::header::CONTENT_TYPE, form);
+        self.sign_with_body(&mut request, to, SignableBody::Bytes(&body[..])).await?;
+        let http = self.http().await;
+        let answer = match action.starts_with("Create") {
+            true => http.send(request).await,
+            false => http.send_idempotent(request).await,
+        };
+        let answer = answer.map_err(Error::Unanswered)?;
+        let status = answer.status.as_u16();
+        if status == 200 {
+            return Ok(String::from_utf8_lossy(&answer.body).into_owned());
+        }
+        let error = Element::parse(&answer.body).unwrap_or_default();
+        let text = |name: &str| error.text_of(name).unwrap_or_default().trim().to_string();
+        Err(Error::Refused(Refusal { status, code: text("Code"), message: text("Message"), ..Refusal::default() }))
+    }
+}
