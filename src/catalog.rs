@@ -25,13 +25,49 @@ use crate::engines::transit::Transit;
 pub use crate::backend::catalog::{check_options, is_versioned};
 
 /// The built-in backends, and those that [`register_backends`] adds.
-pub static ALL: Catalog = Catalog { engine_kinds: KINDS, auth_kinds: AUTH_KINDS, has: is_mountable, find };
+pub static ALL: Catalog =
+    Catalog { engine_kinds: KINDS, auth_kinds: AUTH_KINDS, has: is_mountable, find: find_backend, cluster_version };
+
+/// The name of a type of mount, the cluster version that introduced it, and its backend.
+type MountType = (&'static str, u32, &'static dyn Backend);
+
+/// The secret engines, sorted by name.
+const ENGINES: &[MountType] = &[
+    #[cfg(not(madsim))]
+    ("database", 2, &Database),
+    ("kv", 1, &Kv1),
+    ("pki", 2, &Pki),
+    ("ssh", 2, &Ssh),
+    ("totp", 2, &Totp),
+    ("transit", 2, &Transit),
+];
+
+/// The auth methods, sorted by name.
+const AUTH_METHODS: &[MountType] = &[
+    ("approle", 2, &AppRole),
+    ("aws", 2, &Aws),
+    ("cert", 2, &Cert),
+    ("jwt", 2, &Jwt),
+    ("kubernetes", 2, &Kubernetes),
+    ("ldap", 2, &Ldap),
+    ("oidc", 2, &Jwt),
+    ("userpass", 2, &Userpass),
+];
 
 /// Types of secret engines that an operator may mount.
-pub const KINDS: &[&str] = &["database", "kv", "pki", "ssh", "totp", "transit"];
+pub const KINDS: &[&str] = &names::<{ ENGINES.len() }>(ENGINES);
 
 /// Types of auth methods that an operator may mount.
-pub const AUTH_KINDS: &[&str] = &["approle", "aws", "cert", "jwt", "kubernetes", "ldap", "oidc", "userpass"];
+pub const AUTH_KINDS: &[&str] = &names::<{ AUTH_METHODS.len() }>(AUTH_METHODS);
+
+const fn names<const COUNT: usize>(types: &[MountType]) -> [&'static str; COUNT] {
+    let (mut names, mut index) = ([""; COUNT], 0);
+    while index < COUNT {
+        names[index] = types[index].0;
+        index += 1;
+    }
+    names
+}
 
 /// A backend from a program that embeds the server, such as the simulator.
 pub struct ExtraBackend {
@@ -51,35 +87,34 @@ pub fn register_backends(backends: &'static [ExtraBackend]) {
 
 /// Returns whether an operator may mount this type.
 pub fn is_mountable(kind: &str, is_auth: bool) -> bool {
-    let own = if is_auth { AUTH_KINDS } else { KINDS };
-    own.contains(&kind) || find_extra_backend(kind).is_some_and(|brought| brought.is_auth == is_auth)
+    find_type(kind, is_auth).is_some()
 }
 
-fn find_extra_backend(kind: &str) -> Option<&'static ExtraBackend> {
-    BROUGHT.get()?.iter().find(|brought| brought.kind == kind)
+fn cluster_version(kind: &str, is_auth: bool) -> u32 {
+    find_type(kind, is_auth).map_or(1, |(_, version, _)| version)
 }
 
-/// Returns the engine of a mount; `None` if the core serves the mount itself.
-pub fn find(kind: &str, options: &BTreeMap<String, String>) -> Option<&'static dyn Backend> {
-    match kind {
-        "kv" if is_versioned(options) => Some(&Kv2),
-        "kv" => Some(&Kv1),
-        "cubbyhole" => Some(&Cubbyhole),
-        #[cfg(not(madsim))]
-        "database" => Some(&Database),
-        "pki" => Some(&Pki),
-        "ssh" => Some(&Ssh),
-        "totp" => Some(&Totp),
-        "transit" => Some(&Transit),
-        "approle" => Some(&AppRole),
-        "aws" => Some(&Aws),
-        "cert" => Some(&Cert),
-        "jwt" | "oidc" => Some(&Jwt),
-        "kubernetes" => Some(&Kubernetes),
-        "ldap" => Some(&Ldap),
-        "userpass" => Some(&Userpass),
-        kind => find_extra_backend(kind).map(|brought| brought.backend),
+fn find_type(kind: &str, is_auth: bool) -> Option<MountType> {
+    let built_in = if is_auth { AUTH_METHODS } else { ENGINES };
+    built_in.iter().copied().find(|(name, _, _)| *name == kind).or_else(|| {
+        let extra = BROUGHT.get()?.iter().find(|extra| extra.kind == kind && extra.is_auth == is_auth)?;
+        Some((extra.kind, 2, extra.backend))
+    })
+}
+
+/// Returns the backend of a mount; `None` if the core serves the mount itself.
+pub fn find_backend(kind: &str, is_auth: bool, options: &BTreeMap<String, String>) -> Option<&'static dyn Backend> {
+    match (kind, is_auth) {
+        ("kv", false) if is_versioned(options) => Some(&Kv2),
+        ("cubbyhole", false) => Some(&Cubbyhole),
+        _ => find_type(kind, is_auth).map(|(_, _, backend)| backend),
     }
+}
+
+/// Like [`find_backend`], from the time when no engine had the name of an auth method. It prefers the auth method.
+#[doc(hidden)]
+pub fn find(kind: &str, options: &BTreeMap<String, String>) -> Option<&'static dyn Backend> {
+    find_backend(kind, true, options).or_else(|| find_backend(kind, false, options))
 }
 
 // Programs written for 0.1.0 use these names.
@@ -101,13 +136,18 @@ mod tests {
     use crate::logical::route::{Field, FieldKind};
     use crate::logical::{Operation, pattern};
 
+    fn all_backends() -> impl Iterator<Item = &'static dyn Backend> {
+        ENGINES.iter().chain(AUTH_METHODS).map(|(_, _, backend)| *backend).chain([&Kv2 as &dyn Backend])
+    }
+
+    #[test]
+    fn types_are_sorted() {
+        assert!(KINDS.is_sorted() && AUTH_KINDS.is_sorted());
+    }
+
     /// All endpoints that can be written to.
     fn writable_endpoints() -> impl Iterator<Item = &'static Endpoint> {
-        let options = [BTreeMap::new(), BTreeMap::from([("version".to_string(), "2".to_string())])];
-        let kinds = KINDS.iter().chain(AUTH_KINDS);
-        let backends = kinds.flat_map(move |kind| options.clone().map(|options| find(kind, &options)));
-        backends
-            .flatten()
+        all_backends()
             .flat_map(Backend::endpoints)
             .filter(|endpoint| endpoint.find_handler(Operation::Update).is_some())
     }
@@ -152,8 +192,7 @@ mod tests {
     /// Otherwise the audit log would have a secret that a client sends as a number.
     #[test]
     fn audit_knows_all_secret_fields() {
-        let kinds = KINDS.iter().chain(AUTH_KINDS);
-        let of_backends = kinds.filter_map(|kind| find(kind, &BTreeMap::new())).flat_map(|found| found.rows());
+        let of_backends = all_backends().flat_map(|found| found.rows());
         let rows = of_backends.chain(api::builtin_endpoint_rows().into_iter().flat_map(|(_, rows)| rows));
         let secret: BTreeSet<&str> =
             rows.flat_map(|row| row.fields).filter(|field| field.secret).map(|field| field.name).collect();

@@ -17,7 +17,7 @@ use crate::limits;
 use crate::logical::Result;
 use crate::mounts::engine_memory::EngineMemory;
 use crate::mounts::intents::IntentTracker;
-use crate::mounts::table::{Mount, Router};
+use crate::mounts::table::{Mount, MountClass, Router};
 use crate::records::schema::Kind;
 use crate::runtime::Runtime;
 use crate::state::SharedState;
@@ -63,7 +63,7 @@ impl Mounts {
 
     /// Returns the backend of a mount; `None` if the core serves the mount itself.
     pub fn backend(&self, mount: &Mount) -> Option<&'static dyn Backend> {
-        (self.catalog.find)(&mount.kind, &mount.options)
+        (self.catalog.find)(&mount.kind, mount.class == MountClass::Auth, &mount.options)
     }
 
     /// Returns the mount table from the state that is applied on this node.

@@ -88,7 +88,9 @@ fn list_mounted_endpoints() -> Vec<MountedEndpoint> {
         holdfast::api::builtin_endpoint_rows().map(|(mount, rows)| (mount.to_string(), rows)).into();
     for (mount, body) in mounts().into_iter().chain([("cubbyhole/".to_string(), json!({ "type": "cubbyhole" }))]) {
         let options: BTreeMap<String, String> = serde_json::from_value(body["options"].clone()).unwrap_or_default();
-        let backend = catalog::find(body["type"].as_str().expect("a type"), &options).expect("a backend");
+        let backend =
+            catalog::find_backend(body["type"].as_str().expect("a type"), mount.starts_with("auth/"), &options)
+                .expect("a backend");
         all.push((mount, backend.rows()));
     }
     let in_mount = |(mount, rows): (String, Vec<EndpointInfo>)| {

@@ -120,8 +120,9 @@ async fn enable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mou
     if mounts >= limits::MOUNTS_MAX as usize {
         return Err(Error::invalid(format!("there are already {} mounts, which is the maximum", limits::MOUNTS_MAX)));
     }
-    // Release 9ed32c6 has no engine but `kv`, and a node of that release may be active.
-    context.txn.raw_txn().require_cluster_version(if mount.kind == "kv" { 1 } else { 2 });
+    // A node of an older release may become active, and must know the type.
+    let version = (core.mounts.catalog.cluster_version)(&mount.kind, class == MountClass::Auth);
+    context.txn.raw_txn().require_cluster_version(version);
     context.txn.put(mount.key(), &mount.encode());
     Ok(Response::empty())
 }

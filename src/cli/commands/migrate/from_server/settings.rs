@@ -169,7 +169,11 @@ fn is_replaceable(object: &Object, data: &Data, present: &Data, found: &Fields, 
 /// Returns why the engine would refuse or ignore a field that is set. A dry run learns it in this way, and the new
 /// server never has the object without that field.
 fn find_refusal(object: &Object, wanted: &Fields, body: &Data) -> Option<String> {
-    let backend = crate::catalog::find(object.mount.mount_type(), &object.mount.options())?;
+    let backend = crate::catalog::find_backend(
+        object.mount.mount_type(),
+        object.mount.path.starts_with("auth/"),
+        &object.mount.options(),
+    )?;
     let path = write_path(object);
     let path = path.strip_prefix(&object.mount.path)?;
     let row = backend.rows().into_iter().find(|row| pattern::match_params(row.path, false, path).is_some())?;
