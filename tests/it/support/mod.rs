@@ -2,6 +2,8 @@
 
 #[macro_use]
 pub mod programs;
+#[macro_use]
+pub mod network;
 
 pub mod agent;
 pub mod bao;

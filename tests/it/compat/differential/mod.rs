@@ -119,7 +119,14 @@ fn run(name: &str) {
     needs!("bao");
     let book = Book::read();
     let area = book.areas.iter().find(|area| area.name == name).expect("the area's file");
+    if area.only_vault.is_some() {
+        in_own_network!();
+    }
     let pair = match (area.new, &area.without_vault) {
+        _ if area.only_vault.is_some() => {
+            let Some(vault) = crate::support::find_program("vault") else { return };
+            Pair::with_vault_alone(name, &vault)
+        }
         (true, reason) => Pair::start_new(name, reason.is_none()),
         (false, None) => Pair::with_vault(name),
         (false, Some(_)) => Pair::start(name),
@@ -157,11 +164,12 @@ fn exchange(area: &Area, mut pair: Pair) -> Vec<Outcome> {
     let mut document = Document::default();
     let takes_token = |request: &Request| request.keep.contains_key("root");
     assert!(area.new || !area.requests.iter().any(takes_token), "{}: root is the name of the token", area.name);
+    let peer = if area.only_vault.is_some() { Peer::Vault } else { Peer::OpenBao };
     pair.give(&area.given);
     for request in &area.requests {
         let answers = pair.ask(request);
         if show {
-            println!("{}\n  OpenBao  {}", request.shown(), answers.peer.status_and_body());
+            println!("{}\n  {:<8} {}", request.shown(), format!("{peer:?}"), answers.peer.status_and_body());
             println!(
                 "  Vault    {}",
                 answers.vault.as_ref().map(|answer| answer.status_and_body()).unwrap_or_default()
@@ -169,7 +177,7 @@ fn exchange(area: &Area, mut pair: Pair) -> Vec<Outcome> {
             println!("  Holdfast {}", answers.own.status_and_body());
         }
         let own = (&pair.own, &answers.own);
-        let mut differences = vec![(Peer::OpenBao, compare::differences(request, (&pair.peer, &answers.peer), own))];
+        let mut differences = vec![(peer, compare::differences(request, (&pair.peer, &answers.peer), own))];
         if let (Some(side), Some(answer)) = (&pair.vault, &answers.vault) {
             differences.push((Peer::Vault, compare::differences(request, (side, answer), own)));
         }

@@ -11,6 +11,7 @@ use crate::support::ports::Ports;
 use crate::support::{HttpResponse, Node, bao, find_program, poll_until};
 
 pub struct Pair {
+    /// OpenBao, except after [`Pair::with_vault_alone`].
     pub peer: Side,
     /// The real Vault, if the test asks for it and it is installed.
     pub vault: Option<Side>,
@@ -38,21 +39,26 @@ pub struct Answers {
 impl Pair {
     /// Starts OpenBao and Holdfast in development mode: unsealed, with only KV v2 at `secret/`.
     pub fn start(name: &str) -> Pair {
-        Pair::develop(name, None)
+        Pair::develop(name, bao::binary(), None)
     }
 
     /// Like [`Pair::start`], but also starts Vault.
     pub fn with_vault(name: &str) -> Pair {
-        Pair::develop(name, find_program("vault"))
+        Pair::develop(name, bao::binary(), find_program("vault"))
     }
 
-    fn develop(name: &str, vault: Option<PathBuf>) -> Pair {
-        let mut pair = Pair::spawn(name, vault, |port, _, _| {
+    /// Like [`Pair::start`], with Vault in the place of OpenBao.
+    pub fn with_vault_alone(name: &str, vault: &Path) -> Pair {
+        Pair::develop(name, vault, None)
+    }
+
+    fn develop(name: &str, peer: &Path, vault: Option<PathBuf>) -> Pair {
+        let mut pair = Pair::spawn(name, peer, vault, |port, _, _| {
             let listen = format!("-dev-listen-address=127.0.0.1:{port}");
             ["-dev", "-dev-root-token-id=root", "-dev-no-store-token", &listen].map(String::from).to_vec()
         });
         let output = |name: &str| std::fs::read_to_string(pair._folder.path().join(name)).unwrap_or_default();
-        pair.peer.take_over("OpenBao", || output("OpenBao"));
+        pair.peer.take_over("the peer", || output("peer"));
         if let Some(vault) = &mut pair.vault {
             vault.take_over("Vault", || output("Vault"));
         }
@@ -64,7 +70,7 @@ impl Pair {
     /// Starts all with storage in memory and without initialising them.
     pub fn start_new(name: &str, with_vault: bool) -> Pair {
         let vault = if with_vault { find_program("vault") } else { None };
-        let pair = Pair::spawn(name, vault, |port, folder, is_vault| {
+        let pair = Pair::spawn(name, bao::binary(), vault, |port, folder, is_vault| {
             // The peers disable these endpoints by default, each in its own way.
             let (mut open, mut access) = ("", "");
             if is_vault {
@@ -91,7 +97,7 @@ impl Pair {
     }
 
     /// Starts all with the arguments for their ports. The last parameter of `args` is true for Vault.
-    fn spawn(name: &str, vault: Option<PathBuf>, args: impl Fn(u16, &Path, bool) -> Vec<String>) -> Pair {
+    fn spawn(name: &str, peer: &Path, vault: Option<PathBuf>, args: impl Fn(u16, &Path, bool) -> Vec<String>) -> Pair {
         let folder = tempfile::tempdir().expect("a folder");
         let mut ports = Ports::reserve();
         // The cluster port is the next one after the API port.
@@ -113,7 +119,7 @@ impl Pair {
             processes.push(command.spawn().expect("the peer starts"));
             Side { port, saved_values: BTreeMap::new() }
         };
-        let peer = start("OpenBao", bao::binary());
+        let peer = start("peer", peer);
         let vault = vault.map(|vault| start("Vault", &vault));
         let mut node = Node::new(name, folder.path().join("own"), own_port, own_cluster);
         let args = args(own_port, folder.path(), false);

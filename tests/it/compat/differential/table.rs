@@ -53,6 +53,8 @@ pub struct Area {
     pub new: bool,
     /// Reason why Vault does not get the requests.
     pub without_vault: Option<String>,
+    /// Reason why only Vault gets the requests. It would call a cloud, so the test has a network with loopback only.
+    pub only_vault: Option<String>,
     /// Values for `{{name}}` at the start.
     #[serde(default)]
     pub given: BTreeMap<String, String>,

@@ -1,0 +1,47 @@
+//! A network with loopback only, for tests with programs that would call a cloud.
+
+use std::process::Command;
+
+use super::programs::skip;
+
+/// Set for the process that runs a test inside its network.
+const INSIDE: &str = "HOLDFAST_OWN_NETWORK";
+
+/// Runs the rest of a test, and all programs that it starts, in a network namespace with loopback only.
+macro_rules! in_own_network {
+    () => {
+        if !$crate::support::network::is_isolated() {
+            return $crate::support::network::repeat_test_in_isolation();
+        }
+    };
+}
+
+pub fn is_isolated() -> bool {
+    std::env::var_os(INSIDE).is_some()
+}
+
+/// Runs the present test in another process with a new network, and fails if it fails there.
+pub fn repeat_test_in_isolation() {
+    if !new_network().arg("true").output().is_ok_and(|output| output.status.success()) {
+        return skip("needs `unshare`, `ip`, and the right to create a network namespace");
+    }
+    let test = std::thread::current().name().expect("the name of the test").to_string();
+    let mut command = new_network();
+    command.arg(std::env::current_exe().expect("this program")).args(["--exact", &test, "--nocapture"]);
+    let output = command.env(INSIDE, "1").output().expect("the test starts");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    print!("{printed}");
+    eprint!("{}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{test} has failed in its own network");
+}
+
+/// Returns a command whose further arguments are a program to run in a new network.
+fn new_network() -> Command {
+    use std::os::unix::fs::MetadataExt;
+    let mut command = Command::new("unshare");
+    if std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() != 0) {
+        command.args(["--user", "--map-root-user"]);
+    }
+    command.args(["--net", "sh", "-c", "PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec \"$@\"", "sh"]);
+    command
+}
