@@ -14,7 +14,10 @@ use crate::backend::Login;
 
 use crate::backend::endpoint::{self, Endpoint};
 use crate::backend::import::{ForeignMount, Import, ImportResult, Product, Report, list_names};
-use crate::backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, MountCache, MountTxn, RenewalLimits};
+use crate::backend::{
+    Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountCache, MountTxn, RecordWrite,
+    RenewalLimits,
+};
 use crate::limits::Limits;
 use crate::logical::{Client, Operation, Request, Response, Result};
 use crate::runtime::{Entropy, Offload, Runtime, UnixTime};
@@ -104,13 +107,32 @@ impl<B: Backend> TestMount<B> {
     /// Carries out an intent of [`TestMount::due_intents`], and stores the result.
     pub async fn undo(&mut self, intent: &ExternalIntent, runtime: &Runtime) -> Result<()> {
         let (backend, outside) = self.external_context(runtime);
-        for write in backend.undo(&intent.0, outside).await? {
-            match write.value {
-                Some(value) => self.data.put(&write.key, &value),
+        let writes = backend.undo(&intent.0, outside).await?;
+        self.apply(&writes);
+        Ok(())
+    }
+
+    /// Carries out the intent of a request, and stores the result.
+    pub async fn act(&mut self, intent: &ExternalIntent, runtime: &Runtime) -> Result<ExternalResult> {
+        let (backend, outside) = self.external_context(runtime);
+        let result = backend.act(&intent.0, outside).await?;
+        self.apply(&result.writes);
+        Ok(result)
+    }
+
+    /// Revokes the secret of a lease in the other service.
+    pub async fn revoke(&mut self, secret: &Value, runtime: &Runtime) -> Result<()> {
+        let (backend, outside) = self.external_context(runtime);
+        backend.revoke(secret, outside).await
+    }
+
+    fn apply(&mut self, writes: &[RecordWrite]) {
+        for write in writes {
+            match &write.value {
+                Some(value) => self.data.put(&write.key, value),
                 None => self.data.delete(&write.key),
             }
         }
-        Ok(())
     }
 
     fn external_context<'a>(&'a mut self, runtime: &'a Runtime) -> (&'a B, ExternalContext<'a>) {
