@@ -313,9 +313,10 @@ fn format_curl_command(client: &Client, request: &ApiRequest, brand: &Brand) -> 
 }
 
 fn format_required_policy(request: &ApiRequest) -> String {
-    let listing = request.query.iter().any(|(key, value)| key == "list" && value == "true");
+    let asks_for = |operation: &str| request.query.iter().any(|(key, value)| key == operation && value == "true");
     let capabilities: &[&str] = match request.method.as_str() {
-        "GET" if listing => &["list"],
+        "GET" if asks_for("list") => &["list"],
+        "GET" if asks_for("scan") => &["scan"],
         "GET" | "HEAD" => &["read"],
         "DELETE" => &["delete"],
         "PATCH" => &["patch"],

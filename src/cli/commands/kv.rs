@@ -4,6 +4,8 @@ use serde_json::{Map, Value, json};
 
 use super::kv_metadata::{self, Metadata};
 use super::kv_path::KvPath;
+use super::kv_transfer::{self, Transfer};
+use super::kv_tree::{self, Search};
 use super::{data::ListingKind, exact_args, mount, split_first_arg};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
@@ -13,6 +15,8 @@ use crate::client::{ApiRequest, ApiSecret, Client};
 /// Interact with the key-value store.
 #[derive(Debug, clap::Subcommand)]
 pub enum Kv {
+    /// Copy a secret or a folder, with all versions and metadata.
+    Copy(Transfer),
     /// Delete versions in the KV store.
     Delete(Delete),
     /// Permanently remove one or more versions in the KV store.
@@ -26,6 +30,8 @@ pub enum Kv {
     /// Interact with metadata of the KV store.
     #[command(subcommand)]
     Metadata(Metadata),
+    /// Move a secret or a folder, with all versions and metadata.
+    Move(Transfer),
     /// Set or update data in the KV store without overwriting.
     Patch(Patch),
     /// Set or update data in the KV store.
@@ -34,6 +40,8 @@ pub enum Kv {
     Rollback(Rollback),
     /// List all names below a path, however deep.
     Scan(List),
+    /// Find secrets by their names and custom metadata.
+    Search(Search),
     /// Undelete versions in the KV store.
     Undelete(VersionsArgs),
 }
@@ -117,6 +125,9 @@ pub struct EnableVersioning {
 pub struct List {
     #[command(flatten)]
     mount: MountFlag,
+    /// Show the secrets of all subfolders too, as a tree.
+    #[arg(long)]
+    tree: bool,
     #[arg(value_name = "PATH")]
     args: Vec<String>,
 }
@@ -147,6 +158,9 @@ pub async fn run(context: &Context, kv: Kv) -> Outcome {
         }
         Kv::List(args) => list(context, args, ("list", "listing", "value")).await,
         Kv::Scan(args) => list(context, args, ("scan", "scanning", "entries")).await,
+        Kv::Search(args) => kv_tree::search(context, args).await,
+        Kv::Move(args) => kv_transfer::run(context, args, kv_transfer::MOVE).await,
+        Kv::Copy(args) => kv_transfer::run(context, args, kv_transfer::COPY).await,
         Kv::Rollback(args) => rollback(context, args).await,
     }
 }
@@ -399,6 +413,9 @@ async fn list(context: &Context, list: List, (operation, doing, what): ListingKi
     let client = context.client().await?;
     let place = KvPath::find(context, &client, &list.mount, &path).await?;
     let path = place.path("metadata");
+    if list.tree {
+        return kv_tree::list(context, &client, &path).await;
+    }
     let answer = context.send_optional(&client, ApiRequest::get(path.clone()).query(operation, "true")).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error {doing} {path}")))?;
     if let Some(answer) = answer.as_ref().filter(|answer| answer.wrap_info.is_some()) {

@@ -44,6 +44,14 @@ impl KvPath {
     }
 }
 
+impl MountFlag {
+    /// Returns a path with its mount, as `sys/kv/` takes it. A slash at the end stays.
+    pub(super) fn full_path(&self, path: &str) -> String {
+        let (mount, path) = (clean_path(&self.mount), path.trim().trim_start_matches('/'));
+        if mount.is_empty() { path.to_string() } else { format!("{mount}/{path}") }
+    }
+}
+
 /// Returns the mount of a path, and whether it is KV version 2.
 async fn detect_mount(context: &Context, client: &Client, path: &str) -> Result<(String, bool), Failure> {
     let request = ApiRequest::get(format!("sys/internal/ui/mounts/{path}"));

@@ -1,10 +1,11 @@
-//! `token`: create, look up, renew, revoke, capabilities.
+//! `token`: create, list, look up, renew, revoke, capabilities.
 
 use std::time::Duration;
 
 use http::Method;
 use serde_json::{Map, Value, json};
 
+use super::token_list::{self, List};
 use super::{exact_args, optional_arg};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
@@ -19,6 +20,8 @@ pub enum Token {
     Capabilities(Capabilities),
     /// Create a new token.
     Create(Box<Create>),
+    /// List tokens, without their ids.
+    List(Box<List>),
     /// Display information about a token.
     Lookup(Lookup),
     /// Renew a token lease.
@@ -122,6 +125,7 @@ pub async fn run(context: &Context, token: Token) -> Outcome {
     match token {
         Token::Capabilities(args) => capabilities(context, args).await,
         Token::Create(args) => create(context, *args).await,
+        Token::List(args) => token_list::run(context, *args).await,
         Token::Lookup(args) => lookup(context, args).await,
         Token::Renew(args) => renew(context, args).await,
         Token::Revoke(args) => revoke(context, args).await,

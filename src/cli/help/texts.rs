@@ -249,6 +249,15 @@ const TOKEN: &[CommandHelp] = &[
         ],
     ),
     help_entry(
+        "token list",
+        "Lists service tokens with their accessor, name, policies, login, entity and end. It never shows their ids. The \
+         token needs list and sudo on auth/token/accessors, and update on auth/token/lookup-accessor.",
+        &[
+            ("All root tokens", "token list -policy=root"),
+            ("Logins that end today", "token list -login=auth/userpass -expires-before=24h"),
+        ],
+    ),
+    help_entry(
         "token lookup",
         "Displays a token's policies, its lifetime and how it was created. An accessor identifies a token but cannot be \
          used to log in.",

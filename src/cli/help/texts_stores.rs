@@ -16,6 +16,15 @@ pub(super) const KV: &[CommandHelp] = &[
         ],
     ),
     help_entry(
+        "kv copy",
+        "Copies a secret with all its versions and metadata, also to another store. A source with a slash at its end is a \
+         folder. The token needs the rights to read and write each secret. Nothing is replaced without -overwrite.",
+        &[
+            ("Copy a secret", "kv copy secret/app secret/app-test"),
+            ("Copy a folder", "kv copy secret/team/ archive/team/"),
+        ],
+    ),
+    help_entry(
         "kv delete",
         "Deletes a secret. In a store of version 2 the newest version, or those given, are only marked: `kv undelete` \
          brings them back. In a store of version 1 the secret is gone.",
@@ -48,7 +57,11 @@ pub(super) const KV: &[CommandHelp] = &[
     help_entry(
         "kv list",
         "Lists the names of secrets at a path, folders with a slash at their end.",
-        &[("List a store", "kv list -mount=secret"), ("List a folder", "kv list -mount=secret team/")],
+        &[
+            ("List a store", "kv list -mount=secret"),
+            ("List a folder", "kv list -mount=secret team/"),
+            ("With all subfolders", "kv list -mount=secret -tree"),
+        ],
     ),
     help_entry(
         "kv metadata",
@@ -90,6 +103,16 @@ pub(super) const KV: &[CommandHelp] = &[
         ],
     ),
     help_entry(
+        "kv move",
+        "Moves a secret with all its versions and metadata, also to another store. A source with a slash at its end is a \
+         folder. The token needs the rights to read, write and delete each secret. Nothing is replaced without \
+         -overwrite. If the command is interrupted, run it again.",
+        &[
+            ("Rename a secret", "kv move secret/app secret/shop"),
+            ("Move a folder", "kv move secret/team/ archive/team/"),
+        ],
+    ),
+    help_entry(
         "kv patch",
         "Changes keys of the newest version and writes the result as a new version. Data is given as for `kv put`. If the \
          token may not patch, the command reads the secret and writes it with check-and-set instead.",
@@ -119,6 +142,12 @@ pub(super) const KV: &[CommandHelp] = &[
         "kv scan",
         "Lists the names of all secrets below a path, including those in subfolders. Not every server supports this.",
         &[("All secrets of a store", "kv scan -mount=secret")],
+    ),
+    help_entry(
+        "kv search",
+        "Finds the secrets below a folder whose names or custom metadata contain a text, in upper or lower case. It never \
+         searches the values of secrets. Without a match the exit code is 2.",
+        &[("Search a store", "kv search -mount=secret billing"), ("Search a folder", "kv search billing secret/team/")],
     ),
     help_entry(
         "kv undelete",

@@ -10,6 +10,7 @@ mod paging;
 mod policies;
 mod rows;
 mod system;
+mod token_list;
 mod token_settings;
 mod token_validity;
 mod wrapping;

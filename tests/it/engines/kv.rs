@@ -99,7 +99,7 @@ async fn no_write_is_lost_to_an_upgrade() {
 }
 
 /// Returns the names in an answer that is sent in parts.
-async fn sent(answer: Response) -> Vec<String> {
+pub(super) async fn sent(answer: Response) -> Vec<String> {
     let (mut rest, mut text) = (answer.rest.expect("more than a page"), Vec::new());
     while let Some(part) = rest.recv().await {
         text.extend_from_slice(&part);

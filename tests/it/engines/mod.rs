@@ -5,6 +5,8 @@ pub mod database;
 mod key_exchange;
 mod key_secrecy;
 mod kv;
+mod kv_moves;
+mod kv_trees;
 mod pki_leases;
 mod ssh;
 mod transit_unseal;

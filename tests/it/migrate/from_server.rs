@@ -235,7 +235,7 @@ fn a_refused_restriction_gives_nobody_more_rights() {
         secret/data/open {"data": {"a": "hush"}}
         secret/data/closed {"data": {"a": "hush"}}
         sys/policies/acl/wide {"policy": "path \"secret/*\" { capabilities = [\"read\"] }"}
-        sys/policies/acl/fence {"policy": "path \"secret/data/closed\" { capabilities = [\"deny\"] }\npath \"secret/metadata/*\" {\ncapabilities = [\"list\"]\npagination_limit = 5\n}"}
+        sys/policies/acl/fence {"policy": "path \"secret/data/closed\" { capabilities = [\"deny\"] }\npath \"secret/metadata/*\" {\ncapabilities = [\"list\"]\nlist_scan_response_keys_filter_path = \"{{ .key | sha256 }}\"\n}"}
         sys/auth/approle {"type": "approle"}
         auth/approle/role/fenced {"token_policies": ["wide", "fence"]}
         sys/auth/jwt {"type": "jwt"}
@@ -246,7 +246,7 @@ fn a_refused_restriction_gives_nobody_more_rights() {
     let expected =
         ["by_hand auth/approle/role/", "left_out auth/jwt/role/device", TOKENS, "left_out sys/policies/acl/fence"];
     assert_eq!(findings(&output, 3), expected);
-    assert_contains_all(&output.stdout, &["callback_mode", "pagination_limit"]);
+    assert_contains_all(&output.stdout, &["callback_mode", "list_scan_response_keys_filter_path"]);
     assert_eq!(new.get("auth/jwt/role/device").status, 404);
     let token = log_in(&new, "fenced");
     let paths = ["secret/data/open", "secret/data/closed", "secret/metadata/open"];

@@ -22,7 +22,7 @@ fn from_a_real_vault() {
 #[test]
 fn from_a_real_openbao() {
     needs!("postgresql", "bao");
-    move_while_in_use(bao::binary(), "pagination_limit = 5");
+    move_while_in_use(bao::binary(), r#"list_scan_response_keys_filter_path = "{{ .key | sha256 }}""#);
 }
 
 /// A server with its root token.
@@ -56,7 +56,7 @@ impl Drop for Peer {
     }
 }
 
-/// `refused_key` is a key of policies that the peer has and Holdfast lacks.
+/// `refused_key` is a setting of a rule that the peer accepts and Holdfast refuses.
 fn move_while_in_use(program: &Path, refused_key: &str) {
     let database = Postgres::start();
     let mut old = Cluster::prepare(1, &ExtraConfig { quick: true, ..ExtraConfig::default() });
@@ -145,7 +145,7 @@ fn refused_policy(old: &Api<'_>, refused_key: &str) -> Check<'static> {
         old.post(&format!("kv/{name}"), json!({ "a": "b" }));
     }
     let narrow = format!(
-        "path \"kv/denied\" {{ capabilities = [\"deny\"] }}\npath \"kv/guarded\" {{\n capabilities = [\"read\"]\n {refused_key}\n}}"
+        "path \"kv/denied\" {{ capabilities = [\"deny\"] }}\npath \"kv/guarded\" {{\n capabilities = [\"read\", \"list\"]\n {refused_key}\n}}"
     );
     old.post("sys/policies/acl/narrow", json!({ "policy": narrow }));
     old.post("sys/policies/acl/wide", json!({ "policy": r#"path "kv/*" { capabilities = ["read"] }"# }));

@@ -196,6 +196,12 @@ impl LocalNode {
         (auth.client_token, auth.accessor)
     }
 
+    /// Writes a policy, and returns a token that has only this policy.
+    pub async fn token_with_policy(&self, name: &str, text: &str) -> String {
+        self.write(&format!("sys/policies/acl/{name}"), json!({ "policy": text })).await;
+        self.create_token(&self.root, json!({ "policies": [name], "no_default_policy": true })).await.0
+    }
+
     async fn write_unauthenticated(&self, path: &str, data: Value) -> Value {
         let response = self.call(Operation::Update, path, "", data).await.expect("an answer");
         serde_json::from_slice(&response.raw.expect("a bare answer").body).expect("JSON")

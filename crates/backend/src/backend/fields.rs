@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::backend::{Call, MountTxn};
 use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
+use crate::policy::path::with_trailing_slash;
 
 /// Name after which a list starts.
 pub const AFTER: Field =
@@ -54,11 +55,27 @@ pub fn parse_signed_seconds(request: &Request, field: &str) -> Result<Option<i64
 /// Returns the fields `after` and `limit` of a list request.
 pub fn parse_page_params(request: &Request) -> Result<(String, usize)> {
     let after = request.text("after")?.unwrap_or_default();
+    if request.field("limit").is_some_and(|limit| limit == "max") {
+        return Ok((after, usize::MAX));
+    }
     let limit = match request.integer("limit")? {
         Some(limit @ 1..) => usize::try_from(limit).unwrap_or(usize::MAX),
         _ => usize::MAX,
     };
     Ok((after, limit))
+}
+
+/// Returns one page of the names at any depth below `root` + `folder`. The core asks for further pages, and removes the
+/// names that the caller may not see.
+pub async fn scan_names(call: &mut Call<'_>, root: &str, folder: &str) -> Result<Vec<String>> {
+    let (after, limit) = parse_page_params(call.request)?;
+    let folder = with_trailing_slash(folder.to_string());
+    call.txn.scan(&format!("{root}{folder}"), &after, limit.min(call.limits.list_page)).await
+}
+
+/// Serves a scan with [`scan_names`].
+pub async fn serve_scan(mut call: Call<'_>, root: &str, folder: &str) -> Result<Response> {
+    scan_names(&mut call, root, folder).await.map(Response::keys)
 }
 
 /// Returns the names below `root` + `folder`, one page at a time. A wrapped answer contains the complete list.

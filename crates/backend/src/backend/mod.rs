@@ -35,7 +35,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value};
 
@@ -47,6 +46,7 @@ use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::runtime::{Entropy, Offload, Runtime, UnixTime};
 use crate::token;
 
+pub use bytes::Bytes;
 pub use login::{Alias, Login};
 pub use token_params::TokenParams;
 
@@ -81,6 +81,23 @@ pub trait MountTxn: Send {
                 records.extend(value.map(|value| (name, value)));
             }
             Ok(records)
+        })
+    }
+
+    /// Returns at most `limit` names at any depth below `prefix` and after `after`, in byte order, without folders. They
+    /// do not join the read set. The transaction's own writes may be missing.
+    fn scan<'a>(&'a mut self, prefix: &'a str, after: &'a str, limit: usize) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            let (mut names, mut pending) = (Vec::new(), vec![String::new()]);
+            while let Some(name) = pending.pop().filter(|_| names.len() < limit) {
+                if name.is_empty() || name.ends_with('/') {
+                    let children = self.list(&format!("{prefix}{name}"), "", usize::MAX).await?;
+                    pending.extend(children.iter().rev().map(|child| format!("{name}{child}")));
+                } else if name.as_str() > after {
+                    names.push(name);
+                }
+            }
+            Ok(names)
         })
     }
 

@@ -97,6 +97,12 @@ impl<F: Copy> OperationHandler<F> {
         self
     }
 
+    /// Leaves the check of the policies to the function: see [`AccessRule::PerObject`].
+    pub const fn checks_each_object(mut self) -> OperationHandler<F> {
+        self.verb.access = AccessRule::PerObject;
+        self
+    }
+
     /// Makes the answer's data also appear at the top level.
     pub const fn with_top_level_data(mut self) -> OperationHandler<F> {
         self.verb.shape = ResponseFormat::Flat;
@@ -278,6 +284,11 @@ pub const fn read<F: Copy>(about: &'static str, serve: F) -> OperationHandler<F>
 /// Returns a list operation (LIST, or GET with `list=true`).
 pub const fn list<F: Copy>(about: &'static str, serve: F) -> OperationHandler<F> {
     OperationHandler::new(Operation::List, about, serve)
+}
+
+/// Returns a scan operation (SCAN, or GET with `scan=true`). The row must also have a list.
+pub const fn scan<F: Copy>(about: &'static str, serve: F) -> OperationHandler<F> {
+    OperationHandler::new(Operation::Scan, about, serve)
 }
 
 /// Returns a create or update operation (POST or PUT).

@@ -33,12 +33,19 @@ pub enum Operation {
     List,
     /// `?help=1`.
     Help,
+    /// SCAN, or GET with `scan=true`: a list that includes the names in all subfolders.
+    Scan,
 }
 
 impl Operation {
     /// Returns whether the operation is a create, an update or a patch.
     pub fn writes(self) -> bool {
         matches!(self, Operation::Create | Operation::Update | Operation::Patch)
+    }
+
+    /// Returns whether the operation is a list or a scan.
+    pub fn lists(self) -> bool {
+        matches!(self, Operation::List | Operation::Scan)
     }
 }
 

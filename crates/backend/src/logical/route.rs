@@ -85,6 +85,9 @@ pub enum AccessRule {
     AnyToken,
     /// All callers, with or without a token.
     Open,
+    /// Callers with a valid token, unless a rule denies the path. The operation replaces many other requests, and its
+    /// function checks the policies for each of them.
+    PerObject,
 }
 
 /// What an operation does with a wrapping token. The wrapping token is the caller's token or the field `token`.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use super::capability::{Capabilities, Capability};
+use super::lists::ListRules;
 use super::parameters::Parameters;
 use super::parse::{PathRule, Policy};
 use super::path::{lowercase_policy_name, lowercase_segments};
@@ -143,7 +144,7 @@ impl Acl {
         let Some(needed) = Capability::for_operation(ask.operation) else {
             return Verdict { allowed: true, ..Verdict::default() };
         };
-        let Some(rule) = self.find_rule(ask.path, ask.operation == Operation::List) else {
+        let Some(rule) = self.find_rule(ask.path, ask.operation.lists()) else {
             return Verdict::default();
         };
         let sudo = rule.capabilities.has(Capability::Sudo);
@@ -151,6 +152,21 @@ impl Acl {
             && (sudo || !root_paths::sudo_required(ask.path))
             && rule.parameters.as_ref().is_none_or(|demands| demands.permit(ask.operation, ask.data, ask.wrap_ttl));
         Verdict { allowed, sudo, root: false }
+    }
+
+    /// Returns whether a rule denies the request's path or forbids its parameters. The rule need not grant anything.
+    pub fn forbids(&self, ask: &AclRequest<'_>) -> bool {
+        let refuses = |limits: &Parameters| !limits.permit(ask.operation, ask.data, ask.wrap_ttl);
+        let rule = self.find_rule(ask.path, ask.operation.lists()).filter(|_| !self.root);
+        rule.is_some_and(|rule| {
+            rule.capabilities.has(Capability::Deny) || rule.parameters.as_deref().is_some_and(refuses)
+        })
+    }
+
+    /// Returns the limits for the answer to a list or scan of the path, if its rule has any.
+    pub fn list_rules(&self, path: &str) -> Option<&ListRules> {
+        let parameters = self.find_rule(path, true).filter(|_| !self.root)?.parameters.as_ref()?;
+        Some(&parameters.lists).filter(|lists| **lists != ListRules::default())
     }
 
     /// Returns whether a rule denies the path. A path without any rule is not allowed either, but this

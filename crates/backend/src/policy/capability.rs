@@ -15,7 +15,7 @@ pub enum Capability {
     Read,
     /// Exists in Vault; has no use in Holdfast.
     Recover,
-    /// Exists in Vault; has no use in Holdfast.
+    /// List a folder together with its subfolders.
     Scan,
     /// Exists in Vault; has no use in Holdfast.
     Subscribe,
@@ -47,6 +47,7 @@ impl Capability {
             Operation::Patch => Some(Capability::Patch),
             Operation::Delete => Some(Capability::Delete),
             Operation::List => Some(Capability::List),
+            Operation::Scan => Some(Capability::Scan),
             Operation::Help => None,
         }
     }
@@ -87,6 +88,10 @@ impl Capabilities {
         } else {
             self.0 |= other.0;
         }
+    }
+
+    pub fn remove(&mut self, capability: Capability) {
+        self.0 &= !capability_bit(capability);
     }
 
     pub fn has(self, capability: Capability) -> bool {

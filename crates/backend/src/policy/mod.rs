@@ -3,6 +3,7 @@
 pub mod acl;
 pub mod builtin;
 pub mod capability;
+pub mod lists;
 pub mod name;
 pub mod parameters;
 pub mod parse;

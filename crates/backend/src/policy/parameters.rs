@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use super::lists::ListRules;
 use crate::logical::Operation;
 
 /// The limits of one path. The names of parameters are compared in lower case, except that a client has to send a
@@ -23,6 +24,7 @@ pub struct Parameters {
     pub min_wrapping_ttl: Option<Duration>,
     /// The answer must be wrapped for at most this long.
     pub max_wrapping_ttl: Option<Duration>,
+    pub lists: ListRules,
 }
 
 impl Parameters {
@@ -36,7 +38,8 @@ impl Parameters {
         self.permits_wrapping(wrap_ttl)
             && match operation {
                 Operation::Create | Operation::Update | Operation::Patch | Operation::Read => self.permits_data(data),
-                Operation::Delete | Operation::List | Operation::Help => true,
+                Operation::List | Operation::Scan => self.lists.permits(data, self.required.contains("limit")),
+                Operation::Delete | Operation::Help => true,
             }
     }
 
@@ -77,6 +80,7 @@ impl Parameters {
         self.required.extend(other.required.iter().cloned());
         self.min_wrapping_ttl = min_limit(self.min_wrapping_ttl, other.min_wrapping_ttl);
         self.max_wrapping_ttl = min_limit(self.max_wrapping_ttl, other.max_wrapping_ttl);
+        self.lists.merge(&other.lists);
     }
 }
 

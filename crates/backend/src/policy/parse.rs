@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::capability::{Capabilities, Capability};
+use super::lists::{KeyFilter, ListRules};
 use super::parameters::Parameters;
 use super::path::lowercase_policy_name;
 use super::template::AllowedChars;
@@ -68,6 +69,20 @@ impl Policy {
         let (name, text, in_templates) = (name.to_string(), text.to_string(), AllowedChars::default());
         Ok(Policy { name, text, rules, templated, in_templates })
     }
+
+    /// Returns whether a rule grants `scan`.
+    pub fn grants_scan(&self) -> bool {
+        self.rules.iter().any(|rule| rule.capabilities.has(Capability::Scan))
+    }
+
+    /// Returns whether a rule has one of the keys for lists, even with an empty value. Nodes before cluster version 4
+    /// cannot parse such a policy.
+    pub fn has_list_keys(&self) -> bool {
+        let has_key =
+            |block: &Block<'_>| [PAGINATION_LIMIT, KEY_FILTER].iter().any(|key| block.body.get(key).is_some());
+        hcl::parse(&self.text)
+            .is_ok_and(|body| body.labelled_blocks("path").is_ok_and(|blocks| blocks.iter().any(has_key)))
+    }
 }
 
 fn parse_rule(block: &Block<'_>) -> Result<PathRule, ParseError> {
@@ -87,6 +102,10 @@ fn parse_rule(block: &Block<'_>) -> Result<PathRule, ParseError> {
     let templated = has_templates(path).map_err(fail)?;
     let capabilities = parse_capabilities(block).map_err(fail)?;
     let parameters = parse_parameters(body).map_err(fail)?;
+    let lists = capabilities.has(Capability::List) || capabilities.has(Capability::Deny);
+    if !lists && !parameters.lists.filters.is_empty() {
+        return Err(fail(format!("{KEY_FILTER} needs to be used on a path with the list capability")));
+    }
     let expires = parse_expiration(body).map_err(fail)?;
     Ok(PathRule { path: lowercase_policy_name(path), capabilities, parameters, templated, expires })
 }
@@ -115,11 +134,28 @@ fn parse_parameters(body: &Body) -> Result<Parameters, String> {
         required: parse_strings(body, "required_parameters")?.iter().map(|name| name.to_lowercase()).collect(),
         min_wrapping_ttl: parse_duration(body, "min_wrapping_ttl")?,
         max_wrapping_ttl: parse_duration(body, "max_wrapping_ttl")?,
+        lists: parse_list_rules(body)?,
     };
     match (parameters.min_wrapping_ttl, parameters.max_wrapping_ttl) {
         (Some(min), Some(max)) if max < min => Err("max_wrapping_ttl cannot be less than min_wrapping_ttl".to_string()),
         _ => Ok(parameters),
     }
+}
+
+fn parse_list_rules(body: &Body) -> Result<ListRules, String> {
+    let mut rules = ListRules::default();
+    if let Some(item) = body.get(PAGINATION_LIMIT) {
+        let limit = item.value.value.text().and_then(|text| text.parse::<i64>().ok());
+        let limit = limit.ok_or_else(|| wrong_type_message(item, "a whole number"))?;
+        rules.pagination_limit = usize::try_from(limit).ok().filter(|limit| *limit > 0);
+    }
+    if let Some(item) = body.get(KEY_FILTER) {
+        let text = item.value.value.text().ok_or_else(|| wrong_type_message(item, "a string"))?;
+        if !text.is_empty() {
+            rules.filters.push(KeyFilter::parse(&text).map_err(|reason| format!("{KEY_FILTER} {reason}"))?);
+        }
+    }
+    Ok(rules)
 }
 
 /// Returns the lists of values by parameter, with the names in lower case.
@@ -193,7 +229,12 @@ fn wrong_type_message(item: &Item, expected: &str) -> String {
     format!("key {:?} on line {}: expected {expected}, got {}", item.key(), item.line, item.value.value.kind())
 }
 
+const PAGINATION_LIMIT: &str = "pagination_limit";
+const KEY_FILTER: &str = "list_scan_response_keys_filter_path";
+
 const KEYS: &[&str] = &[
+    KEY_FILTER,
+    PAGINATION_LIMIT,
     "allowed_parameters",
     "capabilities",
     "comment",
@@ -208,8 +249,7 @@ const KEYS: &[&str] = &[
 
 /// Keys that limit a rule, but are not supported yet. Ignoring them would grant more than the operator wrote,
 /// so they are refused.
-const UNSUPPORTED: &[&str] =
-    &["control_group", "list_scan_response_keys_filter_path", "mfa_methods", "pagination_limit"];
+const UNSUPPORTED: &[&str] = &["control_group", "mfa_methods"];
 
 const UNBALANCED: &str = "failed to validate policy templating: unbalanced templating characters";
 
@@ -318,9 +358,14 @@ mod tests {
                 r#"path "a" { expiration = "tomorrow" }"#,
                 r#"path "a": error parsing expiration: "tomorrow" is not an RFC 3339 time"#,
             ),
+            (r#"path "a" { mfa_methods = [] }"#, r#"path "a": key "mfa_methods" on line 1 is not supported yet"#),
             (
-                r#"path "a" { pagination_limit = 5 }"#,
-                r#"path "a": key "pagination_limit" on line 1 is not supported yet"#,
+                r#"path "a" { pagination_limit = "x" }"#,
+                r#"path "a": key "pagination_limit" on line 1: expected a whole number, got a string"#,
+            ),
+            (
+                r#"path "a" { capabilities = ["scan"] list_scan_response_keys_filter_path = "{{ .key }}" }"#,
+                r#"path "a": list_scan_response_keys_filter_path needs to be used on a path with the list capability"#,
             ),
             (r#"path = "a""#, r#"key "path" on line 1: expected path "..." { ... }, got a string"#),
             ("path { capabilities = [\"read\"] }", r#"key "path" on line 1: expected path "..." { ... }, got a block"#),

@@ -7,6 +7,7 @@ pub(crate) mod identity;
 pub(crate) mod path_case;
 pub mod sys;
 pub(crate) mod token;
+pub(crate) mod visibility;
 
 #[doc(hidden)]
 pub use crate::request::pipeline::{BodyLimit, admit_body, process_request as handle, refuse_body};

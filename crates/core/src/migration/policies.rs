@@ -59,7 +59,10 @@ impl Conversion<'_> {
                 self.refused_policies.insert(name.to_string());
             }
         }
+        let has_list_words =
+            Policy::parse(name, &text).is_ok_and(|policy| policy.grants_scan() || policy.has_list_keys());
         let policy = StoredPolicy {
+            has_list_words,
             version: old.unsigned::<u64>("DataVersion")?.max(1),
             modified: old.time("Modified")?.unwrap_or(self.now),
             cas_required: old.flag("CASRequired")?,

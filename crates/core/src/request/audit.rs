@@ -2,7 +2,7 @@
 //! responses.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -268,15 +268,20 @@ impl AuditReceipt {
             operation: self.operation,
             caller: self.caller.as_deref(),
             identity_policies: &self.identity_policies,
-            mount: self.mount.as_deref().map(mount_info),
+            mount: self.mount.as_deref().map(|mount| mount_info(mount, &request.path)),
             refusal,
             headers: self.table.as_deref().map_or(&[], |table| &table.headers),
         }
     }
 }
 
-fn mount_info(mount: &Mount) -> MountInfo<'_> {
+/// Fields of a move or copy of KV secrets that are not hashed. They are paths, which the entries of other requests have
+/// in plain text too.
+static TRANSFER_PATHS: LazyLock<[String; 2]> = LazyLock::new(|| ["source", "destination"].map(String::from));
+
+fn mount_info<'a>(mount: &'a Mount, path: &str) -> MountInfo<'a> {
     let names = |key: &str| match mount.tune.get(key) {
+        _ if matches!(path, "sys/kv/move" | "sys/kv/copy") => TRANSFER_PATHS.as_slice(),
         Some(TuneValue::List(names)) => names.as_slice(),
         _ => &[],
     };
@@ -516,7 +521,7 @@ impl Core {
         reason: String,
     ) -> Error {
         let renews = verb.is_some_and(|verb| verb.renews);
-        let reads = matches!(request.operation, Operation::Read | Operation::List | Operation::Help);
+        let reads = matches!(request.operation, Operation::Read | Operation::List | Operation::Scan | Operation::Help);
         match outcome {
             Err(error @ (Error::Unknown(_) | Error::Internal(_))) => error,
             // The reason of a refusal is information too, so it is not sent.

@@ -350,6 +350,7 @@ impl AccessControl {
         let is_allowed = match verb.map_or(AccessRule::Policy, |verb| verb.access) {
             AccessRule::Policy => verdict.allowed,
             AccessRule::Sudo => verdict.allowed && verdict.sudo,
+            AccessRule::PerObject => !rules.forbids(&ask),
             // The answer contains only objects that the caller's policies allow.
             AccessRule::AnyToken | AccessRule::Open => true,
         };
@@ -414,7 +415,7 @@ fn ignores_trailing_slash(mount: &Mount) -> bool {
 /// themselves handle the slash.
 fn verdict_without_slash(acl: &Acl, ask: &AclRequest<'_>) -> Verdict {
     let verdict = acl.check(ask);
-    match ask.path.strip_suffix('/').filter(|_| ask.operation != Operation::List) {
+    match ask.path.strip_suffix('/').filter(|_| !ask.operation.lists()) {
         None => verdict,
         Some(path) => {
             let bare = acl.check(&AclRequest { path, ..*ask });

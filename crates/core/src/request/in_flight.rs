@@ -92,6 +92,7 @@ fn http_method(operation: Operation) -> &'static str {
     match operation {
         Operation::Read | Operation::Help => "GET",
         Operation::List => "LIST",
+        Operation::Scan => "SCAN",
         Operation::Create | Operation::Update => "PUT",
         Operation::Patch => "PATCH",
         Operation::Delete => "DELETE",

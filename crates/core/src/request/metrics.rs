@@ -69,5 +69,6 @@ pub(crate) fn operation_name(operation: Operation) -> &'static str {
         Operation::Delete => "delete",
         Operation::List => "list",
         Operation::Help => "help",
+        Operation::Scan => "scan",
     }
 }

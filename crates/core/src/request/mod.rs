@@ -24,7 +24,6 @@ pub(crate) mod policies;
 pub(crate) mod rate_limits;
 pub(crate) mod second_factor;
 pub(crate) mod slow_log;
-pub(crate) mod streamed_list;
 pub(crate) mod upgrades;
 pub(crate) mod wrap;
 

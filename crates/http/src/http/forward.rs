@@ -47,7 +47,7 @@ impl std::fmt::Debug for Token {
 impl ForwardedRequest {
     /// Returns whether this is a read without response wrapping, which would create a token.
     pub fn is_plain_read(&self) -> bool {
-        matches!(self.operation, Operation::Read | Operation::List | Operation::Help)
+        matches!(self.operation, Operation::Read | Operation::List | Operation::Scan | Operation::Help)
             && self.wrap_ttl.is_none()
             && !["cubbyhole/", "sys/wrapping/"].iter().any(|family| self.path.starts_with(family))
     }

@@ -52,7 +52,7 @@ pub fn parse_head(parts: &Parts) -> Result<RequestHead, Refusal> {
     }
     let path = path::canonicalize(&fields::percent_decode(path, false)?)
         .map_err(|error| Refusal::invalid(error.to_string()))?;
-    let path = if operation == Operation::List { path::with_trailing_slash(path) } else { path };
+    let path = if operation.lists() { path::with_trailing_slash(path) } else { path };
     Ok(RequestHead {
         operation,
         path,
@@ -99,7 +99,9 @@ impl RequestHead {
                 data
             }
             Operation::Create | Operation::Update | Operation::Patch => fields::parse_body(body, self.is_form)?,
-            Operation::Read | Operation::List | Operation::Delete => fields::from_pairs(self.query.clone()),
+            Operation::Read | Operation::List | Operation::Scan | Operation::Delete => {
+                fields::from_pairs(self.query.clone())
+            }
             Operation::Help => Map::new(),
         })
     }
@@ -153,19 +155,26 @@ fn collapse_slashes(parts: &Parts) -> Option<String> {
 fn parse_operation(method: &Method, query: &[(String, String)]) -> Result<Operation, Refusal> {
     match method.as_str() {
         "GET" if query.iter().any(|(name, _)| name == "help") => Ok(Operation::Help),
-        "GET" | "HEAD" => match query.iter().find(|(name, _)| name == "list") {
-            Some((_, value)) if !value.is_empty() => match crate::flag::parse(value) {
-                Some(true) => Ok(Operation::List),
-                Some(false) => Ok(Operation::Read),
-                None => Err(Refusal::invalid("query parameter list: expected a boolean")),
-            },
-            _ => Ok(Operation::Read),
+        "GET" | "HEAD" => match (query_flag(query, "list")?, query_flag(query, "scan")?) {
+            (false, false) => Ok(Operation::Read),
+            (true, false) => Ok(Operation::List),
+            (false, true) => Ok(Operation::Scan),
+            (true, true) => Err(Refusal::invalid("query parameters list and scan: only one of them may be true")),
         },
         "POST" | "PUT" => Ok(Operation::Update),
         "PATCH" => Ok(Operation::Patch),
         "DELETE" => Ok(Operation::Delete),
         "LIST" => Ok(Operation::List),
+        "SCAN" => Ok(Operation::Scan),
         _ => Err(Refusal::NoSuchMethod),
+    }
+}
+
+fn query_flag(query: &[(String, String)], flag: &str) -> Result<bool, Refusal> {
+    match query.iter().find(|(name, _)| name == flag) {
+        Some((_, value)) if !value.is_empty() => crate::flag::parse(value)
+            .ok_or_else(|| Refusal::invalid(format!("query parameter {flag}: expected a boolean"))),
+        _ => Ok(false),
     }
 }
 
@@ -303,6 +312,7 @@ mod tests {
             ("GET", "/v1/secret/metadata/?list=1", "", "List secret/metadata/ {}"),
             ("GET", "/v1/secret/metadata/?list=0", "", "Read secret/metadata/ {}"),
             ("LIST", "/v1/secret/metadata", "", "List secret/metadata/ {}"),
+            ("SCAN", "/v1/secret/metadata", "", "Scan secret/metadata/ {}"),
             ("POST", "/v1/a/b?x=y", "{\"k\":1.10}", "Update a/b {\"k\":1.10}"),
             ("PUT", "/v1/a/b", "", "Update a/b {}"),
             ("PATCH", "/v1/a/b", "{\"k\":null}", "Patch a/b {\"k\":null}"),

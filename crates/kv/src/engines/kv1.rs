@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::backend::endpoint::{Endpoint, ExistsCheck, Serve, serve};
 use crate::backend::import::Importer;
 use crate::backend::{Backend, Call, fields};
-use crate::logical::endpoint::{OperationHandler, delete, list, read, update};
+use crate::logical::endpoint::{OperationHandler, delete, list, read, scan, update};
 use crate::logical::route::add_unknown_fields_warning;
 use crate::logical::{Error, Response, Result};
 
@@ -95,13 +95,17 @@ static ENDPOINTS: &[Endpoint] = &[Endpoint {
     about: "An object at any path. Its field `ttl` tells readers when to read it again: the answer returns it as the \
             lease duration. Nothing is revoked when it ends.",
     fields: &[fields::FREE, fields::AFTER, fields::LIMIT],
-    verbs: &object_operations(
-        exists,
-        serve!(read_object),
-        serve!(store, (DATA)),
-        serve!(remove, (DATA)),
-        serve!(list_objects, (DATA)),
-    ),
+    verbs: &{
+        let [read, update, delete, list] = object_operations(
+            exists,
+            serve!(read_object),
+            serve!(store, (DATA)),
+            serve!(remove, (DATA)),
+            serve!(list_objects, (DATA)),
+        );
+        let scan = scan("Lists the objects of a folder and its subfolders.", serve!(fields::serve_scan, (DATA), 0));
+        [read, update, delete, list, scan.with_response_fields(&[fields::KEYS]).any_node()]
+    },
 }];
 
 /// Operations on free-form objects.

@@ -306,7 +306,7 @@ fn write_response_fields(shown: &mut ObjectWriter<'_>, event: &Event<'_>, respon
             data.write_value("http_status_code", &raw.status);
             data.end();
         }
-        (None, Some(data)) if event.operation == Operation::List => {
+        (None, Some(data)) if event.operation.lists() => {
             redactor.write_list_data(shown.begin_field("data"), data, plain)
         }
         (None, Some(data)) => redactor.write_data(shown.begin_field("data"), data, plain),

@@ -32,6 +32,12 @@ impl<'a> MountView<'a> {
         self.list(folder, "", usize::MAX).await
     }
 
+    /// Reads many keys at once, for later calls of [`MountTxn::get`].
+    pub async fn prefetch(&mut self, keys: &[String]) -> Result<()> {
+        let keys = keys.iter().map(|key| self.key(key)).collect();
+        Ok(self.txn.prefetch(keys).await?)
+    }
+
     fn key(&self, key: &str) -> Bytes {
         [self.prefix.as_slice(), key.as_bytes()].concat().into()
     }
@@ -81,6 +87,14 @@ impl MountTxn for MountView<'_> {
             let records = self.txn.scan_untracked(&from, &schema::prefix_end(&folder), limit).await?;
             let name = |key: &[u8]| String::from_utf8_lossy(&key[folder.len()..]).into_owned();
             Ok(records.into_iter().map(|(key, value)| (name(&key), value)).collect())
+        })
+    }
+
+    fn scan<'a>(&'a mut self, prefix: &'a str, after: &'a str, limit: usize) -> BoxFuture<'a, Result<Vec<String>>> {
+        let (prefix, from) = (self.key(prefix), self.key(&format!("{prefix}{after}\0")));
+        Box::pin(async move {
+            let keys = self.txn.raw_txn().state().keys(&from, &schema::prefix_end(&prefix), limit).await?;
+            Ok(keys.iter().map(|key| String::from_utf8_lossy(&key[prefix.len()..]).into_owned()).collect())
         })
     }
 

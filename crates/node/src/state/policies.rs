@@ -6,9 +6,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::logical::{Error, Result};
-use crate::policy::Policy;
 use crate::policy::template::AllowedChars;
-use crate::records::codec::{self, Record};
+use crate::policy::{Capability, Policy, lists};
+use crate::records::codec::{self, AddedFields, Record};
 use crate::records::schema;
 use crate::runtime::UnixTime;
 
@@ -33,10 +33,18 @@ pub struct StoredPolicy {
     pub slashes_in_templates: bool,
     /// Whether values in place of templates may contain `*` and `+`.
     pub wildcards_in_templates: bool,
+    /// Whether the text has `scan` or the keys for lists, and was written to a cluster that knows them. Older clusters
+    /// accepted `scan` without an effect, and an upgrade must not add rights to their policies. Format 2.
+    pub has_list_words: bool,
 }
 
 impl Record for StoredPolicy {
     const NAME: &'static str = "policy";
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 1, cluster_version: lists::CLUSTER_VERSION }];
+
+    fn format(&self) -> u8 {
+        if self.has_list_words { 2 } else { 1 }
+    }
 }
 
 impl StoredPolicy {
@@ -52,6 +60,7 @@ impl StoredPolicy {
             expires: None,
             slashes_in_templates: false,
             wildcards_in_templates: false,
+            has_list_words: false,
         }
     }
 
@@ -90,6 +99,9 @@ impl PolicyRecord {
         })?;
         parsed.in_templates =
             AllowedChars { slashes: stored.slashes_in_templates, wildcards: stored.wildcards_in_templates };
+        if !stored.has_list_words {
+            parsed.rules.iter_mut().for_each(|rule| rule.capabilities.remove(Capability::Scan));
+        }
         Ok(PolicyRecord { stored, parsed: Arc::new(parsed) })
     }
 }
@@ -121,6 +133,10 @@ mod tests {
         codec::assert_stored_as(
             &policy,
             "0101700b7061746820226122207b7dac028080d0e2c6bfce972f0100018080d0e2c6bfce972f0001",
+        );
+        codec::assert_stored_as(
+            &StoredPolicy { has_list_words: true, ..policy },
+            "0201700b7061746820226122207b7dac028080d0e2c6bfce972f0100018080d0e2c6bfce972f000101",
         );
     }
 }

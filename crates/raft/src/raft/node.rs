@@ -211,6 +211,11 @@ impl Raft {
         &self.0.identity
     }
 
+    /// Returns the largest size of a command that this node proposes, in bytes.
+    pub fn entry_bytes_max(&self) -> usize {
+        self.0.options.entry_bytes_max
+    }
+
     pub fn transport(&self) -> &Transport {
         &self.0.transport
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::request::Request;
-use super::{engines, identity, leases, mounts, policies, records, secrets, token_lifetimes, tokens};
+use super::{engines, identity, leases, mounts, moves, policies, records, secrets, token_lifetimes, tokens};
 
 /// TTL of objects that must not expire during a run.
 pub const LONG: Duration = Duration::from_secs(36_000);
@@ -76,6 +76,7 @@ pub static KINDS: &[ObjectKind] = &[
     optional_kind("secret-id", engines::plan_secret_ids),
     optional_kind("transit-key", engines::plan_transit_keys),
     optional_kind("static-role", engines::plan_static_role),
+    optional_kind("moved-secret", moves::plan_moved_secrets),
 ];
 
 impl std::fmt::Debug for ObjectKind {

@@ -11,6 +11,7 @@ mod identity;
 pub mod kinds;
 mod leases;
 mod mounts;
+mod moves;
 mod policies;
 mod records;
 mod request;

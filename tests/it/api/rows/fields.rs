@@ -118,7 +118,9 @@ async fn secret_fields_appear_in_no_error_and_no_log() {
 async fn no_function_asks_for_a_field_of_another_row() {
     let (server, places) = (Server::start().await, list_mounted_endpoints());
     server.create_objects(&places, NAME).await;
-    for operation in [Operation::Read, Operation::List, Operation::Update, Operation::Patch, Operation::Delete] {
+    for operation in
+        [Operation::Read, Operation::List, Operation::Scan, Operation::Update, Operation::Patch, Operation::Delete]
+    {
         for place in places.iter().filter(|place| place.has(operation)) {
             if !lists(&server.samples["not_called"], &place.pattern()) {
                 let outcome = server.send(operation, &server.path(place, NAME), &server.root, server.body(place)).await;

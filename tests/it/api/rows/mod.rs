@@ -207,7 +207,7 @@ impl Server {
 
     async fn send(&self, operation: Operation, path: &str, token: &str, body: Value) -> Result<Response, Error> {
         let path = canonicalize(path).expect("a path");
-        let path = if operation == Operation::List { with_trailing_slash(path) } else { path };
+        let path = if operation.lists() { with_trailing_slash(path) } else { path };
         let token = Some(token).filter(|token| !token.is_empty()).map(Secret::from);
         let data = body.as_object().cloned().expect("an object");
         holdfast::request::pipeline::process_request(

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{MountedEndpoint, NAME, Server, assert_none, list_mounted_endpoints, lists};
 
-const ALL: &str = "create read update patch delete list sudo";
+const ALL: &str = "create read update patch delete list scan sudo";
 
 /// Returns the operations of a row that need a policy.
 fn guarded(place: &MountedEndpoint) -> impl Iterator<Item = Operation> {

@@ -19,7 +19,7 @@ impl Document {
         let (path, query) = line.split_once('?').unwrap_or((&line, ""));
         let path = path.strip_prefix("/v1/").unwrap_or_default().trim_end_matches('/');
         let method = match method {
-            "LIST" => "get",
+            "LIST" | "SCAN" => "get",
             "PUT" | "POST" => "post",
             "GET" => "get",
             "PATCH" => "patch",

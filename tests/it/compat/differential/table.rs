@@ -8,12 +8,13 @@ use super::compare::Observed;
 use crate::support::root;
 
 /// The areas, each with its own file, in the order of the report.
-pub const AREAS: [&str; 24] = [
+pub const AREAS: [&str; 25] = [
     "tokens",
     "roles",
     "policies",
     "kv1",
     "kv2",
+    "trees",
     "cubbyhole",
     "wrapping",
     "mounts",
@@ -112,7 +113,7 @@ pub struct Group {
 pub struct Endpoint {
     /// `{name}` stands for one segment, `{name...}` for one or more.
     pub path: String,
-    /// GET, POST (which includes PUT), PATCH, DELETE, LIST.
+    /// GET, POST (which includes PUT), PATCH, DELETE, LIST, SCAN.
     pub verbs: String,
     /// Reason why Holdfast does not have the endpoint.
     pub missing: Option<String>,
@@ -247,6 +248,7 @@ impl Request {
     pub fn verb(&self) -> &str {
         match self.send.split(' ').next().unwrap_or_default() {
             "GET" | "HEAD" if self.send.contains("list=true") => "LIST",
+            "GET" | "HEAD" if self.send.contains("scan=true") => "SCAN",
             "GET" | "HEAD" => "GET",
             "POST" | "PUT" => "POST",
             other => other,

@@ -12,6 +12,7 @@ mod generate_root;
 pub(crate) mod help;
 mod host;
 mod keys;
+mod kv;
 pub(crate) mod leases;
 mod locked_users;
 mod mfa;
@@ -60,6 +61,7 @@ static TABLES: &[&[Endpoint]] = &[
     snapshot_auto::ENDPOINTS,
     leases::ENDPOINTS,
     remount::ENDPOINTS,
+    kv::ENDPOINTS,
     tools::ENDPOINTS,
     cors::ENDPOINTS,
     audit::ENDPOINTS,

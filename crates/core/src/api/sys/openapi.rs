@@ -346,6 +346,7 @@ impl Document {
         let verb = match operation {
             Operation::Read | Operation::Help => "read",
             Operation::List => "list",
+            Operation::Scan => "scan",
             Operation::Create | Operation::Update => "write",
             Operation::Patch => "patch",
             Operation::Delete => "delete",
@@ -499,10 +500,18 @@ fn needs_no_token(row: &EndpointInfo) -> bool {
 fn query_parameters(row: &EndpointInfo, verb: &OperationSpec, both: bool) -> Vec<Value> {
     let mut all = Vec::new();
     if verb.operation == Operation::List || both {
-        let required = verb.operation == Operation::List;
+        let scans = row.find_operation(Operation::Scan).is_some();
+        let required = verb.operation == Operation::List && !scans;
         all.push(json!({
             "name": "list", "in": "query", "required": required,
             "description": "`true` lists the names.", "schema": { "type": "string", "enum": ["true"] },
+        }));
+        all.extend(scans.then(|| {
+            json!({
+                "name": "scan", "in": "query", "required": false,
+                "description": "`true` lists the names, with those in all subfolders.",
+                "schema": { "type": "string", "enum": ["true"] },
+            })
         }));
     }
     let written = |field: &Field| {

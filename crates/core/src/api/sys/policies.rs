@@ -10,7 +10,7 @@ use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
-use crate::policy::{self, Policy};
+use crate::policy::{self, Policy, lists};
 use crate::runtime::UnixTime;
 use crate::state::policies::{PolicyRecord, StoredPolicy, expiry_key, key};
 use crate::state::views::VersionedRecord;
@@ -166,7 +166,7 @@ async fn read_policy(core: &Core, context: &mut EndpointContext<'_>, text: &'sta
     let found = core.access.policy(context.unsealed, &requested_name(context)).await?.ok_or(Error::Absent)?;
     let stored = &found.record.stored;
     let data = if stored.is_plain() { policy_to_json(stored, text) } else { policy_details_to_json(stored, text) };
-    let response = Response { data: Some(data), ..Response::default() };
+    let response = Response { data: Some(data), warnings: scan_warning(stored), ..Response::default() };
     Ok(if text == RULES.name { response.with_top_level_data() } else { response })
 }
 
@@ -197,11 +197,10 @@ async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules
         return Err(Error::invalid("check-and-set parameter required for this call"));
     }
     check_cas(cas, present)?;
+    let new = with_text(core, new, text)?;
+    let response = Response { warnings: scan_warning(&new), ..Response::default() };
     store_policy(txn, request, new, found.as_ref())?;
-    Ok(match is_old {
-        true => Response::empty().warn("'rules' is deprecated, please use 'policy' instead"),
-        false => Response::empty(),
-    })
+    Ok(if is_old { response.warn("'rules' is deprecated, please use 'policy' instead") } else { response })
 }
 
 async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -215,11 +214,30 @@ async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     check_cas(request.integer("cas")?, Some(present))?;
     match request.text("policy")? {
         Some(text) if text.is_empty() => return Err(Error::invalid(NO_TEXT)),
-        Some(text) => patched.text = decode_base64(text),
+        Some(text) => patched = with_text(core, patched, decode_base64(text))?,
         None => {}
     }
+    let response = Response { warnings: scan_warning(&patched), ..Response::default() };
     store_policy(txn, request, patched, found.as_ref())?;
-    Ok(Response::empty())
+    Ok(response)
+}
+
+/// Checks a text and gives it to the policy. A cluster of an older version refuses the keys for lists at the commit. It
+/// accepts `scan` without an effect, as it always did.
+fn with_text(core: &Core, policy: StoredPolicy, text: String) -> Result<StoredPolicy> {
+    let parsed = Policy::parse(&policy.name, &text).map_err(|error| Error::invalid(error.to_string()))?;
+    let scans = parsed.grants_scan() && core.raft.cluster_version() >= lists::CLUSTER_VERSION;
+    Ok(StoredPolicy { text, has_list_words: scans || parsed.has_list_keys(), ..policy })
+}
+
+/// Returns a warning if the policy has a `scan` without an effect.
+fn scan_warning(stored: &StoredPolicy) -> Vec<String> {
+    let is_ignored = !stored.has_list_words
+        && stored.text.contains("scan")
+        && Policy::parse(&stored.name, &stored.text).is_ok_and(|parsed| parsed.grants_scan());
+    let text = "The capability \"scan\" of this policy grants nothing, because the policy was written before cluster \
+                version 4. Write the policy again to a cluster of that version.";
+    is_ignored.then(|| text.to_string()).into_iter().collect()
 }
 
 async fn delete_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -271,7 +289,6 @@ fn store_policy(
     mut policy: StoredPolicy,
     found: Option<&VersionedRecord<PolicyRecord>>,
 ) -> Result<()> {
-    Policy::parse(&policy.name, &policy.text).map_err(|error| Error::invalid(error.to_string()))?;
     policy.checked = request.integer(CAS.name)?.is_some();
     if let Some(required) = request.flag(CAS_REQUIRED.name)? {
         policy.cas_required = required;
@@ -292,7 +309,7 @@ fn store_policy(
     update_expiry_index(txn, &policy.name, found.and_then(|found| found.record.stored.expires), policy.expires);
     let key = key(&policy.name);
     txn.raw_txn().expect_revision(&key, found.map_or(0, |found| found.revision));
-    txn.put(key, &policy.encode());
+    txn.put_record(key, &policy);
     Ok(())
 }
 

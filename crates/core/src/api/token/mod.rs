@@ -1,6 +1,7 @@
 //! `auth/token/*`: tokens and their roles, with one file for each area. [`routes`] is the table of all paths.
 
 mod create;
+mod list;
 mod lookup;
 mod renew;
 mod revoke;

@@ -348,6 +348,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         verbs: &[list("Lists the accessors of all tokens.", serve!(lookup::list_accessors)).with_response_fields(KEYS)],
     },
     Endpoint {
+        path: "list",
+        about: "Service tokens with their properties, without their ids. The caller needs the rights to list \
+                `accessors`, which needs sudo, and to call `lookup-accessor`.",
+        fields: super::list::FIELDS,
+        verbs: &[read("Returns the next tokens that match all given fields.", serve!(super::list::list_tokens))
+            .checks_each_object()
+            .with_response_fields(super::list::ANSWER)],
+    },
+    Endpoint {
         path: "roles",
         about: "Names of all token roles.",
         fields: &[],

@@ -63,7 +63,7 @@ pub(super) fn has_no_effect(
     done: &Result<AttemptResult>,
     progress: &RequestState,
 ) -> bool {
-    let reads = matches!(request.operation, Operation::Read | Operation::List);
+    let reads = matches!(request.operation, Operation::Read | Operation::List | Operation::Scan);
     match done {
         // Failed logins are counted, and the audit log has the refusal.
         _ if progress.target.is_login(request) || progress.is_refused => false,

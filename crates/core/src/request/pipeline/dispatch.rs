@@ -13,6 +13,7 @@ use crate::request::audit::AuditReceipt;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
 use crate::request::lease_counts::LeaseRequest;
+use crate::request::pipeline::lists;
 use crate::request::pipeline::progress::RequestState;
 use crate::state::UnsealedKeys;
 use crate::telemetry::RequestStep;
@@ -68,6 +69,13 @@ async fn call_endpoint(
     if request.operation == Operation::Help {
         return help(&core.mounts, authorized).map(NextStep::Respond);
     }
+    if request.operation.lists() {
+        let target = &progress.target;
+        if let Some(response) = Box::pin(lists::serve_checked(core, unsealed, txn, authorized, request, target)).await?
+        {
+            return Ok(NextStep::Respond(response));
+        }
+    }
     match progress.target.endpoint {
         Some(found) => {
             Box::pin(api::endpoint::call_builtin(core, found, unsealed, txn, authorized, request, service_answer)).await
@@ -95,7 +103,7 @@ async fn call_endpoint(
             };
             Ok(match endpoint::run(row, call).await? {
                 Effect::Answer(response) if response.more => {
-                    NextStep::Respond(core.send_list(authorized, request, response)?)
+                    NextStep::Respond(lists::send_long(core, authorized, request, row, response)?)
                 }
                 Effect::Answer(response) => NextStep::Respond(response),
                 Effect::Refuse { name, error } => return Err(core.limits.record_failure(mount, &name, true, error)),

@@ -18,6 +18,7 @@ mod admission;
 mod consistency;
 mod dispatch;
 mod guards;
+mod lists;
 mod progress;
 mod standby;
 mod target;
@@ -31,6 +32,7 @@ use crate::core::Core;
 use crate::limits;
 use crate::logical::route::AuditMode;
 use crate::logical::{Error, Operation, Request, Response, Result};
+use crate::policy::lists::CLUSTER_VERSION as SCAN_VERSION;
 use crate::replication::secondary_error;
 use crate::request::external::NextStep;
 use crate::request::pipeline::admission::check_rate_limits_early;
@@ -170,6 +172,10 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
     if !core.replication.confirm_serving().await && !progress.target.is_for_secondary(request) {
         return Err(secondary_error());
     }
+    // A standby must not forward an operation that an older leader cannot decode.
+    if request.operation == Operation::Scan && core.raft.cluster_version() < SCAN_VERSION {
+        return Err(Error::Unavailable(format!("a scan needs version {SCAN_VERSION} of the cluster")));
+    }
     let term = core.node.active_term();
     progress.on_standby = term.is_none() && !progress.target.is_for_this_node();
     if progress.on_standby {
@@ -188,7 +194,8 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
     let epoch = txn.raw_txn().epoch();
     // This future is large and seldom waits. On the heap, the next request reuses its memory while that is in the cache.
     let done = box_in_place(|| authorize_and_dispatch(core, &unsealed, &mut txn, request, &mut proof, progress)).await;
-    let only_reads = matches!(request.operation, Operation::Read | Operation::List) && txn.is_read_only();
+    let only_reads =
+        matches!(request.operation, Operation::Read | Operation::List | Operation::Scan) && txn.is_read_only();
     if mark_if("restored-during-read", only_reads && core.raft.state().is_replaced_since(epoch)) {
         // A snapshot was restored during the request: the old state allowed the request, but the answer contains the
         // new state.

@@ -1,5 +1,7 @@
 //! `metadata/`: settings and custom metadata of a key, deletion of a key, and lists of keys.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value, json};
 
 use super::custom_metadata;
@@ -103,11 +105,37 @@ async fn is_latest_deleted(txn: &mut dyn MountTxn, folder: &str, name: &str, now
 pub(super) async fn list_detailed(call: Call<'_>, folder: &str) -> Result<Response> {
     let (after, limit) = fields::parse_page_params(call.request)?;
     let keys = fields::list_names(call.txn, METADATA, folder, &after, limit).await?;
+    with_metadata(call.txn, folder, keys).await
+}
+
+/// Lists the keys of a folder and its subfolders.
+pub(super) async fn scan(call: Call<'_>, folder: &str) -> Result<Response> {
+    if call.request.flag("exclude_deleted")?.unwrap_or(false) {
+        return Err(Error::field("exclude_deleted", "is supported only for lists"));
+    }
+    fields::serve_scan(call, METADATA, folder).await
+}
+
+/// Lists the keys of a folder and its subfolders, with the metadata of each key.
+pub(super) async fn scan_detailed(mut call: Call<'_>, folder: &str) -> Result<Response> {
+    let keys = fields::scan_names(&mut call, METADATA, folder).await?;
+    with_metadata(call.txn, folder, keys).await
+}
+
+/// Returns the custom metadata of a key, or `None` if the key does not exist.
+///
+/// # Errors
+/// If the record cannot be read.
+pub async fn load_custom_metadata(txn: &mut dyn MountTxn, path: &str) -> Result<Option<BTreeMap<String, String>>> {
+    Ok(Metadata::load(txn, path).await?.map(|metadata| metadata.custom))
+}
+
+async fn with_metadata(txn: &mut dyn MountTxn, folder: &str, keys: Vec<String>) -> Result<Response> {
     let folder = folder.trim_end_matches('/');
     let mut info = Map::new();
     for key in &keys {
         let path = if folder.is_empty() { key.clone() } else { format!("{folder}/{key}") };
-        let shown = if key.ends_with('/') { None } else { Metadata::load(call.txn, &path).await? };
+        let shown = if key.ends_with('/') { None } else { Metadata::load(txn, &path).await? };
         info.insert(key.clone(), shown.map_or_else(|| json!({}), |metadata| metadata.to_json()));
     }
     Ok(Response::data(json!({ "keys": keys, "key_info": info })))
@@ -176,5 +204,5 @@ fn mandated_by_mount_warning(field: &str) -> String {
 }
 
 /// Fields that change the metadata.
-const SETTINGS: [&str; 5] =
+pub(super) const SETTINGS: [&str; 5] =
     ["max_versions", "cas_required", "metadata_cas_required", "delete_version_after", "custom_metadata"];

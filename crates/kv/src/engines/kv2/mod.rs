@@ -9,9 +9,11 @@ mod metadata;
 mod record;
 mod routes;
 mod subkeys;
+pub mod transfer;
 pub mod upgrade;
 mod versions;
 
+pub use metadata::load_custom_metadata;
 pub use record::METADATA;
 
 use crate::backend::endpoint::Endpoint;
@@ -73,12 +75,13 @@ async fn write_config(call: Call<'_>) -> Result<Response> {
 /// Answers a path that no endpoint has, usually a path of KV version 1. Clients show the warning.
 fn unknown_path_response(path: &str, operation: Operation) -> Response {
     let response = Response { absent: true, ..Response::default() };
-    if operation != Operation::List && ["data", "metadata", "delete", "undelete", "destroy"].contains(&path) {
+    if !operation.lists() && ["data", "metadata", "delete", "undelete", "destroy"].contains(&path) {
         return response.warn("Non-listing operations on the root of a K/V v2 mount are not supported.");
     }
     let command = match operation {
         Operation::Read => "get",
         Operation::List => "list",
+        Operation::Scan => "scan",
         Operation::Delete => "delete",
         Operation::Patch => "patch",
         _ => "put",

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::authors::{self, Authors};
-use crate::backend::{MountTxn, fields};
+use crate::backend::{Bytes, MountTxn, fields};
 use crate::logical::{Error, Request, Result};
 use crate::records::codec::{self, AddedFields, Record};
 use crate::runtime::UnixTime;
@@ -191,11 +191,12 @@ impl Version {
 
 /// Reads the data of a version.
 pub(super) async fn load_data(txn: &mut dyn MountTxn, path: &str, number: u64) -> Result<Value> {
+    fields::decode_json(&load_encoded_data(txn, path, number).await?)
+}
+
+pub(super) async fn load_encoded_data(txn: &mut dyn MountTxn, path: &str, number: u64) -> Result<Bytes> {
     let key = data_key(path, number);
-    match txn.get(&key).await? {
-        Some(bytes) => fields::decode_json(&bytes),
-        None => Err(malformed_record_error(&key)),
-    }
+    txn.get(&key).await?.ok_or_else(|| malformed_record_error(&key))
 }
 
 pub(super) fn store_data(txn: &mut dyn MountTxn, path: &str, number: u64, data: &Value) {

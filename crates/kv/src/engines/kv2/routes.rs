@@ -1,7 +1,7 @@
 use super::{data, metadata, read_config, versions, write_config};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
-use crate::logical::endpoint::{delete, list, patch, read, update};
+use crate::logical::endpoint::{delete, list, patch, read, scan, update};
 use crate::logical::route::{Field, FieldKind};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -96,21 +96,24 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             patch("Changes settings and custom metadata by a JSON merge patch.", serve!(metadata::patch, 0)),
             delete("Deletes the secret with all its versions. They cannot be restored.", serve!(metadata::delete, 0)),
             list("Lists secrets and folders.", serve!(metadata::list, 0)).with_response_fields(&[KEYS]).any_node(),
+            scan("Lists the secrets of a folder and its subfolders.", serve!(metadata::scan, 0))
+                .with_response_fields(&[KEYS])
+                .any_node(),
         ],
     },
     Endpoint {
         path: "detailed-metadata/{path...}",
         about: "Lists secrets with their metadata.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists secrets and folders, with metadata.", serve!(metadata::list_detailed, 0))
-            .with_response_fields(&[
-                KEYS,
-                Field::new(
-                    "key_info",
-                    FieldKind::Any,
-                    "The metadata of each secret, by name; an empty object for a folder.",
-                ),
-            ])],
+        verbs: &[
+            list("Lists secrets and folders, with metadata.", serve!(metadata::list_detailed, 0))
+                .with_response_fields(&[KEYS, KEY_INFO]),
+            scan(
+                "Lists the secrets of a folder and its subfolders, with metadata.",
+                serve!(metadata::scan_detailed, 0),
+            )
+            .with_response_fields(&[KEYS, KEY_INFO]),
+        ],
     },
     Endpoint {
         path: "subkeys/{path...}",
@@ -125,6 +128,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
+const KEY_INFO: Field =
+    Field::new("key_info", FieldKind::Any, "The metadata of each secret, by name; an empty object for a folder.");
 const MAX_VERSIONS: Field = Field::new(
     "max_versions",
     FieldKind::Integer,

@@ -1,0 +1,199 @@
+//! `auth/token/list`: service tokens with their properties, filtered and in pages.
+
+use serde_json::{Map, Value, json};
+
+use crate::api::endpoint::EndpointContext;
+use crate::api::visibility::{NameFilter, allows_request};
+use crate::backend::fields;
+use crate::barrier::Keyring;
+use crate::core::Core;
+use crate::logical::route::{Field, FieldKind};
+use crate::logical::{Error, Operation, Request, Response, Result};
+use crate::policy::{self, AclRequest};
+use crate::raft::state::Pair;
+use crate::records::schema::{self, Kind};
+use crate::runtime::UnixTime;
+use crate::token::{Entry, Hash, keys};
+
+pub(super) const FIELDS: &[Field] = &[
+    Field::new("name", FieldKind::Text, "Text that the display name contains. Upper and lower case are the same."),
+    Field::new("policy", FieldKind::Text, "A policy that the token has, also through its entity."),
+    Field::new("login", FieldKind::Text, "The path that created the token, or a folder of it: `auth/userpass`."),
+    Field::new("entity_id", FieldKind::Text, "Id of the token's entity."),
+    Field::new("expires_before", FieldKind::Text, "A time (RFC 3339), or a duration from now."),
+    Field::new("expires_after", FieldKind::Text, "A time or a duration. Tokens that never expire match too."),
+    Field::new("after", FieldKind::Text, "The value `next` of the previous answer."),
+    Field::new("limit", FieldKind::Integer, "Maximum number of tokens; at most and by default 1000."),
+];
+
+pub(super) const ANSWER: &[Field] = &[
+    Field::new("tokens", FieldKind::Any, "The matching tokens. There may be none although `next` is set."),
+    Field::new("next", FieldKind::Text, "The value `after` for the next request; empty at the end."),
+];
+
+/// Maximum number of tokens in one answer.
+const TOKENS_MAX: usize = 1000;
+
+/// Number of pages of records that one request reads.
+const PAGES_MAX: usize = 10;
+
+/// Number of tokens that are checked before other tasks get their turn.
+const TOKENS_AT_ONCE: usize = 100;
+
+/// The requests that this endpoint replaces.
+const ACCESSORS: &str = "auth/token/accessors/";
+const LOOKUP: &str = "auth/token/lookup-accessor";
+
+/// The conditions that a token's own record decides.
+#[derive(Clone)]
+struct TokenFilter {
+    /// In lower case.
+    name: String,
+    login: Option<String>,
+    entity_id: Option<String>,
+    expires_before: Option<UnixTime>,
+    expires_after: Option<UnixTime>,
+    now: UnixTime,
+}
+
+pub(super) async fn list_tokens(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (request, unsealed, acl) = (context.request, context.unsealed, &context.authorized.acl);
+    let may_look_up = |accessor: &str| {
+        let data = Map::from_iter([("accessor".to_string(), accessor.into())]);
+        acl.check(&AclRequest { operation: Operation::Update, path: LOOKUP, data: &data, wrap_ttl: request.wrap_ttl })
+            .allowed
+    };
+    let has_lookup = acl.capabilities(LOOKUP).iter().any(|name| ["update", "root"].contains(name));
+    if !has_lookup || !allows_request(acl, Operation::List, ACCESSORS, request.wrap_ttl) {
+        return Err(Error::Denied(vec![format!("this needs list and sudo on {ACCESSORS}, and update on {LOOKUP}")]));
+    }
+    let rules = acl.list_rules(ACCESSORS).cloned().unwrap_or_default();
+    let mut accessors = NameFilter::for_list(acl, ACCESSORS, request.wrap_ttl, rules.filters);
+    let (after, asked) = fields::parse_page_params(request)?;
+    let limit = asked.min(TOKENS_MAX).min(rules.pagination_limit.unwrap_or(TOKENS_MAX));
+    let filter = TokenFilter::from_request(request, context.now)?;
+    let wanted_policy = given_text(request, "policy")?.map(|name| policy::name::normalize(&name));
+    let (mut position, mut tokens) = (parse_position(&after)?, Vec::new());
+    let (prefix, size) = ([Kind::Token as u8], core.runtime.limits.scan_page);
+    for _ in 0..PAGES_MAX {
+        let from = position.map_or_else(|| prefix.to_vec(), |hash| schema::key_after(&keys::token(&hash)));
+        let page = core.raft.state().scan(&from, &schema::prefix_end(&prefix), size).await?;
+        position = page.last().filter(|_| page.len() == size).and_then(|(key, _)| keys::parse_token(key));
+        let bytes = page.iter().map(|(_, stored)| stored.value.len()).sum();
+        let (filter, keyring) = (filter.clone(), unsealed.keyring.clone());
+        let matching = core.runtime.offload.compute(bytes, move || filter.select(&page, &keyring)).await?;
+        // The request's transaction would keep the parents and entities of all pages.
+        let mut txn = core.state.begin(unsealed);
+        for (index, (hash, entry)) in matching.into_iter().enumerate() {
+            if (index + 1).is_multiple_of(TOKENS_AT_ONCE) {
+                tokio::task::yield_now().await;
+            }
+            let identity = match entry.entity_id.as_str() {
+                "" => None,
+                entity => match core.access.entities.load_identity(unsealed, &mut txn, entity).await {
+                    // The entity is in too many groups, so its tokens can be neither used nor looked up.
+                    Err(Error::Denied(_) | Error::Forbidden(_)) => continue,
+                    identity => identity?,
+                },
+            };
+            let inherited = identity.map(|identity| identity.policies).unwrap_or_default();
+            let has_policy = |name: &String| entry.policies.contains(name) || inherited.contains(name);
+            if !wanted_policy.as_ref().is_none_or(has_policy) || !may_look_up(&entry.accessor) {
+                continue;
+            }
+            if let Some(accessors) = &mut accessors
+                && !accessors.is_visible(core, unsealed, &entry.accessor).await?
+            {
+                continue;
+            }
+            if entry.parent.is_some() && core.access.valid_token_by_hash(unsealed, &mut txn, &hash).await?.is_none() {
+                continue;
+            }
+            tokens.push(token_to_json(&entry, &inherited));
+            if tokens.len() == limit {
+                return Ok(response(tokens, Some(hash)));
+            }
+        }
+        if position.is_none() {
+            break;
+        }
+    }
+    Ok(response(tokens, position))
+}
+
+impl TokenFilter {
+    fn from_request(request: &Request, now: UnixTime) -> Result<TokenFilter> {
+        let time = |field: &str| -> Result<Option<UnixTime>> {
+            let Some(text) = given_text(request, field)? else { return Ok(None) };
+            let time = UnixTime::parse_rfc3339(&text).or_else(|| Some(now.plus(crate::duration::parse(&text)?)));
+            time.map(Some)
+                .ok_or_else(|| Error::field(field, "expected a time (RFC 3339), or a duration such as \"24h\""))
+        };
+        Ok(TokenFilter {
+            name: given_text(request, "name")?.unwrap_or_default().to_lowercase(),
+            login: given_text(request, "login")?.map(|path| path.trim_matches('/').to_string()),
+            entity_id: given_text(request, "entity_id")?,
+            expires_before: time("expires_before")?,
+            expires_after: time("expires_after")?,
+            now,
+        })
+    }
+
+    /// Decrypts a page of records, and returns the matching tokens that have not ended.
+    fn select(&self, page: &[Pair], keyring: &Keyring) -> Result<Vec<(Hash, Entry)>> {
+        let mut matching = Vec::new();
+        for (key, stored) in page {
+            let entry = Entry::decode(key, &keyring.open(key, &stored.value)?)?;
+            if !entry.is_expired(self.now) && !entry.is_used_up() && !entry.orphaning && self.matches(&entry) {
+                matching.extend(keys::parse_token(key).map(|hash| (hash, entry)));
+            }
+        }
+        Ok(matching)
+    }
+
+    fn matches(&self, entry: &Entry) -> bool {
+        let is_at =
+            |login: &str| entry.path.strip_prefix(login).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        entry.display_name.to_lowercase().contains(&self.name)
+            && self.login.as_deref().is_none_or(is_at)
+            && self.entity_id.as_ref().is_none_or(|id| *id == entry.entity_id)
+            && self.expires_before.is_none_or(|time| entry.expires.is_some_and(|expires| expires < time))
+            && self.expires_after.is_none_or(|time| entry.expires.is_none_or(|expires| expires > time))
+    }
+}
+
+/// Refuses an empty filter: a script with an unset variable must not get all tokens, and then revoke them.
+fn given_text(request: &Request, field: &str) -> Result<Option<String>> {
+    match request.text(field)? {
+        Some(text) if text.is_empty() => Err(Error::field(field, "must not be empty")),
+        text => Ok(text),
+    }
+}
+
+/// A position is the storage key of a token: an HMAC of its id, from which nobody can compute the id.
+fn parse_position(after: &str) -> Result<Option<Hash>> {
+    if after.is_empty() {
+        return Ok(None);
+    }
+    let hash = hex::decode(after).ok().and_then(|bytes| Hash::try_from(bytes).ok());
+    hash.map(Some).ok_or_else(|| Error::field("after", "expected the value \"next\" of an earlier answer"))
+}
+
+/// The fields have the same names as in the answer of a lookup.
+fn token_to_json(entry: &Entry, inherited: &[String]) -> Value {
+    json!({
+        "accessor": entry.accessor,
+        "display_name": entry.display_name,
+        "entity_id": entry.entity_id,
+        "expire_time": entry.expires.map(UnixTime::rfc3339),
+        "identity_policies": inherited,
+        "issue_time": entry.created.rfc3339(),
+        "meta": entry.metadata,
+        "path": entry.path,
+        "policies": entry.policies,
+    })
+}
+
+fn response(tokens: Vec<Value>, next: Option<Hash>) -> Response {
+    Response::data(json!({ "tokens": tokens, "next": next.map(hex::encode).unwrap_or_default() }))
+}

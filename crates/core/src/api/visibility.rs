@@ -1,0 +1,168 @@
+//! Decides which names of a list or a tree a caller may see.
+//!
+//! A name below subfolders is visible only if the caller may list or scan each folder on the way to it, and if it passes
+//! the filters of these folders' rules. So a scan shows nothing that requests for single folders would hide.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Map;
+
+use crate::api::path_case;
+use crate::core::Core;
+use crate::logical::{Error, Operation, Result};
+use crate::policy::lists::KeyFilter;
+use crate::policy::{self, Acl, AclRequest};
+use crate::state::UnsealedKeys;
+
+/// Number of names that are checked before other tasks get their turn.
+const NAMES_AT_ONCE: usize = 256;
+
+/// The check for the names below one folder.
+pub(crate) struct NameFilter {
+    acl: Arc<Acl>,
+    /// Wrapping TTL of the request, which rules may demand.
+    wrap_ttl: Option<Duration>,
+    /// Whether a slash within a name begins a subfolder.
+    is_tree: bool,
+    /// The listed folder, and the subfolders on the way to the last name. Sorted names share most of them.
+    folders: Vec<Folder>,
+}
+
+struct Folder {
+    /// The whole path, with a slash at the end.
+    path: String,
+    access: FolderAccess,
+    filters: Vec<KeyFilter>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FolderAccess {
+    Hidden,
+    List,
+    Scan,
+}
+
+impl NameFilter {
+    /// Returns the check for an allowed list with these filters; `None` if there are none.
+    pub fn for_list(
+        acl: &Arc<Acl>,
+        path: &str,
+        wrap_ttl: Option<Duration>,
+        filters: Vec<KeyFilter>,
+    ) -> Option<NameFilter> {
+        let folder = Some(Folder { path: path.to_string(), access: FolderAccess::List, filters });
+        let folder = folder.filter(|folder| !folder.filters.is_empty())?;
+        Some(NameFilter { acl: Arc::clone(acl), wrap_ttl, is_tree: false, folders: vec![folder] })
+    }
+
+    /// Returns the check for the names at any depth below a folder of a KV mount.
+    ///
+    /// # Errors
+    /// 403 if the caller may neither list nor scan the folder.
+    pub fn for_tree(acl: &Arc<Acl>, path: &str, wrap_ttl: Option<Duration>) -> Result<NameFilter> {
+        let mut filter = NameFilter { acl: Arc::clone(acl), wrap_ttl, is_tree: true, folders: Vec::new() };
+        let folder = filter.check_folder(policy::path::with_trailing_slash(path.to_string()));
+        if folder.access == FolderAccess::Hidden {
+            return Err(Error::Denied(vec![format!("the policies do not allow the needed list of {path}")]));
+        }
+        filter.folders.push(folder);
+        Ok(filter)
+    }
+
+    /// Returns the visible ones of these names, which are relative to the folder.
+    pub async fn retain(&mut self, core: &Core, unsealed: &UnsealedKeys, names: Vec<String>) -> Result<Vec<String>> {
+        let mut visible = Vec::new();
+        for (index, name) in names.into_iter().enumerate() {
+            if self.is_visible(core, unsealed, &name).await? {
+                visible.push(name);
+            }
+            if (index + 1).is_multiple_of(NAMES_AT_ONCE) {
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(visible)
+    }
+
+    /// Moves a position behind the hidden folder that contains it, so that the size of that folder costs no time.
+    /// `after` is the last name that was checked.
+    pub fn skip_hidden_folder(&self, after: &mut String) {
+        if let [root, .., last] = &self.folders[..]
+            && last.access == FolderAccess::Hidden
+            && after.starts_with(&last.path[root.path.len()..])
+        {
+            // No path has this character, because it does not print.
+            *after = format!("{}{}", &last.path[root.path.len()..], char::MAX);
+        }
+    }
+
+    pub async fn is_visible(&mut self, core: &Core, unsealed: &UnsealedKeys, name: &str) -> Result<bool> {
+        if self.is_tree && !self.enter_folders(name) {
+            return Ok(false);
+        }
+        let root = &self.folders[0];
+        for (depth, folder) in self.folders.iter().enumerate() {
+            let rest = &name[folder.path.len() - root.path.len()..];
+            let key = match folder.access == FolderAccess::List && self.is_tree {
+                true => rest.split_inclusive('/').next().unwrap_or(rest),
+                false => rest,
+            };
+            // A filter of the scanned folder has seen the whole name. Its author need not expect it in subfolders.
+            let is_done =
+                |filter: &KeyFilter| depth > 0 && root.access == FolderAccess::Scan && root.filters.contains(filter);
+            for filter in &folder.filters {
+                if !is_done(filter) && !self.may_open(core, unsealed, filter.render(&folder.path, key)).await? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Checks the subfolders on the way to a name, up to the first hidden one. Returns whether none is hidden.
+    fn enter_folders(&mut self, name: &str) -> bool {
+        let start = self.folders[0].path.len();
+        let shared = self.folders.iter().take_while(|folder| name.starts_with(&folder.path[start..])).count();
+        self.folders.truncate(shared);
+        while let Some(last) = self.folders.last().filter(|last| last.access != FolderAccess::Hidden) {
+            let Some((subfolder, _)) = name[last.path.len() - start..].split_once('/') else { return true };
+            let folder = self.check_folder(format!("{}{subfolder}/", last.path));
+            self.folders.push(folder);
+        }
+        false
+    }
+
+    fn check_folder(&self, path: String) -> Folder {
+        let allows = |operation| allows_request(&self.acl, operation, &path, self.wrap_ttl);
+        let access = match () {
+            () if allows(Operation::Scan) => FolderAccess::Scan,
+            () if allows(Operation::List) => FolderAccess::List,
+            () => FolderAccess::Hidden,
+        };
+        let filters = self.acl.list_rules(&path).map(|rules| rules.filters.clone()).unwrap_or_default();
+        Folder { path, access, filters }
+    }
+
+    /// Returns whether the caller may read the path that a filter has made, or list it if it ends with a slash.
+    async fn may_open(&self, core: &Core, unsealed: &UnsealedKeys, path: Option<String>) -> Result<bool> {
+        let Some(Ok(path)) = path.as_deref().map(policy::path::canonicalize) else { return Ok(false) };
+        let (router, mut caseless) = (core.mounts.table(unsealed).await?, Vec::new());
+        if let Some((found, rest)) = router.route(&path)
+            && let Some(contract) = path_case::find_contract(&core.mounts, &path, &found.record, rest)
+            && contract.fields.iter().any(|field| field.ignores_case)
+        {
+            let mut txn = core.state.begin(unsealed);
+            caseless =
+                path_case::caseless_segments(&core.mounts, &mut txn, Some(contract), &found.record, rest).await?;
+        }
+        let (acl, path) = self.acl.ignoring_case(&path, &caseless);
+        let operation = if path.ends_with('/') { Operation::List } else { Operation::Read };
+        Ok(allows_request(&acl, operation, &path, self.wrap_ttl))
+    }
+}
+
+/// Returns whether the rules allow a read without parameters, or a list or scan in pages.
+pub(crate) fn allows_request(acl: &Acl, operation: Operation, path: &str, wrap_ttl: Option<Duration>) -> bool {
+    let data: Map<_, _> = operation.lists().then(|| ("limit".to_string(), "max".into())).into_iter().collect();
+    acl.check(&AclRequest { operation, path, data: &data, wrap_ttl }).allowed
+}
