@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 
 use super::capability::{Capabilities, Capability};
 use super::lists::ListRules;
+use super::explanation::MergedRule;
 use super::parameters::Parameters;
 use super::parse::{PathRule, Policy};
 use super::path::{lowercase_policy_name, lowercase_segments};
@@ -212,6 +213,17 @@ impl Acl {
             || self.patterns.iter().any(|(pattern, rule)| grants(rule) && pattern.can_match_below(mount))
     }
 
+    /// Returns the rule that applies to a path, together with its own path, which a real request does not need.
+    pub(super) fn merged_rule(&self, path: &str, list: bool) -> Option<MergedRule> {
+        let rule = self.find_rule(path, list)?;
+        let is_exact = |path: &&str| self.exact.get(*path).is_some_and(|exact| std::ptr::eq(exact, rule));
+        let path = match [path, path.strip_suffix('/').unwrap_or(path)].into_iter().find(is_exact) {
+            Some(exact) => exact.to_string(),
+            None => self.patterns.iter().find(|(_, other)| std::ptr::eq(other, rule))?.0.to_string(),
+        };
+        Some(MergedRule { path, capabilities: rule.capabilities, parameters: rule.parameters.clone() })
+    }
+
     fn find_rule(&self, path: &str, list: bool) -> Option<&Rule> {
         let bare = if list { path.strip_suffix('/') } else { None };
         if let Some(rule) = self.exact.get(path).or_else(|| self.exact.get(bare?)) {
@@ -239,7 +251,7 @@ fn sort_by_priority(patterns: BTreeMap<Pattern, Rule>) -> Vec<(Pattern, Rule)> {
 
 /// Returns the paths of a rule for this caller, each with its pattern unless it is exact. There are none if the rule
 /// does not apply to the caller.
-fn expand_rule_paths(
+pub(super) fn expand_rule_paths(
     policy: &Policy,
     rule: &PathRule,
     value: &dyn Fn(&str) -> Option<String>,

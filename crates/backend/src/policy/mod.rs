@@ -4,6 +4,8 @@ pub mod acl;
 pub mod builtin;
 pub mod capability;
 pub mod lists;
+pub mod decision;
+pub mod explanation;
 pub mod name;
 pub mod parameters;
 pub mod parse;
@@ -11,10 +13,12 @@ pub mod password;
 pub mod path;
 pub mod pattern;
 pub mod root_paths;
+pub mod rule_set;
 pub mod template;
 
 pub use acl::{Acl, AclRequest, Verdict};
 pub use capability::{Capabilities, Capability};
+pub use decision::{EndpointTerms, MountType};
 pub use parse::{ParseError, PathRule, Policy};
 pub use root_paths::sudo_required;
 

@@ -5,6 +5,7 @@
 pub(crate) mod endpoint;
 pub(crate) mod identity;
 pub(crate) mod path_case;
+pub(crate) mod path_target;
 pub mod sys;
 pub(crate) mod token;
 pub(crate) mod visibility;

@@ -9,9 +9,9 @@ use crate::identity::cache::EntityCache;
 use crate::identity::resolve::Identity;
 use crate::limits;
 use crate::logical::contract::EndpointContract;
-use crate::logical::route::{AccessRule, OperationSpec, WrappingUse};
+use crate::logical::route::{OperationSpec, WrappingUse};
 use crate::logical::{Error, Operation, Request, Result};
-use crate::policy::{Acl, AclRequest, Policy, Verdict};
+use crate::policy::{Acl, AclRequest, EndpointTerms, MountType, Policy};
 use crate::records::schema::Kind;
 use crate::request::batch_key::{self, BatchKeyView};
 use crate::request::cors::{self, CorsView};
@@ -339,22 +339,10 @@ impl AccessControl {
             true => self.acl(unsealed, &caller.entry.policies, &caller.identity).await?,
             false => self.acl(unsealed, &caller.policies(), &caller.identity).await?,
         };
-        let (rules, path) = acl.ignoring_case(&request.path, caseless);
-        let ask = AclRequest { operation, path: &path, data: &request.data, wrap_ttl: request.wrap_ttl };
-        let ignores_slash = contract.is_some_and(|contract| contract.ignores_trailing_slash(&path))
-            || routed.is_some_and(|routed| ignores_trailing_slash(&routed.mount));
-        let verdict = if ignores_slash { verdict_without_slash(&rules, &ask) } else { rules.check(&ask) };
-        if legacy_to_current_path(&request.path).is_some_and(|path| acl.denies(&path)) {
-            return Err(Error::denied());
-        }
-        let is_allowed = match verb.map_or(AccessRule::Policy, |verb| verb.access) {
-            AccessRule::Policy => verdict.allowed,
-            AccessRule::Sudo => verdict.allowed && verdict.sudo,
-            AccessRule::PerObject => !rules.forbids(&ask),
-            // The answer contains only objects that the caller's policies allow.
-            AccessRule::AnyToken | AccessRule::Open => true,
-        };
-        if !is_allowed {
+        let ask = AclRequest { operation, path: &request.path, data: &request.data, wrap_ttl: request.wrap_ttl };
+        let mount = routed.map(|routed| mount_type(&routed.mount));
+        let verdict = acl.decide(&ask, &EndpointTerms::new(&request.path, verb, contract, mount, caseless));
+        if !verdict.allowed {
             return Err(Error::denied());
         }
         let RouteMatch { mount, revision, rest } = routed.ok_or_else(|| no_route_error(&request.path))?;
@@ -404,41 +392,8 @@ pub(crate) fn merge_names(one: &[String], other: &[String]) -> Vec<String> {
     all
 }
 
-/// Returns whether a mount ignores a slash at the end of many paths. This is so for the server's own endpoints and KV
-/// version 2.
-fn ignores_trailing_slash(mount: &Mount) -> bool {
-    matches!(mount.kind.as_str(), "system" | "token") || mount.is_versioned_kv()
-}
-
-/// Checks a request to a path that ignores a slash at the end. The policies must allow the path with and without the
-/// slash; otherwise a rule that denies `sys/mounts/a` would not protect `sys/mounts/a/`. For lists, the policies
-/// themselves handle the slash.
-fn verdict_without_slash(acl: &Acl, ask: &AclRequest<'_>) -> Verdict {
-    let verdict = acl.check(ask);
-    match ask.path.strip_suffix('/').filter(|_| !ask.operation.lists()) {
-        None => verdict,
-        Some(path) => {
-            let bare = acl.check(&AclRequest { path, ..*ask });
-            Verdict { allowed: verdict.allowed && bare.allowed, sudo: verdict.sudo && bare.sudo, ..verdict }
-        }
-    }
-}
-
-/// Returns the present path for an old path of Vault. A rule that denies the present path also denies the old one.
-fn legacy_to_current_path(path: &str) -> Option<String> {
-    let (family, rest) =
-        ["auth/token/", "sys/"].iter().find_map(|family| Some((*family, path.strip_prefix(family)?)))?;
-    let (verb, of) = rest.split_once('/').unwrap_or((rest, ""));
-    match (family, verb) {
-        ("sys/", "renew" | "revoke" | "revoke-prefix" | "revoke-force") => Some(format!("sys/leases/{rest}")),
-        ("sys/", "policy") => Some(format!("sys/policies/acl/{of}")),
-        // The old paths contain the token or accessor.
-        (
-            "auth/token/",
-            "lookup" | "renew" | "revoke" | "revoke-orphan" | "lookup-accessor" | "renew-accessor" | "revoke-accessor",
-        ) if !of.is_empty() => Some(format!("auth/token/{verb}")),
-        _ => None,
-    }
+pub(crate) fn mount_type(mount: &Mount) -> MountType<'_> {
+    MountType { kind: &mount.kind, is_versioned_kv: mount.is_versioned_kv() }
 }
 
 /// Cache of combined rules, by the names of their policies.

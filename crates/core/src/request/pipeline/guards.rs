@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::api::{BuiltinEndpoint, identity, path_case, token};
-use crate::backend::{Call, endpoint};
+use crate::api::path_target::object_exists;
+use crate::api::{BuiltinEndpoint, path_case};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::route::WrappingUse;
 use crate::logical::{Error, Operation, Request, Result};
 use crate::mounts::table::Mount;
-use crate::mounts::view::MountView;
 use crate::replication::secondary_error;
 use crate::request::audit::AuditReceipt;
 use crate::request::authorize::{AccessRequest, AuthorizedRequest, Caller, RouteMatch};
@@ -174,22 +173,9 @@ async fn resolve_write_operation(
 ) -> Result<Operation> {
     let creates =
         request.operation == Operation::Update && progress.target.operation_spec.is_some_and(|verb| verb.creates);
-    let Some(RouteMatch { mount, rest, .. }) = routed.filter(|_| creates) else { return Ok(request.operation) };
-    let exists = match (progress.target.endpoint, progress.target.backend_endpoint) {
-        (Some(BuiltinEndpoint::Token(Some(endpoint))), _) => token::role_exists(endpoint, txn, rest).await?,
-        (Some(BuiltinEndpoint::Identity(_)), _) => identity::oidc::object_exists(txn, mount, rest).await?,
-        (None, Some(row)) => {
-            let kept = core.mounts.mount_cache(mount);
-            let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
-            let call = Call {
-                caller: Some(&caller.entry),
-                cubbyhole: Some(&caller.hash),
-                ..core.mounts.call_context(request, mount, rest, &mut view, &kept)
-            };
-            endpoint::exists(row, call).await? != Some(false)
-        }
-        _ => true,
-    };
+    let Some(routed) = routed.filter(|_| creates) else { return Ok(request.operation) };
+    let (builtin, row) = (progress.target.endpoint, progress.target.backend_endpoint);
+    let exists = object_exists(core, txn, request, routed, builtin, row, caller).await?;
     Ok(if exists { Operation::Update } else { Operation::Create })
 }
 

@@ -1,0 +1,91 @@
+//! The decision about a request: the rules of the caller's policies, read as the endpoint of the request demands.
+//! The server, `policy explain`, `policy who` and `policy rehearse` all call [`Acl::decide`].
+
+use super::acl::{Acl, AclRequest, Verdict};
+use crate::logical::Operation;
+use crate::logical::contract::EndpointContract;
+use crate::logical::route::{AccessRule, OperationSpec};
+
+/// The properties of an endpoint that change what policies mean for one path and operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EndpointTerms<'a> {
+    pub access: AccessRule,
+    /// Whether the path ends with a slash that the endpoint ignores.
+    pub ignores_slash: bool,
+    /// Positions of the path's segments whose case the endpoint ignores, in rising order.
+    pub caseless: &'a [usize],
+}
+
+/// The type of the mount that serves a path.
+#[derive(Clone, Copy, Debug)]
+pub struct MountType<'a> {
+    pub kind: &'a str,
+    pub is_versioned_kv: bool,
+}
+
+impl<'a> EndpointTerms<'a> {
+    /// Returns the terms for a whole path. The operation, the row and the mount are `None` if they do not exist.
+    pub fn new(
+        path: &str,
+        operation: Option<&OperationSpec>,
+        contract: Option<EndpointContract>,
+        mount: Option<MountType<'_>>,
+        caseless: &'a [usize],
+    ) -> EndpointTerms<'a> {
+        // The server's own endpoints and KV version 2 ignore the slash on many paths.
+        let by_mount = mount.is_some_and(|mount| matches!(mount.kind, "system" | "token") || mount.is_versioned_kv);
+        let by_row = contract.is_some_and(|contract| contract.ignores_trailing_slash(path));
+        EndpointTerms {
+            access: operation.map_or(AccessRule::Policy, |operation| operation.access),
+            ignores_slash: path.ends_with('/') && (by_mount || by_row),
+            caseless,
+        }
+    }
+
+    /// Returns the path without its slash if the policies must allow that path too. Otherwise a rule that denies
+    /// `sys/mounts/a` would not protect `sys/mounts/a/`. For lists, the rules themselves handle the slash.
+    pub(super) fn second_path<'p>(&self, path: &'p str, operation: Operation) -> Option<&'p str> {
+        path.strip_suffix('/').filter(|_| self.ignores_slash && operation != Operation::List)
+    }
+}
+
+impl Acl {
+    /// Decides about a request with a valid token.
+    pub fn decide(&self, request: &AclRequest<'_>, terms: &EndpointTerms<'_>) -> Verdict {
+        let (rules, path) = self.ignoring_case(request.path, terms.caseless);
+        let mut verdict = rules.check(&AclRequest { path: &path, ..*request });
+        if let Some(path) = terms.second_path(&path, request.operation) {
+            let bare = rules.check(&AclRequest { path, ..*request });
+            verdict.allowed &= bare.allowed;
+            verdict.sudo &= bare.sudo;
+        }
+        let allowed = match terms.access {
+            AccessRule::Policy => verdict.allowed,
+            AccessRule::Sudo => verdict.allowed && verdict.sudo,
+            // The answer contains only objects that the caller's policies allow.
+            AccessRule::AnyToken | AccessRule::Open => true,
+        };
+        Verdict { allowed: allowed && self.denied_current_path(request.path).is_none(), ..verdict }
+    }
+
+    /// Returns the present path for an old path of Vault, if a rule denies it. Such a rule also denies the old path.
+    pub(super) fn denied_current_path(&self, path: &str) -> Option<String> {
+        legacy_to_current_path(path).filter(|current| self.denies(current))
+    }
+}
+
+fn legacy_to_current_path(path: &str) -> Option<String> {
+    let (family, rest) =
+        ["auth/token/", "sys/"].iter().find_map(|family| Some((*family, path.strip_prefix(family)?)))?;
+    let (verb, of) = rest.split_once('/').unwrap_or((rest, ""));
+    match (family, verb) {
+        ("sys/", "renew" | "revoke" | "revoke-prefix" | "revoke-force") => Some(format!("sys/leases/{rest}")),
+        ("sys/", "policy") => Some(format!("sys/policies/acl/{of}")),
+        // The old paths contain the token or accessor.
+        (
+            "auth/token/",
+            "lookup" | "renew" | "revoke" | "revoke-orphan" | "lookup-accessor" | "renew-accessor" | "revoke-accessor",
+        ) if !of.is_empty() => Some(format!("auth/token/{verb}")),
+        _ => None,
+    }
+}

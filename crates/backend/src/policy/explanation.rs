@@ -1,0 +1,173 @@
+//! The reason for a decision. [`Acl::decide`] makes the decision; this file only finds the rule and the cause.
+
+use serde_json::Map;
+
+use super::acl::{Acl, AclRequest};
+use super::capability::{Capabilities, Capability};
+use super::decision::EndpointTerms;
+use super::parameters::Parameters;
+use super::root_paths;
+use crate::logical::Operation;
+use crate::logical::route::AccessRule;
+
+/// A decision with its reason.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Explanation {
+    pub allowed: bool,
+    pub reason: Reason,
+    /// The rule that has decided, if any.
+    pub rule: Option<MergedRule>,
+    /// Whether other parameters or another wrapping may change the decision.
+    pub is_conditional: bool,
+}
+
+/// The rules of all policies that have the same path.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MergedRule {
+    /// Path or pattern, with the values of its templates.
+    pub path: String,
+    pub capabilities: Capabilities,
+    pub parameters: Option<Box<Parameters>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reason {
+    Root,
+    /// The endpoint needs no token.
+    Open,
+    /// The endpoint needs a token, but no rule.
+    AnyToken,
+    Granted,
+    NoRule,
+    Denied,
+    MissingCapability(Capability),
+    MissingSudo,
+    /// The rule demands a wrapping TTL that the request does not have.
+    Wrapping,
+    /// The rule refuses this parameter, or its value.
+    RefusedParameter(String),
+    MissingParameter(String),
+}
+
+impl Reason {
+    /// Returns the name of the reason in the API.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Reason::Root => "root",
+            Reason::Open => "open",
+            Reason::AnyToken => "any_token",
+            Reason::Granted => "granted",
+            Reason::NoRule => "no_rule",
+            Reason::Denied => "denied",
+            Reason::MissingCapability(_) => "missing_capability",
+            Reason::MissingSudo => "missing_sudo",
+            Reason::Wrapping => "wrapping",
+            Reason::RefusedParameter(_) => "refused_parameter",
+            Reason::MissingParameter(_) => "missing_parameter",
+        }
+    }
+}
+
+impl Explanation {
+    /// Returns the reason as a sentence.
+    pub fn message(&self) -> String {
+        let rule = self.rule.as_ref().map_or("", |rule| rule.path.as_str());
+        match &self.reason {
+            Reason::Root => "The policy root allows everything.".to_string(),
+            Reason::Open => "The endpoint needs no token.".to_string(),
+            Reason::AnyToken => "The endpoint needs a valid token, but no rule for its own path.".to_string(),
+            Reason::Granted => format!("The rule {rule:?} allows the request."),
+            Reason::NoRule => "No rule matches the path.".to_string(),
+            Reason::Denied => format!("The rule {rule:?} denies the path."),
+            Reason::MissingCapability(needed) => format!("The rule {rule:?} lacks the capability {}.", needed.name()),
+            Reason::MissingSudo => format!("The rule {rule:?} lacks the capability sudo, which this path needs."),
+            Reason::Wrapping => format!("The rule {rule:?} demands a wrapped answer with a TTL within its limits."),
+            Reason::RefusedParameter(name) => format!("The rule {rule:?} refuses the parameter {name:?} or its value."),
+            Reason::MissingParameter(name) => format!("The rule {rule:?} requires the parameter {name:?}."),
+        }
+    }
+}
+
+impl Acl {
+    /// Decides about a request with a valid token, and returns the reason.
+    pub fn explain(&self, request: &AclRequest<'_>, terms: &EndpointTerms<'_>) -> Explanation {
+        let verdict = self.decide(request, terms);
+        let plain = |reason, rule| Explanation { allowed: verdict.allowed, reason, rule, is_conditional: false };
+        if let Some(current) = self.denied_current_path(request.path) {
+            return plain(Reason::Denied, self.merged_rule(&current, false));
+        }
+        let needed = match (terms.access, Capability::for_operation(request.operation)) {
+            (AccessRule::Open, _) => return plain(Reason::Open, None),
+            _ if verdict.root => return plain(Reason::Root, None),
+            (AccessRule::AnyToken, _) | (_, None) => return plain(Reason::AnyToken, None),
+            (AccessRule::Policy | AccessRule::Sudo, Some(needed)) => needed,
+        };
+        let (rules, path) = self.ignoring_case(request.path, terms.caseless);
+        let explain_path = |path: &str| {
+            let Some(rule) = rules.merged_rule(path, request.operation == Operation::List) else {
+                return plain(Reason::NoRule, None);
+            };
+            let needs_sudo = terms.access == AccessRule::Sudo || root_paths::sudo_required(path);
+            if let Some(reason) = missing_capability(rule.capabilities, needed, needs_sudo) {
+                return plain(reason, Some(rule));
+            }
+            let parameters = rule.parameters.as_deref();
+            let is_conditional = parameters.is_some_and(|parameters| restricts(parameters, request.operation));
+            let reason = parameters.and_then(|parameters| find_violation(parameters, request));
+            Explanation { is_conditional, ..plain(reason.unwrap_or(Reason::Granted), Some(rule)) }
+        };
+        let first = explain_path(&path);
+        // Of two rules, the stricter one has decided.
+        let strictness = |one: &Explanation| match one.reason == Reason::Granted {
+            true => u8::from(one.is_conditional),
+            false => 3 - u8::from(one.is_conditional),
+        };
+        let second = terms.second_path(&path, request.operation).map(explain_path);
+        second.filter(|second| strictness(second) > strictness(&first)).unwrap_or(first)
+    }
+}
+
+fn missing_capability(granted: Capabilities, needed: Capability, needs_sudo: bool) -> Option<Reason> {
+    if granted.has(Capability::Deny) {
+        Some(Reason::Denied)
+    } else if !granted.has(needed) {
+        Some(Reason::MissingCapability(needed))
+    } else {
+        (needs_sudo && !granted.has(Capability::Sudo)).then_some(Reason::MissingSudo)
+    }
+}
+
+/// Returns whether any of the limits applies to the operation.
+fn restricts(limits: &Parameters, operation: Operation) -> bool {
+    let mut limits = limits.clone();
+    if !operation.writes() && operation != Operation::Read {
+        limits.allowed.clear();
+        limits.denied.clear();
+        limits.required.clear();
+    }
+    !limits.is_empty()
+}
+
+/// Finds the limit that refuses a request. It asks [`Parameters::permit`] about one part of the request at a time, so
+/// that the meaning of the limits stays in one place.
+fn find_violation(limits: &Parameters, request: &AclRequest<'_>) -> Option<Reason> {
+    let permits = |limits: &Parameters, data: &Map<_, _>| limits.permit(request.operation, data, request.wrap_ttl);
+    if permits(limits, request.data) {
+        return None;
+    }
+    let mut probe = limits.clone();
+    probe.required.clear();
+    if !permits(&probe, &Map::new()) {
+        return Some(Reason::Wrapping);
+    }
+    for (name, value) in request.data {
+        if !permits(&probe, &Map::from_iter([(name.clone(), value.clone())])) {
+            return Some(Reason::RefusedParameter(name.clone()));
+        }
+    }
+    let missing = limits.required.iter().filter(|name| !request.data.contains_key(*name)).find(|name| {
+        probe.required = [name.to_string()].into();
+        !permits(&probe, &Map::new())
+    });
+    missing.cloned().map(Reason::MissingParameter)
+}

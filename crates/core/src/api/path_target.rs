@@ -1,0 +1,96 @@
+//! Finds the endpoint of a path that a request only asks about, with all that policies need to decide on it.
+
+use crate::api::{self, BuiltinEndpoint, identity, path_case, token};
+use crate::backend::{Call, endpoint};
+use crate::barrier::BarrierTxn;
+use crate::core::Core;
+use crate::logical::contract::EndpointContract;
+use crate::logical::route::OperationSpec;
+use crate::logical::{Operation, Request, Result};
+use crate::mounts::view::MountView;
+use crate::policy::EndpointTerms;
+use crate::request::authorize::{Caller, RouteMatch, mount_type};
+use crate::state::UnsealedKeys;
+
+/// A canonical path with its mount and its row.
+pub(crate) struct PathTarget {
+    pub path: String,
+    pub routed: Option<RouteMatch>,
+    builtin: Option<BuiltinEndpoint>,
+    row: Option<&'static endpoint::Endpoint>,
+    contract: Option<EndpointContract>,
+    /// Positions of the segments whose case the endpoint ignores.
+    pub caseless: Vec<usize>,
+}
+
+impl PathTarget {
+    pub async fn find(core: &Core, unsealed: &UnsealedKeys, txn: &mut BarrierTxn, path: &str) -> Result<PathTarget> {
+        let routed = core.mounts.route_request(unsealed, &Request::internal(path)).await?;
+        let builtin = api::find_endpoint(path);
+        let (mut row, mut contract, mut caseless) = (None, None, Vec::new());
+        if let Some(RouteMatch { mount, rest, .. }) = &routed {
+            row = core.mounts.backend(mount).filter(|_| builtin.is_none()).and_then(|backend| backend.find(rest));
+            contract = path_case::find_contract(&core.mounts, path, mount, rest);
+            caseless = path_case::caseless_segments(&core.mounts, txn, contract, mount, rest).await?;
+        }
+        Ok(PathTarget { path: path.to_string(), routed, builtin, row, contract, caseless })
+    }
+
+    pub fn has_endpoint(&self) -> bool {
+        self.contract.is_some()
+    }
+
+    /// Returns the properties of an operation, if the endpoint has it. A create is an update.
+    pub fn operation_spec(&self, operation: Operation) -> Option<&'static OperationSpec> {
+        match self.builtin {
+            Some(builtin) => builtin.operation_spec(operation),
+            None => Some(&self.row?.find_handler(operation)?.verb),
+        }
+    }
+
+    /// Returns whether a write of a new object needs `create` instead of `update`.
+    pub fn distinguishes_create(&self) -> bool {
+        self.operation_spec(Operation::Update).is_some_and(|spec| spec.creates)
+    }
+
+    pub fn terms(&self, operation: Operation) -> EndpointTerms<'_> {
+        let mount = self.routed.as_ref().map(|routed| mount_type(&routed.mount));
+        EndpointTerms::new(&self.path, self.operation_spec(operation), self.contract, mount, &self.caseless)
+    }
+
+    /// Does the same as [`object_exists`] for a request to this path.
+    pub async fn exists(&self, core: &Core, txn: &mut BarrierTxn, request: &Request, caller: &Caller) -> Result<bool> {
+        match &self.routed {
+            Some(routed) => object_exists(core, txn, request, routed, self.builtin, self.row, caller).await,
+            None => Ok(true),
+        }
+    }
+}
+
+/// Returns whether the object of a write exists, for an endpoint that distinguishes `create` and `update`.
+pub(crate) async fn object_exists(
+    core: &Core,
+    txn: &mut BarrierTxn,
+    request: &Request,
+    routed: &RouteMatch,
+    builtin: Option<BuiltinEndpoint>,
+    row: Option<&'static endpoint::Endpoint>,
+    caller: &Caller,
+) -> Result<bool> {
+    let RouteMatch { mount, rest, .. } = routed;
+    match (builtin, row) {
+        (Some(BuiltinEndpoint::Token(Some(endpoint))), _) => token::role_exists(endpoint, txn, rest).await,
+        (Some(BuiltinEndpoint::Identity(_)), _) => identity::oidc::object_exists(txn, mount, rest).await,
+        (None, Some(row)) => {
+            let kept = core.mounts.mount_cache(mount);
+            let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
+            let call = Call {
+                caller: Some(&caller.entry),
+                cubbyhole: Some(&caller.hash),
+                ..core.mounts.call_context(request, mount, rest, &mut view, &kept)
+            };
+            Ok(endpoint::exists(row, call).await? != Some(false))
+        }
+        _ => Ok(true),
+    }
+}
