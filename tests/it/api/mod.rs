@@ -8,6 +8,7 @@ mod interruptions;
 mod metrics;
 mod paging;
 mod policies;
+mod policy_analysis;
 mod rows;
 mod system;
 mod token_list;

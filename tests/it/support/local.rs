@@ -127,6 +127,11 @@ impl LocalNode {
             .await
     }
 
+    /// Does the same as [`LocalNode::call`] for any request.
+    pub async fn send(&self, request: &Request) -> Result<Response, Error> {
+        holdfast::request::pipeline::process_request(self.node.core(), request).await
+    }
+
     /// Does the same as [`LocalNode::call`] for a client with this address.
     pub async fn call_from(
         &self,

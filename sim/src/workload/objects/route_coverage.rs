@@ -104,6 +104,8 @@ const NOT_CALLED: &[(&str, &[&str])] = &[
             "POST sys/capabilities-self",
             "POST sys/decode-token",
             "POST sys/internal/specs/openapi",
+            "POST sys/policies/explain",
+            "POST sys/policies/who",
             "POST sys/storage/raft/configuration",
             "POST sys/tools/hash",
             "POST sys/tools/hash/{urlalgorithm}",

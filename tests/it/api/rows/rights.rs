@@ -1,5 +1,7 @@
 //! Policies decide on the object that an endpoint uses, however its path is spelled.
 
+use std::collections::BTreeSet;
+
 use holdfast::logical::route::AccessRule;
 use holdfast::logical::{Error, Operation, Response};
 use serde_json::json;
@@ -120,4 +122,27 @@ async fn a_first_write_needs_create_where_the_row_says_so() {
         }
     }
     assert_none(&faults);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_finds_the_roles_of_each_auth_method() {
+    let (server, places) = (Server::start().await, list_mounted_endpoints());
+    server.written("sys/policies/acl/reader", json!({ "policy": r#"path "a" { capabilities = ["read"] }"# })).await;
+    let (mut expected, mut mounts) = (BTreeSet::from(["reader".to_string()]), BTreeSet::new());
+    for place in places.iter().filter(|place| place.mount.starts_with("auth/") && place.is_object()) {
+        if let Some(field) = place.fields().find(|field| ["token_policies", "policies"].contains(&field.name)) {
+            let (path, mut body) = (server.path(place, NAME), server.body(place));
+            body[field.name] = json!(["reader"]);
+            server.written(&path, body).await;
+            expected.insert(path);
+            mounts.insert(&place.mount);
+        }
+    }
+    assert_eq!(mounts.len(), holdfast::catalog::AUTH_KINDS.len(), "{mounts:?}");
+    let answer = server.written("sys/policies/who", json!({ "path": "a" })).await;
+    let holders = answer["holders"].as_array().expect("a list").iter();
+    assert_eq!(
+        holders.filter_map(|holder| holder["name"].as_str()).map(String::from).collect::<BTreeSet<_>>(),
+        expected
+    );
 }

@@ -23,6 +23,7 @@ mod openapi;
 mod password_policies;
 mod plugins;
 mod policies;
+mod policy_analysis;
 mod public;
 mod quotas;
 pub(crate) mod raft_snapshot;
@@ -51,6 +52,7 @@ static TABLES: &[&[Endpoint]] = &[
     ui::ENDPOINTS,
     features::ENDPOINTS,
     policies::ENDPOINTS,
+    policy_analysis::ENDPOINTS,
     password_policies::ENDPOINTS,
     capabilities::ENDPOINTS,
     wrapping::ENDPOINTS,

@@ -1,0 +1,186 @@
+//! `sys/policies/explain`: whether the policies allow a request, and why.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::viewer::{Subject, Viewer};
+use super::{WRITE, operation_name, parse_operation, requested_path};
+use crate::api::endpoint::EndpointContext;
+use crate::api::path_target::PathTarget;
+use crate::core::Core;
+use crate::logical::{Error, Operation, Request, Response, Result};
+use crate::policy::explanation::Reason;
+use crate::policy::rule_set::{RuleQuery, SourceRule};
+use crate::policy::{AclRequest, name};
+use crate::request::authorize::Caller;
+use crate::token::Entry;
+use crate::token_store;
+
+/// Maximum number of rules in each list of an answer.
+const RULES_MAX: usize = 20;
+
+/// The token that the question is about.
+struct AskedToken {
+    subject: Subject,
+    /// The source of the token's own policies, for the answer.
+    source: Value,
+    is_caller: bool,
+    has_bound_cidrs: bool,
+}
+
+pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let EndpointContext { request, authorized, now, .. } = *context;
+    let mut viewer = Viewer::new(core, context);
+    let word = request.text("operation")?.filter(|word| !word.is_empty()).unwrap_or_else(|| "read".to_string());
+    let asked = if word == WRITE { Operation::Update } else { parse_operation("operation", &word)? };
+    let target = viewer.target(&requested_path(request, asked)?).await?;
+    let (data, wrap_ttl) = (request.map("parameters")?.unwrap_or_default(), request.duration("wrap_ttl")?);
+    let explained = Request { data, wrap_ttl, ..Request::internal(&target.path) };
+    let token = find_token(&mut viewer, request, authorized.caller()?).await?;
+
+    let mut warnings: Vec<String> = viewer.path_warning(&target).await?.into_iter().collect();
+    let operation = match asked {
+        Operation::Create if target.has_endpoint() && !target.distinguishes_create() => Operation::Update,
+        Operation::Update if word == WRITE && target.distinguishes_create() => {
+            let exists = find_object(&mut viewer, &target, &explained, authorized.caller()?, token.is_caller).await?;
+            if exists.is_none() {
+                warnings
+                    .push("You may not see whether the object exists. If it does not, the write is a create.".into());
+            }
+            if exists == Some(false) { Operation::Create } else { Operation::Update }
+        }
+        other => other,
+    };
+    if token.has_bound_cidrs {
+        warnings.push("The token is valid only from the addresses of its bound_cidrs.".into());
+    }
+    let sees_mount = viewer.may_see_mount(&target).await?;
+    let mount = target.routed.as_ref().map(|routed| &routed.mount);
+    let kv_mount = mount.filter(|mount| sees_mount && mount.is_versioned_kv()).map(|mount| mount.path.as_str());
+
+    let (subject, terms) = (&token.subject, target.terms(operation));
+    let question = AclRequest { operation, path: &target.path, data: &explained.data, wrap_ttl };
+    let rules = subject.rules(now);
+    let explanation = rules.acl.explain(&question, &terms);
+    let is_open = explanation.reason == Reason::Open;
+    let allowed = match subject.has_hidden_parts && !is_open {
+        false => Some(explanation.allowed && (is_open || !subject.is_refused)),
+        // Callers can learn the decision about their own token by sending the request.
+        true => token.is_caller.then(|| authorized.acl.decide(&question, &terms).allowed),
+    };
+    let (mut deciding, mut close) = (Vec::new(), Vec::new());
+    let (reason, message) = if subject.is_refused && !is_open {
+        ("entity_refused", "The entity is disabled, deleted or in too many groups, so its tokens are refused.".into())
+    } else if allowed.is_some_and(|allowed| allowed != explanation.allowed) {
+        ("hidden", "A policy, entity or group that you may not read has decided.".into())
+    } else {
+        let found = rules.deciding_rules(&explanation, &target.caseless).take(RULES_MAX);
+        deciding.extend(found.map(|rule| rule_to_json(rule, &token)));
+        let query = RuleQuery { path: &target.path, operation, caseless: &target.caseless };
+        let misses = rules.near_misses(query, &explanation, kv_mount).filter(|_| !explanation.allowed);
+        for (rule, miss) in misses.take(RULES_MAX) {
+            let mut shown = rule_to_json(rule, &token);
+            shown["reason"] = miss.code().into();
+            shown["message"] = miss.message().into();
+            close.push(shown);
+        }
+        (explanation.reason.code(), explanation.message())
+    };
+    let data = json!({
+        "allowed": allowed,
+        "complete": !subject.has_hidden_parts,
+        "conditional": explanation.is_conditional && !deciding.is_empty(),
+        "path": target.path,
+        "operation": operation_name(operation),
+        "reason": reason,
+        "message": message,
+        "rules": deciding,
+        "close_rules": close,
+    });
+    Ok(Response { warnings, ..Response::data(data) })
+}
+
+async fn find_token(viewer: &mut Viewer<'_>, request: &Request, caller: &Caller) -> Result<AskedToken> {
+    // An empty value is refused below: a script whose variable is not set must not get the answer for its own token.
+    let (id, accessor, entity) = (request.text("token")?, request.text("accessor")?, request.text("entity_id")?);
+    let policies = request.list("policies")?;
+    let is_described = entity.is_some() || policies.is_some();
+    let is_caller = id.is_none() && accessor.is_none();
+    let (core, unsealed) = (viewer.core, viewer.unsealed);
+    let entry: Arc<Entry> = match (id, accessor, is_described) {
+        (None, None, false) => Arc::clone(&caller.entry),
+        (None, None, true) => {
+            if entity.as_deref() == Some("") {
+                return Err(Error::field("entity_id", "must not be empty"));
+            }
+            let policies = name::normalize_list(policies.unwrap_or_default());
+            let subject = viewer.token_subject(policies, &entity.unwrap_or_default()).await?;
+            return Ok(AskedToken {
+                subject,
+                source: json!({ "kind": "token" }),
+                is_caller: false,
+                has_bound_cidrs: false,
+            });
+        }
+        (Some(id), None, false) => {
+            require_lookup(viewer, "auth/token/lookup").await?;
+            let found = core.access.valid_token_by_id(unsealed, &mut viewer.txn, &id).await?;
+            found.ok_or_else(|| Error::field("token", INVALID))?.entry
+        }
+        (None, Some(accessor), false) => {
+            require_lookup(viewer, "auth/token/lookup-accessor").await?;
+            let found = token_store::find_by_accessor(&mut viewer.txn, &unsealed.secrets.salt, &accessor).await?;
+            let (hash, _) = found.ok_or_else(|| Error::field("accessor", INVALID))?;
+            let found = core.access.valid_token_by_hash(unsealed, &mut viewer.txn, &hash).await?;
+            found.ok_or_else(|| Error::field("accessor", INVALID))?
+        }
+        _ => return Err(Error::invalid("token and accessor exclude each other, and also entity_id and policies")),
+    };
+    Ok(AskedToken {
+        subject: viewer.token_subject(entry.policies.clone(), &entry.entity_id).await?,
+        source: json!({ "kind": "token", "path": entry.path }),
+        is_caller,
+        has_bound_cidrs: !entry.bound_cidrs.is_empty(),
+    })
+}
+
+const INVALID: &str = "the token does not exist, has expired or was revoked, so all its requests are denied";
+
+async fn require_lookup(viewer: &mut Viewer<'_>, path: &str) -> Result<()> {
+    match viewer.may(Operation::Update, path).await? {
+        true => Ok(()),
+        false => {
+            Err(Error::Denied(vec![format!("a question about another token needs the capability update on {path}")]))
+        }
+    }
+}
+
+/// Returns whether the object of a write exists; `None` if the caller could not find that out with own requests.
+async fn find_object(
+    viewer: &mut Viewer<'_>,
+    target: &PathTarget,
+    write: &Request,
+    caller: &Caller,
+    is_caller: bool,
+) -> Result<Option<bool>> {
+    // Each token has its own cubbyhole.
+    if !is_caller && target.routed.as_ref().is_some_and(|routed| routed.mount.kind == "cubbyhole") {
+        return Ok(None);
+    }
+    for operation in [Operation::Read, Operation::Create, Operation::Update] {
+        if target.operation_spec(operation).is_some() && viewer.may(operation, &target.path).await? {
+            return target.exists(viewer.core, &mut viewer.txn, write, caller).await.map(Some);
+        }
+    }
+    Ok(None)
+}
+
+fn rule_to_json(rule: &SourceRule, token: &AskedToken) -> Value {
+    json!({
+        "policy": rule.policy.name,
+        "path": rule.rule().path,
+        "capabilities": rule.rule().capabilities.names(),
+        "sources": token.subject.sources(&rule.policy.name, &token.source),
+    })
+}

@@ -1,0 +1,217 @@
+//! Loads the policies, entities and groups that the caller of an endpoint may read, and leaves out all others.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Map, Value, json};
+
+use crate::api::endpoint::EndpointContext;
+use crate::api::path_target::PathTarget;
+use crate::barrier::BarrierTxn;
+use crate::core::Core;
+use crate::identity::{Entity, Group, template};
+use crate::logical::{Error, Operation, Result};
+use crate::policy::rule_set::RuleSet;
+use crate::policy::{Acl, AclRequest, Policy};
+use crate::runtime::UnixTime;
+use crate::state::UnsealedKeys;
+
+/// The caller's view of the state.
+pub(super) struct Viewer<'a> {
+    pub core: &'a Core,
+    pub unsealed: &'a UnsealedKeys,
+    /// Never committed: a write to one of many examined records must not make the request run again.
+    pub txn: BarrierTxn,
+    /// Number of checks, records and rules so far.
+    pub work: usize,
+    acl: &'a Acl,
+    wrap_ttl: Option<Duration>,
+    /// Whether the caller may read a path.
+    readable: BTreeMap<String, bool>,
+}
+
+/// The visible policies of a token, a role, a group or an entity.
+#[derive(Default)]
+pub(super) struct Subject {
+    pub policies: Vec<Arc<Policy>>,
+    /// Whether the caller may not read a policy, the entity or a group.
+    pub has_hidden_parts: bool,
+    /// Whether the entity makes the server refuse all its tokens.
+    pub is_refused: bool,
+    pub entity: Option<Arc<Entity>>,
+    /// Names of the policies that do not come from the entity or a group.
+    direct: Vec<String>,
+    /// Each group, with the position of the group through which the subject belongs to it.
+    groups: Vec<(Arc<Group>, Option<usize>)>,
+}
+
+impl<'a> Viewer<'a> {
+    pub fn new(core: &'a Core, context: &EndpointContext<'a>) -> Viewer<'a> {
+        let EndpointContext { unsealed, authorized, request, .. } = *context;
+        let (txn, wrap_ttl) = (core.state.begin(unsealed), request.wrap_ttl);
+        Viewer { core, unsealed, txn, work: 0, acl: &authorized.acl, wrap_ttl, readable: BTreeMap::new() }
+    }
+
+    pub async fn target(&mut self, path: &str) -> Result<PathTarget> {
+        PathTarget::find(self.core, self.unsealed, &mut self.txn, path).await
+    }
+
+    /// Returns whether the caller may send this request without parameters.
+    pub async fn may(&mut self, operation: Operation, path: &str) -> Result<bool> {
+        self.work += 1;
+        let target = self.target(path).await?;
+        let request = AclRequest { operation, path, data: &Map::new(), wrap_ttl: self.wrap_ttl };
+        Ok(self.acl.decide(&request, &target.terms(operation)).allowed)
+    }
+
+    /// Returns whether the caller may see all names in a folder.
+    pub async fn may_list(&mut self, folder: &str) -> Result<bool> {
+        self.may(Operation::List, folder).await
+    }
+
+    pub async fn may_read(&mut self, path: String) -> Result<bool> {
+        if let Some(known) = self.readable.get(&path) {
+            return Ok(*known);
+        }
+        let allowed = self.may(Operation::Read, &path).await?;
+        self.readable.insert(path, allowed);
+        Ok(allowed)
+    }
+
+    pub async fn may_read_policy(&mut self, name: &str) -> Result<bool> {
+        Ok(self.may_read(format!("sys/policies/acl/{name}")).await?
+            || self.may_read(format!("sys/policy/{name}")).await?)
+    }
+
+    /// `kind` is `entity` or `group`.
+    pub async fn may_read_identity(&mut self, kind: &str, id: &str, name: &str) -> Result<bool> {
+        Ok(self.may_read(format!("identity/{kind}/id/{id}")).await?
+            || self.may_read(format!("identity/{kind}/name/{name}")).await?)
+    }
+
+    /// Returns whether the caller can learn from the API which mount serves the path, if any.
+    pub async fn may_see_mount(&mut self, target: &PathTarget) -> Result<bool> {
+        let is_used = target.routed.as_ref().is_some_and(|routed| self.acl.allows_any_below(&routed.mount.path));
+        Ok(is_used || self.may_read("sys/mounts".to_string()).await?)
+    }
+
+    /// Returns a warning if no endpoint has the path. Policies may allow such a path, but a request would fail.
+    pub async fn path_warning(&mut self, target: &PathTarget) -> Result<Option<String>> {
+        if target.has_endpoint() || !self.may_see_mount(target).await? {
+            return Ok(None);
+        }
+        Ok(Some(match &target.routed {
+            Some(routed) if routed.mount.is_versioned_kv() => format!(
+                "No endpoint has this path. The mount is KV version 2: a secret is read and written at {0}data/{1}, and \
+                 a folder is listed at {0}metadata/{1}",
+                routed.mount.path, routed.rest
+            ),
+            _ => "No endpoint has this path.".to_string(),
+        }))
+    }
+
+    /// Returns the subject of a token with these policies and this entity. `entity_id` is empty for none.
+    pub async fn token_subject(&mut self, policies: Vec<String>, entity_id: &str) -> Result<Subject> {
+        let mut subject = Subject { direct: policies, ..Subject::default() };
+        if !entity_id.is_empty() {
+            self.add_entity(&mut subject, entity_id).await?;
+        }
+        self.load_policies(subject).await
+    }
+
+    /// Returns the subject of a member of this group, who has no other policies.
+    pub async fn group_subject(&mut self, id: &str) -> Result<Subject> {
+        let member = Entity { groups: vec![id.to_string()], ..Entity::default() };
+        let mut subject = Subject::default();
+        match self.core.access.entities.groups_in_txn(&mut self.txn, &member).await {
+            Ok(all) => self.add_groups(&mut subject, &member.groups, all.into_iter().map(Arc::new).collect()).await?,
+            // The members are in too many groups.
+            Err(Error::Forbidden(_)) => subject.is_refused = true,
+            Err(error) => return Err(error),
+        }
+        self.load_policies(subject).await
+    }
+
+    async fn add_entity(&mut self, subject: &mut Subject, id: &str) -> Result<()> {
+        let identity = match self.core.access.entities.load_identity(self.unsealed, &mut self.txn, id).await {
+            // The entity is in too many groups.
+            Err(Error::Forbidden(_)) => None,
+            loaded => loaded?,
+        };
+        let Some((entity, groups)) = identity.and_then(|identity| Some((identity.entity?.record, identity.groups)))
+        else {
+            subject.is_refused = self.may_read(format!("identity/entity/id/{id}")).await?;
+            subject.has_hidden_parts = !subject.is_refused;
+            return Ok(());
+        };
+        if !self.may_read_identity("entity", &entity.id, &entity.name).await? {
+            subject.has_hidden_parts = true;
+            return Ok(());
+        }
+        self.add_groups(subject, &entity.groups, groups.into_iter().map(|group| group.record).collect()).await?;
+        subject.entity = Some(entity);
+        Ok(())
+    }
+
+    /// Adds the groups that are reached from `direct` through readable groups, each by its shortest way.
+    async fn add_groups(&mut self, subject: &mut Subject, direct: &[String], all: Vec<Arc<Group>>) -> Result<()> {
+        self.work += all.len();
+        let mut left: BTreeMap<String, Arc<Group>> = all.into_iter().map(|group| (group.id.clone(), group)).collect();
+        let mut next: VecDeque<(String, Option<usize>)> = direct.iter().map(|id| (id.clone(), None)).collect();
+        while let Some((id, through)) = next.pop_front() {
+            let Some(group) = left.remove(&id) else { continue };
+            if !self.may_read_identity("group", &group.id, &group.name).await? {
+                subject.has_hidden_parts = true;
+                continue;
+            }
+            let position = subject.groups.len();
+            next.extend(group.parents.iter().map(|parent| (parent.clone(), Some(position))));
+            subject.groups.push((group, through));
+        }
+        Ok(())
+    }
+
+    async fn load_policies(&mut self, mut subject: Subject) -> Result<Subject> {
+        let mut names: BTreeSet<String> = subject.direct.iter().cloned().collect();
+        names.extend(subject.entity.iter().flat_map(|entity| entity.policies.iter().cloned()));
+        names.extend(subject.groups.iter().flat_map(|(group, _)| group.policies.iter().cloned()));
+        self.work += names.len();
+        for name in names {
+            if !self.may_read_policy(&name).await? {
+                subject.has_hidden_parts = true;
+            } else if let Some(found) = self.core.access.policy(self.unsealed, &name).await? {
+                self.work += found.record.parsed.rules.len();
+                subject.policies.push(Arc::clone(&found.record.parsed));
+            }
+        }
+        Ok(subject)
+    }
+}
+
+impl Subject {
+    pub fn rules(&self, now: UnixTime) -> RuleSet {
+        let value = |name: &str| {
+            template::resolve_placeholder(name, self.entity.as_ref()?, self.groups.iter().map(|(group, _)| &**group))
+        };
+        RuleSet::new(&self.policies, now, &value)
+    }
+
+    /// Returns how the subject got a policy. `direct` describes the source that is neither the entity nor a group.
+    pub fn sources(&self, policy: &str, direct: &Value) -> Vec<Value> {
+        let has = |names: &[String]| names.iter().any(|name| name == policy);
+        let own = has(&self.direct).then(|| direct.clone());
+        let entity = self.entity.iter().filter(|entity| has(&entity.policies));
+        let entity = entity.map(|entity| json!({ "kind": "entity", "name": entity.name }));
+        let groups = self.groups.iter().filter(|(group, _)| has(&group.policies)).map(|(group, through)| {
+            let below = std::iter::successors(*through, |position| self.groups[*position].1);
+            let mut through: Vec<&str> = below.map(|position| self.groups[position].0.name.as_str()).collect();
+            through.reverse();
+            json!({ "kind": "group", "name": group.name, "through": through })
+        });
+        own.into_iter().chain(entity).chain(groups).take(SOURCES_MAX).collect()
+    }
+}
+
+/// Maximum number of sources that an answer names for one policy.
+const SOURCES_MAX: usize = 10;
