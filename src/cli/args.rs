@@ -189,9 +189,11 @@ fn rewrite_flag(
     Ok((!is_unset).then(|| format!("--{long}={value}")))
 }
 
-/// Flags that keep an empty value. A write that has to check a version, or a token that has to be encrypted, must fail
-/// if a variable of a script is not set. Other flags with an empty value count as not given.
-const MAY_BE_EMPTY: &[&str] = &["cas", "description", "namespace", "pgp-key", "root-token-pgp-key"];
+/// Flags that keep an empty value. A write that has to check a version, a token that has to be encrypted, or a question
+/// about another caller must fail if a variable of a script is not set. Other flags with an empty value count as not
+/// given.
+const MAY_BE_EMPTY: &[&str] =
+    &["accessor", "cas", "description", "entity", "namespace", "pgp-key", "request", "root-token-pgp-key", "token"];
 
 /// Finds the flag of a command by name or alias.
 pub fn find_flag<'a>(command: &'a clap::Command, name: &str) -> Option<&'a Arg> {

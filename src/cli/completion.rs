@@ -44,7 +44,7 @@ impl ServerNames {
     /// Returns the kind of names for a command's first argument.
     fn for_command(command: &[&str]) -> Option<ServerNames> {
         match command {
-            ["policy", "read" | "write" | "delete"] => Some(ServerNames::Policies),
+            ["policy", "read" | "write" | "delete" | "rehearse"] => Some(ServerNames::Policies),
             ["secrets", "disable" | "tune" | "move"] => Some(ServerNames::Engines),
             ["auth", "disable" | "tune"] => Some(ServerNames::Methods),
             ["read" | "write" | "patch" | "delete" | "list"] | ["pki", ..] => Some(ServerNames::Paths),

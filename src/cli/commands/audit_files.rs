@@ -1,13 +1,14 @@
 //! Reads the files of audit logs, also rotated and compressed ones.
 
 use std::io::{self, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use flate2::write::MultiGzDecoder;
 
 use crate::cli::progress::Progress;
 use crate::runtime::Disk;
-use crate::runtime::disk::FileOptions;
+use crate::runtime::disk::{File, FileOptions};
 
 /// Adds the rotated files of each log, oldest first: `audit.log.2.gz`, `audit.log-20260323`, `audit.log.1`,
 /// `audit.log`.
@@ -53,57 +54,98 @@ pub async fn for_each_line(
     progress: &Progress,
     mut take: impl FnMut(&[u8]),
 ) -> io::Result<()> {
-    let file = disk.open(path, FileOptions::READ).await?;
-    let (len, mut at) = (file.size().await?, 0);
-    progress.set_total(len);
-    let is_packed = len >= 2 && file.read_at(0, 2).await?[..] == [0x1f, 0x8b];
-    let mut unpacked = MultiGzDecoder::new(Vec::new());
-    let mut lines = LineSplitter::default();
-    while at < len {
-        let piece = file.read_at(at, usize::try_from((len - at).min(PIECE_BYTES)).unwrap_or(0)).await?;
-        at += piece.len() as u64;
-        progress.add(piece.len());
-        match is_packed {
-            true => {
-                unpacked.write_all(&piece)?;
-                lines.feed(&std::mem::take(unpacked.get_mut()), &mut take);
-            }
-            false => lines.feed(&piece, &mut take),
-        }
-    }
-    if is_packed {
-        lines.feed(&unpacked.finish()?, &mut take);
-    }
-    if !lines.rest.is_empty() {
-        take(&lines.rest);
+    let mut lines = LineReader::open(disk, path, progress, usize::MAX).await?;
+    while let Some(line) = lines.next_line().await? {
+        take(line);
     }
     Ok(())
 }
 
-/// Builds lines from blocks of bytes.
-#[derive(Default)]
-struct LineSplitter {
-    /// The start of a line whose end has not been read yet.
-    rest: Vec<u8>,
+/// Reads the lines of a file, which may be compressed.
+pub(super) struct LineReader<'a> {
+    file: File,
+    progress: &'a Progress,
+    /// The part of the file that has not been read.
+    unread: Range<u64>,
+    /// `None` for a plain file, and after the end of a compressed one.
+    decoder: Option<MultiGzDecoder<Vec<u8>>>,
+    /// The lines from `start` on have not been returned. There is no newline from `start` to `searched`.
+    text: Vec<u8>,
+    start: usize,
+    searched: usize,
+    line_bytes_max: usize,
 }
 
-impl LineSplitter {
-    fn feed(&mut self, piece: &[u8], take: &mut impl FnMut(&[u8])) {
-        for line in piece.split_inclusive(|byte| *byte == b'\n') {
-            if !line.ends_with(b"\n") {
-                self.rest.extend_from_slice(line);
-            } else if self.rest.is_empty() {
-                take(line);
-            } else {
-                self.rest.extend_from_slice(line);
-                take(&std::mem::take(&mut self.rest));
+impl<'a> LineReader<'a> {
+    /// Opens a file. A line of more than `line_bytes_max` may be returned in parts.
+    pub async fn open(
+        disk: &Disk,
+        path: &Path,
+        progress: &'a Progress,
+        line_bytes_max: usize,
+    ) -> io::Result<LineReader<'a>> {
+        let file = disk.open(path, FileOptions::READ).await?;
+        let len = file.size().await?;
+        progress.set_total(len);
+        let is_packed = len >= 2 && file.read_at(0, 2).await?[..] == [0x1f, 0x8b];
+        let decoder = is_packed.then(|| MultiGzDecoder::new(Vec::new()));
+        Ok(LineReader {
+            file,
+            progress,
+            unread: 0..len,
+            decoder,
+            text: Vec::new(),
+            start: 0,
+            searched: 0,
+            line_bytes_max,
+        })
+    }
+
+    /// Returns the next line, with its newline if it has one.
+    pub async fn next_line(&mut self) -> io::Result<Option<&[u8]>> {
+        let end = loop {
+            if let Some(at) = self.text[self.searched..].iter().position(|byte| *byte == b'\n') {
+                break self.searched + at + 1;
             }
+            self.text.drain(..std::mem::take(&mut self.start));
+            self.searched = self.text.len();
+            if self.text.len() > self.line_bytes_max || !self.read_piece().await? {
+                break self.text.len();
+            }
+        };
+        let line = &self.text[self.start..end];
+        (self.start, self.searched) = (end, end);
+        Ok(Some(line).filter(|line| !line.is_empty()))
+    }
+
+    /// Appends the next piece of the file to the text. Returns false at the end of the file.
+    async fn read_piece(&mut self) -> io::Result<bool> {
+        if self.unread.is_empty() {
+            let Some(decoder) = self.decoder.take() else { return Ok(false) };
+            self.text.append(&mut decoder.finish()?);
+            return Ok(true);
         }
+        let most = if self.decoder.is_some() { PACKED_PIECE_BYTES } else { PIECE_BYTES };
+        let size = usize::try_from((self.unread.end - self.unread.start).min(most)).unwrap_or(0);
+        let piece = self.file.read_at(self.unread.start, size).await?;
+        self.unread.start += size as u64;
+        self.progress.add(size);
+        match &mut self.decoder {
+            Some(decoder) => {
+                decoder.write_all(&piece)?;
+                self.text.append(decoder.get_mut());
+            }
+            None => self.text.extend_from_slice(&piece),
+        }
+        Ok(true)
     }
 }
 
 /// Number of bytes that are read at a time.
 const PIECE_BYTES: u64 = 1 << 20;
+
+/// The same for a compressed file, whose text can be a thousand times as long.
+const PACKED_PIECE_BYTES: u64 = 32 << 10;
 
 // Programs written for 0.1.0 use these names.
 #[doc(hidden)]
@@ -135,5 +177,19 @@ mod tests {
             for_each_line(&disk, &file, &Progress::default(), |line| read.extend_from_slice(line)).await.unwrap();
         }
         assert_eq!(read, b"1\n2\n3\n4\n5\n6");
+    }
+
+    #[tokio::test]
+    async fn only_a_line_past_the_limit_is_split() {
+        let (folder, disk, progress) = (tempfile::tempdir().unwrap(), Runtime::real().disk, Progress::default());
+        let (path, piece) = (folder.path().join("audit.log"), PIECE_BYTES as usize);
+        let text = ["a".repeat(piece + 9), "b".repeat(3 * piece), "c".to_string()].join("\n");
+        disk.replace(&path, text.into_bytes().into()).await.unwrap();
+        let mut lines = LineReader::open(&disk, &path, &progress, piece + 10).await.unwrap();
+        let mut lengths = Vec::new();
+        while let Some(line) = lines.next_line().await.unwrap() {
+            lengths.push(line.len());
+        }
+        assert_eq!(lengths, [piece + 10, 2 * piece - 10, piece + 11, 1]);
     }
 }

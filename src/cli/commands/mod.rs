@@ -2,6 +2,7 @@
 
 pub mod agent;
 pub mod audit;
+mod audit_entry;
 pub mod audit_files;
 pub mod audit_override;
 pub mod audit_query;
@@ -33,6 +34,9 @@ mod pages;
 pub mod path_help;
 pub mod pki;
 pub mod policy;
+pub mod policy_explain;
+pub mod policy_rehearse;
+pub mod policy_who;
 pub mod raft;
 pub mod rekey;
 pub mod secrets;

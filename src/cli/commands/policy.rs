@@ -1,10 +1,10 @@
-//! `policy`: write, read, list, delete, fmt.
+//! `policy`: write, read, list, delete, fmt. `explain`, `who` and `rehearse` have their own files.
 
 use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::exact_args;
+use super::{exact_args, policy_explain, policy_rehearse, policy_who};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, policy_format};
@@ -16,12 +16,18 @@ use crate::runtime::disk::FileOptions;
 pub enum Policy {
     /// Delete a policy by name.
     Delete(Args),
+    /// Say whether the policies allow a request, and why.
+    Explain(policy_explain::ExplainArgs),
     /// Format a policy on disk.
     Fmt(FmtArgs),
     /// List the installed policies.
     List(NoArgs),
     /// Print the contents of a policy.
     Read(Args),
+    /// Try a new text of a policy on the requests of an audit log.
+    Rehearse(policy_rehearse::RehearseArgs),
+    /// List the policies, roles, groups and entities that may use a path.
+    Who(policy_who::WhoArgs),
     /// Upload a named policy from a file, or from standard input for "-".
     Write(WriteArgs),
 }
@@ -57,6 +63,9 @@ pub async fn run(context: &Context, policy: Policy) -> Outcome {
         Policy::List(args) => list(context, args.args).await,
         Policy::Delete(args) => delete(context, exact_args(args.args)?).await,
         Policy::Fmt(args) => format(context, exact_args(args.args)?).await,
+        Policy::Explain(args) => policy_explain::run(context, args).await,
+        Policy::Who(args) => policy_who::run(context, args).await,
+        Policy::Rehearse(args) => policy_rehearse::run(context, args).await,
     }
 }
 

@@ -499,12 +499,44 @@ pub(super) const POLICY: &[CommandHelp] = &[
         &[("Delete one", "policy delete app")],
     ),
     help_entry(
+        "policy explain",
+        "Says whether the policies allow a request, which rule decides, how the caller got that policy, and which rules come \
+         close. Words key=value are the parameters of the request, which is not carried out. Without flags it asks about the \
+         token in use.\n\
+         The exit code is 0 if the request is allowed, 3 if it is denied, and 4 if that depends on policies that you may not \
+         read.",
+        &[
+            ("For the token in use", "policy explain secret/data/app"),
+            ("A write by another token", "policy explain -accessor=9793c9b3 -operation=write secret/data/app"),
+            ("For an entity with a token's policy", "policy explain -entity=ann -policy=default secret/data/app"),
+            ("A request of an audit log", "policy explain -request=6f1c0e52 audit.log"),
+        ],
+    ),
+    help_entry(
         "policy fmt",
         "Writes a policy file in the usual layout, in place.",
         &[("Format a file", "policy fmt app.hcl")],
     ),
     help_entry("policy list", "Lists the names of all policies.", &[("List them", "policy list")]),
     help_entry("policy read", "Prints a policy.", &[("Read one", "policy read app")]),
+    help_entry(
+        "policy rehearse",
+        "Decides the requests of audit logs again, with the present text of a policy and with the text in a file. It reports \
+         the requests whose decision would change, and the rules that no request has used. It changes nothing. Rotated files \
+         of a log are read too.\n\
+         The exit code is 3 if the new text would deny a request that the present one allows, otherwise 4 if the effect on \
+         a request is unknown, otherwise 0.",
+        &[("With the last week", "policy rehearse -since=168h app app.hcl /var/log/vault/audit.log")],
+    ),
+    help_entry(
+        "policy who",
+        "Lists the policies, roles, groups and entities that may use a path, as far as you may read them. An operation is \
+         conditional if it depends on parameters, on wrapping or on the values of a template.",
+        &[
+            ("With any operation", "policy who secret/data/app"),
+            ("Only writers", "policy who -operation=write secret/data/app"),
+        ],
+    ),
     help_entry(
         "policy write",
         "Writes a policy in HCL or JSON from a file, or from standard input for -. An existing policy is replaced, at once \

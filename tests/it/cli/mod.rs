@@ -3,4 +3,5 @@
 mod bench;
 mod commands;
 mod multi_step_commands;
+mod policy_analysis;
 mod server_process;

@@ -1,0 +1,104 @@
+//! The parts of an audit entry that policies decide on. The logs of Vault and OpenBao have the same fields.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use crate::audit::redact::HASH_PREFIX;
+use crate::logical::Operation;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct AuditEntry {
+    #[serde(rename = "type")]
+    kind: String,
+    #[serde(default)]
+    pub time: String,
+    #[serde(default)]
+    pub auth: LoggedToken,
+    pub request: LoggedRequest,
+    error: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct LoggedToken {
+    pub display_name: String,
+    /// Policies of the token and of its identity.
+    pub policies: Option<Vec<String>>,
+    pub token_policies: Option<Vec<String>>,
+    pub entity_id: String,
+    metadata: Option<LoginMetadata>,
+}
+
+/// The names under which auth methods record the role of a login.
+#[derive(Debug, Deserialize)]
+struct LoginMetadata {
+    role: Option<String>,
+    role_name: Option<String>,
+    cert_name: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct LoggedRequest {
+    pub id: String,
+    pub operation: String,
+    pub path: String,
+    pub mount_point: String,
+    pub mount_type: String,
+    pub data: Option<Map<String, Value>>,
+    /// In seconds; 0 for none.
+    pub wrap_ttl: u64,
+}
+
+impl AuditEntry {
+    /// Parses a line; `None` if it is not an entry. A device may write a prefix before each line.
+    pub fn parse(line: &[u8]) -> Option<AuditEntry> {
+        let start = line.iter().position(|byte| *byte == b'{')?;
+        serde_json::from_slice(&line[start..]).ok()
+    }
+
+    /// Returns false for the entry of a response, which repeats its request.
+    pub fn is_request(&self) -> bool {
+        self.kind == "request"
+    }
+
+    /// Returns whether the entry of a request says that the token or the policies refused it.
+    pub fn was_denied(&self) -> bool {
+        self.error.as_ref().is_some_and(|error| error.contains("permission denied"))
+    }
+}
+
+impl LoggedToken {
+    /// Returns the role of the login that created the token; empty if the entry has none.
+    pub fn role(&self) -> &str {
+        let role =
+            self.metadata.as_ref().and_then(|of| of.role_name.as_ref().or(of.role.as_ref()).or(of.cert_name.as_ref()));
+        role.map_or("", String::as_str)
+    }
+}
+
+impl LoggedRequest {
+    pub fn parse_operation(&self) -> Option<Operation> {
+        serde_json::from_value(self.operation.as_str().into()).ok()
+    }
+
+    pub fn requested_wrap_ttl(&self) -> Option<Duration> {
+        (self.wrap_ttl > 0).then(|| Duration::from_secs(self.wrap_ttl))
+    }
+
+    pub fn has_hashed_path(&self) -> bool {
+        self.path.contains(HASH_PREFIX)
+    }
+}
+
+/// Returns whether the log has replaced a value, or a part of it, by a hash.
+pub(super) fn is_hashed(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.starts_with(HASH_PREFIX),
+        Value::Array(values) => values.iter().any(is_hashed),
+        Value::Object(fields) => fields.values().any(is_hashed),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
+}

@@ -1,0 +1,59 @@
+//! Finds the row of a logged request among the rows of this program, by the type of the mount in the entry.
+
+use std::collections::BTreeMap;
+
+use crate::api::builtin_endpoint_rows;
+use crate::catalog;
+use crate::cli::commands::audit_entry::LoggedRequest;
+use crate::logical::Operation;
+use crate::logical::contract::EndpointContract;
+use crate::logical::endpoint::EndpointInfo;
+use crate::logical::route::OperationSpec;
+use crate::policy::{EndpointTerms, MountType};
+
+pub(super) struct Endpoints {
+    builtin: [(&'static str, Vec<EndpointInfo>); 3],
+}
+
+/// The row of one request.
+pub(super) struct LoggedEndpoint<'a> {
+    kind: &'a str,
+    operation: Option<&'static OperationSpec>,
+    contract: Option<EndpointContract>,
+    caseless: Vec<usize>,
+}
+
+impl Endpoints {
+    pub fn new() -> Endpoints {
+        Endpoints { builtin: builtin_endpoint_rows() }
+    }
+
+    pub fn find<'a>(&self, request: &'a LoggedRequest, operation: Operation) -> LoggedEndpoint<'a> {
+        let (mount, kind) = (request.mount_point.as_str(), request.mount_type.as_str());
+        let rest = request.path.strip_prefix(mount).unwrap_or_default();
+        let row = match self.builtin.iter().find(|(path, _)| *path == mount) {
+            Some((_, rows)) => rows
+                .iter()
+                .find(|row| row.matches_path(rest))
+                .map(|row| (row.find_operation(operation), EndpointContract { path: row.path, fields: row.fields })),
+            None => catalog::find(kind, &BTreeMap::new())
+                .and_then(|backend| backend.find(rest))
+                .map(|row| (row.find_handler(operation).map(|handler| &handler.verb), row.contract())),
+        };
+        let (operation, contract) = row.unzip();
+        let caseless = contract.map(|contract| contract.caseless_segments(mount, rest)).unwrap_or_default();
+        LoggedEndpoint { kind, operation: operation.flatten(), contract, caseless }
+    }
+}
+
+impl LoggedEndpoint<'_> {
+    /// Returns the terms with the default settings of the mount, and other terms if a setting can change them. The log
+    /// has neither the version of a KV mount nor `case_sensitive_names` of LDAP.
+    pub fn terms(&self, path: &str) -> (EndpointTerms<'_>, Option<EndpointTerms<'_>>) {
+        let mount = |is_versioned_kv| Some(MountType { kind: self.kind, is_versioned_kv });
+        let usual = EndpointTerms::new(path, self.operation, self.contract, mount(false), &self.caseless);
+        let caseless = if self.kind == "ldap" { &[][..] } else { &self.caseless[..] };
+        let other = EndpointTerms::new(path, self.operation, self.contract, mount(self.kind == "kv"), caseless);
+        (usual, Some(other).filter(|other| *other != usual))
+    }
+}
