@@ -25,7 +25,7 @@ pub struct ExplainArgs {
     /// Ask about a token of the entity with this name or id.
     #[arg(long, value_name = "string")]
     entity: Option<String>,
-    /// The operation: read (the default), list, write, create, update, patch or delete.
+    /// The operation: read (the default), list, scan, write, create, update, patch or delete.
     #[arg(long, value_name = "string")]
     operation: Option<String>,
     /// Ask about a token with this policy. May be given several times; "default" is not added.

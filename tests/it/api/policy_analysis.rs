@@ -16,7 +16,8 @@ const WHO: &str = "sys/policies/who";
 const REQUESTS: &[(&str, &str)] = &[
     ("kv/ann/db", "read write write delete"),
     ("kv/bob/db", "read write delete"),
-    ("kv/ann/", "list"),
+    ("kv/ann/", "list scan"),
+    ("sys/kv/move", "write"),
     ("kv2/data/ann", "read write patch"),
     ("kv2/data/ann/", "read"),
     ("auth/approle/role/Web", "read write delete"),
@@ -48,6 +49,7 @@ const RULE_LIMITS: &[&str] = &[
     r#"allowed_parameters = { a = ["1"] }"#,
     r#"denied_parameters = { a = ["2"] }"#,
     r#"required_parameters = ["a"]"#,
+    "pagination_limit = 5",
     r#"min_wrapping_ttl = "30s""#,
     r#"expiration = "2001-01-01T00:00:00Z""#,
 ];
@@ -60,7 +62,7 @@ fn pick<T: Copy>(random: &Entropy, from: &[T]) -> T {
 
 fn random_policy(random: &Entropy) -> String {
     let rule = |_| {
-        let all = ["create", "read", "update", "patch", "delete", "list", "sudo"].into_iter();
+        let all = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"].into_iter();
         let some: Vec<&str> = all.filter(|_| random.random_below(3) > 0).collect();
         let capabilities = if random.random_below(8) == 0 { vec!["deny"] } else { some };
         let limit = if random.random_below(3) == 0 { pick(random, RULE_LIMITS) } else { "" };
@@ -179,9 +181,9 @@ async fn explain_and_who_agree_with_real_requests() {
                 let case = format!("seed {seed}, {holder:?}, {parameters}, {wrap_ttl:?}: {answer}");
                 assert_eq!(answer["allowed"], is_allowed, "{case}");
                 let reason = answer["reason"].as_str().expect("a reason");
-                assert_eq!(["root", "any_token", "granted"].contains(&reason), is_allowed, "{case}");
+                assert_eq!(["root", "any_token", "per_object", "granted"].contains(&reason), is_allowed, "{case}");
                 let has_no_rule = ["root", "any_token", "no_rule", "entity_refused"].contains(&reason);
-                assert_eq!(answer["rules"] == json!([]), has_no_rule, "{case}");
+                assert!(reason == "per_object" || (answer["rules"] == json!([])) == has_no_rule, "{case}");
                 reasons.insert(reason.to_string());
 
                 let listed = holders.iter().find(|listed| listed["name"] == *holder).unwrap_or(&Value::Null);
@@ -195,7 +197,7 @@ async fn explain_and_who_agree_with_real_requests() {
         }
     }
     let all = "any_token denied entity_refused granted missing_capability missing_parameter missing_sudo no_rule \
-               refused_parameter root wrapping";
+               per_object refused_parameter root wrapping";
     assert_eq!(Vec::from_iter(reasons).join(" "), all);
     assert_eq!(checked_holders.len(), 8, "{checked_holders:?}");
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use super::capability::{Capabilities, Capability};
-use super::lists::ListRules;
 use super::explanation::MergedRule;
+use super::lists::ListRules;
 use super::parameters::Parameters;
 use super::parse::{PathRule, Policy};
 use super::path::{lowercase_policy_name, lowercase_segments};

@@ -45,7 +45,7 @@ impl<'a> EndpointTerms<'a> {
     /// Returns the path without its slash if the policies must allow that path too. Otherwise a rule that denies
     /// `sys/mounts/a` would not protect `sys/mounts/a/`. For lists, the rules themselves handle the slash.
     pub(super) fn second_path<'p>(&self, path: &'p str, operation: Operation) -> Option<&'p str> {
-        path.strip_suffix('/').filter(|_| self.ignores_slash && operation != Operation::List)
+        path.strip_suffix('/').filter(|_| self.ignores_slash && !operation.lists())
     }
 }
 
@@ -62,6 +62,7 @@ impl Acl {
         let allowed = match terms.access {
             AccessRule::Policy => verdict.allowed,
             AccessRule::Sudo => verdict.allowed && verdict.sudo,
+            AccessRule::PerObject => !rules.forbids(&AclRequest { path: &path, ..*request }),
             // The answer contains only objects that the caller's policies allow.
             AccessRule::AnyToken | AccessRule::Open => true,
         };

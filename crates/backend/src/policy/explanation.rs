@@ -5,6 +5,7 @@ use serde_json::Map;
 use super::acl::{Acl, AclRequest};
 use super::capability::{Capabilities, Capability};
 use super::decision::EndpointTerms;
+use super::lists::ListRules;
 use super::parameters::Parameters;
 use super::root_paths;
 use crate::logical::Operation;
@@ -37,6 +38,8 @@ pub enum Reason {
     Open,
     /// The endpoint needs a token, but no rule.
     AnyToken,
+    /// The endpoint needs no rule for its own path, and checks the policies for each object that it uses.
+    PerObject,
     Granted,
     NoRule,
     Denied,
@@ -56,6 +59,7 @@ impl Reason {
             Reason::Root => "root",
             Reason::Open => "open",
             Reason::AnyToken => "any_token",
+            Reason::PerObject => "per_object",
             Reason::Granted => "granted",
             Reason::NoRule => "no_rule",
             Reason::Denied => "denied",
@@ -76,6 +80,9 @@ impl Explanation {
             Reason::Root => "The policy root allows everything.".to_string(),
             Reason::Open => "The endpoint needs no token.".to_string(),
             Reason::AnyToken => "The endpoint needs a valid token, but no rule for its own path.".to_string(),
+            Reason::PerObject => {
+                "The endpoint needs no rule for its own path, but for each object that it uses.".to_string()
+            }
             Reason::Granted => format!("The rule {rule:?} allows the request."),
             Reason::NoRule => "No rule matches the path.".to_string(),
             Reason::Denied => format!("The rule {rule:?} denies the path."),
@@ -100,21 +107,24 @@ impl Acl {
             (AccessRule::Open, _) => return plain(Reason::Open, None),
             _ if verdict.root => return plain(Reason::Root, None),
             (AccessRule::AnyToken, _) | (_, None) => return plain(Reason::AnyToken, None),
-            (AccessRule::Policy | AccessRule::Sudo, Some(needed)) => needed,
+            (AccessRule::Policy | AccessRule::Sudo | AccessRule::PerObject, Some(needed)) => needed,
         };
         let (rules, path) = self.ignoring_case(request.path, terms.caseless);
+        let is_per_object = terms.access == AccessRule::PerObject;
         let explain_path = |path: &str| {
-            let Some(rule) = rules.merged_rule(path, request.operation == Operation::List) else {
-                return plain(Reason::NoRule, None);
+            let Some(rule) = rules.merged_rule(path, request.operation.lists()) else {
+                return plain(if is_per_object { Reason::PerObject } else { Reason::NoRule }, None);
             };
             let needs_sudo = terms.access == AccessRule::Sudo || root_paths::sudo_required(path);
-            if let Some(reason) = missing_capability(rule.capabilities, needed, needs_sudo) {
+            let missing = missing_capability(rule.capabilities, needed, needs_sudo);
+            if let Some(reason) = missing.filter(|reason| !is_per_object || *reason == Reason::Denied) {
                 return plain(reason, Some(rule));
             }
             let parameters = rule.parameters.as_deref();
             let is_conditional = parameters.is_some_and(|parameters| restricts(parameters, request.operation));
             let reason = parameters.and_then(|parameters| find_violation(parameters, request));
-            Explanation { is_conditional, ..plain(reason.unwrap_or(Reason::Granted), Some(rule)) }
+            let allowing = if is_per_object { Reason::PerObject } else { Reason::Granted };
+            Explanation { is_conditional, ..plain(reason.unwrap_or(allowing), Some(rule)) }
         };
         let first = explain_path(&path);
         // Of two rules, the stricter one has decided.
@@ -122,7 +132,7 @@ impl Acl {
             true => u8::from(one.is_conditional),
             false => 3 - u8::from(one.is_conditional),
         };
-        let second = terms.second_path(&path, request.operation).map(explain_path);
+        let second = terms.second_path(&path, request.operation).filter(|_| !is_per_object).map(explain_path);
         second.filter(|second| strictness(second) > strictness(&first)).unwrap_or(first)
     }
 }
@@ -144,6 +154,9 @@ fn restricts(limits: &Parameters, operation: Operation) -> bool {
         limits.allowed.clear();
         limits.denied.clear();
         limits.required.clear();
+    }
+    if !operation.lists() {
+        limits.lists = ListRules::default();
     }
     !limits.is_empty()
 }

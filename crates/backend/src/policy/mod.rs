@@ -3,9 +3,9 @@
 pub mod acl;
 pub mod builtin;
 pub mod capability;
-pub mod lists;
 pub mod decision;
 pub mod explanation;
+pub mod lists;
 pub mod name;
 pub mod parameters;
 pub mod parse;

@@ -165,7 +165,7 @@ impl SourceRule {
         if let Some(mount) = kv_mount
             && let Some((segment, name)) = path.strip_prefix(mount).and_then(|rest| rest.split_once('/'))
             && (query.matches(own, &format!("{mount}{name}"))
-                || query.operation == Operation::List && query.matches(own, &format!("{mount}data/{name}")))
+                || query.operation.lists() && query.matches(own, &format!("{mount}data/{name}")))
         {
             return Some(NearMiss::KvSegment(segment.to_string()));
         }
@@ -188,7 +188,7 @@ impl RuleQuery<'_> {
         let (rule, path) = (lowercase_segments(rule, self.caseless), lowercase_segments(path, self.caseless));
         let pattern = Pattern::parse(&rule);
         let matches = |path: &str| pattern.as_ref().map_or(rule == path, |pattern| pattern.matches(path));
-        matches(&path) || self.operation == Operation::List && path.strip_suffix('/').is_some_and(matches)
+        matches(&path) || self.operation.lists() && path.strip_suffix('/').is_some_and(matches)
     }
 }
 

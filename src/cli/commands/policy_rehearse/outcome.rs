@@ -95,6 +95,10 @@ fn to_decision<'a>(explanation: &'a Explanation, request: &AclRequest<'_>) -> De
             worst.denied.insert(name, Vec::new());
         }
     }
+    // The log also has only a hash of the size of a page.
+    if request.data.get("limit").is_some_and(is_hashed) {
+        best.lists.pagination_limit = None;
+    }
     let permits = |limits: &Parameters| limits.permit(request.operation, request.data, request.wrap_ttl);
     if permits(&best) == permits(&worst) { Decision::Allowed(explanation.allowed) } else { Decision::Hashed(limits) }
 }

@@ -69,6 +69,12 @@ pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> R
         // Callers can learn the decision about their own token by sending the request.
         true => token.is_caller.then(|| authorized.acl.decide(&question, &terms).allowed),
     };
+    if let Some(limits) = rules.acl.list_rules(&target.path).filter(|_| operation.lists() && explanation.allowed) {
+        warnings.extend(limits.pagination_limit.map(|most| format!("The rule limits an answer to {most} names.")));
+        if !limits.filters.is_empty() {
+            warnings.push("The rule hides each name whose path the caller may not read or list.".into());
+        }
+    }
     let (mut deciding, mut close) = (Vec::new(), Vec::new());
     let (reason, message) = if subject.is_refused && !is_open {
         ("entity_refused", "The entity is disabled, deleted or in too many groups, so its tokens are refused.".into())

@@ -80,8 +80,15 @@ const COMPLETE: Field =
     Field::new("complete", FieldKind::Flag, "False if objects were left out because the caller may not read them.");
 
 /// The operations that policies decide on.
-const OPERATIONS: &[Operation] =
-    &[Operation::Read, Operation::List, Operation::Create, Operation::Update, Operation::Patch, Operation::Delete];
+const OPERATIONS: &[Operation] = &[
+    Operation::Read,
+    Operation::List,
+    Operation::Scan,
+    Operation::Create,
+    Operation::Update,
+    Operation::Patch,
+    Operation::Delete,
+];
 
 /// The name for a create or an update, whichever applies.
 const WRITE: &str = "write";
@@ -102,7 +109,7 @@ fn requested_path(request: &Request, operation: Operation) -> Result<String> {
     let given = request.text("path")?.unwrap_or_default();
     match policy::path::canonicalize(&given).map_err(|error| Error::field("path", &error.to_string()))? {
         path if path.is_empty() => Err(Error::field("path", "must not be empty")),
-        path if operation == Operation::List => Ok(policy::path::with_trailing_slash(path)),
+        path if operation.lists() => Ok(policy::path::with_trailing_slash(path)),
         path => Ok(path),
     }
 }

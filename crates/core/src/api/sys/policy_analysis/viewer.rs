@@ -67,7 +67,8 @@ impl<'a> Viewer<'a> {
 
     /// Returns whether the caller may see all names in a folder.
     pub async fn may_list(&mut self, folder: &str) -> Result<bool> {
-        self.may(Operation::List, folder).await
+        let is_filtered = self.acl.list_rules(folder).is_some_and(|rules| !rules.filters.is_empty());
+        Ok(!is_filtered && self.may(Operation::List, folder).await?)
     }
 
     pub async fn may_read(&mut self, path: String) -> Result<bool> {
