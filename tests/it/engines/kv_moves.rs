@@ -6,7 +6,7 @@ use holdfast::limits::Limits;
 use holdfast::logical::{Error, Operation};
 use serde_json::{Value, json};
 
-use crate::support::LocalNode;
+use crate::support::{LocalNode, poll_until};
 
 /// Starts a node with the mounts `kv/` and `to/` of version 2, and `old/`. The secret `kv/app` has custom metadata and
 /// four versions, of which the first is destroyed and the second deleted.
@@ -204,4 +204,67 @@ async fn the_audit_log_names_both_paths() {
     let entries: Vec<Value> = entries.filter(|entry| entry["request"]["path"] == "sys/kv/move").collect();
     assert_eq!(entries[0]["request"]["data"], json!({ "source": "kv/", "destination": "to/all/" }));
     assert_eq!(entries[1]["response"]["data"]["done"], json!([{ "source": "kv/app", "destination": "to/all/app" }]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_filters_for_the_kv_mounts_get_the_entries() {
+    let (node, folder) = (start().await, tempfile::tempdir().expect("a folder"));
+    let cases = [
+        ("", "copy copy search move"),
+        (r#"mount_point == "to/""#, "copy move"),
+        (r#"mount_type == "kv" and operation == "delete" and mount_point == "kv/""#, "copy move"),
+        (r#"path == "to/data/team/app""#, "copy"),
+        (r#"path == "kv/metadata/f/deep/name""#, "search move"),
+        (r#"mount_point == "kv/" and not path contains "/f/""#, "copy copy"),
+        (r#"mount_point == "old/" or path == "kv/data/other""#, ""),
+    ];
+    for (index, (filter, _)) in cases.iter().enumerate() {
+        let mut options = json!({ "file_path": folder.path().join(index.to_string()) });
+        if !filter.is_empty() {
+            options["filter"] = json!(filter);
+        }
+        node.write(&format!("sys/audit/{index}"), json!({ "type": "file", "options": options })).await;
+    }
+    send(&node, &node.root, "copy", ["kv/app", "to/team/"], json!({})).await.expect("a copy");
+    send(&node, &node.root, "copy", ["kv/app", "kv/f/app"], json!({})).await.expect("a copy");
+    read(&node, "sys/kv/search", json!({ "path": "kv/f", "text": "a" })).await;
+    send(&node, &node.root, "move", ["kv/f/", "to/g"], json!({})).await.expect("a move");
+    for (index, (filter, expected)) in cases.into_iter().enumerate() {
+        for kind in ["request", "response"] {
+            // A request waits only for the first device.
+            let verbs = poll_until(filter, 60, || {
+                let log = std::fs::read_to_string(folder.path().join(index.to_string())).expect("the log");
+                let entries = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+                let verbs: Vec<String> = entries
+                    .filter(|entry| entry["type"] == kind)
+                    .filter_map(|entry| Some(entry["request"]["path"].as_str()?.strip_prefix("sys/kv/")?.to_string()))
+                    .collect();
+                (verbs.len() >= expected.split_whitespace().count()).then_some(verbs)
+            });
+            assert_eq!(verbs.join(" "), expected, "{kind} {filter}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rate_limits_of_the_kv_mounts_count_each_secret() {
+    let node = start().await;
+    for name in ["a", "b", "sub/c"] {
+        node.write(&format!("kv/data/f/{name}"), json!({ "data": {} })).await;
+    }
+    for path in ["kv/", "to/", "kv/data/f/sub/*", "to/metadata/g/*"] {
+        node.write("sys/quotas/rate-limit/q", json!({ "path": path, "rate": 2, "interval": "1h" })).await;
+        let copy =
+            async |after: &str| send(&node, &node.root, "copy", ["kv/f/", "to/g"], json!({ "after": after })).await;
+        for (after, next) in [("", "a"), ("a", "b")] {
+            let step = copy(after).await.expect("a step");
+            assert_eq!((&step["count"], &step["next"]), (&json!(1), &json!(next)), "{path}");
+        }
+        assert!(matches!(copy("b").await, Err(Error::TooMany { .. })), "{path}");
+        let search =
+            node.call(Operation::Read, "sys/kv/search", &node.root, json!({ "path": "kv", "text": "a" })).await;
+        assert_eq!(matches!(search, Err(Error::TooMany { .. })), path == "kv/", "{path}");
+    }
+    let other = send(&node, &node.root, "copy", ["kv/f/", "to/h"], json!({})).await.expect("a copy");
+    assert_eq!(other["count"], 3);
 }

@@ -225,3 +225,35 @@ async fn an_upgrade_adds_no_right_to_a_stored_policy() {
     node.write("sys/policies/acl/p", json!({ "policy": TEXT })).await;
     assert_eq!(scan(&node, "kv/", &token, json!({})).await, ["a"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_checks_a_limited_number_of_hidden_names() {
+    let node = start(1).await;
+    node.write("old/many/0/a", json!({ "a": 1 })).await;
+    // Each round doubles the folder.
+    for round in 0..10 {
+        for (verb, source, destination) in [("copy", "old/many/", "old/copy/"), ("move", "old/copy/", "old/many/")] {
+            let destination = format!("{destination}{round}{verb}/");
+            let mut body = json!({ "source": source, "destination": destination, "after": "" });
+            loop {
+                let step = node.call(Operation::Update, &format!("sys/kv/{verb}"), &node.root, body.clone()).await;
+                body["after"] = step.expect("a step").data.expect("data")["next"].clone();
+                if body["after"] == "" {
+                    break;
+                }
+            }
+        }
+    }
+    let text =
+        r#"path "old/*" { capabilities = ["list", "scan"] list_scan_response_keys_filter_path = "x/{{ .key }}" }"#;
+    let token = node.token_with_policy("p", text).await;
+    for (operation, path, data) in [
+        (Operation::Scan, "old/many/", json!({})),
+        (Operation::Read, "sys/kv/search", json!({ "path": "old/many", "text": "a" })),
+        (Operation::Update, "sys/kv/copy", json!({ "source": "old/many/", "destination": "old/b/" })),
+    ] {
+        let refused = node.call(operation, path, &token, data).await;
+        assert!(matches!(&refused, Err(Error::Invalid(texts)) if texts[0].contains("more than 1000 names")), "{path}");
+    }
+    assert!(scan(&node, "old/many/9move/", &token, json!({})).await.is_empty());
+}

@@ -18,6 +18,10 @@ use crate::state::UnsealedKeys;
 /// Number of names that are checked before other tasks get their turn.
 const NAMES_AT_ONCE: usize = 256;
 
+/// Number of hidden names that one request may check, in pages of a list. The answer cannot end early with a position
+/// instead, because that would be a hidden name.
+const HIDDEN_PAGES_MAX: usize = 1000;
+
 /// The check for the names below one folder.
 pub(crate) struct NameFilter {
     acl: Arc<Acl>,
@@ -27,6 +31,9 @@ pub(crate) struct NameFilter {
     is_tree: bool,
     /// The listed folder, and the subfolders on the way to the last name. Sorted names share most of them.
     folders: Vec<Folder>,
+    /// Numbers of all names and of the hidden names that [`NameFilter::retain`] has checked.
+    checked: usize,
+    hidden: usize,
 }
 
 struct Folder {
@@ -53,7 +60,14 @@ impl NameFilter {
     ) -> Option<NameFilter> {
         let folder = Some(Folder { path: path.to_string(), access: FolderAccess::List, filters });
         let folder = folder.filter(|folder| !folder.filters.is_empty())?;
-        Some(NameFilter { acl: Arc::clone(acl), wrap_ttl, is_tree: false, folders: vec![folder] })
+        Some(NameFilter {
+            acl: Arc::clone(acl),
+            wrap_ttl,
+            is_tree: false,
+            folders: vec![folder],
+            checked: 0,
+            hidden: 0,
+        })
     }
 
     /// Returns the check for the names at any depth below a folder of a KV mount.
@@ -61,7 +75,8 @@ impl NameFilter {
     /// # Errors
     /// 403 if the caller may neither list nor scan the folder.
     pub fn for_tree(acl: &Arc<Acl>, path: &str, wrap_ttl: Option<Duration>) -> Result<NameFilter> {
-        let mut filter = NameFilter { acl: Arc::clone(acl), wrap_ttl, is_tree: true, folders: Vec::new() };
+        let mut filter =
+            NameFilter { acl: Arc::clone(acl), wrap_ttl, is_tree: true, folders: Vec::new(), checked: 0, hidden: 0 };
         let folder = filter.check_folder(policy::path::with_trailing_slash(path.to_string()));
         if folder.access == FolderAccess::Hidden {
             return Err(Error::Denied(vec![format!("the policies do not allow the needed list of {path}")]));
@@ -71,13 +86,25 @@ impl NameFilter {
     }
 
     /// Returns the visible ones of these names, which are relative to the folder.
+    ///
+    /// # Errors
+    /// 400 if this filter has hidden too many names for one request.
     pub async fn retain(&mut self, core: &Core, unsealed: &UnsealedKeys, names: Vec<String>) -> Result<Vec<String>> {
         let mut visible = Vec::new();
-        for (index, name) in names.into_iter().enumerate() {
-            if self.is_visible(core, unsealed, &name).await? {
-                visible.push(name);
+        let hidden_max = HIDDEN_PAGES_MAX.saturating_mul(core.runtime.limits.list_page);
+        for name in names {
+            match self.is_visible(core, unsealed, &name).await? {
+                true => visible.push(name),
+                false => self.hidden += 1,
             }
-            if (index + 1).is_multiple_of(NAMES_AT_ONCE) {
+            if self.hidden > hidden_max {
+                return Err(Error::invalid(format!(
+                    "the policies hide more than {hidden_max} names here, which is the limit for one request: ask for a \
+                     subfolder, or for a part of the names with after and limit"
+                )));
+            }
+            self.checked += 1;
+            if self.checked.is_multiple_of(NAMES_AT_ONCE) {
                 tokio::task::yield_now().await;
             }
         }

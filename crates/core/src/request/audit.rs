@@ -22,6 +22,7 @@ use crate::mounts::table::{Mount, MountClass, TuneValue};
 use crate::records::codec::{self, Record};
 use crate::records::schema;
 use crate::request::authorize::{AuthorizedRequest, Caller};
+use crate::request::related_paths;
 use crate::runtime::Runtime;
 use crate::state::UnsealedKeys;
 use crate::state::views::{Table, TableView};
@@ -281,7 +282,7 @@ static TRANSFER_PATHS: LazyLock<[String; 2]> = LazyLock::new(|| ["source", "dest
 
 fn mount_info<'a>(mount: &'a Mount, path: &str) -> MountInfo<'a> {
     let names = |key: &str| match mount.tune.get(key) {
-        _ if matches!(path, "sys/kv/move" | "sys/kv/copy") => TRANSFER_PATHS.as_slice(),
+        _ if related_paths::is_transfer(path) => TRANSFER_PATHS.as_slice(),
         Some(TuneValue::List(names)) => names.as_slice(),
         _ => &[],
     };
@@ -385,7 +386,7 @@ impl Core {
             operation: authorized.as_ref().map_or(request.operation, |authorized| authorized.operation),
             table,
         };
-        self.log_request(request, audit, audited, authorized.as_ref().err()).await
+        self.log_request(unsealed, request, audit, audited, authorized.as_ref().err()).await
     }
 
     /// Writes the audit entry of a request that needs no token, or that failed before its token was checked.
@@ -412,17 +413,22 @@ impl Core {
             operation,
             table,
         };
-        self.log_request(request, audit, audited, refusal).await
+        self.log_request(unsealed.as_ref(), request, audit, audited, refusal).await
     }
 
     async fn log_request(
         &self,
+        unsealed: Option<&UnsealedKeys>,
         request: &Request,
         audit: AuditMode,
         mut audited: AuditReceipt,
         refusal: Option<&Error>,
     ) -> Result<AuditReceipt> {
-        match self.auditing.broker.log_request(&audited.event(self, request, refusal)).await {
+        let related = match unsealed {
+            Some(unsealed) => related_paths::find(&self.mounts, unsealed, request).await?,
+            None => Vec::new(),
+        };
+        match self.auditing.broker.log_request_with_paths(&audited.event(self, request, refusal), related).await {
             Ok(logged) => audited.logged = logged,
             Err(refused) if audit == AuditMode::Later => {
                 let (path, from) = (&request.path, &request.client.address);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::audit::RelatedPath;
 use crate::barrier::BarrierTxn;
 use crate::limits;
 use crate::logical::{Error, Request, Result};
@@ -16,6 +17,7 @@ use crate::records::codec::{self, Record};
 use crate::records::schema::{Kind, key};
 use crate::request::lease_counts::{self, LeaseCountQuota};
 use crate::request::limits::ClientLimits;
+use crate::request::related_paths;
 use crate::state::UnsealedKeys;
 use crate::state::cache::WeightedCache;
 use crate::state::views::{Table, TableView};
@@ -124,6 +126,25 @@ impl QuotaRules {
             }
         }
         all
+    }
+
+    fn closest_rule(&self, path: &str, mount: &str, role: Option<&str>) -> Option<&(QuotaId, RateLimit)> {
+        let fitting = self.rules.iter().filter_map(|found| Some((found.1.match_level(path, mount, role)?, found)));
+        fitting.max_by_key(|(fit, _)| *fit).map(|(_, found)| found)
+    }
+
+    /// Returns the rules that could count a request to one of the paths. A rule may appear several times.
+    fn related_rules(&self, paths: &[RelatedPath]) -> Vec<&(QuotaId, RateLimit)> {
+        let mut rules = Vec::new();
+        for related in paths {
+            rules.extend(self.closest_rule(&related.path, &related.mount_path, None));
+            if related.is_folder {
+                // The folder's own path may have a rule that is closer than that of the secrets in it.
+                rules.extend(self.closest_rule(&format!("{}\0", related.path), &related.mount_path, None));
+                rules.extend(self.rules.iter().filter(|(_, rule)| rule.path.starts_with(&related.path)));
+            }
+        }
+        rules
     }
 
     /// Returns whether the request is a login at a mount that has a rule for a role.
@@ -297,7 +318,16 @@ impl ClientLimits {
         Ok(!self.quotas.get(self.state.replicated(), &unsealed.keyring).await?.rules.is_empty())
     }
 
-    /// Counts a request for the rule that matches it most closely. Returns `None` if no rule matches.
+    /// Returns whether a rule for a mount or a path limits the secrets that a move or copy uses.
+    pub(crate) async fn limits_related_paths(&self, unsealed: &UnsealedKeys, request: &Request) -> Result<bool> {
+        let all = self.quotas.get(self.state.replicated(), &unsealed.keyring).await?;
+        let related = related_paths::find(&self.mounts, unsealed, request).await?;
+        let has_rule = all.related_rules(&related).iter().any(|(_, rule)| !rule.path.is_empty());
+        Ok(has_rule && !all.common.exempts(&request.path))
+    }
+
+    /// Counts a request for the rule that matches it most closely, and for the rules of its related paths. Returns `None`
+    /// if no rule matches.
     pub(crate) async fn count_request(
         &self,
         unsealed: &UnsealedKeys,
@@ -313,7 +343,11 @@ impl ClientLimits {
             Some(routed) => self.role_of_login(txn, request, routed).await?,
             None => None,
         };
-        Ok(self.count_for_best_rule(&all, request, routed, role.as_deref(), CountMode::Always))
+        let mut rules = all.related_rules(&related_paths::find(&self.mounts, unsealed, request).await?);
+        rules.extend(all.closest_rule(&request.path, mount_path(routed), role.as_deref()));
+        rules.sort_by_key(|(id, _)| id);
+        rules.dedup_by(|one, other| one.0 == other.0);
+        Ok(self.count_for_rules(&all, request, &rules, CountMode::Always))
     }
 
     /// Does the same as [`ClientLimits::count_request`] for a request whose fields are unknown or name no role.
@@ -332,22 +366,26 @@ impl ClientLimits {
         if counting == CountMode::OnlyIfRefused && routed.as_ref().is_some_and(|routed| all.needs_role(routed)) {
             return Ok(None);
         }
-        Ok(self.count_for_best_rule(&all, request, routed.as_ref(), None, counting))
+        let rule = all.closest_rule(&request.path, mount_path(routed.as_ref()), None);
+        Ok(self.count_for_rules(&all, request, rule.as_slice(), counting))
     }
 
-    fn count_for_best_rule(
+    fn count_for_rules(
         &self,
         all: &QuotaRules,
         request: &Request,
-        routed: Option<&RouteMatch>,
-        role: Option<&str>,
+        rules: &[&(QuotaId, RateLimit)],
         counting: CountMode,
     ) -> Option<RateDecision> {
-        let mount = routed.map_or("", |routed| &routed.mount.path);
-        let fitting =
-            all.rules.iter().filter_map(|found| Some((found.1.match_level(&request.path, mount, role)?, found)));
-        let (_, (id, rule)) = fitting.max_by_key(|(fit, _)| *fit)?;
-        let allowance = self.rates.consume(id, rule, &request.client.address, self.runtime.clock.boot(), counting);
+        let now = self.runtime.clock.boot();
+        let strictest = |counting| {
+            let each =
+                rules.iter().map(|(id, rule)| self.rates.consume(id, rule, &request.client.address, now, counting));
+            each.min_by_key(|allowance| (allowance.allowed, allowance.left))
+        };
+        // A request that one rule refuses does not count for the others.
+        let trial = if rules.len() > 1 { strictest(CountMode::OnlyIfRefused) } else { None };
+        let allowance = trial.filter(|allowance| !allowance.allowed).or_else(|| strictest(counting))?;
         let mut headers = allowance.headers();
         if !all.common.headers {
             headers.retain(|(name, _)| *name == "Retry-After");
@@ -372,6 +410,10 @@ impl ClientLimits {
         let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
         backend.role_of_login(self.mounts.call_context(request, mount, &routed.rest, &mut view, &kept)).await
     }
+}
+
+fn mount_path(routed: Option<&RouteMatch>) -> &str {
+    routed.map_or("", |routed| &routed.mount.path)
 }
 
 /// Returns the storage key of a rule.

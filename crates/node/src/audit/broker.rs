@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::definition::Definition;
 use super::device::{Device, RefusalReasons, WriteAck};
-use super::entry::{self, Event, LoggedRequest, Outcome};
+use super::entry::{self, Event, LoggedRequest, Outcome, RelatedPath};
 use super::filter::EntryFilter;
 use super::options::Options;
 use super::redact::Redactor;
@@ -136,15 +136,25 @@ impl Broker {
     /// # Errors
     /// If no device has accepted the entry. The request must not be served.
     pub async fn log_request(&self, event: &Event<'_>) -> Result<LoggedRequest, AuditError> {
+        self.log_request_with_paths(event, Vec::new()).await
+    }
+
+    /// Does the same as [`Broker::log_request`]. The devices that would log a request to one of the `related` paths also
+    /// get the entries of this request.
+    pub async fn log_request_with_paths(
+        &self,
+        event: &Event<'_>,
+        related: Vec<RelatedPath>,
+    ) -> Result<LoggedRequest, AuditError> {
         let devices = self.devices();
         if devices.is_empty() {
-            return Ok(LoggedRequest::default());
+            return Ok(LoggedRequest { related, ..LoggedRequest::default() });
         }
         let began = self.runtime.clock.boot();
         let (vote, accepted) = WriteAck::new();
-        let mut logged = LoggedRequest { common_fields: Vec::with_capacity(devices.len()) };
+        let mut logged = LoggedRequest { common_fields: Vec::with_capacity(devices.len()), related };
         self.runtime.offload.run_on_this_thread(is_slow_to_hash(&event.request.data), || {
-            for device in select_devices(&devices, event) {
+            for device in select_devices(&devices, event, &logged.related) {
                 let common = entry::format_common_fields(event, &device.redactor);
                 device.enqueue(entry::request_line(event, &common, &device.redactor), Some(&vote));
                 logged.common_fields.push((device.number, common));
@@ -182,7 +192,7 @@ impl Broker {
                 .and_then(|answer| answer.raw.as_ref())
                 .is_some_and(|raw| !Offload::is_small_input(raw.body.len()));
         self.runtime.offload.run_on_this_thread(is_long, || {
-            for device in select_devices(&devices, event) {
+            for device in select_devices(&devices, event, &logged.related) {
                 let shown = logged.common_fields.iter().find(|(number, _)| *number == device.number);
                 let line = match shown {
                     Some((_, common)) => entry::response_line(event, outcome, common, &device.redactor),
@@ -328,10 +338,25 @@ impl Broker {
 
 /// Returns the devices for an entry: those that want it and have room in their queue. Includes the fallback device if
 /// no other working device wants the entry.
-fn select_devices<'a>(devices: &'a [Arc<Device>], event: &'a Event<'_>) -> impl Iterator<Item = &'a Arc<Device>> {
-    let wanting = devices.iter().filter(|device| match device.options.choice {
-        EntryFilter::Rest => !devices.iter().any(|other| other.options.choice.matches(event) && other.is_healthy()),
-        _ => device.options.choice.matches(event),
+fn select_devices<'a>(
+    devices: &'a [Arc<Device>],
+    event: &'a Event<'_>,
+    related: &'a [RelatedPath],
+) -> impl Iterator<Item = &'a Arc<Device>> {
+    let uses = || related.iter().flat_map(|path| path.operations.iter().map(move |operation| (path, *operation)));
+    let is_left = |matches: &dyn Fn(&EntryFilter) -> bool| {
+        !devices.iter().any(|other| matches(&other.options.choice) && other.is_healthy())
+    };
+    let wanting = devices.iter().filter(move |device| match &device.options.choice {
+        EntryFilter::Rest => {
+            is_left(&|other| other.matches(event))
+                || uses()
+                    .any(|(path, operation)| is_left(&|other| other.matches_related(path, operation) == Some(true)))
+        }
+        filter => {
+            filter.matches(event)
+                || uses().any(|(path, operation)| filter.matches_related(path, operation) != Some(false))
+        }
     });
     wanting.filter(|device| !device.is_backlogged())
 }

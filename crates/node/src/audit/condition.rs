@@ -66,6 +66,12 @@ impl Condition {
     pub fn evaluate(&self, find: &ValueLookup<'_>) -> bool {
         self.root.evaluate(find)
     }
+
+    /// Evaluates the condition for all values of `selector` that begin with `prefix`, which is not empty. Returns `None`
+    /// if the result may depend on the rest of the value.
+    pub(super) fn evaluate_for_prefix(&self, find: &ValueLookup<'_>, selector: &str, prefix: &str) -> Option<bool> {
+        self.root.evaluate_for_prefix(find, selector, prefix)
+    }
 }
 
 impl Expression {
@@ -75,6 +81,26 @@ impl Expression {
             Expression::All(nodes) => nodes.iter().all(|node| node.evaluate(find)),
             Expression::Not(node) => !node.evaluate(find),
             Expression::Is(selector, test) => test.matches(find(selector).as_deref().unwrap_or(&Value::Null)),
+        }
+    }
+
+    fn evaluate_for_prefix(&self, find: &ValueLookup<'_>, selector: &str, prefix: &str) -> Option<bool> {
+        let combine = |nodes: &[Expression], deciding: bool| {
+            let results: Vec<_> = nodes.iter().map(|node| node.evaluate_for_prefix(find, selector, prefix)).collect();
+            match results.contains(&Some(deciding)) {
+                true => Some(deciding),
+                false => (!results.contains(&None)).then_some(!deciding),
+            }
+        };
+        match self {
+            Expression::Any(nodes) => combine(nodes, true),
+            Expression::All(nodes) => combine(nodes, false),
+            Expression::Not(node) => node.evaluate_for_prefix(find, selector, prefix).map(|result| !result),
+            Expression::Is(name, _) if name != selector => Some(self.evaluate(find)),
+            Expression::Is(_, Comparison::Equals(wanted)) => (!wanted.starts_with(prefix)).then_some(false),
+            Expression::Is(_, Comparison::Contains(wanted)) => prefix.contains(wanted).then_some(true),
+            Expression::Is(_, Comparison::Matches(_)) => None,
+            Expression::Is(_, Comparison::Empty) => Some(false),
         }
     }
 }

@@ -47,6 +47,20 @@ pub struct MountInfo<'a> {
     pub plain_response_keys: &'a [String],
 }
 
+/// A path in another mount that a request uses, such as the source of a move.
+#[derive(Clone, Debug)]
+pub struct RelatedPath {
+    /// Path of the mount, with a slash at the end.
+    pub mount_path: String,
+    pub mount_kind: String,
+    /// The whole path of the API.
+    pub path: String,
+    /// Whether the request may use every path that begins with `path`.
+    pub is_folder: bool,
+    /// Operations of the requests to the path that would do the same work.
+    pub operations: Vec<Operation>,
+}
+
 /// Result of a request.
 pub type Outcome<'a> = Result<&'a Response, &'a Error>;
 
@@ -55,6 +69,7 @@ pub type Outcome<'a> = Result<&'a Response, &'a Error>;
 pub struct LoggedRequest {
     /// The fields `auth` and `request` as written, by device number.
     pub(super) common_fields: Vec<(u64, Vec<u8>)>,
+    pub(super) related: Vec<RelatedPath>,
 }
 
 /// Writes the fields of a JSON object.

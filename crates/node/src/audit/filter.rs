@@ -6,7 +6,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::condition::Condition;
-use super::entry::Event;
+use super::entry::{Event, RelatedPath};
+use crate::logical::Operation;
 
 /// Entries that a device gets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +43,24 @@ impl EntryFilter {
             EntryFilter::All => true,
             EntryFilter::Those(condition) => condition.evaluate(&|name| property_value(event, name).map(Cow::Owned)),
             EntryFilter::Rest => false,
+        }
+    }
+
+    /// Returns whether the device wants a request to a related path; `None` if it may want only some paths of a folder.
+    pub(super) fn matches_related(&self, related: &RelatedPath, operation: Operation) -> Option<bool> {
+        let EntryFilter::Those(condition) = self else { return Some(*self == EntryFilter::All) };
+        let find = |name: &str| {
+            Some(Cow::Owned(match name {
+                "mount_point" => related.mount_path.as_str().into(),
+                "mount_type" => related.mount_kind.as_str().into(),
+                "operation" => serde_json::to_value(operation).ok()?,
+                "path" => related.path.as_str().into(),
+                _ => Value::from(""),
+            }))
+        };
+        match related.is_folder {
+            true => condition.evaluate_for_prefix(&find, "path", &related.path),
+            false => Some(condition.evaluate(&find)),
         }
     }
 

@@ -19,7 +19,7 @@ mod tests;
 
 pub use broker::{AuditError, Broker, DeviceHealth};
 pub use definition::{Definition, EmergencyDevice};
-pub use entry::{Event, LoggedRequest, MountInfo, Outcome};
+pub use entry::{Event, LoggedRequest, MountInfo, Outcome, RelatedPath};
 pub use filter::EntryFilter;
 pub use options::{DefinitionSource, DeviceLimits, Options};
 
