@@ -309,7 +309,8 @@ fn operations(document: &Value) -> Vec<(Operation, String)> {
         let real: Vec<&str> = path[1..].split('/').map(something).collect();
         for (method, operation) in [("get", Read), ("post", Update), ("patch", Operation::Patch), ("delete", Delete)] {
             let Some(found) = item.get(method) else { continue };
-            let lists = found["operationId"].as_str().is_some_and(|id| id.contains("-list"));
+            // The id of a read contains the word too if its path does.
+            let lists = found["operationId"].as_str().is_some_and(|id| id.contains("-list") && !id.contains("-read-"));
             let operation = if method == "get" && lists { List } else { operation };
             let slash = if operation == List && !path.ends_with('/') { "/" } else { "" };
             all.push((operation, format!("{}{slash}", real.join("/"))));

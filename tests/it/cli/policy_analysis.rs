@@ -9,7 +9,7 @@ fn a_change_is_rehearsed_and_a_denial_explained() {
     let cluster = Cluster::start_ready(1);
     let (node, folder) = (cluster.active(), cluster.folder.path());
     let write = |path: &str, body: Value| {
-        let answer = node.http("POST", &format!("/v1/{path}"), &cluster.root, &body);
+        let answer = node.http("POST", path, &cluster.root, &body);
         assert!(answer.status < 300, "{path}: {answer:?}");
         answer.json()
     };
@@ -35,9 +35,9 @@ fn a_change_is_rehearsed_and_a_denial_explained() {
         ("GET", "red", 403),
     ] {
         let body = if method == "POST" { json!({ "password": "a" }) } else { Value::Null };
-        assert_eq!(node.http(method, &format!("/v1/kv/{path}"), token, &body).status, status, "{path}");
+        assert_eq!(node.http(method, &format!("kv/{path}"), token, &body).status, status, "{path}");
     }
-    assert_eq!(node.get("/v1/kv/revoked", "no-token").status, 403);
+    assert_eq!(node.get("kv/revoked", "no-token").status, 403);
     let entries = std::fs::read_to_string(&log).expect("the log");
     std::fs::write(format!("{log}.1"), "audit: {\"type\":\"requ\n").expect("a file");
 

@@ -1,11 +1,12 @@
 //! Finds the endpoint of a path that a request only asks about, with all that policies need to decide on it.
 
+use crate::api::endpoint::AnonymousAccess;
 use crate::api::{self, BuiltinEndpoint, identity, path_case, token};
 use crate::backend::{Call, endpoint};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::contract::EndpointContract;
-use crate::logical::route::OperationSpec;
+use crate::logical::route::{AccessRule, OperationSpec};
 use crate::logical::{Operation, Request, Result};
 use crate::mounts::view::MountView;
 use crate::policy::EndpointTerms;
@@ -55,7 +56,14 @@ impl PathTarget {
 
     pub fn terms(&self, operation: Operation) -> EndpointTerms<'_> {
         let mount = self.routed.as_ref().map(|routed| mount_type(&routed.mount));
-        EndpointTerms::new(&self.path, self.operation_spec(operation), self.contract, mount, &self.caseless)
+        let terms =
+            EndpointTerms::new(&self.path, self.operation_spec(operation), self.contract, mount, &self.caseless);
+        let open = self.builtin.and_then(|builtin| builtin.endpoint()?.find_handler(operation)?.serve.open);
+        // Such an endpoint is open only to requests without a token. It checks a token that a request has.
+        match open.is_some_and(|open| open.access == AnonymousAccess::WithoutToken) {
+            true => EndpointTerms { access: AccessRule::AnyToken, ..terms },
+            false => terms,
+        }
     }
 
     /// Does the same as [`object_exists`] for a request to this path.
