@@ -42,7 +42,7 @@ limits! {
     /// Number of rules in cached merged policies, over all combinations of policies that tokens have.
     acl_rules: usize = 100_000,
 
-    /// Number of times that a request is repeated after a conflict before it waits for its turn.
+    /// Number of repeats after conflicts. A request waits for its turn after half as many, and fails after twice as many.
     conflict_retries: u32 = 20,
 
     /// Pause of a background job after a round without work.

@@ -24,6 +24,22 @@ fn a_read_through_any_node_sees_every_acknowledged_write() {
 }
 
 #[test]
+fn no_writer_of_a_busy_secret_is_refused() {
+    let cluster = Cluster::start_ready(3);
+    let (port, root) = (cluster.nodes[cluster.active_index()].api, cluster.root.as_str());
+    let write = || {
+        let answer = call(port, "POST", "secret/data/busy", &[("X-Vault-Token", root)], br#"{"data":{"a":"b"}}"#);
+        answer.expect("an answer").ok()["data"]["version"].as_u64().expect("a version")
+    };
+    let mut versions: Vec<u64> = std::thread::scope(|scope| {
+        let writers: Vec<_> = (0..16).map(|_| scope.spawn(|| (0..40).map(|_| write()).collect::<Vec<_>>())).collect();
+        writers.into_iter().flat_map(|writer| writer.join().expect("no refusal")).collect()
+    });
+    versions.sort_unstable();
+    assert_eq!(versions, (1..=640).collect::<Vec<u64>>());
+}
+
+#[test]
 fn no_acknowledged_write_is_lost_when_leaders_die() {
     let mut cluster = Cluster::start_ready_quick(3);
     let mut acknowledged = Vec::new();

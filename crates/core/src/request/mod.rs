@@ -30,7 +30,7 @@ pub(crate) mod wrap;
 
 use crate::request::in_flight::InFlightRequests;
 use crate::request::openapi_budget::DocumentBudget;
-use crate::state::commit::ConflictQueue;
+use crate::state::conflicts::ConflictQueue;
 use crate::telemetry::LogThrottle;
 
 /// The requests that this node serves now.

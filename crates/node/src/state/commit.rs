@@ -8,9 +8,9 @@ use crate::logical::{Error, Result};
 use crate::raft::command::{CommandBody, Outcome};
 use crate::records::codec;
 use crate::records::schema::{self, Kind};
+use crate::runtime::box_in_place;
 use crate::runtime::delay::hold_point;
 use crate::runtime::failpoint::mark_if;
-use crate::runtime::{TaskLock, box_in_place};
 use crate::state::SharedState;
 use crate::state::UnsealedKeys;
 use crate::telemetry::Metric;
@@ -106,18 +106,6 @@ impl SharedState {
 
 fn lost_reply_error() -> Error {
     Error::Unknown("the simulation has lost the answer".into())
-}
-
-/// A queue for requests that had too many conflicts. It has several mutexes, and the path of a request selects one.
-#[derive(Default)]
-pub struct ConflictQueue([TaskLock; 16]);
-
-impl ConflictQueue {
-    /// Locks the mutex for `path`.
-    pub async fn wait(&self, path: &str) -> tokio::sync::MutexGuard<'_, ()> {
-        let stripe = path.bytes().fold(0usize, |sum, byte| sum.wrapping_mul(31) ^ usize::from(byte));
-        self.0[stripe % self.0.len()].lock().await
-    }
 }
 
 impl SharedState {

@@ -4,6 +4,7 @@
 //! `api`.
 
 pub mod commit;
+pub mod conflicts;
 pub mod policies;
 pub mod settings;
 #[cfg(any(test, feature = "testing"))]

@@ -137,7 +137,13 @@ async fn run_and_audit(core: &Core, request: &Request, progress: &mut RequestSta
 async fn retry_on_conflict(core: &Core, request: &Request, progress: &mut RequestState) -> Result<Response> {
     let (mut line, retries) = (None, core.runtime.limits.conflict_retries);
     let mut conflicts = 0;
+    let writes = request.operation.writes() || request.operation == Operation::Delete;
     loop {
+        if line.is_none() && (writes || conflicts > 0) && core.traffic.conflicts.has_requests_for(&request.path) {
+            // The future is boxed, because few requests need space for it.
+            Box::pin(core.traffic.conflicts.wait_for_queued(&request.path)).await;
+            progress.record_time(core, RequestStep::Queue);
+        }
         match run_transaction(core, request, progress).await {
             Ok(None) => continue,
             Err(Error::Standby) if mark_if("deposed-after-use", progress.use_consumed) => {
@@ -150,10 +156,10 @@ async fn retry_on_conflict(core: &Core, request: &Request, progress: &mut Reques
                             number of uses, which only the active node counts";
                 return Err(Error::Unavailable(text.into()));
             }
-            Err(Error::Conflict) if conflicts < retries => {}
+            Err(Error::Conflict) if conflicts < retries / 2 => {}
             Err(Error::Conflict) if line.is_none() => {
                 mark("conflicts-queue");
-                line = Some(core.traffic.conflicts.wait(&request.path).await);
+                line = Some(Box::pin(core.traffic.conflicts.wait_for_turn(&request.path)).await);
                 progress.record_time(core, RequestStep::Queue);
             }
             Err(Error::Conflict) if conflicts < 2 * retries => {}
