@@ -255,6 +255,29 @@ async fn a_token_role_has_what_a_client_can_choose() {
     assert_eq!(json!(roles), json!([["auth/token/roles/glob", ["read"]], ["auth/token/roles/most", ["update"]]]));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_question_about_a_token_obeys_the_limits_of_its_lookup() {
+    let node = LocalNode::start().await;
+    let shown = node.create_token(&node.root, json!({ "policies": ["default"] })).await;
+    let hidden = node.create_token(&node.root, json!({ "policies": ["default"] })).await;
+    for (path, field, shown, hidden) in [
+        ("auth/token/lookup", "token", &shown.0, &hidden.0),
+        ("auth/token/lookup-accessor", "accessor", &shown.1, &hidden.1),
+    ] {
+        for limit in [
+            format!("allowed_parameters = {{ {field} = [{shown:?}] }}"),
+            format!("denied_parameters = {{ {field} = [{hidden:?}] }} required_parameters = [{field:?}]"),
+        ] {
+            let rule = |path: &str, more: &str| format!("path {path:?} {{ capabilities = [\"update\"] {more} }}\n");
+            let text = [rule(EXPLAIN, ""), rule(path, &limit)].concat();
+            let token = node.token_with_policy("p", &text).await;
+            ask(&node, &token, EXPLAIN, json!({ "path": "a", field: shown })).await;
+            let refused = node.call(Operation::Update, EXPLAIN, &token, json!({ "path": "a", field: hidden })).await;
+            assert!(matches!(refused, Err(Error::Denied(_))), "{text}{refused:?}");
+        }
+    }
+}
+
 /// The answers stay the same whatever the unreadable objects contain.
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_objects_change_no_answer() {

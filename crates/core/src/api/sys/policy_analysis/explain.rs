@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::viewer::{Subject, Viewer};
 use super::{WRITE, operation_name, parse_operation, requested_path};
@@ -130,12 +130,12 @@ async fn find_token(viewer: &mut Viewer<'_>, request: &Request, caller: &Caller)
             });
         }
         (Some(id), None, false) => {
-            require_lookup(viewer, "auth/token/lookup").await?;
+            require_lookup(viewer, "auth/token/lookup", "token", &id).await?;
             let found = core.access.valid_token_by_id(unsealed, &mut viewer.txn, &id).await?;
             found.ok_or_else(|| Error::field("token", INVALID))?.entry
         }
         (None, Some(accessor), false) => {
-            require_lookup(viewer, "auth/token/lookup-accessor").await?;
+            require_lookup(viewer, "auth/token/lookup-accessor", "accessor", &accessor).await?;
             let found = token_store::find_by_accessor(&mut viewer.txn, &unsealed.secrets.salt, &accessor).await?;
             let (hash, _) = found.ok_or_else(|| Error::field("accessor", INVALID))?;
             let found = core.access.valid_token_by_hash(unsealed, &mut viewer.txn, &hash).await?;
@@ -153,8 +153,10 @@ async fn find_token(viewer: &mut Viewer<'_>, request: &Request, caller: &Caller)
 
 const INVALID: &str = "the token does not exist, has expired or was revoked, so all its requests are denied";
 
-async fn require_lookup(viewer: &mut Viewer<'_>, path: &str) -> Result<()> {
-    match viewer.may(Operation::Update, path).await? {
+/// Requires the right to look up this token. A rule may allow the lookup for only some values of `field`.
+async fn require_lookup(viewer: &mut Viewer<'_>, path: &str, field: &str, value: &str) -> Result<()> {
+    let data: Map<String, Value> = Map::from_iter([(field.to_string(), Value::from(value))]);
+    match viewer.may_send(Operation::Update, path, &data).await? {
         true => Ok(()),
         false => {
             Err(Error::Denied(vec![format!("a question about another token needs the capability update on {path}")]))

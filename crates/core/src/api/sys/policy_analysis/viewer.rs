@@ -59,9 +59,14 @@ impl<'a> Viewer<'a> {
 
     /// Returns whether the caller may send this request without parameters.
     pub async fn may(&mut self, operation: Operation, path: &str) -> Result<bool> {
+        self.may_send(operation, path, &Map::new()).await
+    }
+
+    /// Returns whether the caller may send this request with these parameters.
+    pub async fn may_send(&mut self, operation: Operation, path: &str, data: &Map<String, Value>) -> Result<bool> {
         self.work += 1;
         let target = self.target(path).await?;
-        let request = AclRequest { operation, path, data: &Map::new(), wrap_ttl: self.wrap_ttl };
+        let request = AclRequest { operation, path, data, wrap_ttl: self.wrap_ttl };
         Ok(self.acl.decide(&request, &target.terms(operation)).allowed)
     }
 
