@@ -70,6 +70,16 @@ async fn a_move_keeps_versions_and_metadata() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_move_gives_no_end_to_versions_from_before_the_secrets_time_to_live() {
+    let node = start().await;
+    node.write("kv/metadata/app", json!({ "delete_version_after": "1h" })).await;
+    let before = read(&node, "kv/metadata/app", json!({})).await;
+    assert_eq!(before["versions"]["4"]["deletion_time"], "");
+    send(&node, &node.root, "move", ["kv/app", "to/app"], json!({})).await.expect("a move");
+    assert_eq!(read(&node, "to/metadata/app", json!({})).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_move_needs_each_right_of_the_work_by_hand() {
     let node = start().await;
     let needed = [

@@ -183,8 +183,9 @@ impl Transfer<'_> {
                 destination.mount
             )));
         }
-        // The versions are new in this mount, so its time to live applies to them.
-        if let Some(lifetime) = config.version_lifetime(&secret.metadata)
+        // The versions are new in this mount, so its time to live applies to them. The secret's own time to live does
+        // not: the versions that were written under it have their end already.
+        if let Some(lifetime) = config.version_lifetime(&Metadata::new(self.now))
             && destination.mount != self.source.mount
         {
             let end = self.now.plus(lifetime);
