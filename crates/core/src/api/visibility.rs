@@ -18,6 +18,10 @@ use crate::state::UnsealedKeys;
 /// Number of names that are checked before other tasks get their turn.
 const NAMES_AT_ONCE: usize = 256;
 
+/// Number of folders on the way to one name that are checked before other tasks get their turn. A path may have
+/// thousands, and the check of each reads its whole path.
+const FOLDERS_AT_ONCE: usize = 16;
+
 /// Number of hidden names that one request may check, in pages of a list. The answer cannot end early with a position
 /// instead, because that would be a hidden name.
 const HIDDEN_PAGES_MAX: usize = 1000;
@@ -129,6 +133,9 @@ impl NameFilter {
         }
         let root = &self.folders[0];
         for (depth, folder) in self.folders.iter().enumerate() {
+            if (depth + 1).is_multiple_of(FOLDERS_AT_ONCE) {
+                tokio::task::yield_now().await;
+            }
             let rest = &name[folder.path.len() - root.path.len()..];
             let key = match folder.access == FolderAccess::List && self.is_tree {
                 true => rest.split_inclusive('/').next().unwrap_or(rest),
