@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, assert_contains_all};
+use crate::support::{Cluster, ExtraConfig, assert_contains_all};
 
 #[test]
 fn a_change_is_rehearsed_and_a_denial_explained() {
-    let cluster = Cluster::start_ready(1);
+    let config = ExtraConfig { top: "allow_audit_log_prefixing = true".into(), ..ExtraConfig::default() };
+    let cluster = Cluster::start_ready_with(1, &config);
     let (node, folder) = (cluster.active(), cluster.folder.path());
     let write = |path: &str, body: Value| {
         let answer = node.http("POST", path, &cluster.root, &body);
@@ -38,6 +39,8 @@ fn a_change_is_rehearsed_and_a_denial_explained() {
         assert_eq!(node.http(method, &format!("kv/{path}"), token, &body).status, status, "{path}");
     }
     assert_eq!(node.get("kv/revoked", "no-token").status, 403);
+    // The log would otherwise get the requests of the commands themselves.
+    assert_eq!(node.http("DELETE", "sys/audit/file", &cluster.root, &Value::Null).status, 204);
     let entries = std::fs::read_to_string(&log).expect("the log");
     std::fs::write(format!("{log}.1"), "audit: {\"type\":\"requ\n").expect("a file");
 
