@@ -186,13 +186,17 @@ fn without_token(entry: &AuditEntry) -> Value {
 /// Adds what the log cannot tell, and how the present decision differs from the logged one.
 fn compare_with_entry(entry: &AuditEntry, answer: &mut Value, warnings: &mut Vec<String>) {
     let mut differs = answer["allowed"] == entry.was_denied();
-    if answer["conditional"] == true && entry.request.data.iter().flat_map(Map::values).any(is_hashed) {
+    // Wrapping and missing parameters do not depend on values.
+    let compares_values = answer["conditional"] == true
+        && matches!(answer["reason"].as_str(), Some("granted" | "per_object" | "refused_parameter"));
+    if compares_values && entry.request.data.iter().flat_map(Map::values).any(is_hashed) {
         warnings.push(
             "The log has only hashes of the parameters. Give the path and the values as arguments instead.".into(),
         );
-        if std::mem::take(&mut differs) {
-            answer["allowed"] = Value::Null;
-        }
+        differs = false;
+        answer["allowed"] = Value::Null;
+        answer["reason"] = "hashed_parameter".into();
+        answer["message"] = "The rule restricts the parameters, and the log has only hashes of their values.".into();
     }
     if entry.request.has_hashed_path() {
         warnings.push("The log has a hash in place of a part of the path.".into());

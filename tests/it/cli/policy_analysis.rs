@@ -100,3 +100,44 @@ fn a_change_is_rehearsed_and_a_denial_explained() {
         (Some(0), "policy app read n/a app; role auth/approle/role/web read n/a app")
     );
 }
+
+#[test]
+fn checks_that_the_log_does_not_show_are_unknown() {
+    let cluster = Cluster::start_ready(1);
+    let (node, folder) = (cluster.active(), cluster.folder.path());
+    let (log, file) = (folder.join("audit.log").display().to_string(), folder.join("new.hcl"));
+    let present =
+        r#"path "kv/*" { policy = "write" } path "kv/limited" { policy = "write" allowed_parameters = { a = ["1"] } }"#;
+    for (path, body) in [
+        ("sys/mounts/kv", json!({ "type": "kv" })),
+        ("kv/a", json!({ "a": "1" })),
+        ("sys/policies/acl/app", json!({ "policy": present })),
+        ("sys/audit/file", json!({ "type": "file", "options": { "file_path": log } })),
+    ] {
+        assert!(node.http("POST", path, &cluster.root, &body).status < 300, "{path}");
+    }
+    let auth = node.http("POST", "auth/token/create", &cluster.root, &json!({ "policies": ["app"] })).json();
+    let token = auth["auth"]["client_token"].as_str().expect("a token");
+    assert_eq!(
+        node.http("POST", "sys/kv/move", token, &json!({ "source": "kv/a", "destination": "kv/b" })).status,
+        200
+    );
+    assert_eq!(node.get("sys/kv/search?path=kv&text=b", token).status, 200);
+    assert_eq!(node.http("POST", "kv/limited", token, &json!({ "a": "2" })).status, 403);
+
+    // The log has only a hash of the folder of a search, so a rule for any KV mount may apply to it.
+    for (denied, code, count) in [("sys/mounts", 0, 0), ("other/a", 4, 1), ("kv/b", 4, 2)] {
+        std::fs::write(&file, format!("{present} path {denied:?} {{ policy = \"deny\" }}")).expect("a file");
+        let (found, text) =
+            cluster.run_own_cli(0, &format!("policy rehearse -format=json app {} {log}", file.display()));
+        let report: Value = serde_json::from_str(&text).expect("JSON");
+        assert_eq!((found, &report["unknown"]["count"]), (Some(code), &json!(count)), "{denied}: {text}");
+    }
+
+    let entries = std::fs::read_to_string(&log).expect("the log");
+    let line = entries.lines().find(|line| line.contains("\"kv/limited\"")).expect("an entry");
+    let entry: Value = serde_json::from_str(line).expect("JSON");
+    let id = entry["request"]["id"].as_str().expect("an id");
+    let (code, text) = cluster.run_own_cli(0, &format!("policy explain -request={id} {log}"));
+    assert!(code == Some(4) && text.contains("Unknown: "), "{code:?} {text}");
+}

@@ -36,7 +36,7 @@ impl Endpoints {
                 .iter()
                 .find(|row| row.matches_path(rest))
                 .map(|row| (row.find_operation(operation), EndpointContract { path: row.path, fields: row.fields })),
-            None => catalog::find(kind, &BTreeMap::new())
+            None => catalog::find_backend(kind, mount.starts_with("auth/"), &BTreeMap::new())
                 .and_then(|backend| backend.find(rest))
                 .map(|row| (row.find_handler(operation).map(|handler| &handler.verb), row.contract())),
         };

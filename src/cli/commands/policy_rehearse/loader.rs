@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::changed_rules::ChangedRules;
 use super::outcome::Doubt;
 use crate::cli::Failure;
 use crate::cli::context::Context;
@@ -68,6 +69,10 @@ impl Loader {
             rule_sets: BTreeMap::new(),
             weight: 0,
         })
+    }
+
+    pub fn changed_rules(&self) -> ChangedRules {
+        ChangedRules::new(self.present.as_deref(), &self.new)
     }
 
     /// Returns the rules of these policies, with the templates filled for an entity unless `entity_id` is empty.

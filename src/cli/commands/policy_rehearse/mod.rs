@@ -3,6 +3,7 @@
 //! The work is done here, not on the server: the server would write each question to its audit log. So the command
 //! only reads policies and entities, and learns nothing that its token may not read.
 
+mod changed_rules;
 mod endpoints;
 mod loader;
 mod outcome;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use serde_json::Map;
 
+use self::changed_rules::ChangedRules;
 use self::endpoints::Endpoints;
 use self::loader::Loader;
 use self::outcome::{Change, Doubt};
@@ -22,6 +24,7 @@ use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::progress::{self, Progress};
 use crate::cli::{Failure, Outcome, data};
+use crate::logical::route::AccessRule;
 use crate::policy::rule_set::RuleQuery;
 use crate::policy::{AclRequest, Policy, name};
 use crate::runtime::UnixTime;
@@ -40,6 +43,7 @@ pub struct RehearseArgs {
 
 struct Rehearsal {
     loader: Loader,
+    changed_rules: ChangedRules,
     endpoints: Endpoints,
     report: Report,
     /// Older requests are skipped.
@@ -57,8 +61,9 @@ pub async fn run(context: &Context, args: RehearseArgs) -> Outcome {
     let now = context.runtime.clock.now();
     let from = args.since.map(|ago| UnixTime(now.0.saturating_sub(i64::try_from(ago.as_nanos()).unwrap_or(i64::MAX))));
     let report = Report::new(&new);
+    let loader = Loader::new(context, new).await?;
     let mut rehearsal =
-        Rehearsal { loader: Loader::new(context, new).await?, endpoints: Endpoints::new(), report, from };
+        Rehearsal { changed_rules: loader.changed_rules(), loader, endpoints: Endpoints::new(), report, from };
     let disk = &context.runtime.disk;
     for file in with_archives(disk, logs).await {
         let (shown, progress) = (file.display().to_string(), Progress::default());
@@ -141,10 +146,12 @@ impl Rehearsal {
             }
         }
         let other = other_terms.map(|terms| outcome::compare(&rules, &request, &terms, entry.was_denied()).0);
+        let checks_objects = terms.access == AccessRule::PerObject && explanation.allowed && !change.is_change();
         Ok(match rules.doubt {
             Some(doubt) => Change::Unknown(doubt),
             None if logged.has_hashed_path() => Change::Unknown(Doubt::HashedPath),
             None if other.is_some_and(|other| other.is_change() != change.is_change()) => Change::Unknown(Doubt::Mount),
+            None if checks_objects && self.changed_rules.may_affect(logged) => Change::Unknown(Doubt::Objects),
             None => change,
         })
     }

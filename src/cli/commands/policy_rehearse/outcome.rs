@@ -26,6 +26,7 @@ pub(super) enum Doubt {
     Entity,
     Mount,
     Operation,
+    Objects,
 }
 
 #[derive(Debug, PartialEq)]
@@ -51,6 +52,9 @@ impl Doubt {
             Doubt::Entity => ("entity", "a template needs an entity or a group that is deleted or cannot be read"),
             Doubt::Mount => ("mount", "the decision depends on a setting of the mount, which the log lacks"),
             Doubt::Operation => ("operation", "this program does not know the operation"),
+            Doubt::Objects => {
+                ("objects", "a changed rule may apply to the objects of a move, copy, search or token list")
+            }
         }
     }
 }
