@@ -38,6 +38,9 @@ pub fn fuzz_policy(data: &[u8]) {
         let ask = AclRequest { operation, path: &path, data: &serde_json::Map::new(), wrap_ttl: None };
         assert!(!(denied && acl.check(&ask).allowed), "{operation:?} of {path:?} is allowed and denied");
     }
+    for filter in acl.list_rules(&path).iter().flat_map(|rules| &rules.filters) {
+        let _ = filter.render(&path, &path);
+    }
     let _ = acl.to_resultant_acl_json();
 }
 
