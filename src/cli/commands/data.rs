@@ -136,7 +136,7 @@ async fn list_names(context: &Context, list: List, (operation, doing, what): Lis
     if let Some(answer) = answer.as_ref().filter(|answer| answer.wrap_info.is_some()) {
         return output::print_secret(context, answer);
     }
-    let what = if answer.as_ref().is_some_and(|answer| !answer.is_empty()) { what } else { "value" };
+    let what = if answer.as_ref().is_some_and(|answer| answer.data.is_some()) { what } else { "value" };
     output::print_list(context, answer.as_ref(), &format!("No {what} found at {path}"))
 }
 

@@ -421,9 +421,9 @@ async fn list(context: &Context, list: List, (operation, doing, what): ListingKi
     if let Some(answer) = answer.as_ref().filter(|answer| answer.wrap_info.is_some()) {
         return output::print_secret(context, answer);
     }
+    let what = if answer.as_ref().is_some_and(|answer| answer.data.is_some()) { what } else { "value" };
     // Unlike `list` this fails even if there are warnings.
     let answer = answer.filter(|answer| !answer.is_empty());
-    let what = if answer.is_some() { what } else { "value" };
     output::print_list(context, answer.as_ref(), &format!("No {what} found at {path}"))
 }
 
