@@ -100,6 +100,7 @@ pub fn differences(
     }
     match (body(peer_side, peer), body(own_side, own)) {
         (Ok(peer), Ok(own)) => walk("", Some(&peer), Some(&own), request.compare, &mut note),
+        (Some(Value::String(peer)), Some(Value::String(own))) if warning_counts_down(peer, own) => {}
         (peer, own) => {
             let text = |body: Result<Value, String>| body.map_or_else(|text| text, |value| value.to_string());
             note("body", text(peer), text(own));
@@ -222,6 +223,21 @@ fn counts_down(at: &str, peer: &serde_json::Number, own: &serde_json::Number) ->
     let is_countdown = at.rsplit('/').next().is_some_and(|name| COUNTDOWNS.contains(&name));
     let number = |number: &serde_json::Number| number.as_i64();
     is_countdown && number(peer).zip(number(own)).is_some_and(|(peer, own)| peer.abs_diff(own) <= 3)
+}
+
+/// Whether both texts are the same warning, with remaining times that differ only because one server was asked later.
+fn warning_counts_down(peer: &str, own: &str) -> bool {
+    fn split(warning: &str) -> Option<((&str, &str), u64)> {
+        let (before, rest) = warning.split_once("effective max_ttl of \"")?;
+        let (duration, after) = rest.split_once('"')?;
+        let seconds = duration.split_inclusive(['h', 'm', 's']).map(|part| {
+            let (unit, factor) =
+                [('h', 3600), ('m', 60), ('s', 1)].into_iter().find(|(unit, _)| part.ends_with(*unit))?;
+            part.strip_suffix(unit)?.parse::<u64>().ok().map(|count| count * factor)
+        });
+        Some(((before, after), seconds.sum::<Option<u64>>()?))
+    }
+    split(peer).zip(split(own)).is_some_and(|(peer, own)| peer.0 == own.0 && peer.1.abs_diff(own.1) <= 3)
 }
 
 fn kind(value: &Value) -> &'static str {
