@@ -100,7 +100,6 @@ pub fn differences(
     }
     match (body(peer_side, peer), body(own_side, own)) {
         (Ok(peer), Ok(own)) => walk("", Some(&peer), Some(&own), request.compare, &mut note),
-        (Some(Value::String(peer)), Some(Value::String(own))) if warning_counts_down(peer, own) => {}
         (peer, own) => {
             let text = |body: Result<Value, String>| body.map_or_else(|text| text, |value| value.to_string());
             note("body", text(peer), text(own));
@@ -211,6 +210,7 @@ fn walk(
         }
         (Some(peer), Some(own)) if depth == Depth::Shape => note(at, kind(peer).into(), kind(own).into()),
         (Some(Value::Number(peer)), Some(Value::Number(own))) if counts_down(at, peer, own) => {}
+        (Some(Value::String(peer)), Some(Value::String(own))) if warning_counts_down(peer, own) => {}
         (peer, own) => {
             let text = |value: Option<&Value>| value.map_or(String::new(), Value::to_string);
             note(at, text(peer), text(own));
