@@ -10,6 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -155,6 +156,21 @@ impl Cluster {
             let _ = child.kill();
             let _ = child.wait();
         }
+    }
+
+    /// Stops all nodes with SIGTERM. An instrumented program (`ci/pgo`) writes its profile only at a regular exit.
+    pub async fn stop(mut self) -> Result<(), String> {
+        let deadline = Instant::now() + PATIENCE;
+        for child in self.nodes.iter_mut().flatten() {
+            kill_process(Pid::from_child(child), Signal::TERM).map_err(|error| format!("{}: {error}", self.name))?;
+            while child.try_wait().map_err(|error| format!("{}: {error}", self.name))?.is_none() {
+                if Instant::now() > deadline {
+                    return Err(format!("{}: a node did not stop after SIGTERM", self.name));
+                }
+                sleep_before_poll().await;
+            }
+        }
+        Ok(())
     }
 
     /// Starts a killed node and waits until it is a standby again.

@@ -307,6 +307,7 @@ async fn compare_servers(args: &Args, directory: &std::path::Path, is_production
             server.gaps.push(gap);
         }
     }
+    clusters.swap_remove(0).stop().await?;
     report.sort_results();
     Ok(report)
 }
