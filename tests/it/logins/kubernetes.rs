@@ -144,5 +144,11 @@ async fn pods_log_in_at_a_real_cluster() {
     // The API server remembers for some seconds that a token was valid, so this token was not used before.
     let unused = cluster.token("shop", "web", &[]).await;
     cluster.ask(http::Method::DELETE, "/api/v1/namespaces/shop/serviceaccounts/web", &json!({})).await;
-    assert!(begin("any", &unused).await.is_err());
+    // It applies a deletion a moment later, like new rights.
+    let refusal = async {
+        while begin("any", &unused).await.is_ok() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(30), refusal).await.expect("a deleted account cannot log in");
 }
