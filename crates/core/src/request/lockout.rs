@@ -98,6 +98,7 @@ pub(crate) struct StoredLockouts {
     names: Vec<(String, String, Duration)>,
 }
 
+#[cfg_attr(madsim, expect(dead_code, reason = "madsim's build has no migration"))]
 impl StoredLockouts {
     pub(crate) fn new(at: UnixTime) -> StoredLockouts {
         StoredLockouts { at, names: Vec::new() }

@@ -6,15 +6,15 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+#[cfg(not(madsim))]
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use nix::sys::socket::SockaddrStorage;
 
 use super::users::{resolve_group, resolve_user};
-use crate::runtime::net::{
-    DatagramSocket, DatagramSource, Interface, Listener, ListenerSource, Network, NetworkSource, Peer, SocketFile,
-    Stream,
-};
+#[cfg(not(madsim))]
+use crate::runtime::net::{DatagramSocket, DatagramSource};
+use crate::runtime::net::{Interface, Listener, ListenerSource, Network, NetworkSource, Peer, SocketFile, Stream};
 
 /// Returns the real sockets, or, if compiled for madsim, simulated ones.
 pub fn network() -> Network {

@@ -12,7 +12,7 @@ use crate::core::jobs::usage::count_keys;
 use crate::core::jobs::versions::{StoredVersions, VERSIONS};
 use crate::logical::endpoint::OperationHandler;
 use crate::logical::route::{AuditMode, Field, FieldKind};
-use crate::logical::{Error, RawBody, Request, Response, Result};
+use crate::logical::{Error, Request, Response, Result};
 use crate::node::seal::response_without_envelope;
 use crate::records::schema;
 use crate::state::settings;
@@ -165,6 +165,7 @@ async fn count_requests(_: &Core, _: &mut EndpointContext<'_>) -> Result<Respons
     Err(Error::NoRoute("The functionality has been removed on this path".into()))
 }
 
+#[cfg_attr(madsim, expect(unused_variables))]
 async fn read_profile(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     if context.param() != "profile" {
         return Err(Error::NoRoute(
@@ -178,6 +179,8 @@ async fn read_profile(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     // In a simulation, several nodes share one process.
     #[cfg(not(madsim))]
     if !core.runtime.trace.is_on() {
+        use crate::logical::RawBody;
+
         let profile =
             crate::telemetry::profile::capture_profile(duration, &core.runtime).await.map_err(Error::Unavailable)?;
         let raw = RawBody { content_type: "application/octet-stream", body: profile.into(), status: 200 };
