@@ -35,7 +35,7 @@ fn data_of_all_engines_of_aafa7ad4_is_served_whole() {
 #[test]
 fn two_sites_of_aafa7ad4_follow_and_switch() {
     // Each site has stored the other's address.
-    let _ports = [22410, 22420].map(Ports::reserve_around);
+    let _ports = Ports::reserve_fixed();
     run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "aafa7ad4-sites.txz"]);
 }
 
@@ -44,7 +44,7 @@ fn two_sites_of_aafa7ad4_follow_and_switch() {
 fn nodes_of_aafa7ad4_and_a_primary_of_this_version_replicate() {
     needs!("curl", "jq", "xz");
     let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release aafa7ad4");
-    let _ports = [22410, 22420].map(Ports::reserve_around);
+    let _ports = Ports::reserve_fixed();
     let folder = root().join("tests/releases");
     let mut sites = Command::new(folder.join("sites"));
     sites.current_dir(&folder).args(["check", env!("CARGO_BIN_EXE_holdfast"), "aafa7ad4-sites.txz"]);

@@ -5,7 +5,12 @@ use std::fs::File;
 use std::net::TcpListener;
 
 const FIRST: u16 = 22000;
-const BLOCKS: u16 = 60;
+/// The blocks end where the kernel's range begins. Plain `cargo test` needs many: it runs all tests in one process, and
+/// a mock keeps its port until that process ends.
+const BLOCKS: u16 = (32768 - FIRST) / PER_BLOCK;
+
+/// Ports that the stored data of a release names. Only [`Ports::reserve_fixed`] gives out their blocks.
+const FIXED: [u16; 2] = [22410, 22420];
 
 /// Number of ports in a block.
 pub const PER_BLOCK: u16 = 16;
@@ -21,13 +26,13 @@ pub struct Ports {
 impl Ports {
     /// Reserves a block whose ports are all free.
     pub fn reserve() -> Ports {
-        let free = (0..BLOCKS).find_map(Ports::try_block);
+        let free = (0..BLOCKS).filter(|block| !FIXED.map(block_of).contains(block)).find_map(Ports::try_block);
         free.unwrap_or_else(|| panic!("no block of {PER_BLOCK} free ports from {FIRST} on"))
     }
 
-    /// Waits until the block with this port is free, and reserves it.
-    pub fn reserve_around(port: u16) -> Ports {
-        super::poll_until(&format!("port {port} is free"), 120, || Ports::try_block((port - FIRST) / PER_BLOCK))
+    /// Waits until the blocks of the fixed ports are free, and reserves them.
+    pub fn reserve_fixed() -> [Ports; 2] {
+        FIXED.map(|port| super::poll_until(&format!("port {port} is free"), 120, || Ports::try_block(block_of(port))))
     }
 
     fn try_block(block: u16) -> Option<Ports> {
@@ -45,5 +50,17 @@ impl Ports {
         assert!(port < self.first + PER_BLOCK, "a block has {PER_BLOCK} ports");
         self.next += 1;
         port
+    }
+}
+
+fn block_of(port: u16) -> u16 {
+    (port - FIRST) / PER_BLOCK
+}
+
+#[test]
+fn many_blocks_are_in_use_at_once_and_leave_the_fixed_ports_free() {
+    let blocks: Vec<Ports> = (0..100).map(|_| Ports::reserve()).collect();
+    for port in FIXED {
+        assert!(!blocks.iter().any(|block| (block.first..block.first + PER_BLOCK).contains(&port)), "{port}");
     }
 }
