@@ -1,5 +1,6 @@
 //! A network with loopback only, for tests with programs that would call a cloud.
 
+use std::io::Write;
 use std::process::Command;
 
 use super::programs::skip;
@@ -38,7 +39,8 @@ pub fn repeat_test_in_isolation() {
     let output = command.env(INSIDE, "1").output().expect("the test starts");
     let printed = String::from_utf8_lossy(&output.stdout);
     print!("{printed}");
-    eprint!("{}", String::from_utf8_lossy(&output.stderr));
+    // `eprint!` would hide the line of a skipped test.
+    let _ = std::io::stderr().write_all(&output.stderr);
     assert!(output.status.success() && printed.contains(" 1 passed"), "{test} has failed in its own network");
 }
 

@@ -26,8 +26,14 @@ pub fn lacks(names: &[&str]) -> bool {
 pub fn skip(reason: &str) {
     let test = std::thread::current().name().unwrap_or_default().to_string();
     assert!(std::env::var_os("HOLDFAST_NEEDS_ALL").is_none(), "{test}: {reason}");
+    let line = format!("SKIPPED {test}: {reason}\n");
     // `eprintln!` would not work here, because the output of successful tests is hidden.
-    let _ = std::io::stderr().write_all(format!("SKIPPED {test}: {reason}\n").as_bytes());
+    let _ = std::io::stderr().write_all(line.as_bytes());
+    // Nextest hides that too, so `ci/test` prints this file.
+    if let Some(list) = std::env::var_os("HOLDFAST_SKIPPED_TESTS") {
+        let file = std::fs::File::options().append(true).open(list);
+        file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the list of skipped tests is writable");
+    }
 }
 
 /// Returns the path of a program from conda-forge, or reports the test as skipped. `PATH` is not searched, because its
