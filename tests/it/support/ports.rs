@@ -4,6 +4,8 @@
 use std::fs::File;
 use std::net::TcpListener;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 const FIRST: u16 = 22000;
 /// The blocks end where the kernel's range begins. Plain `cargo test` needs many: it runs all tests in one process, and
 /// a mock keeps its port until that process ends.
@@ -26,6 +28,7 @@ pub struct Ports {
 impl Ports {
     /// Reserves a block whose ports are all free.
     pub fn reserve() -> Ports {
+        raise_file_limit();
         let free = (0..BLOCKS).filter(|block| !FIXED.map(block_of).contains(block)).find_map(Ports::try_block);
         free.unwrap_or_else(|| panic!("no block of {PER_BLOCK} free ports from {FIRST} on"))
     }
@@ -51,6 +54,12 @@ impl Ports {
         self.next += 1;
         port
     }
+}
+
+/// Under plain `cargo test`, the sockets of all mocks exceed the usual soft limit of 1,024 open files.
+fn raise_file_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("the soft limit may be the hard one");
 }
 
 fn block_of(port: u16) -> u16 {
