@@ -52,8 +52,8 @@ pub(crate) fn attach_question(mut reply: Value, question: &Value) -> Value {
     reply
 }
 
-/// Returns the reply, unless it belongs to another question. A caller who has passed the checks of the old settings must
-/// not get the policies of the new ones.
+/// Returns the provider's reply only if it was requested with the current settings. Otherwise a login could pass the old
+/// restrictions and get the new policies.
 pub(crate) fn current_reply<'a>(reply: Option<&'a Value>, question: &Value) -> Option<&'a Value> {
     reply.filter(|reply| reply.get("asked").is_none_or(|asked| asked == question) || mutant("login-uses-old-reply"))
 }

@@ -1,5 +1,5 @@
-//! An operator who knows nothing about the faults, and does only what the nodes say. So a node that does not serve must
-//! say why, and its advice must lose no acknowledged write.
+//! Simulates an operator who only follows the advice in status messages. This checks that an unavailable node reports
+//! the cause, and that its advice loses no acknowledged write.
 
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 
 use holdfast_core::journal::event::{Event, PeerTiming};
 
+use super::cluster_journal::{NodeHistory, Process};
 use super::period::{SECOND, format_length, percentile};
-use super::recording::{NodeHistory, Process};
 
 /// Sets the time of each record. Returns sentences about clocks that differ.
 pub fn align(nodes: &mut [NodeHistory]) -> Vec<String> {

@@ -2,15 +2,15 @@
 
 use holdfast_core::journal::event::Event;
 
+use super::cluster_journal::ClusterJournal;
 use super::fault::{Fault, FaultKind};
 use super::period::{Period, SECOND};
-use super::recording::Recording;
 
 pub const RESTORE_AT_START: &str = "server -restore";
 
-pub fn find_faults(recording: &Recording) -> Vec<Fault> {
+pub fn find_faults(cluster_journal: &ClusterJournal) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
-    for node in &recording.nodes {
+    for node in &cluster_journal.nodes {
         for (at, event) in node.events() {
             let Event::Command { name, took_ms, confirmed } = event else { continue };
             let kind = match name.as_str() {
@@ -19,7 +19,7 @@ pub fn find_faults(recording: &Recording) -> Vec<Fault> {
                 // The restore takes effect when the new cluster begins to serve, which may be after a quick restart.
                 RESTORE_AT_START => {
                     let serves = |period: &Period| period.from >= at - SECOND && period.to - period.from > SECOND;
-                    let active = recording.active_periods(node).into_iter().find(serves);
+                    let active = cluster_journal.active_periods(node).into_iter().find(serves);
                     let from = active.map_or(at, |period| period.from) + SECOND / 4;
                     faults.push(Fault::new(FaultKind::Restore, &node.name, Period::new(from, from)));
                     continue;
@@ -32,7 +32,7 @@ pub fn find_faults(recording: &Recording) -> Vec<Fault> {
             let mut fault = Fault::new(kind, &node.name, Period::new(at - *took_ms as i64, at));
             if fault.kind == FaultKind::Seal {
                 let soon = fault.period.widen(SECOND, 2 * SECOND);
-                let others = recording.nodes.iter().filter(|other| other.name != node.name);
+                let others = cluster_journal.nodes.iter().filter(|other| other.name != node.name);
                 let sealed = others.filter(|other| other.sealed_periods().iter().any(|it| soon.contains(it.from)));
                 fault.nodes.extend(sealed.map(|other| other.name.clone()));
             }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use holdfast_core::journal::event::{DiskCall, Event, Slot};
 
+use super::cluster_journal::{ClusterJournal, NodeHistory};
 use super::fault::{Fault, FaultKind};
 use super::period::{Period, SECOND, merge, percentile};
-use super::recording::{NodeHistory, Recording};
 use super::symptom::slot_periods;
 
 /// A disk with less free space is full, and not only below the server's reserve.
@@ -19,13 +19,13 @@ const AUDIT_TIMEOUT: i64 = 2 * SECOND;
 const FIRST_KMS_CALL: i64 = 15 * SECOND;
 
 /// `known` are the faults of processes.
-pub fn find_faults(recording: &Recording, node: &NodeHistory, known: &[Fault]) -> Vec<Fault> {
+pub fn find_faults(cluster_journal: &ClusterJournal, node: &NodeHistory, known: &[Fault]) -> Vec<Fault> {
     let pauses = known.iter().filter(|fault| fault.kind == FaultKind::Frozen && fault.affects(&node.name));
     let pauses: Vec<Period> = pauses.map(|fault| fault.period.widen(SECOND, SECOND)).collect();
     // A call that a pause interrupts only seems to be slow.
     let is_in_pause =
         |period: &Period| pauses.iter().any(|pause| pause.contains(period.from) && pause.contains(period.to));
-    let mut found = disk_errors(recording, node);
+    let mut found = disk_errors(cluster_journal, node);
     let mut stuck = stuck_periods(node);
     stuck.retain(|period| !is_in_pause(period));
     found.extend(stuck.iter().map(|period| (FaultKind::StuckDisk, *period)));
@@ -51,7 +51,7 @@ pub fn find_faults(recording: &Recording, node: &NodeHistory, known: &[Fault]) -
     let calls = merge(calls.filter(|period| !is_in_pause(period)).collect(), 5 * SECOND);
     found.extend(calls.into_iter().map(|period| (FaultKind::Services, period)));
     if node.processes.is_empty() {
-        found.extend(reported_faults(recording, node));
+        found.extend(reported_faults(cluster_journal, node));
     }
     found.into_iter().map(|(kind, period)| Fault::new(kind, &node.name, period)).collect()
 }
@@ -69,7 +69,7 @@ fn stuck_periods(node: &NodeHistory) -> Vec<Period> {
     backdated.collect()
 }
 
-fn disk_errors(recording: &Recording, node: &NodeHistory) -> Vec<(FaultKind, Period)> {
+fn disk_errors(cluster_journal: &ClusterJournal, node: &NodeHistory) -> Vec<(FaultKind, Period)> {
     let mut found: Vec<(FaultKind, Period)> = Vec::new();
     let full = node.periods_with_cause(|event| match event {
         Event::DiskSpace { full, .. } => Some(*full),
@@ -86,7 +86,7 @@ fn disk_errors(recording: &Recording, node: &NodeHistory) -> Vec<(FaultKind, Per
             _ => None,
         })
     };
-    let reported = reported_storage_failures(recording, node);
+    let reported = reported_storage_failures(cluster_journal, node);
     // A node that can write goes on with its journal after its storage has failed.
     let failed = node.periods_where(|event| matches!(event, Event::StorageFailed).then_some(true));
     let (with_journal, without_journal): (Vec<Period>, Vec<Period>) =
@@ -119,37 +119,42 @@ fn disk_errors(recording: &Recording, node: &NodeHistory) -> Vec<(FaultKind, Per
     found
 }
 
-pub fn reported_storage_failures(recording: &Recording, node: &NodeHistory) -> Vec<Period> {
-    reported_periods(recording, node, |event| matches!(event, Event::PeerHealth { storage_failed: true, .. }))
+pub fn reported_storage_failures(cluster_journal: &ClusterJournal, node: &NodeHistory) -> Vec<Period> {
+    reported_periods(cluster_journal, node, |event| matches!(event, Event::PeerHealth { storage_failed: true, .. }))
 }
 
 /// Returns the faults that a node without a journal has reported to its peers.
-fn reported_faults(recording: &Recording, node: &NodeHistory) -> Vec<(FaultKind, Period)> {
+fn reported_faults(cluster_journal: &ClusterJournal, node: &NodeHistory) -> Vec<(FaultKind, Period)> {
     let audit =
-        reported_periods(recording, node, |event| matches!(event, Event::PeerHealth { audit_failed: true, .. }));
-    let full = reported_periods(recording, node, |event| matches!(event, Event::PeerHealth { disk_full: true, .. }));
+        reported_periods(cluster_journal, node, |event| matches!(event, Event::PeerHealth { audit_failed: true, .. }));
+    let full =
+        reported_periods(cluster_journal, node, |event| matches!(event, Event::PeerHealth { disk_full: true, .. }));
     let audit = audit.into_iter().map(|period| (FaultKind::AuditFile, period));
     audit.chain(full.into_iter().map(|period| (FaultKind::NearlyFullDisk, period))).collect()
 }
 
 /// Returns when the reports of `node` to its peers had a property.
-pub fn reported_periods(recording: &Recording, node: &NodeHistory, has_property: fn(&Event) -> bool) -> Vec<Period> {
+pub fn reported_periods(
+    cluster_journal: &ClusterJournal,
+    node: &NodeHistory,
+    has_property: fn(&Event) -> bool,
+) -> Vec<Period> {
     let state = |event: &Event| match event {
         Event::PeerHealth { peer, .. } if *peer == node.name => Some(has_property(event)),
         _ => None,
     };
-    merge(recording.nodes.iter().flat_map(|peer| peer.periods_where(state)).collect(), 0)
+    merge(cluster_journal.nodes.iter().flat_map(|peer| peer.periods_where(state)).collect(), 0)
 }
 
 /// Returns one fault for each outage of a KMS, with all nodes that noticed it.
-pub fn find_kms_faults(recording: &Recording) -> Vec<Fault> {
-    let events = recording.nodes.iter().flat_map(|node| node.events());
+pub fn find_kms_faults(cluster_journal: &ClusterJournal) -> Vec<Fault> {
+    let events = cluster_journal.nodes.iter().flat_map(|node| node.events());
     let seals =
         events.filter_map(|(_, event)| if let Event::KmsFailed { seal, .. } = event { Some(seal) } else { None });
     let mut faults = Vec::new();
     for name in seals.collect::<BTreeSet<&String>>() {
         let mut failures: Vec<(&NodeHistory, Period, bool)> = Vec::new();
-        for node in &recording.nodes {
+        for node in &cluster_journal.nodes {
             let periods = node.periods_with_cause(|event| match event {
                 Event::KmsFailed { seal, .. } if seal == name => Some(true),
                 Event::KmsRecovered { seal } if seal == name => Some(false),

@@ -2,13 +2,13 @@
 //! write the same journals.
 
 mod clocks;
+pub mod cluster_journal;
 mod commands;
 mod devices;
 pub mod fault;
 mod network;
 pub mod period;
 mod processes;
-pub mod recording;
 pub mod symptom;
 
 use std::collections::BTreeSet;
@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 use holdfast_core::journal::event::Event;
 use serde::Serialize;
 
+use cluster_journal::{ClusterJournal, NodeHistory};
 use fault::{Fault, FaultKind, format_duration_clause, join_names};
 use period::{Period, SECOND, merge, subtract};
-use recording::{NodeHistory, Recording};
 use symptom::Symptom;
 
 /// Calm time that separates two incidents.
@@ -30,7 +30,7 @@ const MARGIN: i64 = 2 * SECOND;
 
 /// All faults and outages in the journals.
 pub struct Analysis {
-    recording: Recording,
+    cluster_journal: ClusterJournal,
     faults: Vec<Fault>,
     outages: Vec<Period>,
     node_outages: Vec<(String, Period)>,
@@ -49,7 +49,7 @@ pub struct Incident {
     pub outages: Vec<Period>,
     #[serde(skip)]
     pub successes: Vec<Period>,
-    /// When a node began to miss a quorum, with the missing members.
+    /// The start time, reporting node and unreachable members of each quorum loss.
     pub quorum_losses: Vec<(i64, String, Vec<String>)>,
     pub symptom: Symptom,
     pub guesses: Vec<String>,
@@ -74,33 +74,34 @@ pub struct ClusterSettings {
 }
 
 impl Analysis {
-    pub fn new(recording: Recording) -> Analysis {
-        let nodes = || recording.nodes.iter();
-        let of_processes: Vec<Fault> = nodes().flat_map(|node| processes::find_faults(&recording, node)).collect();
-        let mut faults = devices::find_kms_faults(&recording);
+    pub fn new(cluster_journal: ClusterJournal) -> Analysis {
+        let nodes = || cluster_journal.nodes.iter();
+        let of_processes: Vec<Fault> =
+            nodes().flat_map(|node| processes::find_faults(&cluster_journal, node)).collect();
+        let mut faults = devices::find_kms_faults(&cluster_journal);
         faults.extend(of_processes.iter().cloned());
-        faults.extend(nodes().flat_map(|node| devices::find_faults(&recording, node, &of_processes)));
-        faults.extend(network::find_faults(&recording, &of_processes));
-        faults.extend(commands::find_faults(&recording));
-        faults.retain(|fault| fault.period.to > recording.period.from);
+        faults.extend(nodes().flat_map(|node| devices::find_faults(&cluster_journal, node, &of_processes)));
+        faults.extend(network::find_faults(&cluster_journal, &of_processes));
+        faults.extend(commands::find_faults(&cluster_journal));
+        faults.retain(|fault| fault.period.to > cluster_journal.period.from);
         for fault in faults.iter_mut().filter(|fault| !fault.kind.is_down() && fault.kind != FaultKind::Frozen) {
             // The journals end at different times. A fault that lasts to the end of its own has not ended.
-            let mut journals = fault.nodes.iter().filter_map(|name| recording.node(name)?.recorded_period());
+            let mut journals = fault.nodes.iter().filter_map(|name| cluster_journal.node(name)?.recorded_period());
             if journals.any(|journal| journal.to == fault.period.to) {
-                fault.period.to = recording.period.to;
+                fault.period.to = cluster_journal.period.to;
             }
         }
         faults.sort_by_key(|fault| fault.period.from);
-        let outages = symptom::cluster_outages(&recording, &faults);
+        let outages = symptom::cluster_outages(&cluster_journal, &faults);
         let mut node_outages = Vec::new();
         for node in nodes() {
             node_outages.extend(symptom::node_outages(node, &faults).into_iter().map(|it| (node.name.clone(), it)));
         }
-        Analysis { recording, faults, outages, node_outages }
+        Analysis { cluster_journal, faults, outages, node_outages }
     }
 
     pub fn period(&self) -> Period {
-        self.recording.period
+        self.cluster_journal.period
     }
 
     /// Returns the period of each incident, the oldest first. Minor faults are incidents only if there are no others.
@@ -114,7 +115,7 @@ impl Analysis {
             troubles.extend(minor.map(|it| shorten(it.period)));
         }
         let periods = merge(troubles, CALM).into_iter();
-        periods.map(|it| Period::new(it.from - MARGIN, (it.to + MARGIN).min(self.recording.period.to))).collect()
+        periods.map(|it| Period::new(it.from - MARGIN, (it.to + MARGIN).min(self.cluster_journal.period.to))).collect()
     }
 
     pub fn has_major_fault(&self, period: Period) -> bool {
@@ -133,13 +134,13 @@ impl Analysis {
     }
 
     pub fn incident(&self, period: Period) -> Incident {
-        let (recording, end) = (&self.recording, self.recording.period.to);
+        let (cluster_journal, end) = (&self.cluster_journal, self.cluster_journal.period.to);
         let faults: Vec<Fault> = self.faults.iter().filter(|fault| fault.period.overlaps(period)).cloned().collect();
-        let voters = recording.voters_at(period.from + MARGIN);
+        let voters = cluster_journal.voters_at(period.from + MARGIN);
         let takes_part =
             |node: &&NodeHistory| voters.contains(&node.name) || faults.iter().any(|it| it.affects(&node.name));
-        let histories: Vec<&NodeHistory> = recording.nodes.iter().filter(takes_part).collect();
-        let mut guesses = recording.notes.clone();
+        let histories: Vec<&NodeHistory> = cluster_journal.nodes.iter().filter(takes_part).collect();
+        let mut guesses = cluster_journal.notes.clone();
         let settings = self.settings(period.from + MARGIN, &mut guesses);
         let mut quorum_losses = Vec::new();
         for node in &histories {
@@ -197,13 +198,13 @@ impl Analysis {
         let has_journal = !node.processes.is_empty();
         let sealed = match has_journal {
             true => node.sealed_periods(),
-            false => devices::reported_periods(&self.recording, node, |it| {
+            false => devices::reported_periods(&self.cluster_journal, node, |it| {
                 matches!(it, Event::PeerHealth { sealed: true, .. })
             }),
         };
         let goes_on = |at: &i64| period.contains(*at) && (!has_journal || node.runs_at(at + 1));
         let silent = symptom::fault_periods(&self.faults, &node.name, FaultKind::is_silent);
-        let mut active = subtract(&self.recording.active_periods(node), &silent);
+        let mut active = subtract(&self.cluster_journal.active_periods(node), &silent);
         // A process that continues after a pause needs a moment to learn that it was deposed.
         active.retain(|it| it.length() >= SECOND || silent.iter().all(|silence| silence.to != it.from));
         NodeStates {
@@ -217,7 +218,7 @@ impl Analysis {
 
     /// Returns the latest settings before `at`, or else the first ones after it.
     fn settings(&self, at: i64, guesses: &mut Vec<String>) -> ClusterSettings {
-        let events = || self.recording.nodes.iter().flat_map(|node| node.events());
+        let events = || self.cluster_journal.nodes.iter().flat_map(|node| node.events());
         let starts =
             events().filter_map(|(time, it)| if let Event::Started(start) = it { Some((time, start)) } else { None });
         let start = starts.min_by_key(|(time, _)| (*time > at, (time - at).abs())).map(|(_, start)| start);

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use holdfast_core::journal::event::Event;
 
+use super::cluster_journal::{ClusterJournal, NodeHistory};
 use super::devices::{samples, slow_periods};
 use super::fault::{Fault, FaultKind};
 use super::period::{Period, SECOND, merge, percentile, subtract};
-use super::recording::{NodeHistory, Recording};
 
 /// Standbys exchange a message each second, so the links of one node seem to fail up to this time apart.
 const START_SLACK: i64 = 1500;
@@ -29,10 +29,10 @@ struct LinkTrouble<'a> {
 }
 
 /// `known` are the faults of processes.
-pub fn find_faults(recording: &Recording, known: &[Fault]) -> Vec<Fault> {
+pub fn find_faults(cluster_journal: &ClusterJournal, known: &[Fault]) -> Vec<Fault> {
     let mut troubles: Vec<LinkTrouble<'_>> = Vec::new();
-    for (index, a) in recording.nodes.iter().enumerate() {
-        troubles.extend(recording.nodes[index + 1..].iter().flat_map(|b| link_troubles(a, b, known)));
+    for (index, a) in cluster_journal.nodes.iter().enumerate() {
+        troubles.extend(cluster_journal.nodes[index + 1..].iter().flat_map(|b| link_troubles(a, b, known)));
     }
     // A short interruption beside a bad link of the same node is a part of that fault.
     let is_near_bad_link = |trouble: &LinkTrouble<'_>| {
@@ -53,13 +53,13 @@ pub fn find_faults(recording: &Recording, known: &[Fault]) -> Vec<Fault> {
             };
             links.iter().any(|link| link.ends.contains(&peer.as_str())) || known.iter().chain(&faults).any(is_gone)
         };
-        let is_alone = recording.voters_at(from).iter().all(is_lost);
+        let is_alone = cluster_journal.voters_at(from).iter().all(is_lost);
         // The probes of some links may miss a short cut.
         if links.len() > 1 && (is_alone || last_message.is_none()) {
             faults.push(Fault::new(
                 FaultKind::Isolated,
                 node,
-                Period::new(from, first_reconnection(recording, &links)),
+                Period::new(from, first_reconnection(cluster_journal, &links)),
             ));
         } else {
             faults.extend(links.iter().map(|link| link.to_fault(FaultKind::LinkCut)));
@@ -152,9 +152,9 @@ fn unexplained_losses(a: &NodeHistory, b: &NodeHistory, silent: &[Period]) -> Ve
 }
 
 /// Returns when the first of these links worked again. A loss also ends with the process that reported it.
-fn first_reconnection(recording: &Recording, links: &[LinkTrouble<'_>]) -> i64 {
+fn first_reconnection(cluster_journal: &ClusterJournal, links: &[LinkTrouble<'_>]) -> i64 {
     let ends = || links.iter().map(|link| link.period.to);
-    let runs = |name: &str, at: i64| recording.node(name).is_some_and(|node| node.runs_at(at + 1));
+    let runs = |name: &str, at: i64| cluster_journal.node(name).is_some_and(|node| node.runs_at(at + 1));
     let found = links.iter().filter(|link| link.ends.iter().any(|end| runs(end, link.period.to)));
     found.map(|link| link.period.to).min().or_else(|| ends().max()).unwrap_or(0)
 }

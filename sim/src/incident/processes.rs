@@ -2,21 +2,21 @@
 
 use holdfast_core::journal::event::Event;
 
+use super::cluster_journal::{ClusterJournal, NodeHistory, Process};
 use super::fault::{Fault, FaultKind};
 use super::period::{Period, SECOND, merge, subtract};
-use super::recording::{NodeHistory, Process, Recording};
 
 /// Average time from the last record of a killed process to its end.
 const LAST_RECORD_AGE: i64 = 250;
 /// Longest time between the end of a journal and the last message that a peer got from that process.
 const LAST_MESSAGE_SLACK: i64 = 2500;
 
-pub fn find_faults(recording: &Recording, node: &NodeHistory) -> Vec<Fault> {
-    let absences = absences(recording, node);
+pub fn find_faults(cluster_journal: &ClusterJournal, node: &NodeHistory) -> Vec<Fault> {
+    let absences = absences(cluster_journal, node);
     let mut found: Vec<(FaultKind, Period)> = Vec::new();
     for (index, process) in node.processes.iter().enumerate() {
         let next = node.processes.get(index + 1);
-        found.extend(downtime(recording, node, process, next, &absences));
+        found.extend(downtime(cluster_journal, node, process, next, &absences));
         if let Some(next) = next {
             let start = Period::new(next.period().from, next.period().from);
             found.extend(change_at_start(process, next).map(|kind| (kind, start)));
@@ -31,7 +31,7 @@ pub fn find_faults(recording: &Recording, node: &NodeHistory) -> Vec<Fault> {
             found.push((FaultKind::Unreachable, Period::new(absence.from, to)));
         }
     }
-    if let Some(start) = recorded.map(|recorded| recorded.from).filter(|_| replaces_member(recording, node)) {
+    if let Some(start) = recorded.map(|recorded| recorded.from).filter(|_| replaces_member(cluster_journal, node)) {
         match found.iter_mut().rfind(|(kind, period)| kind.is_down() && period.from < start) {
             Some((_, period)) => period.to = start,
             None => found.push((FaultKind::Unreachable, Period::new(start - SECOND, start))),
@@ -47,9 +47,9 @@ pub fn find_faults(recording: &Recording, node: &NodeHistory) -> Vec<Fault> {
 }
 
 /// Returns when some peers had lost `node`, and no running peer had contact to it.
-fn absences(recording: &Recording, node: &NodeHistory) -> Vec<Period> {
+fn absences(cluster_journal: &ClusterJournal, node: &NodeHistory) -> Vec<Period> {
     let (mut lost, mut in_contact) = (Vec::new(), Vec::new());
-    for peer in recording.nodes.iter().filter(|peer| peer.name != node.name) {
+    for peer in cluster_journal.nodes.iter().filter(|peer| peer.name != node.name) {
         let losses = merge(peer.losses_of(&node.name), 0);
         // A process needs some time after its start and before its end to report a loss.
         let running: Vec<Period> =
@@ -62,25 +62,25 @@ fn absences(recording: &Recording, node: &NodeHistory) -> Vec<Period> {
 
 /// Returns how a process ended, and the time until the next one. Returns `None` if it may still run.
 fn downtime(
-    recording: &Recording,
+    cluster_journal: &ClusterJournal,
     node: &NodeHistory,
     process: &Process,
     next: Option<&Process>,
     absences: &[Period],
 ) -> Option<(FaultKind, Period)> {
     let last = process.period().to;
-    let to = next.map_or(recording.period.to, |next| next.period().from);
+    let to = next.map_or(cluster_journal.period.to, |next| next.period().from);
     let absence = absences.iter().find(|absence| absence.to > last && absence.from < to);
     // The peers may have seen a start after this journal was collected.
     let to = absence.filter(|_| next.is_none()).map_or(to, |absence| absence.to);
-    let to = if next.is_none() { to.max(last + node.silence + SECOND).min(recording.period.to) } else { to };
+    let to = if next.is_none() { to.max(last + node.silence + SECOND).min(cluster_journal.period.to) } else { to };
     // A release before 0.3.0 runs without a journal.
-    let to = first_return(recording, node, last).filter(|at| *at < to - 2 * SECOND).unwrap_or(to);
+    let to = first_return(cluster_journal, node, last).filter(|at| *at < to - 2 * SECOND).unwrap_or(to);
     if let Some((at, _)) = process.events().find(|(_, event)| matches!(event, Event::Stopping)) {
         return Some((FaultKind::Stopped, Period::new(at, to)));
     }
     let is_lost_at_once = absence.is_some_and(|absence| absence.from <= last + LAST_MESSAGE_SLACK);
-    let later_peers: Vec<&NodeHistory> = recording
+    let later_peers: Vec<&NodeHistory> = cluster_journal
         .nodes
         .iter()
         .filter(|peer| peer.recorded_period().is_some_and(|it| it.to > last + 5 * SECOND))
@@ -96,8 +96,9 @@ fn downtime(
         return None;
     }
     // A process outlives its journal if its disk fails.
-    let has_failed =
-        super::devices::reported_storage_failures(recording, node).iter().any(|it| it.overlaps(Period::new(last, to)));
+    let has_failed = super::devices::reported_storage_failures(cluster_journal, node)
+        .iter()
+        .any(|it| it.overlaps(Period::new(last, to)));
     let from = match absence {
         Some(absence) if has_failed || !is_lost_at_once => absence.from.max(last),
         None if has_failed => to,
@@ -109,8 +110,8 @@ fn downtime(
 }
 
 /// Returns when a peer first saw a new process of `node`, whose last record is from `last`.
-fn first_return(recording: &Recording, node: &NodeHistory, last: i64) -> Option<i64> {
-    let signs = recording.nodes.iter().flat_map(|peer| peer.events()).filter(|(at, event)| match event {
+fn first_return(cluster_journal: &ClusterJournal, node: &NodeHistory, last: i64) -> Option<i64> {
+    let signs = cluster_journal.nodes.iter().flat_map(|peer| peer.events()).filter(|(at, event)| match event {
         Event::PeerFound { peer } | Event::PeerHealth { peer, sealed: true, .. } => {
             *peer == node.name && *at > last + SECOND / 2
         }
@@ -119,7 +120,7 @@ fn first_return(recording: &Recording, node: &NodeHistory, last: i64) -> Option<
     });
     // A peer that was frozen meanwhile reads old messages.
     let is_lost = |at: &i64| {
-        recording
+        cluster_journal
             .nodes
             .iter()
             .any(|peer| peer.losses_of(&node.name).iter().any(|it| it.from < *at && it.to > at + 5 * SECOND))
@@ -157,11 +158,11 @@ fn change_at_start(before: &Process, after: &Process) -> Option<FaultKind> {
 }
 
 /// Whether the peers knew the node under another incarnation when its journal began.
-fn replaces_member(recording: &Recording, node: &NodeHistory) -> bool {
+fn replaces_member(cluster_journal: &ClusterJournal, node: &NodeHistory) -> bool {
     let Some(first) = node.processes.first() else { return false };
     let Some(description) = first.description().filter(|it| it.start_count <= 1) else { return false };
     let lists =
-        recording.nodes.iter().flat_map(|peer| peer.member_lists()).filter(|(at, ..)| *at < first.period().from);
+        cluster_journal.nodes.iter().flat_map(|peer| peer.member_lists()).filter(|(at, ..)| *at < first.period().from);
     let mut members = lists.flat_map(|(_, _, members)| members);
     members.any(|member| member.node_id == node.name && member.incarnation != description.incarnation)
 }

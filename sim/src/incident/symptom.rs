@@ -1,12 +1,12 @@
-//! What clients noticed. An outage needs evidence, because a time without writes may only be a quiet one: writes failed,
-//! or no node could have carried them out. A successful write always ends an outage.
+//! Derives the outages that clients saw. An idle cluster has no writes either, so a period counts only if writes failed
+//! or no node could accept them. A successful write always ends an outage.
 
 use holdfast_core::journal::event::{Event, SLOT_MS, Slot};
 use serde::Serialize;
 
+use super::cluster_journal::{ClusterJournal, NodeHistory};
 use super::fault::{Fault, FaultKind, format_duration_clause};
 use super::period::{Period, SECOND, merge, subtract};
-use super::recording::{NodeHistory, Recording};
 
 /// A shorter time without writes is no outage.
 pub const OUTAGE_MIN: i64 = SECOND;
@@ -50,9 +50,9 @@ impl Symptom {
 }
 
 /// Returns the outages of the whole cluster.
-pub fn cluster_outages(recording: &Recording, faults: &[Fault]) -> Vec<Period> {
+pub fn cluster_outages(cluster_journal: &ClusterJournal, faults: &[Fault]) -> Vec<Period> {
     let (mut serving, mut evidence, mut successes, mut observed) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for node in &recording.nodes {
+    for node in &cluster_journal.nodes {
         let mut blocked = fault_periods(faults, &node.name, FaultKind::blocks_writes);
         blocked.extend(node.periods_where(|event| match event {
             Event::AuditDevices { devices } => Some(!devices.is_empty() && devices.iter().all(|device| device.failing)),
@@ -61,22 +61,22 @@ pub fn cluster_outages(recording: &Recording, faults: &[Fault]) -> Vec<Period> {
         blocked.extend(node.sealed_periods());
         blocked.extend(node.quorumless_periods());
         let blocked = merge(blocked, 0);
-        serving.extend(subtract(&recording.active_periods(node), &blocked));
+        serving.extend(subtract(&cluster_journal.active_periods(node), &blocked));
         // The errors of a broken node say nothing about the others.
         evidence.extend(subtract(&write_periods(node, is_failure), &blocked));
         successes.extend(write_periods(node, is_success));
         observed.extend(node.processes.iter().map(|process| process.period()));
     }
     // While all recorded nodes are down, a majority without journals may serve.
-    if recording.nodes.iter().filter(|node| node.processes.is_empty()).count() * 2 > recording.nodes.len() {
-        serving.extend(subtract(&[recording.period], &merge(observed, 0)));
+    if cluster_journal.nodes.iter().filter(|node| node.processes.is_empty()).count() * 2 > cluster_journal.nodes.len() {
+        serving.extend(subtract(&[cluster_journal.period], &merge(observed, 0)));
     }
     let serving = merge(serving, 0);
     // A new cluster has a leader before it is unsealed.
-    let first = serving.first().map_or(recording.period.from, |period| period.from);
-    let since_first = Period::new(first, recording.period.to);
+    let first = serving.first().map_or(cluster_journal.period.from, |period| period.from);
+    let since_first = Period::new(first, cluster_journal.period.to);
     evidence.extend(subtract(&[since_first], &serving));
-    evidence.extend(super::commands::demoted_periods(faults, recording.period.to));
+    evidence.extend(super::commands::demoted_periods(faults, cluster_journal.period.to));
     outages(evidence.into_iter().filter_map(|period| period.intersect(since_first)).collect(), successes)
 }
 

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use crate::failure_case::FailureCase;
+use crate::incident::cluster_journal::ClusterJournal;
 use crate::incident::period::{Period, format_length, format_time, percentile};
-use crate::incident::recording::Recording;
 use crate::incident::symptom::{OUTAGE_MIN, Symptom};
 use crate::incident::{Analysis, Incident};
 use draft::{Draft, Variant};
@@ -75,7 +75,7 @@ struct Alternative {
 
 /// Runs the command with `jobs` simulations at the same time, and returns its exit code.
 pub fn reproduce(options: &ReproduceOptions, jobs: usize) -> Result<i32, String> {
-    let analysis = Analysis::new(Recording::read(&options.bundles)?);
+    let analysis = Analysis::new(ClusterJournal::read(&options.bundles)?);
     let Some(period) = choose_period(&analysis, options)? else {
         let Period { from, to } = analysis.period();
         println!(

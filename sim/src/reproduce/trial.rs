@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::draft::Draft;
 use crate::driver::EXPECTED_OUTAGE;
+use crate::incident::cluster_journal::ClusterJournal;
 use crate::incident::period::Period;
-use crate::incident::recording::Recording;
 use crate::incident::{Analysis, Incident};
 use crate::program::child_process::{self, RunResult};
 use crate::world::clock::EPOCH;
@@ -44,7 +44,7 @@ impl Trial {
         let outage_ms = facts.outage_ms.ok_or_else(|| result.last_line.clone())?;
         let from = EPOCH.0 / 1_000_000 + facts.probe_ms;
         let mut incident =
-            Analysis::new(Recording::read(&[bundle])?).incident(Period::new(from, from + draft.length()));
+            Analysis::new(ClusterJournal::read(&[bundle])?).incident(Period::new(from, from + draft.length()));
         rename_nodes(&mut incident, |simulated| {
             let alias = facts.aliases.get(simulated);
             let real = draft.incident.nodes.iter().find(|node| Some(&draft.alias(&node.name)) == alias);

@@ -254,8 +254,8 @@ async fn enable_primary(core: &Core, context: &mut EndpointContext<'_>) -> Resul
 }
 
 async fn warn_without_shares(core: &Core, response: Response) -> Response {
-    let text = "This cluster has no recovery shares. If the other site has none either, nobody can create the operation \
-                token for a promotion: create recovery shares at the primary.";
+    let text = "This cluster has no recovery shares. If the other site has none either, a promotion needs \
+                `operator generate-root -dr-token -config=FILE` on a node: create recovery shares at the primary.";
     if core.replication.lacks_shares().await { response.warn(text) } else { response }
 }
 

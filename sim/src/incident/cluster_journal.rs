@@ -13,7 +13,7 @@ use super::period::{Period, SECOND, subtract};
 /// Maximum number of bundles, and of nodes that they name.
 const NODES_MAX: usize = 64;
 
-pub struct Recording {
+pub struct ClusterJournal {
     /// All nodes that any journal names, sorted by name.
     pub nodes: Vec<NodeHistory>,
     /// From the cluster's first leader to the end of the journals.
@@ -37,17 +37,17 @@ pub struct Process {
     pub records: Vec<(i64, Record)>,
 }
 
-impl Recording {
-    pub fn read(paths: &[PathBuf]) -> Result<Recording, String> {
+impl ClusterJournal {
+    pub fn read(paths: &[PathBuf]) -> Result<ClusterJournal, String> {
         if paths.len() > NODES_MAX {
             return Err(format!("at most {NODES_MAX} bundles can be read together"));
         }
         let read = |path: &PathBuf| read_bundle(path).map_err(|error| format!("{}: {error}", path.display()));
-        Recording::from_bundles(paths.iter().map(read).collect::<Result<Vec<Bundle>, String>>()?)
+        ClusterJournal::from_bundles(paths.iter().map(read).collect::<Result<Vec<Bundle>, String>>()?)
     }
 
     /// Joins bundles. Several may have the same node, for example from before and after its directory was emptied.
-    pub fn from_bundles(mut bundles: Vec<Bundle>) -> Result<Recording, String> {
+    pub fn from_bundles(mut bundles: Vec<Bundle>) -> Result<ClusterJournal, String> {
         bundles.sort_by_key(|bundle| bundle.collected_ms);
         let mut by_name: BTreeMap<String, NodeHistory> = BTreeMap::new();
         for bundle in bundles {
@@ -77,7 +77,7 @@ impl Recording {
             let collections = nodes.iter().filter_map(|node| Some(node.recorded_period()?.to + node.silence));
             to = to.max(collections.min().unwrap_or(to));
         }
-        Ok(Recording { nodes, period: Period::new(from, to), notes })
+        Ok(ClusterJournal { nodes, period: Period::new(from, to), notes })
     }
 
     pub fn node(&self, name: &str) -> Option<&NodeHistory> {
