@@ -196,7 +196,8 @@ async fn mounts_with_due_leases(core: &Core, sweeps: &BTreeMap<MountId, SweepPos
                 let Some((mount, ..)) = keys::parse_schedule_key(&first) else {
                     return Err(Error::Internal("an index key of a lease is malformed".into()));
                 };
-                if first < keys::due_range_end(kind, &mount, now) && !due.contains(&mount) {
+                let is_skipped = matches!(kind, Kind::LeaseRetry) && mutant("retry-waits-for-other-leases");
+                if first < keys::due_range_end(kind, &mount, now) && !due.contains(&mount) && !is_skipped {
                     due.push(mount);
                 }
                 from = schema::prefix_end(&keys::mount_prefix(kind, &mount));

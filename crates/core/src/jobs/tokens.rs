@@ -82,6 +82,7 @@ pub(crate) async fn finish_revocations(core: &Core, unsealed: &UnsealedKeys, ter
             // Lets requests run between two tokens, not only after a whole page.
             tokio::task::yield_now().await;
             if let Some(entry) = token_store::get(&mut txn, &child).await? {
+                let is_bare = is_bare || mutant("child-token-keeps-leases");
                 token_store::revoke_in_background(&mut txn, &unsealed.secrets.salt, &child, &entry, is_bare);
             }
         }

@@ -253,6 +253,9 @@ impl From<DatabaseError> for Error {
             DatabaseError::Login(reason) => Error::Unavailable(format!("the database rejected the login: {reason}")),
             DatabaseError::ReadOnly(reason) => Error::Unavailable(format!("the database accepts no changes: {reason}")),
             DatabaseError::Unreachable(reason) => Error::Unavailable(format!("the database is unreachable: {reason}")),
+            DatabaseError::ConnectionLost(reason) if mutant("lost-statement-counts-as-unsent") => {
+                Error::Unavailable(reason)
+            }
             DatabaseError::ConnectionLost(reason) => {
                 Error::Unknown(format!("the connection to the database was lost: {reason}"))
             }

@@ -17,6 +17,7 @@ use crate::http_client;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{ExternalContext, MountCache, jws};
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::failpoint::mutant;
 use holdfast_outbound::Http;
 
 /// Name of the fetched keys in the mount's memory.
@@ -163,7 +164,7 @@ pub(super) async fn fetch(question: &Value, outside: ExternalContext<'_>) -> Res
     };
     let found = found.map(|(keys, missing)| json!({ "keys": keys, FAILED: missing, ASKED: question }));
     match (found, known) {
-        (Err(error @ Error::Unavailable(_)), Some(_)) => {
+        (Err(error @ Error::Unavailable(_)), Some(_)) if !mutant("outage-drops-issuer-keys") => {
             tracing::warn!(
                 mount,
                 %error,

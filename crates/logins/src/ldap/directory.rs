@@ -186,7 +186,7 @@ impl LdapConnection {
         }
         // During a rotation, the directory may have either password. An empty one is never sent.
         Ok(self.bind(&config.binddn, &config.bindpass).await?
-            || self.bind(&config.binddn, &config.next_bindpass).await?)
+            || !mutant("next-bindpass-not-tried") && self.bind(&config.binddn, &config.next_bindpass).await?)
     }
 
     /// Changes the password of `binddn`, who is logged in, to the next password.

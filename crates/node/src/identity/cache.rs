@@ -7,6 +7,7 @@ use holdfast_base::records::codec;
 use holdfast_base::records::namespace::has_kind;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::Runtime;
+use holdfast_base::runtime::failpoint::mutant;
 
 /// Cache of the cluster's entities and groups.
 pub struct EntityCache {
@@ -30,7 +31,7 @@ impl EntityCache {
         if is(Kind::Entity) {
             self.entities.mark_dirty(key);
         }
-        if is(Kind::Group) {
+        if is(Kind::Group) && (key.is_some() || !mutant("stale-groups-after-snapshot")) {
             self.groups.mark_dirty(key);
         }
     }
