@@ -38,8 +38,8 @@ struct Cli {
     /// Only write the copy and list its bugs; build and run nothing
     #[arg(long)]
     list: bool,
-    /// Seeds of each scenario, in this order
-    #[arg(long, value_delimiter = ',', default_value = "1")]
+    /// Seeds of each scenario, in this order. Without a value, only the runs of scenarios/marks.txt are used
+    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1")]
     scenario_seeds: Vec<u64>,
     /// Processor seconds for scenarios with each bug, before the unit tests
     #[arg(long, default_value_t = 10)]
@@ -56,6 +56,9 @@ struct Cli {
     /// Run no scenarios
     #[arg(long)]
     only_tests: bool,
+    /// Build and run no unit tests
+    #[arg(long, conflicts_with = "only_tests")]
+    only_scenarios: bool,
     /// Folder for the copy and the results. The next call continues there
     #[arg(long)]
     into: PathBuf,
@@ -79,7 +82,8 @@ fn plant_and_check(cli: &Cli) -> Result<(), String> {
     };
     eprintln!("{} places", sites.len());
     let mut refused: BTreeSet<String> = read_lines(&cli.into.join("refused")).into_iter().collect();
-    let (bugs, planted, tests) = loop {
+    let first_program = if cli.only_scenarios { Program::Simulator } else { Program::Tests };
+    let (bugs, planted, programs) = loop {
         let bugs = source_copy::select_sites(sites.clone(), &refused, bugs_max);
         let planted = source_copy::plant_bugs(&root, &copy, &bugs)?;
         write_lines(&cli.into.join("bugs"), &bugs.iter().map(describe_bug).collect::<Vec<_>>())?;
@@ -88,8 +92,8 @@ fn plant_and_check(cli: &Cli) -> Result<(), String> {
             print_marks_without_bugs(&marks, &bugs);
             return Ok(());
         }
-        match source_copy::build(&copy, &Program::Tests, &planted)? {
-            Ok(tests) => break (bugs, planted, tests),
+        match source_copy::build(&copy, &first_program, &planted)? {
+            Ok(programs) => break (bugs, planted, programs),
             Err(found) => {
                 eprintln!("{} bugs do not compile, others take their place", found.len());
                 refused.extend(found);
@@ -97,6 +101,7 @@ fn plant_and_check(cli: &Cli) -> Result<(), String> {
             }
         }
     };
+    let tests = if cli.only_scenarios { Vec::new() } else { programs };
     let simulator = match cli.only_tests {
         true => None,
         false => source_copy::build(&copy, &Program::Simulator, &planted)?
