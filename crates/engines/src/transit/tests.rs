@@ -213,6 +213,10 @@ fn keys_rotate_when_due() {
     response_data(mount.update("keys/often", json!({ "auto_rotate_period": "1h" })));
     response_data(mount.update("keys/never", json!({})));
     assert!(!mount.tick().expect("a step"));
+    // These keys move the due one to the second page.
+    for number in 0..holdfast_base::limits::Limits::PRODUCTION.tick_page {
+        response_data(mount.update(&format!("keys/a{number}"), json!({})));
+    }
     mount.now = mount.now.plus(std::time::Duration::from_secs(3600));
     while mount.tick().expect("a step") {}
     assert_eq!((latest(&mut mount, "often"), latest(&mut mount, "never")), (json!(2), json!(1)));

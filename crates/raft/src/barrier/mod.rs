@@ -164,6 +164,11 @@ mod tests {
         barrier.reload_keyring(&second.encrypt(&new_root, &entropy), &rewrapped).unwrap();
         assert!(barrier.reload_keyring(&second.encrypt(&root, &entropy), &rewrapped).is_err());
 
+        let (_, third) = rotate(&second, &wrapped, &entropy, UnixTime(3)).unwrap();
+        barrier.reload_keyring(&third, &wrapped).unwrap();
+        barrier.reload_keyring(&record, &wrapped).unwrap();
+        assert_eq!(barrier.keyring().unwrap().active(), 3, "a late load does not replace a newer keyring");
+
         barrier.seal();
         assert!(barrier.keyring().is_err());
         assert!(matches!(

@@ -55,6 +55,20 @@ async fn the_extent_is_counted_once_and_stays_correct() {
 }
 
 #[tokio::test]
+async fn a_late_checkpoint_does_not_replace_an_installed_snapshot() {
+    let (mut leader, mut follower) = (node_with_data(EngineKind::Memory).await, Node::new(EngineKind::Memory).await);
+    follower.put(b"\x80gone", b"1").await;
+    let mut late = follower.machine().try_create_snapshot_builder(true).await.unwrap();
+    let checkpoint = leader.snapshot().await;
+    let mut staging = begin_staging(&follower, &checkpoint).await;
+    assert!(send_chunks(&checkpoint, &mut staging, 100_000, usize::MAX).await);
+    follower.install(staging.finish().await.unwrap()).await.unwrap();
+    drop(late.build_snapshot().await.unwrap());
+    let newest = follower.machine().get_current_snapshot().await.unwrap().unwrap();
+    assert_eq!(newest.meta.last_log_id.unwrap().index, checkpoint.manifest().meta.index());
+}
+
+#[tokio::test]
 async fn an_interrupted_transfer_resumes_and_installs() {
     for kind in BOTH {
         let (mut leader, mut follower) = (node_with_data(kind).await, Node::new(kind).await);
