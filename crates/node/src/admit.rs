@@ -21,7 +21,7 @@ use holdfast_base::records::plain;
 use holdfast_base::records::schema::Kind as Record;
 use holdfast_base::runtime::Entropy;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::mark;
+use holdfast_base::runtime::failpoint::{mark, mutant};
 use holdfast_raft::MemberStatus;
 use holdfast_raft::command::CommandBody;
 use holdfast_raft::grant::PublicKey;
@@ -144,9 +144,13 @@ pub async fn promote_learners(node: &Node, unsealed: &UnsealedKeys) -> Result<bo
     hold_point("learner-search").await;
     let (members, peers) = (node.raft.members(), node.raft.transport().peers());
     let peer = |id| peers.iter().find(|peer| peer.incarnation == id && peer.connected);
+    let own = node.raft.identity().incarnation();
+    // A demoted node leads until a voter can take over. It has no connection to itself.
+    let is_leader = |id: Incarnation| id == own && !mutant("leader-not-promoted");
     // Promotes only connected learners: a learner that was lost after it caught up would replace its own successor.
     let ready = |member: &&MemberStatus| {
-        !member.voter && peer(member.incarnation).is_some() && node.raft.has_caught_up(member.incarnation)
+        let id = member.incarnation;
+        !member.voter && (is_leader(id) || peer(id).is_some() && node.raft.has_caught_up(id))
     };
     let mut voter = None;
     for learner in members.iter().filter(ready) {
@@ -166,11 +170,13 @@ pub async fn promote_learners(node: &Node, unsealed: &UnsealedKeys) -> Result<bo
             replaced.extend(at_address);
         }
     }
-    // A learner that replaces a lost voter is promoted at once. Others must first be stable.
-    if replaced.is_empty() && !is_stable(node, &autopilot_config(node, unsealed).await?, learner.incarnation) {
+    // A learner that replaces a lost voter is promoted at once, and so is the leader. Others must first be stable.
+    if replaced.is_empty()
+        && learner.incarnation != own
+        && !is_stable(node, &autopilot_config(node, unsealed).await?, learner.incarnation)
+    {
         return Ok(false);
     }
-    let own = node.raft.identity().incarnation();
     // A new node is admitted only if the old member with the same name was lost. So if the old member was in contact
     // recently, it has come back.
     let recent = node.raft.transport().config().dead_after / 2;

@@ -205,7 +205,9 @@ impl Raft {
                 leaderless = Duration::ZERO;
                 let disk_is_well =
                     !self.is_log_stuck() && self.inner().log.has_space() && !self.transport().has_damaged_snapshot();
-                let serves = fit && disk_is_well && self.fault().is_none();
+                // openraft lets a leader continue after its demotion.
+                let votes = self.is_voter() || holdfast_base::runtime::failpoint::mutant("non-voter-keeps-leading");
+                let serves = fit && votes && disk_is_well && self.fault().is_none();
                 if !serves && !holdfast_base::runtime::failpoint::mutant("keep-leadership") {
                     self.hand_over_if_possible().await;
                 }
