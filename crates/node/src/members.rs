@@ -325,6 +325,26 @@ impl Node {
         Ok(())
     }
 
+    /// Signs and loads these grants before a restored cluster serves. Without them, a returning quorum of the lost cluster
+    /// would not recognise its successor, and both would accept writes.
+    pub(crate) async fn prepare_succession(&self, unsealed: &UnsealedKeys) -> Result<()> {
+        if self.runtime.is_rehearsal() || mutant("serves-before-old-grants") {
+            return Ok(());
+        }
+        loop {
+            match self.sign_old_cluster_grants(unsealed).await {
+                Ok(true) => self.load_lineage().await?,
+                Ok(false) => return Ok(()),
+                Err(error @ (Error::Unknown(_) | Error::Conflict | Error::Standby)) => return Err(error),
+                // A cluster with full disks must still serve reads.
+                Err(error) => {
+                    tracing::warn!(%error, "could not sign the grants of the restored cluster, will retry");
+                    return Ok(());
+                }
+            }
+        }
+    }
+
     /// Background job: signs grants for the members with the key of a restored snapshot.
     pub async fn sign_old_cluster_grants(&self, unsealed: &UnsealedKeys) -> Result<bool> {
         let members = self.raft.member_map();
@@ -332,6 +352,7 @@ impl Node {
             let signing_key = unsealed.secrets.cluster_key.signing_key();
             if succeeded.sign_missing_grants(&id, signing_key, members.iter().map(|(id, member)| (*id, member))) {
                 let mut txn = self.state.begin_in(unsealed, NamespaceId::ROOT);
+                txn.raw_txn().allow_disk_reserve();
                 txn.raw_txn().put_plain(key, codec::encode(&succeeded));
                 self.state.commit(txn).await?;
                 return Ok(true);

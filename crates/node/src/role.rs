@@ -113,13 +113,14 @@ impl Node {
         let steps = async {
             self.state.linearize().await?;
             hold_point("activation").await;
-            self.require_unsealed().await
+            let unsealed = self.require_unsealed().await?;
+            self.prepare_succession(&unsealed).await
         };
         let began = self.runtime.clock.boot();
         let outcome = tokio::time::timeout(ACTIVATION_DEADLINE, steps).await;
         let took = self.runtime.clock.boot().saturating_sub(began);
         match outcome {
-            Ok(Ok(_)) if self.raft.leader_term() == Some(term) => {
+            Ok(Ok(())) if self.raft.leader_term() == Some(term) => {
                 self.metrics.observe(Metric::PostUnseal, took);
                 self.metrics.add(Metric::RaftLeaderships, 1);
                 self.role.set_active(term, self.runtime.clock.now());
@@ -129,7 +130,7 @@ impl Node {
                 self.runtime.trace.event("core", format_args!("active term={term}"));
                 self.start_jobs(term);
             }
-            Ok(Ok(_)) => mark("deposed-during-activation"),
+            Ok(Ok(())) => mark("deposed-during-activation"),
             Ok(Err(error)) => {
                 tracing::debug!(term, %error, "this node could not become active yet, will retry");
                 // The attempt changes Raft's metrics. Without a pause, this would start the next attempt at once,
