@@ -26,6 +26,7 @@ use self::pending::{SealId, accept_seal, pending_seal};
 use crate::Node;
 use crate::admit::propose_at_leader;
 use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
+use holdfast_base::runtime::failpoint::mutant;
 use holdfast_raft::command::CommandBody;
 
 /// Time that `sys/seal` waits for a quorum, and then again for the confirmations of the other nodes.
@@ -55,10 +56,14 @@ pub async fn seal_cluster(node: &Node, request: &Request) -> Result<Response> {
 /// Seals this node and all members that answer. Each of them commits the seal as soon as it can.
 ///
 /// # Errors
-/// If no disk has the seal. The nodes are sealed anyway.
+/// If no disk has the seal, or if this node was removed. The nodes that were reached are sealed anyway.
 async fn seal_without_log(node: &Node, id: SealId) -> Result<Response> {
     accept_seal(node, id).await;
+    let deadline = tokio::time::Instant::now() + SEAL_WAIT;
     let replies = send_pending_seal(node, id).await;
+    if replies.is_empty() && !node.raft.is_alone() && !mutant("removed-node-confirms-seal") {
+        require_membership(node, deadline).await?;
+    }
     let is_stored_elsewhere = replies.values().any(|reply| *reply != SealReply::Sealed { is_durable: false });
     let patience = if is_stored_elsewhere { SEAL_WAIT } else { 3 * SEAL_WAIT };
     let is_stored = node.pending_seals.wait_until_durable(patience).await;
@@ -72,6 +77,20 @@ async fn seal_without_log(node: &Node, id: SealId) -> Result<Response> {
     }
     let text = "the nodes that answer are sealed, but no disk has stored the seal yet, so a restart may lift it";
     Err(Error::Unavailable([vec![text.to_string()], response.warnings].concat().join("; ")))
+}
+
+/// Fails if this node learns by `deadline` that it was removed: its seal can then never reach the cluster. The members
+/// close the connections of a removed node, and give the reason only when it connects again.
+async fn require_membership(node: &Node, deadline: tokio::time::Instant) -> Result<()> {
+    while node.raft.transport().removal_notice().is_none() {
+        if tokio::time::Instant::now() >= deadline {
+            return Ok(());
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    Err(Error::Unavailable(
+        "the cluster is not sealed, because this node was removed: send the request to a member".into(),
+    ))
 }
 
 /// Commits a seal record. Succeeds too if the cluster is already sealed by another one.
