@@ -1,7 +1,7 @@
 //! The parts of a node that outlive its process.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -47,6 +47,8 @@ pub struct Node {
     upgraded: AtomicBool,
     starts: AtomicU64,
     status: Mutex<ProcessStatus>,
+    /// Number of events in the trace when the last process was killed or started. Earlier ones are from other processes.
+    earlier_events: AtomicUsize,
 }
 
 /// The seals in a node's configuration. Clones share them.
@@ -98,6 +100,7 @@ impl Node {
             power_cut_at: Mutex::new(None),
             upgraded: AtomicBool::new(false),
             starts: AtomicU64::new(0),
+            earlier_events: AtomicUsize::new(0),
             status: Mutex::new(ProcessStatus::Running),
         })
     }
@@ -161,6 +164,19 @@ impl Node {
     /// Whether the process ended by itself.
     pub(super) fn has_exited(&self) -> bool {
         matches!(*self.status.lock().unwrap_or_else(PoisonError::into_inner), ProcessStatus::Exited(_))
+    }
+
+    /// Excludes the events so far from [`Node::has_event`], because a process ends or begins.
+    pub(super) fn skip_events(&self, trace: &TraceLog) {
+        trace.with_events(|events| self.earlier_events.store(events.len(), Ordering::Relaxed));
+    }
+
+    /// Returns whether the present process has traced an event with this prefix.
+    pub(super) fn has_event(&self, trace: &TraceLog, prefix: &str) -> bool {
+        let earlier = self.earlier_events.load(Ordering::Relaxed);
+        trace.with_events(|events| {
+            events.iter().skip(earlier).any(|event| event.node == self.name && event.text.starts_with(prefix))
+        })
     }
 
     pub(super) fn set_status(&self, status: ProcessStatus) {

@@ -317,6 +317,7 @@ impl World {
         self.sim.crash(node.name.as_str());
         node.gate.open();
         node.set_status(ProcessStatus::Down);
+        node.skip_events(&self.cluster.0.trace);
     }
 
     /// Cuts the power of the machines: they send nothing more, not even the end of a connection, and unsynced data is
@@ -341,6 +342,7 @@ impl World {
     fn start(&mut self, index: usize) {
         let node = Arc::clone(&self.cluster.nodes()[index]);
         node.set_status(ProcessStatus::Running);
+        node.skip_events(&self.cluster.0.trace);
         self.cluster.0.names.set_refusing(&node.name, false);
         self.sim.bounce(node.name.as_str());
     }
@@ -517,12 +519,7 @@ impl Cluster for SimCluster {
     }
 
     fn refuses_to_join(&self, node: usize) -> bool {
-        let name = &self.0.nodes[node].name;
-        self.0.trace.with_events(|events| {
-            let of_node = events.iter().rev().filter(|event| event.node == *name);
-            let mut since_start = of_node.take_while(|event| !event.text.starts_with("start"));
-            since_start.any(|event| event.text.starts_with("refuse"))
-        })
+        self.0.nodes[node].has_event(&self.0.trace, "refuse")
     }
 
     fn accounts(&self) -> Option<&Accounts> {
