@@ -237,6 +237,10 @@ impl Driver {
         let failed = |what: String| Violation::liveness("serves-again", what);
         match action {
             LeaseAction::Services(mood) => self.cluster.apply_change(ClusterChange::Services(*mood)).await?,
+            LeaseAction::StrictDatabase => match self.cluster.accounts() {
+                Some(accounts) => accounts.make_strict(),
+                None => return Err(Violation::harness("this step needs the table [leases] in the scenario")),
+            },
             LeaseAction::LoseAnswers(span) => {
                 holdfast_base::runtime::failpoint::set_reply_loss(true);
                 tokio::time::sleep(self.draw.duration(span)).await;

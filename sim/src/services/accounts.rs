@@ -28,8 +28,10 @@ struct AccountsState {
     accounts: BTreeMap<String, (Account, String)>,
     /// Password of the user that creates the accounts.
     root: String,
-    /// Passwords of the users with [`STATIC_USER_PREFIX`].
-    static_passwords: BTreeMap<String, String>,
+    /// Passwords of the users with [`STATIC_USER_PREFIX`], the current one last.
+    static_passwords: BTreeMap<String, Vec<String>>,
+    /// Whether the step `strict-database` has run.
+    is_strict: bool,
     outages: Vec<Outage>,
 }
 
@@ -144,6 +146,20 @@ impl Accounts {
         }
     }
 
+    pub fn make_strict(&self) {
+        self.state().is_strict = true;
+    }
+
+    pub(super) fn refuses_password(&self, name: &str, password: &str) -> bool {
+        let state = self.state();
+        state.is_strict && state.static_passwords.get(name).is_some_and(|all| all.iter().any(|old| old == password))
+    }
+
+    /// Draws whether the database refuses a login whatever its password is, as a rule about hosts would.
+    pub(super) fn draw_login_refusal(&self, name: &str) -> bool {
+        self.state().is_strict && name.starts_with(STATIC_USER_PREFIX) && self.0.draw.one_in(2)
+    }
+
     /// Changes a password. Returns whether the user exists.
     pub fn set_password(&self, name: &str, password: &str) -> bool {
         self.0.trace.event("world", "account", format_args!("change the password of {name}"));
@@ -153,7 +169,7 @@ impl Accounts {
             return true;
         }
         if name.starts_with(STATIC_USER_PREFIX) {
-            state.static_passwords.insert(name.to_string(), password.to_string());
+            state.static_passwords.entry(name.to_string()).or_default().push(password.to_string());
             return true;
         }
         let found = state.accounts.get_mut(name).filter(|(account, _)| account.removed_ns.is_none());
@@ -165,7 +181,7 @@ impl Accounts {
         let state = self.state();
         let own = match name {
             ROOT => Some(&state.root),
-            _ if name.starts_with(STATIC_USER_PREFIX) => state.static_passwords.get(name),
+            _ if name.starts_with(STATIC_USER_PREFIX) => state.static_passwords.get(name).and_then(|all| all.last()),
             _ => state.accounts.get(name).filter(|(account, _)| account.removed_ns.is_none()).map(|(_, own)| own),
         };
         own.is_some_and(|own| own == password)

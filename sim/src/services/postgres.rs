@@ -48,7 +48,7 @@ async fn serve_connection(accounts: &Accounts, mut stream: Stream) -> io::Result
     let _kind = stream.read_u8().await?;
     let password = read_message(&mut stream).await?;
     let password = String::from_utf8_lossy(&password).trim_end_matches('\0').to_string();
-    if !accounts.accepts_login(&user, &password) {
+    if !accounts.accepts_login(&user, &password) || accounts.draw_login_refusal(&user) {
         return write_error(&mut stream, "28P01", "password authentication failed").await;
     }
     write_message(&mut stream, b'R', &0_u32.to_be_bytes()).await?;
@@ -61,10 +61,8 @@ async fn serve_connection(accounts: &Accounts, mut stream: Stream) -> io::Result
         if matches!(fate, CallOutcome::Lost | CallOutcome::Late(_)) {
             return Ok(());
         }
-        let is_allowed = user == ROOT;
-        if is_allowed {
-            text.split(";\n").for_each(|statement| execute_statement(accounts, statement.trim()));
-        }
+        let is_allowed =
+            user == ROOT && text.split(";\n").all(|statement| execute_statement(accounts, statement.trim()));
         if fate == CallOutcome::Unanswered {
             return Ok(());
         }
@@ -77,7 +75,8 @@ async fn serve_connection(accounts: &Accounts, mut stream: Stream) -> io::Result
     Ok(())
 }
 
-fn execute_statement(accounts: &Accounts, statement: &str) {
+/// Returns whether the database allows the statement.
+fn execute_statement(accounts: &Accounts, statement: &str) -> bool {
     let within = |text: &str, quote: char| text.split(quote).nth(1).unwrap_or_default().to_string();
     let password = || statement.split_once("PASSWORD ").map(|(_, rest)| within(rest, '\''));
     if statement.starts_with("CREATE ROLE") {
@@ -85,8 +84,13 @@ fn execute_statement(accounts: &Accounts, statement: &str) {
     } else if statement.starts_with("DO ") {
         accounts.remove(&within(statement, '\''));
     } else if let (true, Some(password)) = (statement.starts_with("ALTER ROLE"), password()) {
-        accounts.set_password(&within(statement, '"'), &password);
+        let name = within(statement, '"');
+        if accounts.refuses_password(&name, &password) {
+            return false;
+        }
+        accounts.set_password(&name, &password);
     }
+    true
 }
 
 /// Returns the value of a name from a list of names and values, which all end with a zero byte.

@@ -171,7 +171,7 @@ pub(super) async fn begin_due_rotations(mut call: Call<'_>) -> Result<Vec<Extern
             let role: Option<StaticRole> = json::get(call.txn, &role::static_role_key(&name)).await?;
             let held: Option<StaticPassword> = json::get(call.txn, &role::static_password_key(&name)).await?;
             let (Some(role), Some(held)) = (role, held) else { continue };
-            let is_old = held.rests_until <= call.now && role.is_rotation_due(held.rotated, call.now);
+            let is_old = held.rests_until <= call.now && role.is_rotation_due(held.period_start(&role), call.now);
             if held.next.is_some() || !is_old {
                 continue;
             }
@@ -208,7 +208,7 @@ pub(super) async fn read_static_credentials(call: Call<'_>, name: &str) -> Resul
         "username": role.username,
         "password": held.password,
         "last_vault_rotation": held.rotated.rfc3339(),
-        "ttl": role.time_until_rotation(held.rotated, call.now).as_secs(),
+        "ttl": role.time_until_rotation(held.period_start(&role), call.now).as_secs(),
     });
     role.add_rotation_to_json(&mut shown);
     Ok(Response::data(shown))
@@ -288,27 +288,10 @@ impl DatabaseTask {
                         tracing::warn!(
                             role,
                             %error,
-                            "could not change the password of a static role: deleting it if it is new, else retrying in 5 \
-                             minutes"
+                            "could not change the password of a static role: deleting the role if it is new, else keeping \
+                             the password that works"
                         );
-                        let held: StaticPassword =
-                            json::get(outside.data, &role::static_password_key(&role)).await?.unwrap_or_default();
-                        // The first change failed, so the role was never usable: delete it.
-                        if held.password.is_empty() {
-                            let gone = |key| RecordWrite { key, value: None };
-                            return Ok(vec![
-                                gone(role::static_role_key(&role)),
-                                gone(role::static_password_key(&role)),
-                            ]);
-                        }
-                        if held.next.is_none() {
-                            return Ok(Vec::new());
-                        }
-                        let rests_until = outside.now.plus(REST);
-                        Ok(vec![build_record_write(
-                            role::static_password_key(&role),
-                            &StaticPassword { next: None, rests_until, ..held },
-                        )])
+                        end_refused_rotation(outside, &role).await
                     }
                     done => done,
                 }
@@ -337,6 +320,44 @@ async fn resume_static_rotation(
         }
     }
     set_static_password(outside, name, own, true).await
+}
+
+/// Ends a rotation whose statements were refused. The database may have the new password anyway: a password history
+/// refuses the repetition of an attempt that has succeeded, and MySQL keeps the effects of earlier statements.
+async fn end_refused_rotation(outside: &mut ExternalContext<'_>, name: &str) -> Result<Vec<RecordWrite>> {
+    let (role_key, key) = (role::static_role_key(name), role::static_password_key(name));
+    let mut held: StaticPassword = json::get(outside.data, &key).await?.unwrap_or_default();
+    // The first change failed, so the role was never usable: delete it.
+    if held.password.is_empty() {
+        return Ok(vec![RecordWrite { key: role_key, value: None }, RecordWrite { key, value: None }]);
+    }
+    let role: Option<StaticRole> = json::get(outside.data, &role_key).await?;
+    let (Some(role), Some(next)) = (role, held.next.take()) else { return Ok(Vec::new()) };
+    let rests_until = outside.now.plus(REST);
+    let skips_logins = mutant("refused-password-dropped") || mutant("static-password-given-up");
+    // The old password comes first: it usually works, and failed logins may lock the user.
+    let held = if skips_logins || accepts_login(outside, &role, &held.password).await? {
+        StaticPassword { rests_until, is_unverified: false, ..held }
+    } else if accepts_login(outside, &role, &next).await? {
+        StaticPassword { password: next, rotated: outside.now, ..StaticPassword::default() }
+    } else {
+        tracing::warn!(role = name, "could not log in as the user of a static role, will rotate to a new password");
+        // Clients may be locked out, so the first retry does not wait.
+        let rests_until = if held.is_unverified { rests_until } else { UnixTime(0) };
+        StaticPassword { rests_until, is_unverified: !mutant("unverified-password-stays"), ..held }
+    };
+    Ok(vec![build_record_write(key, &held)])
+}
+
+/// Returns whether this node can log in as the role's user. The database may admit that user only from other hosts.
+async fn accepts_login(outside: &mut ExternalContext<'_>, role: &StaticRole, password: &str) -> Result<bool> {
+    let found: Option<Connection> = json::get(outside.data, &config::connection_key(&role.database)).await?;
+    let found = found.filter(|found| found.has_password_placeholder() && found.url.contains("{{username}}"));
+    let Some(mut connection) = found else { return Ok(false) };
+    connection.username.clone_from(&role.username);
+    let root = RootPassword { password: password.to_string(), next: None, former: None };
+    let login = config::ConnectionLogin { name: role.database.clone(), connection, root };
+    Ok(sessions::verify_connection(outside.runtime, &login).await.is_ok())
 }
 
 /// Keeps a rotation under way if the database was unreachable, so that it is completed later.

@@ -83,6 +83,17 @@ pub(super) struct StaticPassword {
     pub next: Option<String>,
     /// Time of the next automatic attempt after a failed rotation.
     pub rests_until: UnixTime,
+    /// Whether a refused rotation may have replaced `password` in the database. Only a new rotation can repair that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unverified: bool,
+}
+
+impl StaticPassword {
+    /// Returns the time from which the next rotation is counted.
+    pub fn period_start(&self, role: &StaticRole) -> UnixTime {
+        // A role with a window allows no automatic rotation outside it.
+        if self.is_unverified && role.window.is_zero() { UnixTime(0) } else { self.rotated }
+    }
 }
 
 impl StaticRole {

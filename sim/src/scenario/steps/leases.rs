@@ -21,6 +21,13 @@ pub(super) const KINDS: &[StepKind] = &[
         Ok(Action::Lease(LeaseAction::Services(ServiceFaultMode::Down)))
     }),
     step(
+        "strict-database",
+        &[],
+        &[],
+        "the database refuses passwords that a static user has had, and half of the logins of these users",
+        |_| Ok(Action::Lease(LeaseAction::StrictDatabase)),
+    ),
+    step(
         "lose-answers",
         &["for"],
         &[],
@@ -64,6 +71,8 @@ pub(super) const KINDS: &[StepKind] = &[
 pub enum LeaseAction {
     /// Changes the behaviour of the database and the service that hand out accounts.
     Services(ServiceFaultMode),
+    /// Gives the database a password history, and rules that refuse some logins.
+    StrictDatabase,
     /// Lets one of five transactions end with an unknown outcome, for this time.
     LoseAnswers(Range<Duration>),
     /// Revokes all leases.
