@@ -29,7 +29,7 @@ struct CachedClient {
 
 /// Returns the client of the mount. It trusts the CAs in `ca` (PEM), or else those of the system.
 pub(crate) fn client(outside: &ExternalContext<'_>, ca: Option<Vec<u8>>) -> Http {
-    let fits = |client: &Arc<CachedClient>| client.ca == ca && outside.now.since(client.created) < FRESH;
+    let fits = |client: &Arc<CachedClient>| client.ca == ca && outside.now.abs_diff(client.created) < FRESH;
     if let Some(known) = outside.kept.get::<CachedClient>(KEPT).filter(fits) {
         return known.http.clone();
     }

@@ -23,6 +23,12 @@ impl UnixTime {
         Duration::from_nanos(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }
 
+    /// Returns the time between two instants, in either order. Periodic work and caches use it as an age: with
+    /// [`since`](UnixTime::since), a time from a clock that was a year ahead would stay new for a year.
+    pub fn abs_diff(self, other: UnixTime) -> Duration {
+        Duration::from_nanos(self.0.abs_diff(other.0))
+    }
+
     /// Formats the time as RFC 3339 in UTC with as many fractional digits as needed, like Go's `time.RFC3339Nano`.
     pub fn rfc3339(self) -> String {
         match jiff::Timestamp::from_nanosecond(i128::from(self.0)) {

@@ -51,7 +51,7 @@ pub(crate) async fn rotate_if_due(core: &Core, unsealed: &UnsealedKeys, term: u6
     let sealed = encryption_count(core, unsealed.keyring.active()).await?;
     core.metrics.set(Metric::BarrierEncryptions, sealed as f64);
     let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
-    let age = core.runtime.clock.now().since(unsealed.keyring.info().installed);
+    let age = core.runtime.clock.now().abs_diff(unsealed.keyring.info().installed);
     // The limit of the cipher applies even if the schedule is disabled.
     let is_worn = sealed >= core.runtime.limits.key_uses;
     if is_worn || load_schedule(&mut txn).await?.is_due(age, sealed) {

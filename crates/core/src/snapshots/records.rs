@@ -228,6 +228,11 @@ impl Status {
         Status { failures: 0, rewritten: true, ..self }
     }
 
+    pub(crate) fn is_next_due(&self, interval: Duration, now: UnixTime) -> bool {
+        let age = if mutant("snapshots-wait-for-clock") { now.since(self.start) } else { now.abs_diff(self.start) };
+        age >= self.delay_until_next(interval)
+    }
+
     /// Returns the time between the start of this snapshot and the next one.
     pub(crate) fn delay_until_next(&self, interval: Duration) -> Duration {
         match self.failures {

@@ -355,7 +355,10 @@ impl Schedule {
     ) -> impl Iterator<Item = &'a StoredSnapshot> {
         let (retain, days) = (self.retain, self.retain_days);
         let mut sum = 0u64;
-        kept.iter()
+        // Snapshots from a clock that was ahead must not displace all later ones.
+        let mut kept: Vec<&StoredSnapshot> = kept.iter().collect();
+        kept.sort_by_key(|old| now.abs_diff(old.taken_at));
+        kept.into_iter()
             .enumerate()
             .filter(move |(at, old)| {
                 sum = sum.saturating_add(old.size);
@@ -505,6 +508,7 @@ mod tests {
             schedule.surplus_snapshots(&kept, room, day(100)).map(|old| old.taken_at.0 / day(1).0).collect()
         };
         assert_eq!(goes(&schedule, files(&[90, 99, 95, 98]), 1000), [95, 90]);
+        assert_eq!(goes(&schedule, files(&[98, 99, 400, 401]), 1000), [400, 401], "the clock was ahead");
         assert_eq!(goes(&schedule, files(&[90, 99]), 1000), [0i64; 0]);
         assert_eq!(goes(&schedule, files(&[90, 99]), 15), [90], "there is room for one beside the new one");
         (schedule.retain, schedule.retain_days) = (0, 5);

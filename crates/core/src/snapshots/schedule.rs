@@ -63,8 +63,7 @@ async fn take_due_snapshots(
             None => before,
         };
         let start = core.runtime.clock.now();
-        if before.as_ref().is_some_and(|before| start.since(before.start) < before.delay_until_next(schedule.interval))
-        {
+        if before.as_ref().is_some_and(|before| !before.is_next_due(schedule.interval, start)) {
             continue;
         }
         let taken = take_snapshot(core, &unsealed, term, (&name, &schedule), start, before.as_ref()).await;

@@ -101,7 +101,7 @@ impl Connection {
     pub async fn with_config(config: &Config, outside: &mut ExternalContext<'_>) -> Result<Arc<Connection>> {
         let now = outside.now;
         let cached = outside.kept.get::<Connection>(CACHED);
-        if let Some(cached) = cached.filter(|cached| cached.config == *config && now.since(cached.created) < FRESH) {
+        if let Some(cached) = cached.filter(|cached| cached.config == *config && now.abs_diff(cached.created) < FRESH) {
             return Ok(cached);
         }
         let mut connection = Connection::for_rotation(config, outside).await?;

@@ -358,7 +358,7 @@ pub(super) async fn run_step(mut call: Call<'_>) -> Result<bool> {
 fn delay_next_run(call: &mut Call<'_>, auto: &Options, last: &mut TidyRun) -> bool {
     let (now, entropy) = (call.now, call.entropy);
     let backoff_end = *call.kept.get_or_make(BACKOFF_END, || now.plus(auto.draw_startup_backoff(entropy)));
-    if last.finished.is_some_and(|when| now.since(when) < Duration::from_secs(auto.interval_duration)) {
+    if last.finished.is_some_and(|when| now.abs_diff(when) < Duration::from_secs(auto.interval_duration)) {
         return true;
     }
     if last.next_not_before.is_none() && now < backoff_end {

@@ -94,9 +94,9 @@ pub(super) fn cached_keys(
     now: UnixTime,
 ) -> Option<Arc<FetchedKeys>> {
     let fetched = kept.get::<FetchedKeys>(KEPT).filter(|fetched| fetched.query == *question)?;
-    let age = now.since(fetched.fetched_at);
+    let age = now.abs_diff(fetched.fetched_at);
     let knows = kid.is_none_or(|kid| kid.is_empty() || fetched.keys.find(kid).is_some());
-    let is_away = now.since(UnixTime(fetched.last_attempt.load(Ordering::Relaxed))) < RETRY;
+    let is_away = now.abs_diff(UnixTime(fetched.last_attempt.load(Ordering::Relaxed))) < RETRY;
     let fresh = if fetched.missing.is_some() { RETRY } else { FRESH };
     (age < PAUSE || knows && (age < fresh || is_away && age < OLDEST)).then_some(fetched)
 }
@@ -228,7 +228,7 @@ async fn fetch_from_sources(
                 tracing::warn!(mount, %error, "cannot fetch the keys of an issuer, will retry: tokens of other issuers log in");
                 let is_away = matches!(error, Error::Unavailable(_));
                 let last = before.as_ref().and_then(|before| before.0.get(url));
-                let last = last.filter(|(at, _)| is_away && now.since(*at) < OLDEST);
+                let last = last.filter(|(at, _)| is_away && now.abs_diff(*at) < OLDEST);
                 if is_away && last.is_none() {
                     missing = Some(error.to_string());
                 }

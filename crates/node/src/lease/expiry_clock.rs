@@ -37,7 +37,7 @@ impl ExpiryClock {
         let mut seen = self.0.lock();
         let before = seen.unwrap_or(ClockReading { wall, boot, jumped: None });
         let expected = before.wall.plus(boot.saturating_sub(before.boot));
-        let off = wall.since(expected).max(expected.since(wall));
+        let off = wall.abs_diff(expected);
         if off > LEAP && !holdfast_base::runtime::failpoint::mutant("clock-believed-at-once") {
             let leapt = before.jumped.unwrap_or_else(|| {
                 tracing::warn!(
