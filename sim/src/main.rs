@@ -130,6 +130,12 @@ enum Command {
         #[command(flatten)]
         what: RunArgs,
     },
+    /// Print the scenario that the swarm draws from a seed
+    Draw {
+        /// The seed
+        #[arg(long)]
+        seed: u64,
+    },
     /// Print the JSON Schema of scenarios
     Schema,
 }
@@ -234,6 +240,7 @@ impl Command {
             | Command::Reproduce { .. }
             | Command::Replay { .. }
             | Command::New { .. }
+            | Command::Draw { .. }
             | Command::Schema => None,
         }
     }
@@ -262,6 +269,10 @@ fn main() {
             to_exit_code(draft_scenario(name, from_logs.as_deref(), from_config.as_deref(), steps))
         }
         Command::Verify { what } => determinism::verify(&[vec!["run".to_string()], arguments_for_run(&what)].concat()),
+        Command::Draw { seed } => {
+            print!("{}", scenario::swarm::draw_scenario(seed));
+            0
+        }
         Command::Schema => {
             println!("{:#}", scenario::json_schema());
             0

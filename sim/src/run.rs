@@ -85,8 +85,7 @@ fn write_bundle(nodes: &[Arc<Node>], trace: &TraceLog, path: &Path) -> Result<()
 
 /// Returns the kinds of steps, the places in the code and the rare Raft events of a run.
 fn collect_coverage(events: &[Event]) -> Coverage {
-    let words = |event: &Event| event.text.split(' ').nth(2).map(str::to_string);
-    let steps = events.iter().filter(|event| event.text.starts_with("step line=")).filter_map(words).collect();
+    let steps = events.iter().filter_map(Event::step_name).map(str::to_string).collect();
     let first = |event: &Event| event.text.split(' ').next().map(|name| format!("raft:{name}"));
     let of_raft = events.iter().filter(|event| event.kind == "raft").filter_map(first);
     let points =

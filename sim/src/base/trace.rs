@@ -21,6 +21,20 @@ pub struct Event {
     pub text: String,
 }
 
+/// Start of the event with which a step begins. The step's line, its name and its arguments follow.
+pub const STEP_EVENT: &str = "step line=";
+
+impl Event {
+    /// Returns the name of the step that begins with this event, if one does.
+    pub fn step_name(&self) -> Option<&str> {
+        self.text.strip_prefix(STEP_EVENT).filter(|_| self.kind == "world")?.split(' ').nth(1)
+    }
+
+    pub fn is_step_of(&self, names: &[&str]) -> bool {
+        self.step_name().is_some_and(|name| names.contains(&name))
+    }
+}
+
 /// Collects events. Clones share them.
 #[derive(Clone)]
 pub struct TraceLog(Arc<TraceInner>);

@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use super::Evidence;
+use super::support::rewind::Rewind;
 use crate::base::outcome::Violation;
 use crate::history::SKEW;
 use crate::history::kv::KvOutcome;
-use crate::history::leases::{Account, LeaseRecord, Outage};
+use crate::history::leases::{Account, LeaseCall, LeaseRecord, Outage};
 
 /// Longest time that an account may exist after its lease ended: another node may have to become active first.
 const SLACK: Duration = Duration::from_secs(60);
@@ -23,9 +24,18 @@ const CALL: Duration = Duration::from_secs(60);
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut outages = [evidence.outages.clone(), find_cluster_outages(evidence)].concat();
     outages.sort_by_key(|outage| outage.start_ns);
+    let rewind = Rewind::from_events(&evidence.events);
+    let may_be_lost = |call: &LeaseCall| rewind.is_some_and(|rewind| rewind.may_lose(call.start_ns, call.end_ns));
     let found = evidence.leases.iter().filter_map(|loan| {
         let account = evidence.accounts.iter().find(|account| account.name == loan.account);
-        check_lease(loan, account, &outages, evidence.end_ns)
+        let mut loan = loan.clone();
+        // A former primary also revokes by its own records, which lack the renewals at its successor.
+        let is_lease_lost = may_be_lost(&loan.made);
+        for renewal in loan.renewals.iter_mut().filter(|call| is_lease_lost || may_be_lost(call)) {
+            renewal.end_ns = u64::MAX;
+        }
+        // Nobody removes the account of a lost lease.
+        check_lease(&loan, account, &outages, if is_lease_lost { 0 } else { evidence.end_ns })
     });
     found.map(|what| Violation::safety("leases", what)).collect()
 }
@@ -33,8 +43,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 /// Returns the long times without an acknowledged write that end when the operator begins a repair. A cluster that is down
 /// or sealed cannot revoke.
 fn find_cluster_outages(evidence: &Evidence) -> Vec<Outage> {
-    let steps = evidence.events.iter().filter(|event| event.text.starts_with("step line="));
-    let repairs = steps.filter(|event| event.text.split(' ').nth(2) == Some("follow-advice"));
+    let repairs = evidence.events.iter().filter(|event| event.is_step_of(&["follow-advice"]));
     let outages = repairs.filter_map(|repair| {
         let writes = evidence.ops.iter().filter(|op| matches!(op.outcome, KvOutcome::Written { .. }));
         let start_ns = writes.map(|op| op.end_ns).filter(|end_ns| *end_ns <= repair.ns).max().unwrap_or(0);
@@ -92,7 +101,6 @@ fn to_nanos(duration: Duration) -> u64 {
 mod tests {
     use super::*;
     use crate::check::sample::{evidence_from_events, put};
-    use crate::history::leases::LeaseCall;
 
     const SECOND: u64 = 1_000_000_000;
 
@@ -149,6 +157,19 @@ mod tests {
             check(&Evidence { leases: vec![sample_lease()], accounts, end_ns: 1000 * SECOND, ..evidence }).len()
         };
         assert_eq!((count(30), count(100)), (0, 1));
+    }
+
+    #[test]
+    fn only_the_account_of_a_lost_lease_may_stay() {
+        let count = |made: u64| {
+            let steps = ["step line=1 save-snapshot any", "step line=2 restore-snapshot a", "finale"];
+            let mut evidence = evidence_from_events(&steps.map(|text| ("world", "world", text)));
+            evidence.events.iter_mut().zip([20, 30, 40]).for_each(|(event, at)| event.ns = at * SECOND);
+            let accounts = vec![Account { name: "a".into(), created_ns: 0, removed_ns: None }];
+            let leases = vec![LeaseRecord { made: call(made, 30), ..sample_lease() }];
+            check(&Evidence { leases, accounts, end_ns: 1000 * SECOND, ..evidence }).len()
+        };
+        assert_eq!([10, 25, 45].map(count), [1, 0, 1]);
     }
 
     #[test]

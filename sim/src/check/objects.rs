@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use super::Evidence;
+use super::support::rewind::Rewind;
 use crate::base::outcome::Violation;
-use crate::base::trace::Event;
 use crate::history::model::ObjectState;
 use crate::history::objects::{ObjectCall, ObjectRound};
 
@@ -51,36 +51,7 @@ fn find_unexplained_call(calls: &[ObjectCall]) -> Option<&ObjectCall> {
     furthest
 }
 
-/// The steps of a run that bring back an earlier state: restores of snapshots, and unplanned promotions.
-#[derive(Clone, Copy, Debug)]
-pub struct Rewind {
-    /// The earlier state has the calls that ended before the first time, and none that began after the second.
-    saved_ns: (u64, u64),
-    /// Start of the first such step, and end of the last.
-    restored_ns: (u64, u64),
-}
-
 impl Rewind {
-    /// Returns the rewind of a run, if it has one.
-    pub fn from_events(events: &[Event]) -> Option<Rewind> {
-        let world: Vec<&Event> = events.iter().filter(|event| event.kind == "world").collect();
-        let is_step = |event: &Event| event.text.starts_with("step line=") || event.text == "finale";
-        let span = |is_meant: &dyn Fn(&str) -> bool| {
-            let last = world.iter().rposition(|event| is_meant(&event.text))?;
-            let end = world[last + 1..].iter().find(|event| is_step(event)).map_or(u64::MAX, |event| event.ns);
-            Some((world.iter().find(|event| is_meant(&event.text))?.ns, end))
-        };
-        let does = |text: &str, step: &str| text.starts_with("step line=") && text.split(' ').nth(2) == Some(step);
-        let is_fork =
-            |text: &str| text.starts_with(super::support::failovers::PROMOTION) && text.contains("planned=false");
-        let restored_ns = span(&|text| {
-            is_fork(text)
-                || ["restore-snapshot", "try-restore", "take-over", "rebuild"].iter().any(|step| does(text, step))
-        })?;
-        let saved_ns = span(&|text| does(text, "save-snapshot")).filter(|_| span(&is_fork).is_none());
-        Some(Rewind { saved_ns: saved_ns.unwrap_or((0, u64::MAX)), restored_ns })
-    }
-
     /// Returns the histories of a round that must each be explained: the one until the rewind, and the one that the
     /// rewind continues, if the object was in the snapshot and its clients had finished.
     fn history_branches(&self, round: &ObjectRound) -> Vec<Vec<ObjectCall>> {
@@ -106,6 +77,7 @@ pub(super) mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::base::trace::Event;
     use crate::history::model::{CallModel, Cells, ExpectedReply};
     use crate::history::objects::Reply;
 

@@ -41,10 +41,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             (SEAL, share) => share.name == "share" && evidence.sites.site_of_name(share.text_field("node")) == site,
             // Without recovery shares, a restart lifts the seal.
             ("world", change) if change.name == "start" => answer.text_field("shares") == "0",
-            ("world", step) => {
-                step.name == "step" && event.text.split(' ').nth(2).is_some_and(|it| LOSSES.contains(&it))
-            }
-            _ => false,
+            _ => event.is_step_of(&LOSSES),
         };
         let lifted_ns = evidence.events[at..].iter().find(may_lift).map_or(u64::MAX, |event| event.ns);
         let excused: Vec<&str> = answer.text_field("unconfirmed").split(',').filter(|_| !is_committed).collect();

@@ -184,6 +184,11 @@ pub trait Cluster: Send + Sync + 'static {
     /// Whether the node's disk has a fault now.
     fn has_disk_fault(&self, node: usize) -> bool;
 
+    /// Whether [`ClusterChange::Rot`] would find a byte to damage. Only the simulator knows this.
+    fn can_rot(&self, _node: usize, _path: &str) -> bool {
+        true
+    }
+
     /// Whether a disk or a link is slow or unreliable now.
     fn is_degraded(&self) -> bool {
         (0..self.size()).any(|node| self.has_disk_fault(node))

@@ -116,7 +116,7 @@ impl Driver {
     /// Returns the keys that may be valid on a node. During the first copy, `dr` changes from its own to those of `main`.
     pub(super) fn keys_of(&self, node: usize) -> Vec<&InitKeys> {
         match self.operator.own_keys.get(&self.scenario.sites.site_of(node)) {
-            None => vec![&self.keys],
+            None => vec![self.copy_keys.get(&node).unwrap_or(&self.keys)],
             Some(own) if self.operator.is_replicated => vec![&self.keys, own],
             Some(own) => vec![own],
         }

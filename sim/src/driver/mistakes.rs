@@ -8,13 +8,14 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::api::{PAUSE, SHARES, THRESHOLD};
-use super::rekey::json_body;
-use super::replication::DR;
+use super::rekey::{RekeyOutcome, json_body};
+use super::replication::{DR, decode_token};
 use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
 use crate::check::backups::ADOPTION;
-use crate::cluster::node_name;
+use crate::cluster::{ClusterChange, node_name};
 use crate::config::installation::API_PORT;
+use crate::scenario::NodeSelector;
 use crate::scenario::steps::{MistakeAction, OperatorCommand};
 
 /// Time in which a seal must reach a running node over working links. A node that has just started must connect first.
@@ -45,10 +46,24 @@ impl Driver {
                 }
             }
             MistakeAction::StartFromSnapshot { image, who, is_copy } => {
-                let [node] = self.select_nodes(who, bind).await?[..] else {
-                    return Err(Violation::harness("exactly one node starts from a snapshot"));
-                };
+                let node = self.select_one_node(who, bind).await?;
                 self.start_from_snapshot(image, node, *is_copy).await?;
+            }
+            MistakeAction::RebuildByForce { image, who } => {
+                let node = self.select_one_node(who, bind).await?;
+                self.rebuild_by_force(image, node).await?;
+            }
+            MistakeAction::TryRecovery(who) => {
+                let node = self.select_one_node(who, bind).await?;
+                self.try_recovery(node).await?;
+            }
+            MistakeAction::LeaveBehind(who) => {
+                let node = self.select_one_node(who, bind).await?;
+                self.leave_behind(node).await?;
+            }
+            MistakeAction::RecoverBehind(who) => {
+                let node = self.select_one_node(who, bind).await?;
+                self.recover_behind(node).await?;
             }
             MistakeAction::DiscardCopy(who) => {
                 for node in self.select_nodes(who, bind).await? {
@@ -57,6 +72,13 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    async fn select_one_node(&mut self, who: &NodeSelector, bind: Option<&str>) -> Result<usize, Violation> {
+        match self.select_nodes(who, bind).await?[..] {
+            [node] => Ok(node),
+            _ => Err(Violation::harness("this step needs exactly one node")),
+        }
     }
 
     async fn try_command(&mut self, node: usize, command: OperatorCommand) -> StepResult {
@@ -84,15 +106,11 @@ impl Driver {
             OperatorCommand::Seal => return self.try_seal(node).await,
             OperatorCommand::WrongShares => return self.try_wrong_shares(node).await,
             OperatorCommand::TruncatedRestore => return self.try_truncated_restore(node).await,
-            OperatorCommand::PromoteSite => {
-                let body = json!({ "dr_operation_token": "mistyped", "force": true });
-                let answer = self.call_as("", node, Method::POST, &format!("{DR}/secondary/promote"), Some(body)).await;
-                return expect_refusal(
-                    node,
-                    "a promotion with a wrong token",
-                    answer.is_some_and(|it| it.status < 300),
-                );
-            }
+            OperatorCommand::PromoteSite => return self.try_promotion(node, "mistyped").await,
+            OperatorCommand::DeletedOperationToken => return self.try_deleted_operation_token(node).await,
+            OperatorCommand::CancelledRekey => return self.try_cancelled_rekey(node).await,
+            OperatorCommand::GenerateRoot => return self.try_generate_root(node).await,
+            OperatorCommand::Reload => return self.cluster.apply_change(ClusterChange::Reload(node)).await,
             OperatorCommand::Unseal => {
                 self.enter_shares(node, false).await;
                 return Ok(());
@@ -108,6 +126,57 @@ impl Driver {
             }
         };
         self.call(node, Method::PUT, &format!("/v1/sys/{path}"), Some(body)).await;
+        Ok(())
+    }
+
+    async fn try_promotion(&self, node: usize, invalid_token: &str) -> StepResult {
+        let body = json!({ "dr_operation_token": invalid_token, "force": true });
+        let answer = self.call_as("", node, Method::POST, &format!("{DR}/secondary/promote"), Some(body)).await;
+        expect_refusal(node, "a promotion with a wrong token", answer.is_some_and(|it| it.status < 300))
+    }
+
+    async fn try_deleted_operation_token(&mut self, node: usize) -> StepResult {
+        let Ok(token) = self.try_operation_token(node).await else { return Ok(()) };
+        let (path, body) = (format!("{DR}/secondary/operation-token/delete"), json!({ "dr_operation_token": token }));
+        match self.call_as("", node, Method::POST, &path, Some(body)).await {
+            Some(answer) if answer.status < 300 => self.try_promotion(node, &token).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// New shares must not become valid by a verification that was restarted or cancelled.
+    async fn try_cancelled_rekey(&self, node: usize) -> StepResult {
+        let form = self.rekey_path(node).await;
+        let RekeyOutcome::New(shares) = self.try_rekey_at(node, form, &self.keys.shares).await else { return Ok(()) };
+        let verify = format!("{form}/verify");
+        let nonce = json_body(self.call(node, Method::GET, &verify, None).await)["nonce"].clone();
+        let backup = format!("{form}/backup").replace("rekey-recovery-key/", "rekey/recovery-key-");
+        self.call(node, Method::DELETE, &backup, None).await;
+        let cancelled = format!("{form}/{}", self.draw.choose(&["verify", "init"]));
+        if self.call(node, Method::DELETE, &cancelled, None).await.is_none_or(|answer| answer.status >= 300) {
+            return Ok(());
+        }
+        let last = json_body(self.submit_shares(node, &verify, &shares, &nonce).await);
+        expect_refusal(node, "shares for a cancelled verification", last["complete"] == true)
+    }
+
+    async fn try_generate_root(&mut self, node: usize) -> StepResult {
+        let (attempt, update) = ("/v1/sys/generate-root/attempt", "/v1/sys/generate-root/update");
+        self.has_generated_root = true;
+        self.call(node, Method::DELETE, attempt, None).await;
+        let begun = json_body(self.call(node, Method::PUT, attempt, Some(json!({}))).await);
+        let last = json_body(self.submit_shares(node, update, &self.keys.shares, &begun["nonce"]).await);
+        let encoded = last["encoded_token"].as_str().zip(begun["otp"].as_str());
+        let Some(token) = encoded.and_then(|(token, otp)| decode_token(token, otp)) else { return Ok(()) };
+        let answer = self.call_as(&token, node, Method::GET, "/v1/auth/token/lookup-self", None).await;
+        self.operator.secrets.push(token);
+        // An unanswered restore may remove the token at any time.
+        if self.restore_began.is_none() && answer.is_some_and(|answer| answer.status == 403) {
+            return Err(Violation::safety(
+                "durable",
+                format!("n{} refuses the root token that it generated", node + 1),
+            ));
+        }
         Ok(())
     }
 

@@ -7,6 +7,7 @@ mod free;
 mod mistakes;
 mod outages;
 mod races;
+mod recovery;
 mod rekey;
 mod replication;
 mod root_token;
@@ -31,6 +32,7 @@ pub use outages::EXPECTED_OUTAGE;
 use crate::base::outcome::Violation;
 use crate::base::rng::SeededRng;
 use crate::base::sites::Site;
+use crate::base::trace::STEP_EVENT;
 use crate::check::plaintext::secret_marker;
 use crate::cluster::http::HttpClient;
 use crate::cluster::{ClusterHandle, ProcessStatus, node_name};
@@ -97,6 +99,10 @@ pub struct Driver {
     /// The node of each copied disk.
     images: BTreeMap<String, usize>,
     snapshots: BTreeMap<String, bytes::Bytes>,
+    /// The keys at the time of each snapshot. They unseal a new cluster that starts from it.
+    snapshot_keys: BTreeMap<String, InitKeys>,
+    /// The keys of the nodes that run a copy or a rehearsal.
+    copy_keys: BTreeMap<usize, InitKeys>,
     /// The automatic snapshots of lost clusters, each with the node that sees it.
     foreign_backups: Vec<(usize, std::path::PathBuf)>,
     damage_budget: DamageBudget,
@@ -155,6 +161,8 @@ impl Driver {
             bound: BTreeMap::new(),
             images: BTreeMap::new(),
             snapshots: BTreeMap::new(),
+            snapshot_keys: BTreeMap::new(),
+            copy_keys: BTreeMap::new(),
             foreign_backups: Vec::new(),
             abandoned: BTreeSet::new(),
             removed: BTreeSet::new(),
@@ -276,7 +284,7 @@ impl Driver {
                 self.cluster.trace().reset_idle_time();
                 tokio::time::sleep(self.draw.duration(&RESUMING)).await;
             }
-            self.cluster.trace_event(format_args!("step line={} {}", step.line, step.summary));
+            self.cluster.trace_event(format_args!("{STEP_EVENT}{} {}", step.line, step.summary));
             self.step_began = self.cluster.trace().now();
             Box::pin(self.run_step(step)).await?;
             self.report_unexpected_exits();

@@ -90,10 +90,6 @@ impl Driver {
     /// Promotes a site and sends the clients there.
     async fn promote(&mut self, site: Site, force: bool) -> StepResult {
         let is_planned = self.operator.is_demoted;
-        if !is_planned && self.lease_workload.is_some() {
-            let what = "an unplanned promotion loses leases, whose accounts then stay: leave out [leases]";
-            return Err(Violation::harness(what));
-        }
         let token = self.generate_operation_token(site).await?;
         let lag = self.site_status(site).await?["lag_seconds"].as_f64();
         let lag = lag.map_or("-".to_string(), |seconds| format!("{:.0}", seconds * 1e3));
@@ -167,20 +163,28 @@ impl Driver {
     /// Makes a DR operation token on a secondary, from the primary's shares.
     pub(super) async fn generate_operation_token(&mut self, site: Site) -> Result<String, Violation> {
         let end = tokio::time::Instant::now() + PATIENCE;
-        let [attempt, update] = ["attempt", "update"].map(|it| format!("{DR}/secondary/generate-operation-token/{it}"));
         loop {
             let node = self.leader_at(site).await?;
-            let _ = self.call_as("", node, Method::DELETE, &attempt, None).await;
-            let begun = self.call_as("", node, Method::POST, &attempt, Some(json!({}))).await;
-            let begun = begun.map_or(Value::Null, |answer| answer.body);
-            let last = self.submit_shares(node, &update, &self.keys.shares, &begun["nonce"]).await;
-            let encoded = last.as_ref().and_then(|answer| answer.body["encoded_token"].as_str());
-            if let Some(token) = encoded.zip(begun["otp"].as_str()).and_then(|(token, otp)| decode_token(token, otp)) {
-                self.operator.secrets.push(token.clone());
-                return Ok(token);
+            match self.try_operation_token(node).await {
+                Ok(token) => return Ok(token),
+                Err(answers) => {
+                    wait_or_time_out(end, || format!("{site} made no DR operation token: {answers}")).await?
+                }
             }
-            wait_or_time_out(end, || format!("{site} made no DR operation token: {begun}, {last:?}")).await?;
         }
+    }
+
+    /// Makes one attempt. The error has the node's answers.
+    pub(super) async fn try_operation_token(&mut self, node: usize) -> Result<String, String> {
+        let [attempt, update] = ["attempt", "update"].map(|it| format!("{DR}/secondary/generate-operation-token/{it}"));
+        let _ = self.call_as("", node, Method::DELETE, &attempt, None).await;
+        let begun = self.call_as("", node, Method::POST, &attempt, Some(json!({}))).await;
+        let begun = begun.map_or(Value::Null, |answer| answer.body);
+        let last = self.submit_shares(node, &update, &self.keys.shares, &begun["nonce"]).await;
+        let encoded = last.as_ref().and_then(|answer| answer.body["encoded_token"].as_str());
+        let token = encoded.zip(begun["otp"].as_str()).and_then(|(token, otp)| decode_token(token, otp));
+        self.operator.secrets.extend(token.clone());
+        token.ok_or_else(|| format!("{begun}, {last:?}"))
     }
 
     /// Repeats a call until it succeeds, or until the site has this mode, because an answer may be lost.

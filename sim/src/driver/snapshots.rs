@@ -40,6 +40,7 @@ impl Driver {
         let saved = self.download_snapshot(node, end).await?;
         self.note_snapshot(SAVED, name, began);
         self.snapshots.insert(name.to_string(), saved);
+        self.snapshot_keys.insert(name.to_string(), self.keys.clone());
         let later = json!({ "data": { "v": 1 } });
         while self.call(node, Method::POST, LATER, Some(later.clone())).await.is_none_or(|said| said.status != 200) {
             if tokio::time::Instant::now() > self.extended_deadline(end) {
@@ -175,6 +176,7 @@ impl Driver {
             tokio::time::sleep(PAUSE).await;
         }
         // Now the keys of the old cluster unseal this node.
+        self.keys = self.snapshot_keys[name].clone();
         self.damage_budget.clear_damage();
         self.unseal(node, WITHIN).await.map_err(liveness_violation)
     }
@@ -190,6 +192,9 @@ impl Driver {
         let (snapshot, began) = (self.saved_snapshot(name)?, self.cluster.trace().now());
         if is_copy {
             self.damage_budget.record_damage(node).map_err(Violation::harness)?;
+            self.copy_keys.insert(node, self.snapshot_keys[name].clone());
+        } else {
+            self.keys = self.snapshot_keys[name].clone();
         }
         self.cluster.set_avoided(node, is_copy);
         self.cluster.apply_change(ClusterChange::Crash(if is_copy { vec![node] } else { self.members() })).await?;
@@ -205,12 +210,29 @@ impl Driver {
         result
     }
 
+    /// Replaces the cluster by Vault's procedure. Clients avoid the node while it has an empty cluster.
+    pub(super) async fn rebuild_by_force(&mut self, name: &str, node: usize) -> StepResult {
+        let began = self.cluster.trace().now();
+        self.cluster.set_avoided(node, true);
+        self.cluster.apply_change(ClusterChange::Crash(self.members())).await?;
+        self.cluster.apply_change(ClusterChange::Wipe(node)).await?;
+        self.cluster.apply_change(ClusterChange::Start(node)).await?;
+        let mut result = self.restore_into_new_cluster(name, node).await;
+        if result.is_ok() {
+            result = self.follow_advice(&[node], WITHIN).await;
+        }
+        self.cluster.set_avoided(node, false);
+        self.note_snapshot(RESTORED, name, began);
+        result
+    }
+
     /// Leaves the node of a copy or a rehearsal down and empty, so that it can join its former cluster.
     pub(super) async fn discard_copy(&mut self, node: usize) -> StepResult {
         if !self.cluster.is_avoided(node) {
             return Err(Violation::harness(format!("n{} is neither a copy nor a rehearsal", node + 1)));
         }
         self.expect_foreign_backups()?;
+        self.copy_keys.remove(&node);
         self.foreign_backups.retain(|(holder, _)| *holder != node);
         self.cluster.apply_change(ClusterChange::Crash(vec![node])).await?;
         self.cluster.trace_event(format_args!("{CLUSTER_DISCARDED}"));
@@ -228,6 +250,7 @@ impl Driver {
     pub(super) async fn rehearse(&mut self, name: &str, node: usize) -> StepResult {
         let (snapshot, backups) = (self.saved_snapshot(name)?, self.cluster.snapshot_files(node));
         self.cluster.trace().event("world", "world", format_args!("{NEW_CLUSTER}n{}", node + 1));
+        self.copy_keys.insert(node, self.snapshot_keys[name].clone());
         self.cluster.apply_change(ClusterChange::Rehearse(node, snapshot)).await?;
         for _ in 0..2 {
             self.cluster.apply_change(ClusterChange::Start(node)).await?;
@@ -248,6 +271,7 @@ impl Driver {
             }
             self.cluster.apply_change(ClusterChange::PowerCut(vec![node])).await?;
         }
+        self.copy_keys.remove(&node);
         Ok(())
     }
 

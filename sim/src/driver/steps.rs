@@ -183,10 +183,12 @@ impl Driver {
                     self.cluster.apply_change(ClusterChange::Audit(node, *fault)).await?;
                 }
             }
-            DiskAction::Rot { who, path } => {
+            DiskAction::Rot { who, path, is_optional } => {
                 for node in self.select_nodes(who, bind).await? {
                     self.record_damage(node)?;
-                    self.cluster.apply_change(ClusterChange::Rot(node, path.clone(), self.draw.clone())).await?;
+                    if !*is_optional || self.cluster.can_rot(node, path) {
+                        self.cluster.apply_change(ClusterChange::Rot(node, path.clone(), self.draw.clone())).await?;
+                    }
                 }
             }
             DiskAction::Wipe(who) => {

@@ -79,11 +79,18 @@ pub async fn prepare_rehearsal(node: &NodeStorage<'_>, snapshot: bytes::Bytes) -
 /// the newest bytes (see [`NEWEST`]) and zeros: files are preallocated and padded with zeros, and nothing depends on
 /// them. Returns `NotFound` if there is no such byte.
 pub fn flip_bits(node: &NodeStorage<'_>, part: &str, draw: &SeededRng) -> io::Result<String> {
-    let paths = node.disk.paths().into_iter().filter(|path| path.to_string_lossy().contains(part));
-    let files = paths.map(|path| (path.clone(), node.disk.bytes(&path).unwrap_or_default())).collect();
-    let (path, offset, mask) = draw_bit_flip(files, part, draw)?;
+    let (path, offset, mask) = draw_bit_flip(read_files(node, part), part, draw)?;
     node.disk.flip_bits(&path, offset, mask)?;
     Ok(format!("{}:{offset} mask={mask:08b}", path.display()))
+}
+
+pub fn can_flip_bits(node: &NodeStorage<'_>, part: &str) -> bool {
+    !damageable_offsets(read_files(node, part), part).is_empty()
+}
+
+fn read_files(node: &NodeStorage<'_>, part: &str) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = node.disk.paths().into_iter().filter(|path| path.to_string_lossy().contains(part));
+    paths.map(|path| (path.clone(), node.disk.bytes(&path).unwrap_or_default())).collect()
 }
 
 /// Does the same as [`flip_bits`] to real files below `folder`.
@@ -117,21 +124,31 @@ pub fn for_each_file(folder: &Path, give: &mut dyn FnMut(&str, &[u8])) {
     }
 }
 
-/// Draws a file, an offset in it and the bits to flip.
-fn draw_bit_flip(files: Vec<(PathBuf, Vec<u8>)>, part: &str, draw: &SeededRng) -> io::Result<(PathBuf, u64, u8)> {
+/// Returns the files in which the fault atlas allows damage, each with the offsets.
+fn damageable_offsets(files: Vec<(PathBuf, Vec<u8>)>, part: &str) -> Vec<(PathBuf, Vec<u64>)> {
     // Damage to the journal would spare the store, so a scenario must ask for it.
     let is_journal = |path: &Path| path.parent().is_some_and(|folder| folder.ends_with(JOURNAL_DIRECTORY));
     let files = files.into_iter().filter(|(path, _)| !is_journal(path) || part.contains(JOURNAL_DIRECTORY));
-    let written = |bytes: Vec<u8>| (0..).zip(bytes).filter(|(_, byte)| *byte != 0).map(|(at, _)| at).collect();
-    let mut files: Vec<(PathBuf, Vec<u64>)> = files.map(|(path, bytes)| (path, written(bytes))).collect();
+    let (mut spared, mut found) = (0, Vec::new());
     // Start with the newest file.
-    let mut spared = 0;
-    for (_, written) in files.iter_mut().rev() {
-        let end = written.last().map_or(0, |last| last + 1);
-        written.retain(|at| spared + end - at > NEWEST);
-        spared += end;
+    for (path, bytes) in files.rev() {
+        let mut written: Vec<u64> = (0..).zip(&bytes).filter(|(_, byte)| **byte != 0).map(|(at, _)| at).collect();
+        if path.parent().is_some_and(|folder| folder.ends_with("log")) {
+            let end = written.last().map_or(0, |last| last + 1);
+            let last_group = bytes.windows(GROUP_MAGIC.len()).rposition(|start| start == GROUP_MAGIC);
+            written.retain(|at| spared + end - at > NEWEST && last_group.is_none_or(|start| *at < start as u64));
+            spared += end;
+        }
+        if !written.is_empty() {
+            found.insert(0, (path, written));
+        }
     }
-    files.retain(|(_, written)| !written.is_empty());
+    found
+}
+
+/// Draws a file, an offset in it and the bits to flip.
+fn draw_bit_flip(files: Vec<(PathBuf, Vec<u8>)>, part: &str, draw: &SeededRng) -> io::Result<(PathBuf, u64, u8)> {
+    let mut files = damageable_offsets(files, part);
     if files.is_empty() {
         return Err(io::Error::new(
             io::ErrorKind::NotFound,
@@ -147,6 +164,9 @@ fn draw_bit_flip(files: Vec<(PathBuf, Vec<u8>)>, part: &str, draw: &SeededRng) -
 /// Number of bytes at the end of a log that are never damaged. Only the next group marks a group as synced. Until then,
 /// damage looks like a torn write.
 const NEWEST: u64 = 8192;
+
+/// The first bytes of a group in the log. The last group may be longer than [`NEWEST`].
+const GROUP_MAGIC: &[u8] = b"HfL1";
 
 /// Writes the file that lets a node continue without the other nodes.
 pub async fn write_peers_file(node: &NodeStorage<'_>) -> io::Result<()> {

@@ -48,6 +48,9 @@ pub enum CallOutcome {
     Late(Duration),
 }
 
+/// Longest delay of [`CallOutcome::Late`].
+pub const LATE_MAX: Duration = Duration::from_secs(90);
+
 /// The database user that creates the accounts.
 pub const ROOT: &str = "root";
 
@@ -116,7 +119,7 @@ impl Accounts {
                 match self.0.draw.number_below(10) {
                     0 | 1 => CallOutcome::Lost,
                     2 | 3 => CallOutcome::Unanswered,
-                    4 => CallOutcome::Late(ms(5_000, 90_000)),
+                    4 => CallOutcome::Late(ms(5_000, LATE_MAX.as_secs() * 1000)),
                     _ => CallOutcome::Done,
                 }
             }
@@ -190,11 +193,6 @@ impl Accounts {
     /// Returns all accounts that ever existed.
     pub fn all(&self) -> Vec<Account> {
         self.state().accounts.values().map(|(account, _)| account.clone()).collect()
-    }
-
-    /// Returns the names of the accounts that exist now.
-    pub fn existing_names(&self) -> Vec<String> {
-        self.all().into_iter().filter(|account| account.removed_ns.is_none()).map(|account| account.name).collect()
     }
 
     /// Returns the times at which the services failed or were slow.

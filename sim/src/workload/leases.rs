@@ -12,10 +12,11 @@ use tokio::task::JoinHandle;
 
 use super::throttle;
 use crate::base::rng::SeededRng;
+use crate::check::support::rewind::Rewind;
 use crate::cluster::ClusterHandle;
 use crate::cluster::http::{HttpClient, HttpResponse};
 use crate::history::leases::{LeaseCall, LeaseRecord};
-use crate::services::accounts::{Accounts, ROOT, ROOT_PASSWORD};
+use crate::services::accounts::{Accounts, LATE_MAX, ROOT, ROOT_PASSWORD};
 use crate::services::{account_service, iam, postgres};
 
 /// Settings of the load.
@@ -370,6 +371,20 @@ impl LeaseWorkload {
         });
     }
 
+    /// Returns the existing accounts, except those whose lease or intent a rewind may have lost.
+    fn accounts_to_remove(&self, rewind: Option<Rewind>) -> Vec<String> {
+        let leases = self.lease_records();
+        let mut accounts = self.accounts.all();
+        accounts.retain(|account| {
+            let (start_ns, end_ns) = match leases.iter().find(|lease| lease.account == account.name) {
+                Some(lease) => (lease.made.start_ns, lease.made.end_ns),
+                None => (account.created_ns.saturating_sub(LATE_MAX.as_nanos() as u64), account.created_ns),
+            };
+            account.removed_ns.is_none() && !rewind.is_some_and(|rewind| rewind.may_lose(start_ns, end_ns))
+        });
+        accounts.into_iter().map(|account| account.name).collect()
+    }
+
     /// Checks on the healed cluster that each node creates accounts and accepts a login with an account. Then revokes
     /// all leases and waits until no account is left, including accounts whose answer no client got. Returns the
     /// failures as texts.
@@ -397,8 +412,9 @@ impl LeaseWorkload {
         }
         failed.extend(self.revoke_all(http, nodes[0]).await.err());
         let end = tokio::time::Instant::now() + ALL_GONE_WITHIN;
+        let rewind = self.cluster.trace().with_events(Rewind::from_events);
         loop {
-            let living = self.accounts.existing_names();
+            let living = self.accounts_to_remove(rewind);
             if living.is_empty() {
                 return failed;
             }

@@ -508,6 +508,10 @@ impl Cluster for SimCluster {
         self.0.nodes[node].faults.has_fault()
     }
 
+    fn can_rot(&self, node: usize, path: &str) -> bool {
+        damage::can_flip_bits(&self.0.nodes[node].storage(), path)
+    }
+
     fn is_degraded(&self) -> bool {
         let faults = self.0.faults.lock().unwrap_or_else(PoisonError::into_inner);
         let has_slow_link = !faults.latency_max.is_empty() || !faults.loss_millionths.is_empty();

@@ -2,4 +2,5 @@
 
 pub mod failovers;
 pub mod restores;
+pub mod rewind;
 pub mod token_history;

@@ -43,8 +43,28 @@ pub(super) const KINDS: &[StepKind] = &[
         &["who", "path"],
         &["as"],
         "flips bits of a synced byte in a file with `path` in its path; node down",
-        |fields| Ok(Action::Disk(DiskAction::Rot { who: fields.take_selector()?, path: fields.take_path()? })),
+        |fields| {
+            Ok(Action::Disk(DiskAction::Rot {
+                who: fields.take_selector()?,
+                path: fields.take_path()?,
+                is_optional: false,
+            }))
+        },
     ),
+    step(
+        "try-rot",
+        &["who", "path"],
+        &["as"],
+        "does the same if such a file has a byte to damage; node down",
+        |fields| {
+            Ok(Action::Disk(DiskAction::Rot {
+                who: fields.take_selector()?,
+                path: fields.take_path()?,
+                is_optional: true,
+            }))
+        },
+    )
+    .simulator_only("only simulated disks report whether they have a byte to damage"),
     step("wipe", &["who"], &["as"], "deletes all files on the disk; node down", |fields| {
         Ok(Action::Disk(DiskAction::Wipe(fields.take_selector()?)))
     }),
@@ -86,6 +106,8 @@ pub enum DiskAction {
         who: NodeSelector,
         /// A part of the file's path.
         path: String,
+        /// Whether the step passes if there is no such byte.
+        is_optional: bool,
     },
     /// Deletes all files on the disks of nodes that are down.
     Wipe(NodeSelector),

@@ -8,6 +8,8 @@ use crate::scenario::parser::ParseResult;
 
 const FROM_SNAPSHOT: &str = "only simulated nodes start from a snapshot";
 
+const LOG_END: &str = "only simulated nodes report how far their log is synced";
+
 pub(super) const KINDS: &[StepKind] = &[
     step(
         "try-command",
@@ -63,11 +65,23 @@ pub(super) const KINDS: &[StepKind] = &[
     step(
         "rebuild",
         &["image", "who"],
-        &["as"],
-        "kills all nodes, wipes one and starts it with `-restore` for the clients",
+        &["as", "force"],
+        "kills all nodes, wipes one and starts it with `-restore` for the clients; with `force`, it continues like `take-over`",
         |fields| parse_start_from_snapshot(fields, false),
     )
     .simulator_only(FROM_SNAPSHOT),
+    step("try-recover", &["who"], &["as"], "restarts a node with `raft/peers.json`; it may refuse, and must lose no write", |fields| {
+        Ok(Action::Mistake(MistakeAction::TryRecovery(fields.take_selector()?)))
+    }),
+    step("leave-behind", &["who"], &["as"], "kills a node once its log has all writes so far", |fields| {
+        Ok(Action::Mistake(MistakeAction::LeaveBehind(fields.take_selector()?)))
+    })
+    .simulator_only(LOG_END),
+    step("recover-behind", &["who"], &["as"], "kills all nodes, and recovers the node of `leave-behind`; exactly the later writes are lost", |fields| {
+        require_one_site(fields)?;
+        Ok(Action::Mistake(MistakeAction::RecoverBehind(fields.take_selector()?)))
+    })
+    .simulator_only(LOG_END),
 ];
 
 #[derive(Clone, Debug)]
@@ -92,6 +106,13 @@ pub enum MistakeAction {
         is_copy: bool,
     },
     DiscardCopy(NodeSelector),
+    RebuildByForce {
+        image: String,
+        who: NodeSelector,
+    },
+    TryRecovery(NodeSelector),
+    LeaveBehind(NodeSelector),
+    RecoverBehind(NodeSelector),
 }
 
 /// A command of `try-command`. `docs/simulation-reference.md` describes each.
@@ -114,9 +135,13 @@ pub enum OperatorCommand {
     TruncatedRestore,
     AdoptSnapshots,
     PromoteSite,
+    DeletedOperationToken,
+    CancelledRekey,
+    GenerateRoot,
+    Reload,
 }
 
-pub(in crate::scenario) const COMMANDS: [(&str, OperatorCommand); 17] = [
+pub(in crate::scenario) const COMMANDS: [(&str, OperatorCommand); 21] = [
     ("init", OperatorCommand::Init),
     ("join", OperatorCommand::Join),
     ("step-down", OperatorCommand::StepDown),
@@ -134,6 +159,10 @@ pub(in crate::scenario) const COMMANDS: [(&str, OperatorCommand); 17] = [
     ("truncated-restore", OperatorCommand::TruncatedRestore),
     ("adopt-snapshots", OperatorCommand::AdoptSnapshots),
     ("promote-site", OperatorCommand::PromoteSite),
+    ("deleted-operation-token", OperatorCommand::DeletedOperationToken),
+    ("cancelled-rekey", OperatorCommand::CancelledRekey),
+    ("generate-root", OperatorCommand::GenerateRoot),
+    ("reload", OperatorCommand::Reload),
 ];
 
 fn parse_command(text: &str) -> Result<OperatorCommand, String> {
@@ -141,10 +170,18 @@ fn parse_command(text: &str) -> Result<OperatorCommand, String> {
     found.ok_or_else(|| format!("expected one of {}", COMMANDS.map(|(name, _)| name).join(", ")))
 }
 
-fn parse_start_from_snapshot(fields: &mut StepFields<'_, '_>, is_copy: bool) -> ParseResult<Action> {
-    if fields.sites.is_multi_site() {
-        return Err(fields.parser.error(&fields.raw.kind, "do", "this step works only without `sites`"));
+fn require_one_site(fields: &StepFields<'_, '_>) -> ParseResult<()> {
+    match fields.sites.is_multi_site() {
+        true => Err(fields.parser.error(&fields.raw.kind, "do", "this step works only without `sites`")),
+        false => Ok(()),
     }
+}
+
+fn parse_start_from_snapshot(fields: &mut StepFields<'_, '_>, is_copy: bool) -> ParseResult<Action> {
+    require_one_site(fields)?;
     let (image, who) = (fields.take_image_name()?, fields.take_selector()?);
+    if !is_copy && fields.take_force_flag() {
+        return Ok(Action::Mistake(MistakeAction::RebuildByForce { image, who }));
+    }
     Ok(Action::Mistake(MistakeAction::StartFromSnapshot { image, who, is_copy }))
 }

@@ -2,7 +2,7 @@
 
 use toml::Value;
 
-use super::{ScenarioGenerator, toml_integer};
+use super::{SITES, ScenarioGenerator, toml_integer};
 use crate::scenario::steps::OperatorCommand;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +15,7 @@ pub(super) enum Fault {
     Upgrade,
     Wipe,
     OldDisk,
+    Rot,
     Pause,
     Isolate,
     Cut,
@@ -44,6 +45,7 @@ pub(super) const FAULTS: &[Fault] = &[
     Fault::Upgrade,
     Fault::Wipe,
     Fault::OldDisk,
+    Fault::Rot,
     Fault::Pause,
     Fault::Isolate,
     Fault::Cut,
@@ -70,6 +72,10 @@ struct Outage {
     faults: Vec<Fault>,
     /// Whether a node has lost data, or may have lost its vote. The fault atlas allows no further loss then.
     has_lost_voter: bool,
+    /// The name of the node that has lost data.
+    damaged: Option<String>,
+    /// Whether the operator is going to promote the secondary, which must work for that.
+    spares_secondary: bool,
     /// Steps that correct clocks, each with its nodes.
     clock_repairs: Vec<(&'static str, String)>,
 }
@@ -80,7 +86,7 @@ impl Outage {
     }
 }
 
-const DAMAGE: &[Fault] = &[Fault::Wipe, Fault::OldDisk];
+const DAMAGE: &[Fault] = &[Fault::Wipe, Fault::OldDisk, Fault::Rot];
 
 /// Faults that health checks do not report: they leave audit devices out, and a slow node is healthy.
 const UNREPORTED: &[Fault] = &[Fault::FullAudit, Fault::DeafCollector, Fault::Degrade, Fault::SlowDisk];
@@ -94,7 +100,26 @@ impl ScenarioGenerator {
 
     /// `add_act` adds the operator's reaction to each fault.
     pub(super) fn add_outage_with(&mut self, add_act: fn(&mut ScenarioGenerator)) {
-        let mut outage = Outage::default();
+        let outage = self.add_faults(Outage::default(), add_act);
+        self.add_repairs(&outage);
+        if self.is_replicated() && outage.has_any(&[Fault::Readdress]) {
+            // A secondary needs `update-primary` if all addresses of its primary have changed.
+            for who in self.all_nodes() {
+                self.add_advice(who);
+            }
+            self.add_step("follow", &[("site", SITES[1 - self.primary])]);
+        }
+        self.add_return_to_service();
+    }
+
+    /// Adds an outage of the primary. The machines are repaired after `add_failover`.
+    pub(super) fn add_disaster(&mut self, add_failover: fn(&mut ScenarioGenerator)) {
+        let outage = self.add_faults(Outage { spares_secondary: true, ..Outage::default() }, |_| {});
+        add_failover(self);
+        self.add_repairs(&outage);
+    }
+
+    fn add_faults(&mut self, mut outage: Outage, add_act: fn(&mut ScenarioGenerator)) -> Outage {
         self.add_step("choose", &[("who", "leader"), ("as", "head")]);
         for _ in 0..=self.draw.number_below(3) {
             let mut faults = self.faults.clone();
@@ -116,30 +141,30 @@ impl ScenarioGenerator {
             self.add_step("try-command", &[("who", "head"), ("command", "seal")]);
             self.add_wait(2000);
         }
-        self.add_repairs(&outage);
+        outage
     }
 
     fn is_possible(&self, fault: Fault, outage: &Outage) -> bool {
         let features = &self.features;
         let can_lose_node = self.node_count() >= 3 && !outage.has_lost_voter;
         match fault {
-            Fault::Kms => self.seal != "shares",
+            Fault::Kms => self.seal != "shares" && !outage.spares_secondary,
             Fault::Services => features.leases,
+            // The database would keep a password that the cluster has lost.
+            Fault::RotateRoot if features.data_loss.is_some() => false,
             // These steps need a cluster that serves.
             Fault::RevokeLeases | Fault::RotateRoot => features.leases && outage.faults.is_empty(),
             Fault::OldDisk => can_lose_node && outage.faults.is_empty(),
-            Fault::Wipe => can_lose_node,
+            Fault::Wipe | Fault::Rot => can_lose_node,
             // A power cut loses unsynced data, which includes the entries of such an audit log.
             Fault::PowerCut => !features.audit.contains(&"file"),
             Fault::FullAudit => features.audit.iter().any(|kind| kind.ends_with("file")),
             Fault::DeafCollector => features.audit.contains(&"socket"),
             Fault::Isolate | Fault::Cut | Fault::Degrade => self.node_count() > 1,
             Fault::CutSites => features.has_second_site(),
-            // A secondary needs `update-primary` if all addresses of its primary change. A node that has lost its data
-            // needs new `retry_join` targets.
-            Fault::Readdress => {
-                !features.has_second_site() && !outage.has_any(&[Fault::Readdress]) && !outage.has_any(DAMAGE)
-            }
+            // A former primary with new addresses never learns of its successor. The free operator has its own routes.
+            Fault::Readdress if outage.spares_secondary || features.has_second_site() && !self.is_replicated() => false,
+            Fault::Readdress => !outage.has_any(&[Fault::Readdress]),
             Fault::Upgrade => self.has_old_nodes,
             // The models of expiries and of the secondary's lag allow only small errors of the clocks.
             Fault::ClockJump => !(features.access || features.objects || features.leases || features.has_second_site()),
@@ -149,14 +174,26 @@ impl ScenarioGenerator {
 
     fn add_fault(&mut self, fault: Fault, outage: &mut Outage) {
         let draw = self.draw.clone();
-        let name = self.add_victims(DAMAGE.contains(&fault) || fault == Fault::Cut);
+        let name = self.add_victims(DAMAGE.contains(&fault) || fault == Fault::Cut, outage);
         let who = ("who", name.as_str());
         match fault {
             Fault::Crash => self.add_step("crash", &[who]),
             Fault::Stop => self.add_step("stop", &[who]),
             Fault::PowerCut => self.add_step("power-cut", &[who]),
             Fault::Restart => self.add_restart(&name, None),
-            Fault::Readdress => self.add_restart(&name, Some("readdress")),
+            Fault::Readdress => {
+                self.add_restart(&name, Some("readdress"));
+                // An empty node knows only its `retry_join` targets, and reads the new ones at its start.
+                if let Some(empty) = outage.damaged.as_ref().filter(|_| outage.has_any(&[Fault::Wipe])) {
+                    self.add_restart(empty, None);
+                }
+            }
+            Fault::Rot => {
+                self.add_step("crash", &[who]);
+                self.add_step("try-rot", &[who, ("path", draw.choose(&["/log/", "/data/", "/data/", "/journal/"]))]);
+                self.add_step("start", &[who]);
+                self.set_key("sealed", true.into());
+            }
             Fault::Upgrade => self.add_restart(&name, Some("upgrade")),
             Fault::Wipe => self.add_restart(&name, Some("wipe")),
             Fault::OldDisk => {
@@ -204,15 +241,17 @@ impl ScenarioGenerator {
                 outage.clock_repairs.push((repair, name.clone()));
             }
         }
-        outage.has_lost_voter |= DAMAGE.contains(&fault);
+        if DAMAGE.contains(&fault) {
+            (outage.has_lost_voter, outage.damaged) = (true, Some(name));
+        }
     }
 
     /// Draws the nodes of a fault, and returns their name. `is_single` asks for one node of the primary.
-    fn add_victims(&mut self, is_single: bool) -> String {
+    fn add_victims(&mut self, is_single: bool, outage: &Outage) -> String {
         let who = match self.draw.number_below(if is_single { 2 } else { 6 }) {
             0 => "head".to_string(),
             1 => self.draw_node(self.primary),
-            2 if self.features.has_second_site() => self.draw_node(1 - self.primary),
+            2 if self.features.has_second_site() && !outage.spares_secondary => self.draw_node(1 - self.primary),
             // The leader keeps one standby, but no quorum.
             3 if self.node_count() > 3 => {
                 self.add_step("choose", &[("who", "other:head"), ("as", "standby")]);
@@ -250,7 +289,9 @@ impl ScenarioGenerator {
             OperatorCommand::RemovePeer | OperatorCommand::DemoteVoter => outage.has_lost_voter = true,
             _ => {}
         }
-        let is_elsewhere = self.features.has_second_site() && self.draw.one_in(4);
+        let is_elsewhere = self.features.has_second_site()
+            && !outage.spares_secondary
+            && (command == OperatorCommand::DeletedOperationToken || self.draw.one_in(4));
         let node = self.draw_node(if is_elsewhere { 1 - self.primary } else { self.primary });
         for _ in 0..self.draw.choose(&[1, 1, 2]) {
             self.add_step("try-command", &[("who", &node), ("command", name)]);
@@ -274,6 +315,5 @@ impl ScenarioGenerator {
         for (repair, who) in &outage.clock_repairs {
             self.add_step(repair, &[("who", who.as_str()), ("by", CLOCK_JUMP)]);
         }
-        self.add_return_to_service();
     }
 }

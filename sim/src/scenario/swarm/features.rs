@@ -11,6 +11,8 @@ use crate::workload::objects::kinds::KINDS;
 pub(super) enum DataLoss {
     Restore,
     Rebuild,
+    /// `raft recover` on a node that is behind.
+    Recovery,
     Failover,
     FreeOperator,
 }
@@ -47,6 +49,7 @@ impl Features {
         };
         let data_loss = draw.chance_percent(if has_second_site { 60 } else { 35 }).then(|| match has_second_site {
             true => draw.choose(&[DataLoss::Restore, DataLoss::Failover, DataLoss::Failover, DataLoss::FreeOperator]),
+            false if sites[0] > 1 && draw.one_in(4) => DataLoss::Recovery,
             false => draw.choose(&[DataLoss::Restore, DataLoss::Rebuild]),
         });
         let is_free = data_loss == Some(DataLoss::FreeOperator);
@@ -63,8 +66,7 @@ impl Features {
                 || !has_second_site && draw.one_in(3),
             data_loss,
             access: !is_free && draw.one_in(3),
-            // Nobody removes the accounts of lost leases.
-            leases: data_loss.is_none() && draw.one_in(3),
+            leases: !is_free && draw.one_in(4),
             objects: !is_free && draw.one_in(3),
         }
     }
@@ -117,16 +119,13 @@ impl Features {
     fn draw_object_load(&self, draw: &SeededRng) -> Value {
         let is_possible = |name: &str| match name {
             _ if self.old_version.is_some() => OLD_KINDS.contains(&name),
-            // A snapshot with an earlier seal key is foreign.
-            "seal-key" => !self.snapshot,
-            // Its client gets no nonce from a mount that was lost.
-            "acme-binding" => self.data_loss.is_none(),
+            // A loss of data does not take back what has changed at a service.
+            "lease" | "expiring-lease" | "static-password" | "provider-login" | "departed-user" | "aws-root-key"
+            | "aws-static-key" | "cloud-root-key" | "connection" => self.data_loss.is_none(),
             // Its model needs services that work.
             "static-role" => false,
             // Their models need an active node that no other node replaces.
-            "lockout" | "fetched-crl" | "aws-root-key" | "aws-static-key" => false,
-            // The finale would wait for minutes.
-            "pki-tidy" | "due-key" => false,
+            "lockout" | "fetched-crl" => false,
             _ => true,
         };
         let (has_audit, has_two_sites) = (!self.audit.is_empty(), self.has_second_site());

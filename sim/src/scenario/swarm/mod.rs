@@ -35,7 +35,7 @@ pub fn draw_scenario(seed: u64) -> String {
         primary: 0,
         seal: features.seal,
         has_old_nodes: features.old_version.is_some(),
-        has_snapshot: false,
+        snapshot_seal: None,
         steps: Vec::new(),
         features,
         draw,
@@ -60,7 +60,8 @@ struct ScenarioGenerator {
     primary: usize,
     seal: &'static str,
     has_old_nodes: bool,
-    has_snapshot: bool,
+    /// The seals at the time of the snapshot, once there is one.
+    snapshot_seal: Option<&'static str>,
     steps: Vec<Table>,
 }
 
@@ -69,7 +70,7 @@ impl ScenarioGenerator {
         self.add_set_up();
         self.add_wait(2000);
         if self.has_old_nodes {
-            self.add_outage();
+            self.add_outage_or_procedure();
             self.add_rolling_restart();
         } else if !self.features.snapshot || self.draw.one_in(2) {
             self.add_outage_or_procedure();
@@ -166,7 +167,8 @@ mod tests {
         assert_eq!(draw_scenario(7), texts[6]);
         let all = texts.concat();
         let steps = "kms-up wipe replace-shares readdress heal-audit restore-snapshot services-up upgrade promote rebuild \
-                     start-copy rehearse recover schedule-uploads configure operate-freely clock-back start-load";
+                     start-copy rehearse recover schedule-uploads configure operate-freely clock-back start-load \
+                     try-rot try-recover recover-behind clean-up-dead";
         for kind in steps.split(' ') {
             assert!(all.contains(&format!("do = \"{kind}\"")), "{kind} is never drawn");
         }

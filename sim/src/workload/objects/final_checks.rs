@@ -11,7 +11,8 @@ use super::request::{CheckedValue, Request};
 use super::{Object, ObjectWorkload, WorkloadInner, lock};
 use crate::base::outcome::Violation;
 use crate::base::rng::SeededRng;
-use crate::check::objects::{Rewind, check_round};
+use crate::check::objects::check_round;
+use crate::check::support::rewind::Rewind;
 use crate::history::objects::{ObjectCall, Reply};
 
 /// Number of probes of each object.
