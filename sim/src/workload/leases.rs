@@ -365,7 +365,8 @@ impl LeaseWorkload {
     pub fn rotate_root(&self, node: usize) {
         let lending = self.clone();
         tokio::spawn(async move {
-            let (http, path) = (lending.cluster.new_client(), "database/rotate-root/main");
+            let paths = ["database/config/main/rotate-root", "database/rotate-root/main"];
+            let (http, path) = (lending.cluster.new_client(), paths[(lending.cluster.seed() % 2) as usize]);
             let (root, within) = (Arc::clone(&lending.root), lending.config.deadline);
             lending.call(&http, node, Method::POST, path, &root, Some(&json!({})), within).await;
         });

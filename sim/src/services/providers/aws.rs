@@ -33,11 +33,38 @@ impl AccessKeys {
         self.0.entry(user.to_string()).or_insert_with(first)
     }
 
+    /// Returns the id and the creation time of each key that the user has now.
+    pub(super) fn list(&mut self, user: &str) -> Vec<(String, UnixTime)> {
+        let valid = self.of_user(user).iter().filter(|key| key.deleted_ns.is_none());
+        valid.map(|key| (key.id.clone(), key.created)).collect()
+    }
+
+    pub(super) fn create(&mut self, user: &str, now: UnixTime) -> String {
+        let keys = self.of_user(user);
+        let id = format!("{user}.{}", keys.len());
+        keys.push(AccessKey { id: id.clone(), created: now, deleted_ns: None });
+        id
+    }
+
+    /// Returns `None` if the user has no such key.
+    pub(super) fn delete(&mut self, user: &str, id: &str, now_ns: u64) -> Option<()> {
+        self.of_user(user).iter_mut().find(|key| key.id == id && key.deleted_ns.is_none())?.deleted_ns = Some(now_ns);
+        Some(())
+    }
+
     /// Returns the ids of the user's keys that were valid at this simulated time or later.
     pub fn valid_since(&mut self, user: &str, ns: u64) -> Vec<String> {
         let valid = self.of_user(user).iter().filter(|key| key.deleted_ns.is_none_or(|deleted| deleted >= ns));
         valid.map(|key| key.id.clone()).collect()
     }
+}
+
+pub(super) fn accepts_key(accounts: &Accounts, id: &str, now: UnixTime) -> bool {
+    let owner = owner_of_key(id).unwrap_or(FORGED);
+    let lag = if accounts.fault_mode() == ServiceFaultMode::Shaky { LAG } else { Duration::ZERO };
+    let mut state = accounts.providers();
+    let keys = state.access_keys.list(owner);
+    state.has_user(owner) && keys.into_iter().any(|(key, created)| key == id && now.since(created) >= lag)
 }
 
 pub fn user_arn(user: &str) -> String {
@@ -56,41 +83,38 @@ pub(super) fn answer(
 ) -> (u16, String) {
     let signer = authorization.split(['=', '/']).nth(1).unwrap_or_default();
     let caller = owner_of_key(signer).unwrap_or(FORGED);
-    let lag = if accounts.fault_mode() == ServiceFaultMode::Shaky { LAG } else { Duration::ZERO };
-    let mut state = accounts.providers();
-    let is_signer = |key: &AccessKey| key.id == signer && key.deleted_ns.is_none() && now.since(key.created) >= lag;
-    if !state.has_user(caller) || !state.access_keys.of_user(caller).iter().any(is_signer) {
+    if !accepts_key(accounts, signer, now) {
         return error_response(403, "InvalidClientTokenId");
     }
     let (action, user) =
         (form.get("Action").copied().unwrap_or_default(), form.get("UserName").copied().unwrap_or(caller));
-    let keys = state.access_keys.of_user(user);
-    let describe = |key: &AccessKey| {
-        format!(
-            "<member><AccessKeyId>{}</AccessKeyId><CreateDate>{}</CreateDate></member>",
-            key.id,
-            key.created.rfc3339()
-        )
+    let mut state = accounts.providers();
+    let keys = &mut state.access_keys;
+    let describe = |(id, created): (String, UnixTime)| {
+        format!("<member><AccessKeyId>{id}</AccessKeyId><CreateDate>{}</CreateDate></member>", created.rfc3339())
     };
-    let members: Vec<String> = keys.iter().filter(|key| key.deleted_ns.is_none()).map(describe).collect();
+    let members: Vec<String> = keys.list(user).into_iter().map(describe).collect();
     let xml = match action {
         "GetCallerIdentity" => {
             format!("<Arn>{}</Arn><UserId>{user}</UserId><Account>123456789012</Account>", user_arn(user))
         }
+        "GetSessionToken" => format!(
+            "<Credentials><AccessKeyId>session</AccessKeyId><SecretAccessKey>secret</SecretAccessKey>\
+             <SessionToken>token</SessionToken><Expiration>{}</Expiration></Credentials>",
+            now.plus(Duration::from_secs(3600)).rfc3339()
+        ),
         "GetUser" => format!("<User><UserId>{user}</UserId></User>"),
         "ListAccessKeys" => format!("<AccessKeyMetadata>{}</AccessKeyMetadata>", members.concat()),
         "CreateAccessKey" if members.len() >= KEYS_MAX => return error_response(409, "LimitExceeded"),
         "CreateAccessKey" => {
-            let id = format!("{user}.{}", keys.len());
-            keys.push(AccessKey { id: id.clone(), created: now, deleted_ns: None });
+            let id = keys.create(user, now);
             format!("<AccessKey><AccessKeyId>{id}</AccessKeyId><SecretAccessKey>secret</SecretAccessKey></AccessKey>")
         }
         "DeleteAccessKey" => {
             let id = form.get("AccessKeyId").copied().unwrap_or_default();
-            let Some(key) = keys.iter_mut().find(|key| key.id == id && key.deleted_ns.is_none()) else {
+            if keys.delete(user, id, accounts.now_ns()).is_none() {
                 return error_response(404, "NoSuchEntity");
-            };
-            key.deleted_ns = Some(accounts.now_ns());
+            }
             String::new()
         }
         _ => return error_response(400, "InvalidAction"),

@@ -47,6 +47,14 @@ impl FixedKey {
         json!({ "crv": "Ed25519", "kty": "OKP", "x": base64url(self.pair().public_key_raw()) })
     }
 
+    pub fn private_pem(self) -> String {
+        self.pair().serialize_pem()
+    }
+
+    pub fn public_pem(self) -> String {
+        self.pair().public_key_pem()
+    }
+
     pub fn sign(self, text: &str) -> String {
         base64url(self.pair().sign(text.as_bytes()).expect("a fixed key"))
     }
@@ -62,7 +70,12 @@ pub fn acme_key_authorization(token: &str) -> String {
     format!("{token}.{}", base64url(Sha256::digest(FixedKey::Trusted.jwk().to_string())))
 }
 
-/// Returns a CSR for an IP address, in base64url.
+/// Returns the TXT record with which the same account answers the challenge `dns-01`.
+pub fn acme_txt_record(token: &str) -> String {
+    base64url(Sha256::digest(acme_key_authorization(token)))
+}
+
+/// Returns a CSR for an IP address or a DNS name, in base64url.
 pub fn acme_csr(address: &str) -> String {
     let mut params = CertificateParams::new(vec![address.to_string()]).expect("an address");
     params.distinguished_name = rcgen::DistinguishedName::new();

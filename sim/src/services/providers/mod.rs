@@ -4,6 +4,8 @@
 //! While the services are shaky, each provider is slow, breaks connections, and throttles in its own way.
 
 mod aws;
+mod cloud_keys;
+mod dns;
 pub mod keys;
 mod ldap;
 mod web;
@@ -15,12 +17,15 @@ use std::time::Duration;
 use holdfast_base::runtime::Runtime;
 
 pub use self::aws::{AccessKeys, user_arn};
+pub use self::cloud_keys::google_key_file;
 use super::accounts::{Accounts, CallOutcome};
 use crate::fault::ServiceFaultMode;
 
 /// The address of the account service.
 pub const HOST: &str = "10.0.0.204";
 pub const URL: &str = "http://10.0.0.204:8080";
+pub const DNS_PORT: u16 = 53;
+const LDAP_PORT: u16 = 389;
 
 /// A token or an access key that no provider accepts.
 pub const FORGED: &str = "forged";
@@ -31,6 +36,8 @@ pub struct ProviderState {
     /// Changed passwords of the LDAP directory, by user.
     passwords: BTreeMap<String, String>,
     pub access_keys: AccessKeys,
+    /// The records of the name server, by name.
+    pub txt_records: BTreeMap<String, String>,
 }
 
 impl ProviderState {
@@ -49,19 +56,25 @@ pub fn first_password(user: &str) -> String {
 
 /// Returns the variables that direct a node to these providers, for addresses that no mount can set.
 pub fn environment() -> BTreeMap<String, String> {
-    let variables = [("AZURE_AUTHORITY_HOST", URL), ("GCE_METADATA_HOST", URL.trim_start_matches("http://"))];
+    let variables = [
+        ("AZURE_AUTHORITY_HOST", URL),
+        ("AZURE_GRAPH_ENDPOINT", URL),
+        ("GCE_METADATA_HOST", URL.trim_start_matches("http://")),
+    ];
     variables.into_iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
-/// Starts the tasks that serve HTTP and LDAP. Fails if a port is in use.
+/// Starts the tasks that serve HTTP, LDAP and DNS. Fails if a port is in use.
 pub(super) async fn start(accounts: &Accounts, runtime: &Runtime) -> io::Result<()> {
-    for (address, is_ldap) in [("0.0.0.0:8080", false), ("0.0.0.0:389", true)] {
-        let listener = runtime.net.listen(address).await?;
+    for port in [8080, LDAP_PORT, DNS_PORT] {
+        let listener = runtime.net.listen(&format!("0.0.0.0:{port}")).await?;
         let (accounts, clock) = (accounts.clone(), runtime.clock.clone());
         tokio::spawn(async move {
             loop {
                 let Ok((stream, _)) = listener.accept().await else { continue };
-                if is_ldap {
+                if port == DNS_PORT {
+                    tokio::spawn(dns::serve_connection(stream, accounts.clone()));
+                } else if port == LDAP_PORT {
                     tokio::spawn(ldap::serve_connection(stream, accounts.clone()));
                 } else {
                     tokio::spawn(web::serve_connection(stream, accounts.clone(), clock.clone()));

@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
 use super::keys::{FixedKey, USERS, crl_pem};
-use super::{ProviderState, URL, aws, delay_answer, draw_throttling};
+use super::{ProviderState, URL, aws, cloud_keys, delay_answer, draw_throttling};
 use crate::services::accounts::Accounts;
 
 pub(super) async fn serve_connection(stream: Stream, accounts: Accounts, clock: Clock) {
@@ -45,7 +45,14 @@ async fn handle_request(
         }
         (path, false) => {
             let token = authorization.trim_start_matches("Bearer ");
-            let answer = answer_json(&accounts.providers(), path, token, &body, now);
+            let answer = match path {
+                ["v1", "projects", _, "serviceAccounts", user, "keys", rest @ ..] => {
+                    cloud_keys::answer_google(&accounts, &head.method, user, rest, token, now)
+                }
+                [_, "oauth2", "v2.0", "token"] => cloud_keys::issue_azure_token(&accounts, &body, now),
+                ["v1.0", .., action] => cloud_keys::answer_graph(&accounts, token, action, &body, now),
+                _ => answer_json(&accounts.providers(), path, token, &body, now),
+            };
             answer.map_or_else(|status| (status, "{}".to_string()), |body| (200, body.to_string()))
         }
     };
@@ -54,7 +61,7 @@ async fn handle_request(
 }
 
 /// The load's names need no percent-encoding.
-fn parse_form(body: &str) -> BTreeMap<&str, &str> {
+pub(super) fn parse_form(body: &str) -> BTreeMap<&str, &str> {
     body.split('&').filter_map(|pair| pair.split_once('=')).collect()
 }
 

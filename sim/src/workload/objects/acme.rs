@@ -7,8 +7,8 @@ use super::issuers::create_ca;
 use super::kinds::{PlanParams, RequestPlan};
 use super::request::{Protocol, Request, delete, get, post};
 use crate::history::model::{Cells, ExpectedReply, require};
-use crate::services::providers::HOST;
-use crate::services::providers::keys::{FixedKey, acme_csr};
+use crate::services::providers::keys::{FixedKey, acme_csr, acme_txt_record};
+use crate::services::providers::{DNS_PORT, HOST};
 
 pub(super) const DIRECTORIES: [&str; 4] =
     ["acme", "roles/app/acme", "issuer/default/acme", "issuer/default/roles/app/acme"];
@@ -33,6 +33,8 @@ const FAILED: u64 = 2;
 struct AcmeAccount {
     directory: String,
     key: FixedKey,
+    /// The address or the DNS name in its order.
+    host: String,
 }
 
 impl AcmeAccount {
@@ -44,6 +46,11 @@ impl AcmeAccount {
                 DIRECTORIES[(params.variant + params.variant / STAGES) % DIRECTORIES.len()]
             ),
             key,
+            host: if (params.variant / STAGES).is_multiple_of(2) {
+                HOST.into()
+            } else {
+                format!("{}.test", params.name)
+            },
         }
     }
 
@@ -65,9 +72,24 @@ impl AcmeAccount {
         })
     }
 
+    /// Reads the token of `dns-01`. The owner of the name publishes the record for its own account.
+    fn publish_record(&self) -> Request {
+        let name = format!("_acme-challenge.{}", self.host);
+        self.request("authorization/<authorization>", Value::Null, |_| Ok(())).check_with(move |answer| {
+            if let Some(accounts) = answer.accounts {
+                accounts
+                    .providers()
+                    .txt_records
+                    .insert(name.clone(), acme_txt_record(answer.text("/challenges/1/token")));
+            }
+            0
+        })
+    }
+
     fn challenge(&self) -> Request {
         let controls_host = self.key == FixedKey::Trusted;
-        let request = self.request("challenge/<authorization>/http-01", json!({}), move |cells| {
+        let kind = if self.host == HOST { "http-01" } else { "dns-01" };
+        let request = self.request(&format!("challenge/<authorization>/{kind}"), json!({}), move |cells| {
             require(!cells.has_value(AUTHORIZATION), 400)?;
             // The challenge also fails if the node cannot reach the host.
             let is_proven = controls_host && cells.branch_both_ways();
@@ -78,7 +100,7 @@ impl AcmeAccount {
     }
 
     fn finalize(&self, address: &str) -> Request {
-        let is_ordered = address == HOST;
+        let is_ordered = address == self.host;
         self.request("order/<order>/finalize", json!({ "csr": acme_csr(address) }), move |cells| {
             if !cells.has_value(ISSUED) {
                 require(cells.last_value(AUTHORIZATION) == PROVEN, 403)?;
@@ -99,7 +121,8 @@ impl AcmeAccount {
 
 fn enable_acme(name: &str, eab_policy: &str) -> Vec<Request> {
     let mut requests = create_ca(name, json!({ "allow_any_name": true, "require_cn": false }));
-    let settings = json!({ "enabled": true, "max_ttl": 36_000, "eab_policy": eab_policy, "challenge_permitted_ip_ranges": [HOST] });
+    let mut settings = json!({ "enabled": true, "max_ttl": 36_000, "eab_policy": eab_policy, "challenge_permitted_ip_ranges": [HOST] });
+    settings["dns_resolver"] = format!("{HOST}:{DNS_PORT}").into();
     requests.push(post(format!("{name}/config/cluster"), json!({ "path": format!("{ORIGIN}/v1/{name}") })));
     requests.push(post(format!("{name}/config/acme"), settings));
     requests
@@ -113,12 +136,15 @@ fn count_keys(path: &str) -> Request {
 pub(super) fn plan_order(params: &PlanParams) -> RequestPlan {
     let (name, stage) = (&params.name, params.variant % STAGES);
     let account = AcmeAccount::new(params, if stage == 0 { FixedKey::Untrusted } else { FixedKey::Trusted });
-    let order = account.request("new-order", json!({ "identifiers": [{ "type": "ip", "value": HOST }] }), |_| Ok(()));
+    let kind = if account.host == HOST { "ip" } else { "dns" };
+    let order =
+        account.request("new-order", json!({ "identifiers": [{ "type": kind, "value": account.host }] }), |_| Ok(()));
     let download = account.request("order/<order>/cert", Value::Null, |cells| cells.require_cell(ISSUED, 403));
-    let (download, finalize) = (download.capture("certificate", "/der"), account.finalize(HOST));
+    let (download, finalize) = (download.capture("certificate", "/der"), account.finalize(&account.host));
     let mut set_up = enable_acme(name, "not-required");
     set_up.push(account.sign("new-account", json!({ "payload": {} })).capture("account", "/id"));
     set_up.push(order.capture("order", "/id").capture("authorization", "/authorization"));
+    set_up.extend((kind == "dns").then(|| account.publish_record()));
     set_up.extend((stage >= 2).then(|| account.challenge()));
     if stage == 3 {
         set_up.extend([finalize.clone(), download.clone()]);

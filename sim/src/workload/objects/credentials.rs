@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use super::kinds::{LONG, PlanParams, RequestPlan};
-use super::request::{CheckedValue, delete, get, mount, post};
+use super::ocsp_client;
+use super::request::{CheckedValue, Protocol, delete, get, mount, post};
 use crate::history::model::{CallModel, Cells, require};
 use crate::services::accounts::STATIC_USER_PREFIX;
 
@@ -15,7 +16,7 @@ pub(super) fn placeholder(credential: usize) -> String {
 }
 
 /// The certificates of a CA. Its CRL must have exactly the revoked serial numbers. In the second variant the complete
-/// CRL changes only by a rotation, and the delta CRL has the later revocations.
+/// CRL changes only by a rotation, and the delta CRL has the later revocations. OCSP knows each revocation at once.
 pub(super) fn plan_certificates(params: &PlanParams) -> RequestPlan {
     /// The revoked certificates, one bit each.
     const REVOKED: usize = 0;
@@ -28,22 +29,33 @@ pub(super) fn plan_certificates(params: &PlanParams) -> RequestPlan {
     let role = json!({ "allow_any_name": true, "key_type": "ed25519", "ttl": LONG.as_secs() });
     let mut set_up = vec![
         mount(name, "pki"),
-        post(format!("{name}/root/generate/internal"), root),
+        post(format!("{name}/root/generate/internal"), root).capture("issuer", "/data/certificate"),
         post(format!("{name}/roles/app"), role),
     ];
     if has_delta {
         set_up.push(post(format!("{name}/config/crl"), json!({ "auto_rebuild": true, "enable_delta": true })));
         set_up.push(rotate.clone());
     }
-    let issue = post(format!("{name}/issue/app"), json!({ "common_name": "app" }));
+    let issue = post(format!("{name}/issue/app"), json!({ "common_name": "app" })).capture("key", "/data/private_key");
     set_up.extend(NAMES.iter().map(|serial| issue.clone().capture(serial, "/data/serial_number")));
-    let revoke = post(format!("{name}/revoke"), json!({ "serial_number": placeholder(certificate) }))
-        .with_effect(move |cells| cells.set(REVOKED, cells.last_value(REVOKED) | (1 << certificate)));
+    let revoke = match certificate {
+        0 => {
+            post(format!("{name}/revoke-with-key"), json!({ "serial_number": placeholder(0), "private_key": "<key>" }))
+        }
+        _ => post(format!("{name}/revoke"), json!({ "serial_number": placeholder(certificate) })),
+    };
+    let revoke = revoke.with_effect(move |cells| cells.set(REVOKED, cells.last_value(REVOKED) | (1 << certificate)));
     let read = |crl: &str| get(format!("{name}/issuer/default/{crl}")).check(CheckedValue::SerialsInCrl(NAMES));
     let listed = if has_delta { ROTATED } else { REVOKED };
     let mut probes = vec![read("crl").with_model(move |cells| cells.expect_value(cells.last_value(listed)))];
     probes.extend(has_delta.then(|| {
         read("crl/delta").with_model(|cells| cells.expect_value(cells.last_value(REVOKED) & !cells.last_value(ROTATED)))
+    }));
+    let mut ocsp = get(format!("{name}/ocsp"));
+    ocsp.body = json!({ "issuer": "<issuer>", "serial": placeholder(certificate) }).to_string();
+    probes.push(ocsp.with_protocol(Protocol::Ocsp).check_number_at("/status").with_model(move |cells| {
+        let is_revoked = cells.last_value(REVOKED) & (1 << certificate) != 0;
+        cells.expect_value(if is_revoked { ocsp_client::REVOKED } else { ocsp_client::GOOD })
     }));
     RequestPlan { set_up, actions: vec![revoke.clone(), revoke, rotate], probes, ..RequestPlan::default() }
 }

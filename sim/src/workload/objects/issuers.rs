@@ -20,7 +20,7 @@ fn root_fields(name: &str) -> Value {
     json!({ "common_name": name, "issuer_name": name, "key_type": "ed25519", "ttl": 2 * LONG.as_secs() })
 }
 
-fn pki_role(mut fields: Value) -> Value {
+pub(super) fn pki_role(mut fields: Value) -> Value {
     fields["key_type"] = json!("ed25519");
     fields["ttl"] = json!(LONG.as_secs());
     fields
@@ -43,7 +43,10 @@ pub(super) fn plan_issuers(params: &PlanParams) -> RequestPlan {
     for (cell, path) in ["root/generate", "root/rotate", "issuers/generate/root"].into_iter().enumerate() {
         let label = NAMES[cell];
         let create = match is_ssh {
-            true => post(format!("{name}/issuers/import/{label}"), json!({ "key_type": "ed25519" })),
+            true => {
+                let path = ["config/ca", "issuers/import", "issuers/import/third"][cell];
+                post(format!("{name}/{path}"), json!({ "key_type": "ed25519", "issuer_name": label }))
+            }
             false => post(format!("{name}/{path}/internal"), root_fields(label)),
         };
         set_up.push(create.capture(label, "/data/public_key").sets_cell(cell, 1));
@@ -69,11 +72,13 @@ pub(super) fn plan_issuers(params: &PlanParams) -> RequestPlan {
     };
     let mut actions = vec![write_role, set_default("config/issuers"), deletion];
     let issue = |prefix: &str, user: usize, named: Option<usize>| {
+        let verb = if is_ssh && params.part.is_multiple_of(2) { "sign" } else { "issue" };
         let body = match is_ssh {
+            true if verb == "sign" => json!({ "valid_principals": USERS[user], "public_key": "<first>" }),
             true => json!({ "valid_principals": USERS[user], "key_type": "ed25519" }),
             false => json!({ "common_name": USERS[user] }),
         };
-        let request = post(format!("{prefix}/issue/app"), body).check_with(move |answer| {
+        let request = post(format!("{prefix}/{verb}/app"), body).check_with(move |answer| {
             let signer = if is_ssh { ssh_issuer(answer) } else { pki_issuer(answer) };
             signer.map_or(u64::MAX, |signer| signer as u64)
         });
@@ -84,7 +89,10 @@ pub(super) fn plan_issuers(params: &PlanParams) -> RequestPlan {
         })
     };
     let mut probes = vec![issue(name, 0, None), issue(name, 1, None)];
-    if !is_ssh {
+    if is_ssh {
+        // A change of an issuer must not bring back a deleted one.
+        actions.push(post(&issuer_path, json!({ "issuer_name": NAMES[issuer] })).sets_cell_if([issuer], issuer, 1));
+    } else {
         let change = patch(&role, json!({ "allowed_domains": USERS[user] }));
         actions.extend([set_default("root/replace"), change.sets_cell_if([ALLOWED], ALLOWED, 1 + user as u64)]);
         probes.push(issue(&issuer_path, user, Some(issuer)));
@@ -92,10 +100,16 @@ pub(super) fn plan_issuers(params: &PlanParams) -> RequestPlan {
     RequestPlan { set_up, actions, probes, ..RequestPlan::default() }
 }
 
-fn pki_issuer(answer: &Observation<'_>) -> Option<usize> {
+/// Returns the common name of the issuer of the certificate in an answer.
+pub(super) fn issuer_name(answer: &Observation<'_>) -> Option<String> {
     let (_, pem) = x509_parser::pem::parse_x509_pem(answer.text("/data/certificate").as_bytes()).ok()?;
     let issuer = pem.parse_x509().ok()?.issuer().to_string();
-    NAMES.iter().position(|name| issuer == format!("CN={name}"))
+    issuer.strip_prefix("CN=").map(String::from)
+}
+
+fn pki_issuer(answer: &Observation<'_>) -> Option<usize> {
+    let issuer = issuer_name(answer)?;
+    NAMES.iter().position(|name| issuer == *name)
 }
 
 /// A certificate of SSH contains the public key of its issuer.

@@ -9,10 +9,12 @@ use super::credentials::{NAMES, placeholder};
 use super::issuers::create_ca;
 use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::login_methods::PASSWORD_HASHES;
-use super::request::{CheckedValue, Observation, Protocol, Request, delete, enable_auth, get, mount, post};
+use super::request::{
+    CheckedValue, Observation, Protocol, Request, delete, enable_auth, get, last_number_in, mount, post,
+};
 use crate::history::model::{Cells, require};
 use crate::services::providers::keys::{CA_PEM, CERTIFICATES, USERS};
-use crate::services::providers::{FORGED, URL, first_password};
+use crate::services::providers::{FORGED, URL, first_password, google_key_file};
 
 /// Gives a cell a value that the periodic work must remove.
 fn make_due(cells: &mut Cells<'_>, cell: usize) {
@@ -155,7 +157,7 @@ pub(super) fn plan_lockout(params: &PlanParams) -> RequestPlan {
     RequestPlan { set_up, actions, probes, ..RequestPlan::default() }
 }
 
-fn configure_aws(path: &str, user: &str) -> Request {
+pub(super) fn configure_aws(path: &str, user: &str) -> Request {
     post(
         path,
         json!({ "access_key": format!("{user}.0"), "secret_key": "secret", "iam_endpoint": URL, "sts_endpoint": URL }),
@@ -176,11 +178,34 @@ pub(super) fn plan_aws_root_key(params: &PlanParams) -> RequestPlan {
         _ => (enable_auth(&name, "aws"), format!("auth/{name}/config"), "client"),
     };
     let set_up = vec![enable, configure_aws(&format!("{folder}/{settings}"), &name)];
+    let read = get(format!("{folder}/{settings}"))
+        .check_with(move |answer| count_keys_beside(answer.text("/data/access_key"), &name, answer).min(2));
+    build_rotation_plan(set_up, &folder, read)
+}
+
+/// The same for the auth methods `azure` and `gcp`.
+pub(super) fn plan_cloud_root_key(params: &PlanParams) -> RequestPlan {
+    let name = params.name.clone();
+    let (config, first) = (format!("auth/{name}/config"), format!("{name}.0"));
+    let (method, folder, field, settings) = if params.variant == 0 {
+        let settings = json!({ "tenant_id": "tenant", "resource": "own", "client_id": name, "client_secret": first });
+        ("azure", format!("auth/{name}"), "root_password_expiration_date", settings)
+    } else {
+        let settings = json!({ "credentials": google_key_file(&name, &first), "custom_endpoint": { "iam": URL } });
+        ("gcp", config.clone(), "private_key_id", settings)
+    };
+    let set_up = vec![enable_auth(&name, method), post(&config, settings)];
+    let read = get(config).check_with(move |answer| {
+        count_keys_beside(&format!("{name}.{}", last_number_in(&answer.body["data"][field])), &name, answer).min(2)
+    });
+    build_rotation_plan(set_up, &folder, read)
+}
+
+/// `read` shows 0 if the cloud refuses the stored key, 1 if it is the only key, and else 2.
+fn build_rotation_plan(set_up: Vec<Request>, folder: &str, read: Request) -> RequestPlan {
     // The server refuses a rotation while the key before the last one exists.
     let rotate =
         post(format!("{folder}/rotate-root"), json!({})).with_model(|cells| require(cells.branch_both_ways(), 400));
-    let read = get(format!("{folder}/{settings}"))
-        .check_with(move |answer| count_keys_beside(answer.text("/data/access_key"), &name, answer).min(2));
     let read = read.with_model(|cells| {
         let has_other = !cells.is_after_jobs() && cells.branch_both_ways();
         cells.expect_value(1 + u64::from(has_other))

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::request::Request;
 use super::{
-    acme, credentials, engines, identity, issuers, jobs, leases, login_methods, logins, mount_records, mounts, moves,
-    one_time_logins, policies, records, secrets, signing_keys, token_lifetimes, tokens,
+    acme, authorities, connections, credentials, engines, identity, imported_keys, issuers, jobs, leases,
+    login_methods, logins, mount_records, mounts, moves, one_time_logins, policies, records, secrets, signing_keys,
+    switches, token_lifetimes, tokens,
 };
 
 /// TTL of objects that must not expire during a run.
@@ -114,6 +115,13 @@ pub static KINDS: &[ObjectKind] = &[
     ObjectKind { variants: 2, ..optional_kind("lockout", jobs::plan_lockout) },
     ObjectKind { variants: 2, ..optional_kind("aws-root-key", jobs::plan_aws_root_key) },
     ObjectKind { variants: 2, ..optional_kind("aws-static-key", jobs::plan_aws_static_key) },
+    ObjectKind { variants: 2, ..optional_kind("cloud-root-key", jobs::plan_cloud_root_key) },
+    optional_kind("aws-session", connections::plan_aws_session),
+    optional_kind("connection", connections::plan_connection),
+    optional_kind("intermediate-ca", authorities::plan_intermediate),
+    optional_kind("imported-ca", authorities::plan_imported_ca),
+    optional_kind("imported-key", imported_keys::plan_imported_key),
+    ObjectKind { weight: 2, variants: switches::SWITCHES.len(), ..optional_kind("switch", switches::plan_switch) },
 ];
 
 impl std::fmt::Debug for ObjectKind {
@@ -127,7 +135,8 @@ impl ObjectKind {
     pub fn unsupported_reason(&self, has_leases: bool, has_audit: bool, has_two_sites: bool) -> Option<&'static str> {
         match self.name {
             "lease" | "expiring-lease" | "static-role" | "static-password" | "provider-login" | "departed-user"
-            | "acme-order" | "fetched-crl" | "aws-root-key" | "aws-static-key"
+            | "acme-order" | "fetched-crl" | "aws-root-key" | "aws-static-key" | "cloud-root-key" | "aws-session"
+            | "connection"
                 if !has_leases =>
             {
                 Some("needs the table [leases]")

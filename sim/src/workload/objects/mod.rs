@@ -7,10 +7,13 @@
 
 mod acme;
 mod acme_client;
+mod authorities;
+mod connections;
 mod credentials;
 mod engines;
 mod final_checks;
 mod identity;
+mod imported_keys;
 mod issuers;
 mod jobs;
 pub mod kinds;
@@ -20,6 +23,7 @@ mod logins;
 mod mount_records;
 mod mounts;
 mod moves;
+mod ocsp_client;
 mod one_time_logins;
 mod policies;
 mod records;
@@ -28,6 +32,7 @@ mod request;
 mod route_coverage;
 mod secrets;
 mod signing_keys;
+mod switches;
 mod token_lifetimes;
 mod tokens;
 
@@ -364,6 +369,7 @@ impl WorkloadInner {
         let (path, token) = (format!("/v1/{}", request.path), request.token.as_ref().unwrap_or(&self.root));
         let http = match request.protocol {
             Protocol::Acme(signer) => return signer.send(http, to, &path, &request.body).await,
+            Protocol::Ocsp => return ocsp_client::send(http, to, &path, &request.body).await,
             Protocol::ClientCertificate(certificate) => http.with_certificate(certificate),
             Protocol::Plain | Protocol::Browser => http.clone(),
         };

@@ -6,6 +6,7 @@ use super::kinds::{PlanParams, RequestPlan};
 use super::login_methods::PASSWORD_HASHES;
 use super::records::{RecordSpec, record_spec};
 use super::request::{enable_auth, mount, post};
+use crate::services::postgres;
 
 /// The type of the mount, the record, and the status of a read after its deletion if it can be deleted.
 pub(super) const RECORDS: &[(&str, RecordSpec, Option<u16>)] = &[
@@ -89,6 +90,16 @@ pub(super) const RECORDS: &[(&str, RecordSpec, Option<u16>)] = &[
             "/default_ttl",
             |n| json!({ "default_ttl": n, "db_name": "main", "creation_statements": "SELECT 1" }),
         ),
+        Some(404),
+    ),
+    (
+        "database",
+        record_spec("config/app", "/allowed_roles", |n| {
+            json!({
+                "allowed_roles": format!("p{n}"), "plugin_name": "postgresql-database-plugin",
+                "connection_url": postgres::URL, "verify_connection": false,
+            })
+        }),
         Some(404),
     ),
     ("kv-v2", record_spec("config", "/max_versions", |n| json!({ "max_versions": n })), None),

@@ -17,11 +17,13 @@ fn log_in(name: &str) -> Request {
     post(format!("auth/{name}/login"), json!({ "role_id": "role" })).with_token("")
 }
 
-/// Returns the requests that capture a `token` and its `entity`.
+/// Returns the requests that capture a `token` and its `entity`. The token has the policy `name`.
 fn create_user(name: &str) -> Vec<Request> {
+    let mut role = open_approle("role");
+    role["token_policies"] = json!(name);
     vec![
         enable_auth(name, "approle"),
-        post(format!("auth/{name}/role/app"), open_approle("role")),
+        post(format!("auth/{name}/role/app"), role),
         log_in(name).capture("token", "/auth/client_token").capture("entity", "/auth/entity_id"),
     ]
 }
@@ -43,13 +45,19 @@ pub(super) fn plan_second_factor(params: &PlanParams) -> RequestPlan {
     let (name, methods) = (&params.name, "identity/mfa/method/totp");
     let ids = |factor: usize| json!({ "method_id": format!("<method{factor}>"), "entity_id": "<entity>" });
     let mut set_up = create_user(name);
+    let policy = format!("path \"{methods}/generate\" {{ capabilities = [\"update\"] }}");
+    set_up.push(post(format!("sys/policies/acl/{name}"), json!({ "policy": policy })));
     set_up.push(mount(name, "totp"));
     for (factor, [method, url, code]) in FACTORS.into_iter().enumerate() {
         let settings =
             json!({ "issuer": name, "qr_size": 0, "period": LONG.as_secs(), "max_validation_attempts": 100 });
+        let generate = match factor {
+            0 => post(format!("{methods}/admin-generate"), ids(factor)),
+            _ => post(format!("{methods}/generate"), json!({ "method_id": "<method1>" })).with_token("<token>"),
+        };
         set_up.extend([
             post(methods, settings).capture(method, "/data/method_id"),
-            post(format!("{methods}/admin-generate"), ids(factor)).capture(url, "/data/url"),
+            generate.capture(url, "/data/url"),
             post(format!("{name}/keys/{method}"), json!({ "url": format!("<{url}>") })),
             get(format!("{name}/code/{method}")).capture(code, "/data/code").sets_cell(CODES + factor, 1),
         ]);

@@ -51,6 +51,8 @@ pub enum Protocol {
     ClientCertificate(&'static CertifiedKey),
     /// The body is the payload of a signed request.
     Acme(AcmeSigner),
+    /// The body names the certificate whose status the client asks for.
+    Ocsp,
     /// The client replaces the answer by the parameters of its `auth_url`, as a browser would pass them on.
     Browser,
 }
@@ -214,7 +216,8 @@ impl Request {
             parts.next().map(str::to_string).and_then(|first| {
                 parts.try_fold(first, |filled, part| {
                     let (name, rest) = part.split_once('>')?;
-                    Some(filled + notes.get(name)? + rest)
+                    // A text in PEM stands in a JSON string.
+                    Some(filled + notes.get(name)?.replace('\n', "\\n").as_str() + rest)
                 })
             })
         };
