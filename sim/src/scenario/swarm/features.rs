@@ -122,8 +122,6 @@ impl Features {
             // A loss of data does not take back what has changed at a service.
             "lease" | "expiring-lease" | "static-password" | "provider-login" | "departed-user" | "aws-root-key"
             | "aws-static-key" | "cloud-root-key" => self.data_loss.is_none(),
-            // Its model needs services that work.
-            "static-role" => false,
             // Their models need an active node that no other node replaces.
             "lockout" | "fetched-crl" => false,
             _ => true,
