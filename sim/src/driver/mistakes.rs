@@ -109,7 +109,7 @@ impl Driver {
             OperatorCommand::PromoteSite => return self.try_promotion(node, "mistyped").await,
             OperatorCommand::DeletedOperationToken => return self.try_deleted_operation_token(node).await,
             OperatorCommand::CancelledRekey => return self.try_cancelled_rekey(node).await,
-            OperatorCommand::GenerateRoot => return self.try_generate_root(node).await,
+            OperatorCommand::GenerateRoot => return self.try_new_root_token(node).await,
             OperatorCommand::Reload => return self.cluster.apply_change(ClusterChange::Reload(node)).await,
             OperatorCommand::Unseal => {
                 self.enter_shares(node, false).await;
@@ -160,7 +160,7 @@ impl Driver {
         expect_refusal(node, "shares for a cancelled verification", last["complete"] == true)
     }
 
-    async fn try_generate_root(&mut self, node: usize) -> StepResult {
+    async fn try_new_root_token(&mut self, node: usize) -> StepResult {
         let (attempt, update) = ("/v1/sys/generate-root/attempt", "/v1/sys/generate-root/update");
         self.has_generated_root = true;
         self.call(node, Method::DELETE, attempt, None).await;
