@@ -9,6 +9,8 @@ mod metrics;
 mod paging;
 mod policies;
 mod policy_analysis;
+#[cfg(feature = "mutants")]
+mod races;
 mod revocation;
 mod rows;
 mod system;

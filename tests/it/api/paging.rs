@@ -4,7 +4,7 @@ use holdfast_backend::logical::Operation;
 use holdfast_base::limits::Limits;
 use serde_json::{Value, json};
 
-use crate::support::local::LocalNode;
+use crate::support::{LocalNode, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_counts_all_its_members() {
@@ -95,5 +95,53 @@ async fn large_children_become_orphans_in_several_commits() {
         while local.write("auth/token/lookup", json!({ "token": child })).await["orphan"] != true {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
+    }
+}
+
+#[tokio::test]
+async fn children_outlive_their_grandparent_before_the_job_makes_them_orphans() {
+    let local = LocalNode::start_with_env(&[], Limits { orphans: 1, job_steps: 0, ..Limits::PRODUCTION }).await;
+    let (grandparent, _) = local.create_token(&local.root, json!({})).await;
+    let (parent, _) = local.create_token(&grandparent, json!({})).await;
+    let mut children = Vec::new();
+    for _ in 0..3 {
+        children.push(local.create_token(&parent, json!({})).await.0);
+    }
+    local.write("auth/token/revoke-orphan", json!({ "token": parent })).await;
+    local.write("auth/token/revoke", json!({ "token": grandparent })).await;
+    for child in children {
+        assert_eq!(local.call(Operation::Read, "auth/token/lookup-self", &child, json!({})).await.err(), None);
+    }
+}
+
+#[tokio::test]
+async fn a_revoked_token_leaves_no_cubbyhole_and_no_lease() {
+    let local = LocalNode::start_with_env(&[], Limits { delete_page: 1, leases_marked: 1, ..Limits::PRODUCTION }).await;
+    local.mount_one_time_passwords().await;
+    let (token, _) = local.create_token(&local.root, json!({})).await;
+    for path in ["cubbyhole/private-a", "cubbyhole/private-b", "cubbyhole/private-c"] {
+        local.call(Operation::Update, path, &token, json!({ "a": 1 })).await.expect("a write");
+        local.create_lease(&token).await;
+    }
+    let stored = async || [local.has_key_with("private-").await, local.has_key_with("ssh/creds/").await];
+    assert_eq!(stored().await, [true; 2]);
+    local.write("auth/token/revoke", json!({ "token": token })).await;
+    wait_until("the cubbyhole and the leases are deleted", async || stored().await == [false; 2]).await;
+}
+
+#[tokio::test]
+async fn an_upgrade_of_large_secrets_takes_several_entries() {
+    let local = LocalNode::start().await;
+    local.write("sys/mounts/kv", json!({ "type": "kv" })).await;
+    let secret = json!({ "value": "v".repeat(200_000) });
+    for number in 0..8 {
+        local.write(&format!("kv/{number}"), secret.clone()).await;
+    }
+    local.write("sys/mounts/kv/tune", json!({ "options": { "version": "2" } })).await;
+    let read =
+        async |number: u32| local.call(Operation::Read, &format!("kv/data/{number}"), &local.root, json!({})).await;
+    wait_until("the upgrade has ended", async || read(0).await.is_ok()).await;
+    for number in 0..8 {
+        assert!(read(number).await.expect("a secret").data.expect("data")["data"] == secret, "{number}");
     }
 }

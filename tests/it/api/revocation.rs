@@ -26,8 +26,7 @@ async fn start_on(runtime: Runtime) -> Arc<LocalNode> {
     let policy = r#"path "*" { capabilities = ["create", "update", "read", "list"] }"#;
     node.write("sys/policies/acl/app", json!({ "policy": policy })).await;
     node.write("sys/mounts/kv", json!({ "type": "kv" })).await;
-    node.write("sys/mounts/ssh", json!({ "type": "ssh" })).await;
-    node.write("ssh/roles/otp", json!({ "key_type": "otp", "default_user": "app", "cidr_list": "127.0.0.0/8" })).await;
+    node.mount_one_time_passwords().await;
     enable_method(&node).await;
     node
 }

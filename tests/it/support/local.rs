@@ -87,6 +87,26 @@ impl LocalNode {
         Arc::new(local)
     }
 
+    /// Adds the unsealed non-voter `standby` to the cluster of this node, which needs a data directory too.
+    #[cfg(feature = "mutants")]
+    pub async fn start_non_voter(&self, data: &Path) -> Arc<LocalNode> {
+        let mut ports = Ports::reserve();
+        let listen = format!("127.0.0.1:{}", ports.next());
+        let leader = self.config.api_addr.at.to_string();
+        let mut config = Config::dev_member(&listen, "standby", data, &[&leader]).expect("a configuration");
+        config.storage.retry_join_as_non_voter = true;
+        let runtime = Runtime { limits: self.node.core().runtime.limits, ..Runtime::real() };
+        let (root, share, tuning) = (self.root.clone(), self.share.clone(), self.tuning.clone());
+        let node = Node::start(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
+        let standby = LocalNode { node, root, share, config, tuning, _ports: ports };
+        let unseal =
+            async || standby.call(Operation::Update, "sys/unseal", "", json!({ "key": self.share })).await.is_ok();
+        super::wait_until("the standby accepts the share", unseal).await;
+        super::wait_until("the standby is unsealed", async || standby.node.core().node.cached_secrets().is_some())
+            .await;
+        Arc::new(standby)
+    }
+
     /// Starts a node with a data directory again, with all cluster versions, and unseals it.
     pub async fn upgrade(self: Arc<LocalNode>) -> Arc<LocalNode> {
         self.restart_with(|tuning| tuning.knows = Tuning::default().knows).await
@@ -216,6 +236,19 @@ impl LocalNode {
         let made = self.call(Operation::Update, "auth/token/create", parent, data).await.expect("a token");
         let auth = made.auth.expect("a token");
         (auth.client_token, auth.accessor)
+    }
+
+    /// Mounts `ssh/` for [`LocalNode::create_lease`]. Its leases need no other service.
+    pub async fn mount_one_time_passwords(&self) {
+        self.write("sys/mounts/ssh", json!({ "type": "ssh" })).await;
+        self.write("ssh/roles/otp", json!({ "key_type": "otp", "default_user": "app", "cidr_list": "127.0.0.0/8" }))
+            .await;
+    }
+
+    /// Creates a one-time password, and returns the id of its lease.
+    pub async fn create_lease(&self, token: &str) -> String {
+        let answer = self.call(Operation::Update, "ssh/creds/otp", token, json!({ "ip": "127.0.0.1" })).await;
+        answer.expect("a password").lease.expect("a lease").id
     }
 
     /// Writes a policy, and returns a token that has only this policy.

@@ -63,6 +63,15 @@ pub fn poll_until<T>(what: &str, seconds: u64, mut look: impl FnMut() -> Option<
     }
 }
 
+/// Waits for a condition without blocking the thread. Fails with the text `what` after a minute.
+pub async fn wait_until(what: &str, holds: impl AsyncFn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !holds().await {
+        assert!(Instant::now() < deadline, "after 60 s still waiting: {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// Checks that `text` contains all `parts`.
 #[track_caller]
 pub fn assert_contains_all(text: &str, parts: &[&str]) {
