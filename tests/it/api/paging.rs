@@ -99,16 +99,17 @@ async fn large_children_become_orphans_in_several_commits() {
 }
 
 #[tokio::test]
-async fn children_outlive_their_grandparent_before_the_job_makes_them_orphans() {
+async fn children_count_as_orphans_before_the_job_reaches_them() {
     let local = LocalNode::start_with_env(&[], Limits { orphans: 1, job_steps: 0, ..Limits::PRODUCTION }).await;
-    let (grandparent, _) = local.create_token(&local.root, json!({})).await;
-    let (parent, _) = local.create_token(&grandparent, json!({})).await;
+    let parent = "parent";
+    local.write("auth/token/create-orphan", json!({ "id": parent })).await;
     let mut children = Vec::new();
     for _ in 0..3 {
-        children.push(local.create_token(&parent, json!({})).await.0);
+        children.push(local.create_token(parent, json!({})).await.0);
     }
     local.write("auth/token/revoke-orphan", json!({ "token": parent })).await;
-    local.write("auth/token/revoke", json!({ "token": grandparent })).await;
+    // This prefix covers only the parent.
+    local.write("sys/leases/revoke-prefix/auth/token/create-orphan", json!({ "sync": false })).await;
     for child in children {
         assert_eq!(local.call(Operation::Read, "auth/token/lookup-self", &child, json!({})).await.err(), None);
     }
@@ -131,7 +132,8 @@ async fn a_revoked_token_leaves_no_cubbyhole_and_no_lease() {
 
 #[tokio::test]
 async fn an_upgrade_of_large_secrets_takes_several_entries() {
-    let local = LocalNode::start().await;
+    let local =
+        LocalNode::start_with(None, &[], Limits::PRODUCTION, |config, _| config.storage.max_entry_size = 1 << 20).await;
     local.write("sys/mounts/kv", json!({ "type": "kv" })).await;
     let secret = json!({ "value": "v".repeat(200_000) });
     for number in 0..8 {

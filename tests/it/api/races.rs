@@ -296,9 +296,11 @@ async fn a_revocation_by_prefix_does_not_wait_for_later_leases() {
     let node = LocalNode::start().await;
     node.mount_one_time_passwords().await;
     let earlier = node.create_lease(&node.root).await;
-    let revocation = node.write("sys/leases/revoke-prefix/ssh", json!({ "sync": true }));
+    let revocation = node.call(Update, "sys/leases/revoke-prefix/ssh", &node.root, json!({ "sync": true }));
     // The first commit stores the revocation.
-    let (_, later) = race(Point::Hold("commit"), 1, revocation, node.create_lease(&node.root)).await.expect("a race");
+    let (answer, later) =
+        race(Point::Hold("commit"), 1, revocation, node.create_lease(&node.root)).await.expect("a race");
+    assert!(!answer.expect("a revocation").accepted, "the answer says that the revocation goes on");
     assert_eq!((has_lease(&node, &earlier).await, has_lease(&node, &later).await), (false, true));
 }
 
