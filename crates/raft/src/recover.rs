@@ -30,6 +30,7 @@ use crate::transport::{MessageKind, REMOVED, Transport};
 use crate::types::{Entry, Incarnation, LogEndDisplay, LogId, Member, Vote};
 use holdfast_base::records::schema::{self, Kind as Record};
 use holdfast_base::records::{codec, plain};
+use holdfast_base::runtime::failpoint::mutant;
 use holdfast_base::runtime::{Pool, Runtime};
 
 /// The file in which operators list the remaining nodes, as with Vault and OpenBao: `{"id": NODE_ID}` for each node.
@@ -117,7 +118,17 @@ pub(crate) async fn recover_if_requested(runtime: &Runtime, setup: &Setup) -> Re
     }
     let recovered = recover(runtime, setup, &others).await?;
     tracing::warn!(?recovered, "recovery without a quorum has finished, removing {}", path.display());
-    runtime.disk.remove(&path).await.map_err(|error| failed(&error))?;
+    remove_peers_file(runtime, setup).await
+}
+
+/// Removes `peers.json` durably, if it exists. A file that stays would start a recovery at a later start.
+async fn remove_peers_file(runtime: &Runtime, setup: &Setup) -> Result<(), StartError> {
+    let path = setup.options.data_dir.join(PEERS);
+    let failed = |error: io::Error| StartError::Recover(format!("{}: {error}", path.display()));
+    if runtime.disk.read_if_exists(&path).await.map_err(failed)?.is_some() {
+        runtime.disk.remove(&path).await.map_err(failed)?;
+        runtime.disk.sync_dir(path.parent().unwrap_or(&path)).await.map_err(failed)?;
+    }
     Ok(())
 }
 
@@ -187,6 +198,10 @@ async fn recover_data_dir(
         .filter(|(id, peer_reply)| peer_reply.end > end || peer_reply.recovers && peer_reply.end == end && **id > own);
     if let Some((id, peer_reply)) = ahead.max_by_key(|(id, peer_reply)| (peer_reply.end, **id)) {
         let label = others.get(id).map_or_else(String::new, |member| member.label.clone());
+        // The operator stops that member next. If a supervisor restarted this node then, both would recover.
+        if !peer_reply.recovers && !mutant("refused-recovery-repeats") {
+            remove_peers_file(runtime, setup).await?;
+        }
         return match peer_reply.recovers {
             true => Ok(RecoveryOutcome::Elsewhere { label }),
             false => refused(format!(
@@ -248,19 +263,36 @@ async fn query_members(
         tokio::time::sleep(PAUSE).await;
     };
     // A member that refuses the connection is running too.
-    let (is_removed, refusal) = (transport.is_removed(), transport.refusals().into_iter().next());
+    let refusal = transport.refusals().into_iter().next();
     let met = transport.peers().into_iter().filter(|peer| peer.last_heard.is_some()).map(|peer| peer.incarnation);
     let silent = met.filter(|id| !here.contains_key(id)).find_map(|id| others.get(&id));
     let silent = silent.map(|member| member.label.clone());
+    // This comes after `refusal`, because a node of another cluster at such an address must not prevent the recovery.
+    let absent = others.iter().filter(|(id, _)| !here.contains_key(*id));
+    let probes: Vec<_> = absent.map(|(id, member)| probe_address(&transport, *id, member)).collect();
+    futures_util::future::join_all(probes).await;
+    let is_removed = transport.is_removed();
     transport.shutdown().await;
+    if is_removed {
+        remove_peers_file(runtime, setup).await?;
+        return refused(REMOVED.into());
+    }
     match (missing, refusal) {
-        _ if is_removed => refused(REMOVED.into()),
         (Some(member), _) => refused(format!(
             "{PEERS} lists {:?}, which does not answer at {}: start it too, or remove it from the file",
             member.label, member.address
         )),
         (None, Some((address, reason))) => refused(format!("the member at {address} answers: {reason}")),
         (None, None) => Ok((here, silent)),
+    }
+}
+
+/// Greets whichever node has a silent member's address. A member that was recovered or replaced has a new key, so that
+/// calls do not reach it, but it can prove that this node was removed.
+async fn probe_address(transport: &Transport, id: Incarnation, member: &Member) {
+    if !mutant("recovers-beside-recovered") {
+        let address = transport.address_book().address(id).unwrap_or_else(|| member.address.clone());
+        let _ = tokio::time::timeout(DEADLINE, transport.discover_peer(&address)).await;
     }
 }
 
