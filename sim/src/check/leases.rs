@@ -34,7 +34,11 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         for renewal in loan.renewals.iter_mut().filter(|call| is_lease_lost || may_be_lost(call)) {
             renewal.end_ns = u64::MAX;
         }
-        // Nobody removes the account of a lost lease.
+        // The earlier state may have the intent without its lease. The server then rolls the creation back.
+        if let Some(rewind) = rewind.filter(|rewind| is_lease_lost && loan.made.start_ns <= rewind.saved_ns.1) {
+            loan.revoked_ns = Some(loan.revoked_ns.unwrap_or(u64::MAX).min(rewind.restored_ns.0));
+        }
+        // Otherwise nobody removes the account of a lost lease.
         check_lease(&loan, account, &outages, if is_lease_lost { 0 } else { evidence.end_ns })
     });
     found.map(|what| Violation::safety("leases", what)).collect()
@@ -170,6 +174,19 @@ mod tests {
             check(&Evidence { leases, accounts, end_ns: 1000 * SECOND, ..evidence }).len()
         };
         assert_eq!([10, 25, 45].map(count), [1, 0, 1]);
+    }
+
+    #[test]
+    fn a_restore_rolls_back_only_creations_during_its_snapshot() {
+        let count = |(made, gone): (u64, u64)| {
+            let steps = ["step line=1 save-snapshot any", "step line=2 wait for 8s", "step line=3 restore-snapshot a"];
+            let mut evidence = evidence_from_events(&steps.map(|text| ("world", "world", text)));
+            evidence.events.iter_mut().zip([20, 22, 30]).for_each(|(event, at)| event.ns = at * SECOND);
+            let accounts = vec![Account { name: "a".into(), created_ns: 0, removed_ns: Some(gone * SECOND) }];
+            let leases = vec![LeaseRecord { made: call(made, 600), ..sample_lease() }];
+            check(&Evidence { leases, accounts, end_ns: 1000 * SECOND, ..evidence }).len()
+        };
+        assert_eq!([(10, 31), (20, 31), (20, 29), (25, 31)].map(count), [1, 0, 1, 1]);
     }
 
     #[test]
