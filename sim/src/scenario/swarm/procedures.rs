@@ -179,6 +179,10 @@ impl ScenarioGenerator {
         self.add_step("stop", &[("who", "survivor")]);
         self.add_step("recover", &[("who", "survivor")]);
         self.add_advice("survivor");
+        if self.draw.one_in(2) {
+            self.add_step("try-recover", &[("who", "other:survivor"), ("as", "second")]);
+            self.add_step("expect-refusal", &[("who", "second"), WITHIN]);
+        }
         self.add_return_of_removed_nodes();
     }
 
