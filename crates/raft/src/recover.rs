@@ -23,6 +23,7 @@ use openraft::{EntryPayload, Membership, RaftLogReader};
 use serde::{Deserialize, Serialize};
 
 use crate::Raft;
+use crate::address_book::SignedPeer;
 use crate::command::{Batch, Command, CommandBody, Write};
 use crate::log::Log;
 use crate::start::{self, DataDir, Setup, StartError};
@@ -187,6 +188,7 @@ async fn recover_data_dir(
         return Ok(RecoveryOutcome::Quorum);
     }
     if let Some(label) = silent {
+        remove_peers_file(runtime, setup).await?;
         return refused(format!(
             "{label} is running but does not report the end of its log: start this release on it, or stop it if it is \
              lost permanently"
@@ -270,12 +272,21 @@ async fn query_members(
     // This comes after `refusal`, because a node of another cluster at such an address must not prevent the recovery.
     let absent = others.iter().filter(|(id, _)| !here.contains_key(*id));
     let probes: Vec<_> = absent.map(|(id, member)| probe_address(&transport, *id, member)).collect();
-    futures_util::future::join_all(probes).await;
+    let greeted = futures_util::future::join_all(probes).await;
+    let newer = greeted.into_iter().flatten().find(|peer| !others.contains_key(&peer.grant.incarnation));
     let is_removed = transport.is_removed();
     transport.shutdown().await;
     if is_removed {
         remove_peers_file(runtime, setup).await?;
         return refused(REMOVED.into());
+    }
+    if let Some(peer) = newer {
+        remove_peers_file(runtime, setup).await?;
+        return refused(format!(
+            "{} has joined the cluster after this node's last entry. Start this node without a recovery. If the cluster \
+             then has no quorum, run the recovery there",
+            peer.grant.label
+        ));
     }
     match (missing, refusal) {
         (Some(member), _) => refused(format!(
@@ -288,12 +299,13 @@ async fn query_members(
 }
 
 /// Greets whichever node has a silent member's address. A member that was recovered or replaced has a new key, so that
-/// calls do not reach it, but it can prove that this node was removed.
-async fn probe_address(transport: &Transport, id: Incarnation, member: &Member) {
-    if !mutant("recovers-beside-recovered") {
-        let address = transport.address_book().address(id).unwrap_or_else(|| member.address.clone());
-        let _ = tokio::time::timeout(DEADLINE, transport.discover_peer(&address)).await;
+/// calls do not reach it, but it can prove that this node was removed. Returns the member if it admits this node.
+async fn probe_address(transport: &Transport, id: Incarnation, member: &Member) -> Option<SignedPeer> {
+    if mutant("recovers-beside-recovered") {
+        return None;
     }
+    let address = transport.address_book().address(id).unwrap_or_else(|| member.address.clone());
+    tokio::time::timeout(DEADLINE, transport.discover_peer(&address)).await.ok()?.ok()
 }
 
 async fn query_log_end(transport: &Transport, member: Incarnation) -> Option<(Incarnation, PeerReply)> {

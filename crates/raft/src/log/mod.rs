@@ -87,10 +87,10 @@ pub enum OpenError {
     #[error("{}: the log is damaged: {what}; move the data directory aside and join again", dir.display())]
     Lost { dir: PathBuf, what: String },
     /// Durable data has changed. This node must not vote with this log.
-    #[error("{}: the log is damaged at byte {offset}: {what}", path.display())]
+    #[error("{}: the log is damaged at byte {offset}: {what}; move the data directory aside and join again", path.display())]
     Corrupt { path: PathBuf, offset: u64, what: String },
     /// Entries that were not purged are missing, because a file was removed.
-    #[error("{}: the log is damaged: entries {from} to {to} are missing", dir.display())]
+    #[error("{}: the log is damaged: entries {from} to {to} are missing; move the data directory aside and join again", dir.display())]
     Missing { dir: PathBuf, from: u64, to: u64 },
 }
 

@@ -186,6 +186,14 @@ async fn load(home: &StateDirs, directory: &Path) -> io::Result<Option<Checkpoin
         tracing::warn!(directory = %directory.display(), "a checkpoint lacks files: removing it");
         return Ok(None);
     }
+    // No other node could install a damaged checkpoint. The large files are links to the state, so a new checkpoint
+    // would not repair them.
+    for file in manifest.files.iter().filter(|file| !is_immutable_file(&file.name)) {
+        if hash_file(&home.disk, &files.join(&file.name), file.len).await? != file.hash {
+            tracing::warn!(directory = %directory.display(), file = %file.name, "a checkpoint is damaged: removing it");
+            return Ok(None);
+        }
+    }
     Ok(Some(Checkpoint::new(home.disk.clone(), files, manifest, CheckpointOrigin::Built, SizeCounter::default())))
 }
 
