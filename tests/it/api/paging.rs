@@ -147,3 +147,26 @@ async fn an_upgrade_of_large_secrets_takes_several_entries() {
         assert!(read(number).await.expect("a secret").data.expect("data")["data"] == secret, "{number}");
     }
 }
+
+#[tokio::test]
+async fn a_prefix_revokes_the_tokens_of_all_pages() {
+    let local = LocalNode::start_with_env(&[], Limits { revoke_page: 1, ..Limits::PRODUCTION }).await;
+    let mut tokens = Vec::new();
+    for _ in 0..3 {
+        tokens.push(local.create_token(&local.root, json!({})).await.0);
+    }
+    local.write("sys/leases/revoke-prefix/auth/token/create", json!({ "sync": true })).await;
+    for token in tokens {
+        assert!(local.call(Operation::Read, "auth/token/lookup-self", &token, json!({})).await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_list_continues_after_its_first_read() {
+    let local = LocalNode::start_with_env(&[], Limits { list_keys_min: 2, ..Limits::PRODUCTION }).await;
+    local.write("sys/mounts/kv", json!({ "type": "kv" })).await;
+    for name in ["a", "b/1", "b/2", "c"] {
+        local.write(&format!("kv/{name}"), json!({ "a": 1 })).await;
+    }
+    assert_eq!(list(&local, "kv/", &local.root, json!({})).await.0["keys"], json!(["a", "b/", "c"]));
+}

@@ -1,15 +1,19 @@
 //! Requests that wait while the keys, the state or the role of their node change. Each test fails without the guard at a
 //! mark (`scenarios/marks.txt`).
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use holdfast_backend::logical::Error;
 use holdfast_backend::logical::Operation::{Read, Update};
 use holdfast_base::limits::Limits;
+use holdfast_base::runtime::clock::ClockSource;
 use holdfast_base::runtime::delay::{DelayPoint, DelaySource, install};
+use holdfast_base::runtime::{Clock, Runtime, UnixTime};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -34,6 +38,11 @@ tokio::task_local! {
     static BREAKPOINT: Breakpoint;
 }
 
+thread_local! {
+    /// A hold point, and the pause of the next background job that reaches it.
+    static JOB_PAUSE: RefCell<Option<(&'static str, BoxFuture<'static, ()>)>> = const { RefCell::new(None) };
+}
+
 struct Breakpoints;
 
 impl DelaySource for Breakpoints {
@@ -42,7 +51,8 @@ impl DelaySource for Breakpoints {
     }
 
     fn hold(&self, name: &'static str) -> Option<BoxFuture<'static, ()>> {
-        pause_at(Point::Hold(name))
+        let of_job = JOB_PAUSE.with_borrow_mut(|pause| pause.take_if(|(point, _)| *point == name));
+        of_job.map(|(_, pause)| pause).or_else(|| pause_at(Point::Hold(name)))
     }
 
     fn misses_cache(&self) -> bool {
@@ -59,6 +69,27 @@ fn pause_at(point: Point) -> Option<BoxFuture<'static, ()>> {
     BREAKPOINT.try_with(take_pause).ok().flatten()
 }
 
+/// The suspended task continues when this is dropped.
+type Suspension = oneshot::Receiver<()>;
+
+/// Returns a pause, and a channel that reports its beginning.
+fn new_pause() -> (BoxFuture<'static, ()>, oneshot::Receiver<Suspension>) {
+    install(Breakpoints);
+    let ((report, reports), (mut end, suspension)) = (oneshot::channel(), oneshot::channel());
+    let pause = async move {
+        drop(report.send(suspension));
+        end.closed().await;
+    };
+    (pause.boxed(), reports)
+}
+
+/// Suspends the next background job that reaches this hold point after the call.
+fn suspend_job(point: &'static str) -> oneshot::Receiver<Suspension> {
+    let (pause, suspension) = new_pause();
+    JOB_PAUSE.set(Some((point, pause)));
+    suspension
+}
+
 /// Lets `request` pass the point `passes` times, and suspends it there the next time until `rival` has run. Returns both
 /// results, or `None` if the request ended earlier.
 async fn race<A, B>(
@@ -67,18 +98,11 @@ async fn race<A, B>(
     request: impl Future<Output = A>,
     rival: impl Future<Output = B>,
 ) -> Option<(A, B)> {
-    install(Breakpoints);
-    let ((report, suspended), (resume, resumed)) = (oneshot::channel(), oneshot::channel());
-    let pause = async move {
-        report.send(()).expect("the rival waits");
-        resumed.await.expect("the rival ends");
-    };
-    let breakpoint = Breakpoint { point, passes: Cell::new(passes), pause: Cell::new(Some(pause.boxed())) };
+    let (pause, suspension) = new_pause();
+    let breakpoint = Breakpoint { point, passes: Cell::new(passes), pause: Cell::new(Some(pause)) };
     let rival = async {
-        suspended.await.ok()?;
-        let result = rival.await;
-        resume.send(()).expect("the request waits");
-        Some(result)
+        let _suspension = suspension.await.ok()?;
+        Some(rival.await)
     };
     let (first, second) = tokio::join!(Box::pin(BREAKPOINT.scope(breakpoint, request)), Box::pin(rival));
     Some((first, second?))
@@ -162,7 +186,11 @@ struct VoterPair {
 impl VoterPair {
     async fn start() -> VoterPair {
         let data = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-        let first = LocalNode::start_in(Some(data[0].path()), &[], Limits::PRODUCTION).await;
+        // With long timeouts, a busy machine causes no election.
+        let first = LocalNode::start_with(Some(data[0].path()), &[], Limits::PRODUCTION, |config, _| {
+            config.storage.performance_multiplier = 10
+        })
+        .await;
         let second = first.start_non_voter(data[1].path()).await;
         let promote = async || {
             first.call(Update, "sys/storage/raft/promote", &first.root, json!({ "server_id": "standby" })).await.is_ok()
@@ -287,6 +315,41 @@ async fn a_lease_has_one_renewal_at_a_time() {
     assert!(matches!(errors, (None, Some(Error::Unavailable(_)))), "{errors:?}");
 }
 
+/// A clock that has skipped this number of seconds.
+struct SkippingClock(Clock, Arc<AtomicU64>);
+
+impl ClockSource for SkippingClock {
+    fn now(&self) -> UnixTime {
+        self.0.now().plus(Duration::from_secs(self.1.load(Ordering::SeqCst)))
+    }
+
+    fn boot(&self) -> Duration {
+        self.0.boot() + Duration::from_secs(self.1.load(Ordering::SeqCst))
+    }
+}
+
+#[tokio::test]
+async fn a_renewal_that_began_in_time_keeps_its_lease() {
+    let (real, skipped) = (Runtime::real(), Arc::new(AtomicU64::new(0)));
+    let runtime = Runtime { clock: Clock::new(SkippingClock(real.clock.clone(), Arc::clone(&skipped))), ..real };
+    let node = LocalNode::start_on(runtime, None, &[], |_, _| {}).await;
+    let iam = mount_aws(&node).await;
+    node.write("sys/mounts/aws/tune", json!({ "default_lease_ttl": "1h" })).await;
+    let lease = create_user(&node, &node.root).await.expect("credentials");
+    let renewal = node.write("sys/leases/renew", json!({ "lease_id": lease, "increment": "10h" }));
+    let expiry = async {
+        skipped.store(7200, Ordering::SeqCst);
+        // The job's first round meets the running renewal. Its second round lists the lease before the renewal ends.
+        drop(suspend_job("due-leases-listed").await);
+        tokio::time::timeout(Duration::from_secs(60), suspend_job("due-leases-listed")).await.expect("a second round")
+    };
+    drop(race(Point::Hold("lease-renewal"), 0, renewal, expiry).await.expect("a race"));
+    // The job revokes this lease only after that round.
+    let other = create_user(&node, &node.root).await.expect("credentials");
+    node.write("sys/leases/revoke", json!({ "lease_id": other, "sync": true })).await;
+    assert_eq!((has_lease(&node, &lease).await, count_calls(&iam, "DeleteUser")), (true, 1));
+}
+
 async fn has_lease(node: &LocalNode, id: &str) -> bool {
     node.call(Update, "sys/leases/lookup", &node.root, json!({ "lease_id": id })).await.is_ok()
 }
@@ -313,4 +376,43 @@ async fn a_revocation_by_prefix_succeeds_if_the_job_overtakes_it() {
     let job = wait_until("the job has deleted the lease", async || !node.has_key_with(&lease).await);
     let (answer, ()) = race(Point::Hold("commit"), 1, revocation, job).await.expect("a race");
     assert_eq!(answer.err(), None);
+}
+
+#[tokio::test]
+async fn all_writers_of_one_secret_get_their_turn() {
+    let node = LocalNode::start().await;
+    node.write("sys/mounts/kv", json!({ "type": "kv-v2" })).await;
+    // Only one of the simultaneous attempts succeeds, so the repeats alone would not be enough.
+    let writers = 3 * Limits::PRODUCTION.conflict_retries;
+    let write = || node.write("kv/data/a", json!({ "data": {} }));
+    futures_util::future::join_all((0..writers).map(|_| write())).await;
+    assert_eq!(write().await["version"], writers + 1);
+}
+
+#[tokio::test]
+async fn a_token_from_before_the_first_copy_cannot_promote_a_secondary() {
+    let data = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let primary = LocalNode::start_in(Some(data[0].path()), &[], Limits::PRODUCTION).await;
+    let secondary = LocalNode::start_in(Some(data[1].path()), &[], Limits::PRODUCTION).await;
+    let policy = r#"path "sys/replication/dr/secondary/*" { capabilities = ["update"] }"#;
+    primary.write("sys/policies/acl/dr", json!({ "policy": policy })).await;
+    let batch = json!({ "type": "batch", "policies": "dr", "no_parent": true });
+    let (valid, _) = primary.create_token(&primary.root, batch.clone()).await;
+    let (token, _) = secondary.create_token(&secondary.root, batch).await;
+    primary.write("sys/replication/dr/primary/enable", json!({})).await;
+    let path = "sys/replication/dr/primary/secondary-token";
+    let activation = primary.call(Update, path, &primary.root, json!({ "id": "b" })).await.expect("a token");
+    let (copy, epoch) = (suspend_job("copy-prepared"), secondary.epoch());
+    let activation = json!({ "token": activation.wrap_info.expect("it is wrapped").token });
+    secondary.write("sys/replication/dr/secondary/enable", activation).await;
+    let promotion = secondary.call(Update, "sys/replication/dr/secondary/promote", &token, json!({ "force": true }));
+    let copy = async {
+        drop(copy.await);
+        wait_until("the copy is installed", async || secondary.epoch() > epoch).await;
+        // This request caches the copied policy, which the old keys could not decrypt.
+        let incomplete = secondary.call(Update, "sys/replication/dr/secondary/update-primary", &valid, json!({})).await;
+        assert!(matches!(incomplete, Err(Error::Invalid(_))), "{incomplete:?}");
+    };
+    let (answer, ()) = race(Point::Delay(DelayPoint::ReadIndex), 0, promotion, copy).await.expect("a race");
+    assert_contains_all(&answer.expect_err("a refusal").to_string(), &["invalid dr operation token"]);
 }

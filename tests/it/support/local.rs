@@ -95,6 +95,7 @@ impl LocalNode {
         let leader = self.config.api_addr.at.to_string();
         let mut config = Config::dev_member(&listen, "standby", data, &[&leader]).expect("a configuration");
         config.storage.retry_join_as_non_voter = true;
+        config.storage.performance_multiplier = self.config.storage.performance_multiplier;
         let runtime = Runtime { limits: self.node.core().runtime.limits, ..Runtime::real() };
         let (root, share, tuning) = (self.root.clone(), self.share.clone(), self.tuning.clone());
         let node = Node::start(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
