@@ -29,8 +29,9 @@ enum Point {
 
 struct Breakpoint {
     point: Point,
-    /// Number of times that the request may still pass the point.
-    passes: Cell<usize>,
+    /// Number of times that the request passes the point before its pause.
+    passes: usize,
+    arrivals: Cell<usize>,
     pause: Cell<Option<BoxFuture<'static, ()>>>,
 }
 
@@ -62,8 +63,8 @@ impl DelaySource for Breakpoints {
 
 fn pause_at(point: Point) -> Option<BoxFuture<'static, ()>> {
     let take_pause = |breakpoint: &Breakpoint| {
-        let passes = &breakpoint.passes;
-        let is_hit = breakpoint.point == point && passes.replace(passes.get().saturating_sub(1)) == 0;
+        let arrivals = &breakpoint.arrivals;
+        let is_hit = breakpoint.point == point && arrivals.replace(arrivals.get() + 1) == breakpoint.passes;
         if is_hit { breakpoint.pause.take() } else { None }
     };
     BREAKPOINT.try_with(take_pause).ok().flatten()
@@ -99,7 +100,7 @@ async fn race<A, B>(
     rival: impl Future<Output = B>,
 ) -> Option<(A, B)> {
     let (pause, suspension) = new_pause();
-    let breakpoint = Breakpoint { point, passes: Cell::new(passes), pause: Cell::new(Some(pause)) };
+    let breakpoint = Breakpoint { point, passes, arrivals: Cell::new(0), pause: Cell::new(Some(pause)) };
     let rival = async {
         let _suspension = suspension.await.ok()?;
         Some(rival.await)
@@ -175,6 +176,28 @@ async fn a_token_reads_nothing_from_a_snapshot_that_lacks_it() {
             assert_ne!(answer, Ok(json!("old")), "after {passes} waits");
         }
     }
+}
+
+/// Otherwise a later read at a slower leader could return the older value.
+#[tokio::test]
+async fn a_standby_that_is_ahead_of_its_read_index_asks_the_leader_again() {
+    let VoterPair { nodes: [active, standby], .. } = &VoterPair::start().await;
+    create_secret(active).await;
+    wait_until("the standby has the mount", async || read_secret(standby, &active.root).await.is_ok()).await;
+    for attempt in 0..100 {
+        let read = async { (read_secret(standby, &active.root).await, BREAKPOINT.with(|point| point.arrivals.get())) };
+        let write = async {
+            active.write("kv/a", json!({ "value": attempt })).await;
+            let has_value = async || read_secret(standby, &active.root).await == Ok(json!(attempt));
+            wait_until("the standby has the value", has_value).await;
+        };
+        // A request passes this point before and after it gets a read index. If that is late, the standby forwards it.
+        if let Some(((Ok(value), arrivals), ())) = race(Point::Delay(DelayPoint::ReadIndex), 1, read, write).await {
+            assert_eq!((value, arrivals / 2), (json!(attempt), 2));
+            return;
+        }
+    }
+    panic!("the standby has served no read");
 }
 
 /// Two voters, of which the first is active.
