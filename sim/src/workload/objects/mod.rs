@@ -11,7 +11,6 @@ mod authorities;
 mod connections;
 mod credentials;
 mod engines;
-mod expiry;
 mod final_checks;
 mod identity;
 mod imported_keys;
