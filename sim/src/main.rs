@@ -150,7 +150,7 @@ struct SweepArguments {
     /// Seeds from A to B, without B
     #[arg(long, value_name = "A..B", default_value = "1..21")]
     seeds: String,
-    /// Run for this time instead, starting with seed A: 30s, 60m
+    /// Run for this time instead, starting with seed A: 30s, 10m, 8h
     #[arg(long = "for", value_name = "TIME")]
     lasts: Option<String>,
     /// Number of processes at the same time
@@ -189,7 +189,7 @@ struct SweepArguments {
 struct SoakArguments {
     /// Names or paths of scenarios, or `swarm`; without any: all, and the swarm in every second run
     scenarios: Vec<String>,
-    /// Start new seeds for this time: 30s, 60m
+    /// Start new seeds for this time: 30s, 10m, 8h
     #[arg(long = "for", value_name = "TIME", default_value = "30m")]
     duration: String,
     /// The first seed, instead of a random one
@@ -411,7 +411,11 @@ fn clear_junit(path: Option<&Path>) -> Result<(), String> {
 }
 
 fn parse_search_time(text: &str) -> Result<Duration, String> {
-    let duration = scenario::parse_duration(text).map_err(|error| format!("--for: {error}"))?;
+    // A search may take hours, which is no unit in scenarios.
+    let duration = match text.strip_suffix('h').and_then(|hours| hours.parse::<u32>().ok()) {
+        Some(hours) => Duration::from_secs(3600) * hours,
+        None => scenario::parse_duration(text).map_err(|error| format!("--for: {error}"))?,
+    };
     if duration.is_zero() { Err("--for: must be more than 0".into()) } else { Ok(duration) }
 }
 

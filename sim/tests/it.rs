@@ -280,6 +280,13 @@ fn a_soak_prints_a_fresh_seed_and_runs_it() {
 }
 
 #[test]
+fn a_soak_takes_hours_and_ends_at_the_last_seed() {
+    let (folder, seed) = (tempfile::tempdir().unwrap(), format!("--seed={}", u64::MAX));
+    let (code, out, err) = run_sim_in(folder.path(), &["soak", "power-loss", "--for=8h", &seed, "--stand-in"]);
+    assert!(code == 0 && out.contains("1 of 1 runs passed"), "{out}{err}");
+}
+
+#[test]
 fn a_soak_keeps_and_shrinks_its_failure() {
     let folder = tempfile::tempdir().unwrap();
     let soak = ["soak", "power-loss", "--for=1us", "--seed=3", "--stand-in", "--mutant=stand-in-stale-read"];

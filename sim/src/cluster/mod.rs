@@ -202,7 +202,12 @@ pub trait Cluster: Send + Sync + 'static {
         BACKUP.to_string()
     }
 
-    /// Returns the files that a node sees in that folder.
+    /// Returns the content of a file on a node's disk, if the disk is simulated.
+    fn file_content(&self, _node: usize, _path: &std::path::Path) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Returns the files that a node sees in the folder of snapshots.
     fn snapshot_files(&self, _node: usize) -> Vec<std::path::PathBuf> {
         Vec::new()
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_base::archive::Reader;
 use hyper::Method;
 use serde_json::{Value, json};
 
@@ -10,7 +11,7 @@ use super::{Driver, StepResult, api::PAUSE};
 use crate::base::outcome::Violation;
 use crate::check::support::restores::{RESTORED, SAVED};
 use crate::check::{CLUSTER_DISCARDED, NEW_CLUSTER, leftovers};
-use crate::cluster::ClusterChange;
+use crate::cluster::{ClusterChange, ProcessStatus, node_name};
 use crate::scenario::NodeSelector;
 use crate::services::bucket;
 
@@ -22,6 +23,12 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Time for which a rehearsal runs after each start. A serving cluster contacts its join targets within this time.
 const REHEARSAL_TIME: Duration = Duration::from_secs(35);
+
+/// Number of log entries with which `-restore` founds a cluster and restores the snapshot.
+const RESTORE_ENTRIES: usize = 5;
+
+/// Time after which a start is interrupted even if the node has applied fewer entries.
+const INTERRUPT_WITHIN: Duration = Duration::from_secs(3);
 
 /// Path that is written after each snapshot. A restore must remove it.
 const LATER: &str = "/v1/secret/data/later-than-the-snapshot";
@@ -187,6 +194,30 @@ impl Driver {
         self.foreign_backups.extend(complete.map(|path| (node, path)));
     }
 
+    /// Starts a node, and kills it or cuts its power soon after it has applied one of its first log entries.
+    async fn start_and_interrupt(&self, node: usize) -> StepResult {
+        let (trace, name, entries) = (self.cluster.trace(), node_name(node), 1 + self.draw.index(RESTORE_ENTRIES));
+        let (began_ns, end) = (trace.now().as_nanos() as u64, tokio::time::Instant::now() + INTERRUPT_WITHIN);
+        self.cluster.apply_change(ClusterChange::Start(node)).await?;
+        let count_applied = || {
+            trace.with_events(|events| {
+                let recent = events.iter().rev().take_while(|event| event.ns >= began_ns);
+                recent.filter(|event| event.node == name && event.text.starts_with("apply ")).count()
+            })
+        };
+        while count_applied() < entries && tokio::time::Instant::now() < end {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        tokio::time::sleep(self.draw.duration(&(Duration::ZERO..Duration::from_millis(10)))).await;
+        if let ProcessStatus::Exited(message) = self.cluster.status(node) {
+            return Err(liveness_violation(format!("{name} did not start from the snapshot: {message}")));
+        }
+        let nodes = vec![node];
+        let change = if self.draw.one_in(2) { ClusterChange::Crash(nodes) } else { ClusterChange::PowerCut(nodes) };
+        self.cluster.apply_change(change).await?;
+        Ok(())
+    }
+
     /// Wipes a node and starts it with `-restore`: as a copy beside the cluster, or as the cluster's replacement.
     pub(super) async fn start_from_snapshot(&mut self, name: &str, node: usize, is_copy: bool) -> StepResult {
         let (snapshot, began) = (self.saved_snapshot(name)?, self.cluster.trace().now());
@@ -202,6 +233,9 @@ impl Driver {
         self.note_foreign_backups(node);
         self.cluster.trace_event(format_args!("{NEW_CLUSTER}n{}", node + 1));
         self.cluster.apply_change(ClusterChange::Restore(node, snapshot)).await?;
+        for _ in 0..self.draw.index(3) {
+            self.start_and_interrupt(node).await?;
+        }
         self.cluster.apply_change(ClusterChange::Start(node)).await?;
         let result = self.follow_advice(&[node], WITHIN).await;
         if !is_copy {
@@ -314,6 +348,7 @@ impl Driver {
             seen.extend(url.filter(|url| !url.is_empty()).map(str::to_string));
             // The first snapshot may be older than this step.
             if seen.len() > count {
+                self.expect_intact_backups()?;
                 return self.expect_foreign_backups();
             }
             if tokio::time::Instant::now() > self.extended_deadline(end) {
@@ -323,6 +358,22 @@ impl Driver {
             }
             self.wait_before_poll(end).await;
         }
+    }
+
+    /// Checks that each file with the name of a finished snapshot is complete, and has the right checksums.
+    pub(super) fn expect_intact_backups(&self) -> StepResult {
+        for node in (0..self.cluster.size()).filter(|node| !self.damage_budget.is_damaged(*node)) {
+            let files = self.cluster.snapshot_files(node).into_iter();
+            for path in files.filter(|path| path.extension().is_some_and(|ending| ending == "snap")) {
+                let Some(content) = self.cluster.file_content(node, &path) else { continue };
+                let mut reader = Reader::default();
+                if let Err(error) = reader.push(&content).and_then(|_| reader.finish()) {
+                    let what = format!("{} on n{} cannot be restored: {error}", path.display(), node + 1);
+                    return Err(Violation::safety("backups-intact", what));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn expect_foreign_backups(&self) -> StepResult {

@@ -107,6 +107,7 @@ impl Driver {
             ProcessAction::PowerCut(who) => {
                 let nodes = self.select_nodes(who, bind).await?;
                 self.cluster.apply_change(ClusterChange::PowerCut(nodes)).await?;
+                self.expect_intact_backups()?;
             }
             ProcessAction::Stop(who) => {
                 for node in self.select_nodes(who, bind).await? {

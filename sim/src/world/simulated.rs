@@ -518,6 +518,10 @@ impl Cluster for SimCluster {
         has_slow_link || self.0.nodes.iter().any(|node| node.faults.has_fault())
     }
 
+    fn file_content(&self, node: usize, path: &std::path::Path) -> Option<Vec<u8>> {
+        self.0.nodes[node].storage().disk.bytes(path)
+    }
+
     fn snapshot_files(&self, node: usize) -> Vec<std::path::PathBuf> {
         self.0.nodes[node].storage().disk.paths().into_iter().filter(|path| path.starts_with(BACKUP)).collect()
     }

@@ -39,7 +39,9 @@ pub fn restore_at_startup<'a>(core: &'a Core, archive: &'a Path) -> BoxFuture<'a
 }
 
 async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
-    if core.node.seal_config().await?.is_some() {
+    if core.node.seal_config().await?.is_some()
+        || core.raft.identity().cluster().is_some() && mutant("startup-restore-not-resumed")
+    {
         return Ok(false);
     }
     let file = core.runtime.disk.open(archive, FileOptions::READ).await?;

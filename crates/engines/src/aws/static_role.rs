@@ -315,6 +315,7 @@ impl Attempt {
                 return Ok(self.end_with(rotated));
             }
             Change::Create { began } => role.find_lost_keys(began, outside).await,
+            Change::Delete if mutant("deleted-role-keeps-keys") => Ok(Vec::new()),
             // A deletion is completed, not undone: its first call may still reach IAM.
             Change::Delete => role.delete_own_keys(outside).await.map(|()| Vec::new()),
         };

@@ -214,7 +214,8 @@ pub(super) async fn load_or_rebuild(
     }
     let mut is_changed = false;
     let is_missing = complete.number == 0 || which == CrlKind::Complete && text.is_none();
-    if is_missing || has_new || soon >= complete.next || is_forced && which == CrlKind::Complete {
+    let is_expiring = !is_missing && soon >= complete.next && !mutant("expired-crl-served");
+    if is_missing || has_new || is_expiring || is_forced && which == CrlKind::Complete {
         let (list, made) = build(call, &authority, id, issuer, &lists, CrlKind::Complete).await?;
         (lists.number, lists.complete) = (list.number, list);
         if which == CrlKind::Complete {

@@ -121,7 +121,7 @@ impl Features {
             _ if self.old_version.is_some() => OLD_KINDS.contains(&name),
             // A loss of data does not take back what has changed at a service.
             "lease" | "expiring-lease" | "static-password" | "provider-login" | "departed-user" | "aws-root-key"
-            | "aws-static-key" | "cloud-root-key" => self.data_loss.is_none(),
+            | "aws-static-key" | "aws-deleted-role" | "cloud-root-key" => self.data_loss.is_none(),
             // Their models need an active node that no other node replaces.
             "lockout" | "fetched-crl" => false,
             _ => true,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::request::Request;
 use super::{
-    acme, authorities, connections, credentials, engines, identity, imported_keys, issuers, jobs, leases,
+    acme, authorities, connections, credentials, engines, expiry, identity, imported_keys, issuers, jobs, leases,
     login_methods, logins, mount_records, mounts, moves, one_time_logins, policies, records, secrets, signing_keys,
     switches, token_lifetimes, tokens,
 };
@@ -110,6 +110,8 @@ pub static KINDS: &[ObjectKind] = &[
     optional_kind("signing-key", signing_keys::plan_signing_key),
     ObjectKind { variants: mount_records::RECORDS.len(), ..optional_kind("mount-record", mount_records::plan_record) },
     ObjectKind { variants: 2, ..optional_kind("pki-tidy", jobs::plan_pki_tidy) },
+    ObjectKind { variants: 2, ..optional_kind("expiring-crl", expiry::plan_expiring_crl) },
+    optional_kind("aws-deleted-role", expiry::plan_deleted_static_role),
     optional_kind("due-key", jobs::plan_due_keys),
     optional_kind("fetched-crl", jobs::plan_fetched_crl),
     ObjectKind { variants: 2, ..optional_kind("lockout", jobs::plan_lockout) },
@@ -136,7 +138,7 @@ impl ObjectKind {
         match self.name {
             "lease" | "expiring-lease" | "static-role" | "static-password" | "provider-login" | "departed-user"
             | "acme-order" | "fetched-crl" | "aws-root-key" | "aws-static-key" | "cloud-root-key" | "aws-session"
-            | "connection"
+            | "connection" | "aws-deleted-role"
                 if !has_leases =>
             {
                 Some("needs the table [leases]")

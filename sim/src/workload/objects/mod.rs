@@ -11,6 +11,7 @@ mod authorities;
 mod connections;
 mod credentials;
 mod engines;
+mod expiry;
 mod final_checks;
 mod identity;
 mod imported_keys;
