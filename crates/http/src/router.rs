@@ -38,7 +38,9 @@ pub struct RequestHead {
 /// Reads the head of a request.
 pub fn parse_head(parts: &Parts) -> Result<RequestHead, Refusal> {
     let path = api_path(parts)?;
-    if let Some(better) = collapse_slashes(parts) {
+    let ocsp_path = if parts.method == Method::GET { escape_ocsp_slashes(path) } else { None };
+    let path = ocsp_path.as_deref().unwrap_or(path);
+    if let Some(better) = collapse_slashes(parts).filter(|_| ocsp_path.is_none()) {
         return Err(Refusal::Moved(better));
     }
     let query = fields::decode_pairs(parts.uri.query().unwrap_or(""))?;
@@ -128,6 +130,19 @@ fn api_path(parts: &Parts) -> Result<&str, Refusal> {
         return Err(Refusal::TooLong("path"));
     }
     parts.uri.path().trim_start_matches('/').strip_prefix("v1/").ok_or(Refusal::NoSuchPath)
+}
+
+/// An OCSP request in a path is base64 (RFC 6960, appendix A.1), which can contain `//` or end with `/`. A canonical path
+/// cannot keep these, so this returns the path with `_` for each slash of such a request, as in base64 for URLs.
+fn escape_ocsp_slashes(path: &str) -> Option<String> {
+    /// A request contains two hashes of at least 20 bytes, a serial number and their headers.
+    const REQUEST_BYTES_MIN: usize = 60;
+    // The base64 of a DER sequence begins with M.
+    let (endpoint, request) = path.split_at(path.find("/ocsp/M")? + "/ocsp/".len());
+    let request = fields::percent_decode(request, false).ok()?;
+    let has_empty_segment = request.split('/').any(str::is_empty);
+    (has_empty_segment && STANDARD.decode(request.as_bytes()).ok()?.len() >= REQUEST_BYTES_MIN)
+        .then(|| format!("{endpoint}{}", request.replace('/', "_")))
 }
 
 /// Returns path and query with single slashes, or `None` if there are no double ones. This helps scripts that write
@@ -306,6 +321,19 @@ mod tests {
             Ok(r) => format!("{:?} {} {}", r.operation, r.path, Value::Object(r.data)),
             Err(refusal) => format!("{:?}", refusal),
         }
+    }
+
+    #[test]
+    fn an_ocsp_request_keeps_its_slashes() {
+        let parse = |path: &str| {
+            let request = http::Request::get(format!("/v1/{path}")).body(()).expect("a request");
+            parse_head(&request.into_parts().0).map(|head| head.path)
+        };
+        let start = format!("pki/ocsp/M{}", "A".repeat(79));
+        for (end, expected) in [("A//+", "A__+"), ("A%2F%2F%2B", "A__+"), ("AAA/", "AAA_"), ("A/AA", "A/AA")] {
+            assert_eq!(parse(&format!("{start}{end}")).ok(), Some(format!("{start}{expected}")));
+        }
+        assert!(matches!(parse("secret/ocsp/Main//db"), Err(Refusal::Moved(_))));
     }
 
     #[test]

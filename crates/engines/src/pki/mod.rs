@@ -106,7 +106,8 @@ async fn serve_ocsp(call: Call<'_>) -> Result<Response> {
 }
 
 async fn serve_ocsp_in_path(call: Call<'_>, request: &str) -> Result<Response> {
-    ocsp::serve_request(call, tools::decode_base64(request).unwrap_or_default()).await
+    // The HTTP layer replaces slashes that a path cannot keep.
+    ocsp::serve_request(call, tools::decode_base64(&request.replace('_', "/")).unwrap_or_default()).await
 }
 
 async fn list_roles(call: Call<'_>) -> Result<Response> {
