@@ -21,8 +21,8 @@ use holdfast_raft::command::{Batch, CommandBody, Write};
 /// Maximum wait for the version of the new cluster.
 const VERSION_WAIT: Duration = Duration::from_secs(30);
 
-/// Time between two checks of that version.
-const VERSION_POLL: Duration = Duration::from_millis(20);
+/// Time between two checks of the log or the version.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Maximum attempts to commit each record of the new cluster.
 const PROPOSAL_ATTEMPTS: usize = 12;
@@ -46,8 +46,18 @@ async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
     }
     let file = core.runtime.disk.open(archive, FileOptions::READ).await?;
     let received = receive_archive(core, file.into_stream().map_err(Error::from)).await?;
-    core.raft.initialize(&core.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
+    // Right after the start, Raft may not have reported the membership of an interrupted attempt yet.
+    if let Err(error) = core.raft.initialize(&core.raft.transport().advertised_address()).await
+        && !core.raft.has_members()
+    {
+        return Err(Error::Unavailable(error));
+    }
     wait_for_leadership(&core.node).await?;
+    apply_log(core).await?;
+    if core.node.seal_config().await?.is_some() && !mutant("startup-restore-repeated") {
+        core.raft.discard(&received.file).await;
+        return Ok(false);
+    }
     // An earlier attempt may have created the cluster already.
     if core.raft.identity().cluster().is_none() {
         create_cluster(core).await?;
@@ -57,12 +67,25 @@ async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
     Ok(true)
 }
 
+/// Waits until the node has applied its whole log, which may contain the restore of an interrupted attempt. There is no
+/// deadline, because that takes as long as the restore itself.
+async fn apply_log(core: &Core) -> Result<()> {
+    while core.state.linearize().await.is_err() {
+        if core.raft.fault().is_some() {
+            return Err(Error::Unavailable("the storage failed while the node applied its log".into()));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        wait_for_leadership(&core.node).await?;
+    }
+    Ok(())
+}
+
 /// Waits until the node reports the version that a restore needs. The report lags behind the commit if the record is not
 /// in memory, and an interrupted attempt may not have committed it.
 async fn wait_for_version(core: &Core) -> Result<()> {
     let risen = async {
         while core.raft.cluster_version() < core.raft.supported_version() {
-            tokio::time::sleep(VERSION_POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     let waited = tokio::time::timeout(VERSION_WAIT, risen).await;
