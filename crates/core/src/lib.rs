@@ -98,6 +98,8 @@ pub struct CoreInner {
     pub(crate) limits: ClientLimits,
     pub(crate) auditing: audit::AuditDevices,
     pub(crate) traffic: RequestTracking,
+    /// The file of each restore that this process has begun, unless it was refused.
+    pub(crate) restore_files: holdfast_base::sync::Mutex<Vec<holdfast_raft::restore::StagedFile>>,
     pub journal: Arc<journal::recorder::Recorder>,
 }
 
@@ -161,6 +163,7 @@ impl Core {
                 leases: LeaseState::default(),
                 access,
                 limits,
+                restore_files: holdfast_base::sync::Mutex::default(),
                 traffic: RequestTracking::default(),
                 journal,
             }

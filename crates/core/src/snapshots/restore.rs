@@ -1,6 +1,8 @@
 //! Receives a snapshot, checks it, and replaces the cluster's state by it. `crates/raft/src/restore.rs` distributes the file to the
 //! members, and `crates/raft/src/state_machine/restore.rs` switches their states.
 
+use std::path::PathBuf;
+
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use serde_json::{Value, json};
@@ -19,11 +21,21 @@ use holdfast_raft::{ProposeError, version};
 pub(crate) struct ReceivedSnapshot {
     meta: Meta,
     pub(crate) file: StagedFile,
+    /// Whether this upload has created the file. Uploads of the same state share one, because its name is its hash.
+    is_new_file: bool,
     sums: String,
     sealed: Bytes,
 }
 
 impl ReceivedSnapshot {
+    /// Removes the file unless another restore may need it. Every member that applies that restore's log entry reads the
+    /// file, so only Raft removes it, after it has purged the entry.
+    pub(crate) async fn discard(&self, core: &Core) {
+        if self.is_new_file && !core.restore_files.lock().contains(&self.file) {
+            core.raft.discard(&self.file).await;
+        }
+    }
+
     /// Returns whether the keys of this cluster have encrypted the snapshot.
     pub(crate) fn is_from_this_cluster(&self, unsealed: &UnsealedKeys) -> bool {
         let opened = unsealed.keyring.open(SUMS_CONTEXT, &self.sealed);
@@ -40,7 +52,7 @@ impl ReceivedSnapshot {
         if needed <= version {
             return Ok(());
         }
-        core.raft.discard(&self.file).await;
+        self.discard(core).await;
         let remedy = match needed > core.raft.supported_version() {
             true => "upgrade its nodes".into(),
             false => core.raft.upgrade_instructions(needed),
@@ -137,11 +149,15 @@ pub(crate) fn invalid_archive(error: ArchiveError) -> Error {
 }
 
 /// Replaces the cluster's state by a received snapshot. `foreign` means that the snapshot has other unseal keys.
-pub(crate) async fn restore_archive(core: &Core, file: StagedFile, foreign: bool) -> Result<()> {
+pub(crate) async fn restore_archive(core: &Core, received: &ReceivedSnapshot, foreign: bool) -> Result<()> {
+    let file = received.file;
+    core.restore_files.lock().push(file);
     tracing::warn!(bytes = file.len, foreign, "restoring a snapshot: it replaces the state of the cluster");
     let restored = core.raft.restore(file, foreign).await;
     if matches!(restored, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
-        core.raft.discard(&file).await;
+        // Other restores of the same file keep their entries.
+        core.restore_files.lock().extract_if(.., |other| *other == file).next();
+        received.discard(core).await;
     }
     restored?;
     // If the snapshot has other unseal keys, this node must be sealed before the client gets the response.
@@ -191,7 +207,10 @@ pub(crate) async fn receive_archive(
     let received = received.await;
     match (received, incoming) {
         (Ok((sums, sealed)), Some(incoming)) => {
-            Ok(ReceivedSnapshot { meta: known, file: incoming.finish().await?, sums, sealed })
+            let earlier_files = list_staged_files(core).await;
+            let file = incoming.finish().await?;
+            let is_new_file = earlier_files.is_some_and(|paths| !paths.contains(&file.path(core.raft.data_dir())));
+            Ok(ReceivedSnapshot { meta: known, file, is_new_file, sums, sealed })
         }
         (Ok(_), None) => Err(invalid_archive(ArchiveError::Cut)),
         (Err(error), incoming) => {
@@ -203,11 +222,38 @@ pub(crate) async fn receive_archive(
     }
 }
 
+async fn list_staged_files(core: &Core) -> Option<Vec<PathBuf>> {
+    let any_file = StagedFile { hash: [0; 32], len: 0 }.path(core.raft.data_dir());
+    let directory = any_file.parent()?;
+    Some(core.raft.disk().list(directory).await.ok()?.iter().map(|entry| directory.join(&entry.name)).collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::snapshots::testing::{initialized_core, save_snapshot};
     use holdfast_base::archive::HoldfastMeta;
     use holdfast_base::records::schema::Kind;
+
+    #[tokio::test]
+    async fn a_discarded_upload_leaves_the_file_of_a_restore() {
+        let (core, unsealed) = initialized_core().await;
+        let archive = save_snapshot(&core, &unsealed).await;
+        let upload = || receive_archive(&core, futures_util::stream::iter([Ok(archive.clone())]));
+        let count_files = async || list_staged_files(&core).await.unwrap().len();
+        upload().await.unwrap().discard(&core).await;
+        assert_eq!(count_files().await, 0);
+
+        let earlier = upload().await.unwrap();
+        restore_archive(&core, &upload().await.unwrap(), false).await.unwrap();
+        earlier.discard(&core).await;
+        assert_eq!(count_files().await, 1, "a dry run began before the restore");
+
+        core.restore_files.lock().clear();
+        upload().await.unwrap().discard(&core).await;
+        assert_eq!(count_files().await, 1, "a dry run followed the restore and a restart");
+        core.raft.stop().await;
+    }
 
     /// Checks a state with one key of each kind and then `tail`. Its `meta.json` announces `keys` keys.
     fn validate_state(kinds: &[Kind], tail: &[u8], keys: u64) -> std::result::Result<(), ArchiveError> {

@@ -238,7 +238,7 @@ pub(super) async fn write_snapshot(core: &Core, unsealed: &UnsealedKeys, disk: &
 async fn verify_snapshot(core: &Core, unsealed: &UnsealedKeys, disk: &Disk, path: &Path) -> Result<()> {
     let file = disk.open(path, FileOptions::READ).await?;
     let received = receive_archive(core, file.into_stream().map_err(Error::from)).await?;
-    core.raft.discard(&received.file).await;
+    received.discard(core).await;
     match received.is_from_this_cluster(unsealed) {
         true => Ok(()),
         false => Err(Error::Internal("the snapshot cannot be restored: its checksums are wrong".into())),

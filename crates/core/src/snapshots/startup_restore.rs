@@ -53,9 +53,11 @@ async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
         return Err(Error::Unavailable(error));
     }
     wait_for_leadership(&core.node).await?;
-    apply_log(core).await?;
-    if core.node.seal_config().await?.is_some() && !mutant("startup-restore-repeated") {
-        core.raft.discard(&received.file).await;
+    if !mutant("startup-restore-repeated") {
+        apply_log(core).await?;
+    }
+    if core.node.seal_config().await?.is_some() {
+        received.discard(core).await;
         return Ok(false);
     }
     // An earlier attempt may have created the cluster already.
@@ -63,7 +65,7 @@ async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
         create_cluster(core).await?;
     }
     wait_for_version(core).await?;
-    restore_archive(core, received.file, true).await?;
+    restore_archive(core, &received, true).await?;
     Ok(true)
 }
 

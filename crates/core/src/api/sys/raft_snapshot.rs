@@ -70,7 +70,7 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
     received.check_version(core).await?;
     let is_own = received.is_from_this_cluster(context.unsealed);
     if !is_own && !force {
-        core.raft.discard(&received.file).await;
+        received.discard(core).await;
         return Err(Error::invalid(
             "could not verify hash file, possibly the snapshot is using a different set of unseal keys; use the \
              snapshot-force API to bypass this check",
@@ -78,9 +78,9 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
     }
     if context.request.flag("dry_run")?.unwrap_or(false) {
         let changes = count_changes(core, context.unsealed, &received.file, !is_own).await;
-        core.raft.discard(&received.file).await;
+        received.discard(core).await;
         return Ok(Response::data(received.to_json(!is_own, changes?)));
     }
-    restore_archive(core, received.file, !is_own).await?;
+    restore_archive(core, &received, !is_own).await?;
     Ok(Response::empty())
 }
