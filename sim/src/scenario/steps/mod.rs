@@ -241,8 +241,11 @@ mod tests {
     fn try_parse(kind: &str, keys: &[&str]) -> Result<Step, String> {
         let earlier = "[[step]]\ndo = \"image\"\nwho = \"n1\"\nas = \"earlier\"\n";
         let keys: String = keys.iter().map(|key| format!("{key} = {}\n", sample_value(key))).collect();
-        let sites =
-            if matches!(kind, "take-over" | "rehearse" | "start-copy" | "rebuild") { "" } else { "sites = [3, 3]\n" };
+        let sites = if matches!(kind, "take-over" | "rehearse" | "start-copy" | "rebuild" | "recover-behind") {
+            ""
+        } else {
+            "sites = [3, 3]\n"
+        };
         let text = format!("name = \"x\"\nabout = \"y\"\n{sites}{earlier}[[step]]\ndo = \"{kind}\"\n{keys}");
         super::super::parse("x.toml", &text)
             .map(|mut scenario| scenario.steps.remove(1))

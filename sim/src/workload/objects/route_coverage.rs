@@ -165,7 +165,6 @@ const NOT_CALLED: &[(&str, &[&str])] = &[
         "the clients of `[access]` or `[leases]`, or the step `rotate-root`, call it",
         &[
             "POST auth/approle/role/{role_name}/secret-id",
-            "POST database/config/{name}",
             "POST database/rotate-root/{name}",
             "POST database/config/{name}/rotate-root",
         ],
