@@ -28,6 +28,7 @@ use crate::core::Core;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_base::limits;
 use holdfast_base::runtime::Runtime;
+use holdfast_base::runtime::failpoint::mutant;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::telemetry::{Metric, Metrics};
 use holdfast_config::{Config, StorageKind};
@@ -37,6 +38,7 @@ use holdfast_core::journal::JournalTasks;
 use holdfast_core::journal::counters::AnswerCounters;
 use holdfast_core::request::cors::Cors;
 use holdfast_core::request::pipeline::{self, ElectionWait};
+use holdfast_core::snapshots::log_archive::job::flush_before_stop;
 use holdfast_core::snapshots::startup_restore::restore_at_startup;
 use holdfast_http::{ForwardedReply, ForwardedRequest, Handler, HealthStatus};
 use holdfast_node::admit;
@@ -47,6 +49,7 @@ use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
 use holdfast_raft::start::StartError;
 use holdfast_raft::transport::{CallError, MessageKind};
+use holdfast_raft::types::Incarnation;
 
 pub use args::{LogArgs, ServerArgs};
 pub use build::{Environment, Tuning};
@@ -143,7 +146,7 @@ impl Node {
         if let Some(directory) = rehearsal::find_directory(&config, &runtime).await.map_err(unreadable)? {
             tracing::warn!("{}", holdfast_node::REHEARSAL);
             rehearsal::strip_config(&mut config);
-            if !holdfast_base::runtime::failpoint::mutant("rehearsal-not-confined") {
+            if !mutant("rehearsal-not-confined") {
                 runtime = runtime.for_rehearsal(&directory);
             }
         }
@@ -312,11 +315,14 @@ impl Node {
     /// Transfers the leadership, completes running requests, and stops Raft.
     pub async fn shutdown(self) {
         self.journal.record_stopping();
+        // The next leader may be stopping too.
+        flush_before_stop(&self.core).await;
         self.hand_over().await;
         // Other members then look for the new leader.
         self.raft.transport().decline(MessageKind::Forward);
         tokio::join!(self.http.shutdown(DRAIN), self.forwards.drain(DRAIN));
-        self.core.drain_audit(AUDIT_DRAIN).await;
+        // A node without a successor has accepted writes until now.
+        tokio::join!(self.core.drain_audit(AUDIT_DRAIN), flush_before_stop(&self.core));
         self.journal.stop().await;
         for task in &self.tasks {
             task.abort();
@@ -448,19 +454,19 @@ impl Handler for CoreHandler {
 /// Forwards a request to the active node, and waits until there is one. The request is sent again only if it certainly
 /// had no effect.
 async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<ForwardedReply> {
-    let read = request.is_plain_read().then(|| request.token());
+    let is_plain_read = request.is_plain_read();
     let offload = &core.runtime.offload;
     let bytes = bytes::Bytes::from(offload.compute(request.size(), move || request.encode()).await);
     if bytes.len() > raft.transport().config().max_message {
         return Err(Error::TooLarge);
     }
+    let decode = |bytes: bytes::Bytes| offload.compute(bytes.len(), move || ForwardedRequest::decode(&bytes));
     let mut wait = ElectionWait::begin(core);
     loop {
         let asked = tokio::time::Instant::now();
         let own = raft.identity().incarnation();
         if core.node.is_active() {
-            let bytes = bytes.clone();
-            let request = offload.compute(bytes.len(), move || ForwardedRequest::decode(&bytes)).await?;
+            let request = decode(bytes.clone()).await?;
             let id = request.id.clone();
             match pipeline::process_request(core, &request).await {
                 Err(Error::Standby) => {}
@@ -468,7 +474,22 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
                 Err(error) => return Err(error),
             }
         } else if let Some(leader) = raft.leader().filter(|leader| *leader != own) {
-            match raft.transport().call(leader, MessageKind::Forward, bytes.clone(), limits::FORWARD_DEADLINE).await {
+            let call = raft.transport().call(leader, MessageKind::Forward, bytes.clone(), limits::FORWARD_DEADLINE);
+            // The connection to a silent leader lasts longer than the election. A write keeps waiting for its outcome.
+            let may_abandon = async {
+                wait_until_replaced(raft, leader).await;
+                let Ok(request) = decode(bytes.clone()).await else { return false };
+                pipeline::may_resend(core, &request, is_plain_read).await && !mutant("silent-leader-awaited")
+            };
+            let result = tokio::select! {
+                biased;
+                result = call => result,
+                true = may_abandon => {
+                    wait.extend(asked.elapsed());
+                    continue;
+                }
+            };
+            match result {
                 Ok(answer) => {
                     if let Some(answer) = holdfast_http::forward::decode_reply(&answer)? {
                         return Ok(answer);
@@ -477,11 +498,13 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
                     // find the new leader starts now.
                     wait.extend(asked.elapsed());
                 }
-                Err(CallError::Unknown(reason)) => match &read {
-                    // A read can be sent again, to the next leader.
-                    Some(token) if core.has_unlimited_uses(token.as_ref()).await => wait.extend(asked.elapsed()),
-                    _ => return Err(Error::Unknown(reason)),
-                },
+                Err(CallError::Unknown(reason)) => {
+                    let request = decode(bytes.clone()).await?;
+                    if !pipeline::may_resend(core, &request, is_plain_read).await {
+                        return Err(Error::Unknown(reason));
+                    }
+                    wait.extend(asked.elapsed());
+                }
                 // The request was carried out, but its answer cannot be forwarded.
                 Err(CallError::Remote(reason)) => {
                     return Err(Error::Unknown(format!("{reason}: ask the active node itself")));
@@ -496,6 +519,20 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
                 if core.node.is_self_removed() { core.node.removal_message() } else { "there is no active node" }
                     .into(),
             ));
+        }
+    }
+}
+
+/// Waits until `leader` is silent and another node leads. A leader that has handed over still answers its requests.
+async fn wait_until_replaced(raft: &Raft, leader: Incarnation) {
+    let timing = raft.timing();
+    loop {
+        tokio::time::sleep(timing.heartbeat).await;
+        if raft.leader().is_some_and(|present| present != leader) {
+            let silence = raft.transport().peer(leader).and_then(|peer| peer.last_heard);
+            if silence.is_none_or(|silence| silence >= timing.election_max) {
+                return;
+            }
         }
     }
 }

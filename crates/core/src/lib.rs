@@ -103,8 +103,6 @@ pub struct CoreInner {
     pub(crate) traffic: RequestTracking,
     /// The canonical `administrative_namespace_path`.
     pub(crate) administrative_namespace: OnceLock<String>,
-    /// The file of each restore that this process has begun, unless it was refused.
-    pub(crate) restore_files: holdfast_base::sync::Mutex<Vec<holdfast_raft::restore::StagedFile>>,
     pub journal: Arc<journal::recorder::Recorder>,
 }
 
@@ -171,7 +169,6 @@ impl Core {
                 access,
                 limits,
                 loaded_snapshot: snapshots::loaded::SnapshotSlot::default(),
-                restore_files: holdfast_base::sync::Mutex::default(),
                 traffic: RequestTracking::default(),
                 administrative_namespace: OnceLock::new(),
                 journal,

@@ -66,6 +66,8 @@ pub(super) struct LoggedRequest {
     pub namespace: LoggedNamespace,
     /// The path within the namespace.
     pub path: String,
+    /// The path that a recovery reads, if that is not `path`.
+    pub recover_source_path: String,
     mount_point: String,
     pub mount_type: String,
     pub data: Option<Map<String, Value>>,
@@ -119,7 +121,14 @@ impl LoggedRequest {
         format!("{}{}", self.namespace.path, self.path)
     }
 
+    pub fn is_recovery(&self) -> bool {
+        self.operation == "recover"
+    }
+
     pub fn parse_operation(&self) -> Option<Operation> {
+        if self.is_recovery() {
+            return Some(Operation::Update);
+        }
         serde_json::from_value(self.operation.as_str().into()).ok()
     }
 

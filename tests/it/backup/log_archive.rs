@@ -215,6 +215,15 @@ fn a_lost_cluster_returns_from_the_bucket() {
     assert_eq!(read_at(&cluster, outage).as_deref(), Ok("during the outage"));
     assert_eq!(read_past(&cluster, &json!({ "url": url })).as_deref(), Ok("first"));
 
+    // The repair changes the size that the server has listed for the damaged file.
+    let listed = moto.call_s3("GET", "/backups?list-type=2&prefix=archive/").text();
+    let object = format!("/backups/{}", listed.split(['<', '>']).find(|key| key.ends_with(".snap")).expect("a key"));
+    let good = moto.call_s3("GET", &object).body;
+    moto.send_s3("PUT", &object, &good[..100]).ok();
+    poll_until("the damage", 30, || read_at(&cluster, outage).err().filter(|error| error.contains("failed to read")));
+    moto.send_s3("PUT", &object, &good).ok();
+    assert_eq!(read_at(&cluster, outage).as_deref(), Ok("during the outage"));
+
     write_and_archive(&cluster, "last");
     let lost_at = now();
     cluster.nodes.iter_mut().for_each(Node::kill);
@@ -296,6 +305,7 @@ fn a_restore_on_any_node_keeps_the_discarded_writes_in_the_archive() {
         let value = format!("discarded-{round}");
         assert!(cluster.put(0, "app", &value));
         cluster.bao(node).run(&restore).expect_success();
+        assert_ne!(read_past(&cluster, &json!({ "time": "latest" })).as_ref(), Ok(&value));
         let ends =
             poll_until("a new timeline", 60, || Some(period_ends(&cluster)).filter(|ends| ends.len() > round + 1));
         assert_eq!(read_at(&cluster, ends[round]), Ok(value));
@@ -336,6 +346,69 @@ fn a_rehearsal_and_a_copy_leave_the_archive_of_their_original() {
     let oldest = files(&own).map(|files| files[0].clone());
     poll_until("the copy's own files expire", 60, || oldest.iter().all(|file| !file.exists()).then_some(()));
     assert_eq!(files(&folder), archived);
+}
+
+#[test]
+fn writes_during_a_wrong_configuration_keep_their_times() {
+    let mut cluster = Cluster::start_ready(1);
+    let schedule = local_schedule(&cluster, "1s");
+    start_archive(&cluster, &schedule);
+    let wrong = json!({
+        "storage_type": "azure-blob", "azure_container_name": "backups", "azure_account_name": "test",
+        "azure_account_key": "mistyped!", "azure_endpoint": format!("http://127.0.0.1:{}", cluster.ports.next()),
+    });
+    post(&cluster, &format!("{API}/config/log"), &wrong).ok();
+    poll_until("the error", 30, || status(&cluster)["archive_error"].as_str()?.contains("base64").then_some(()));
+    let applied = || cluster.active().get("sys/leader", "").ok()["raft_applied_index"].as_u64().expect("an index");
+    let mut without_points = applied();
+    poll_until("some restore points in the log", 60, || {
+        without_points += u64::from(cluster.put(0, "app", "meanwhile"));
+        (applied() > without_points + 3).then_some(())
+    });
+    let time = now();
+    start_archive(&cluster, &schedule);
+    assert_eq!(read_at(&cluster, time).as_deref(), Ok("meanwhile"));
+}
+
+#[test]
+fn a_stopping_node_archives_its_last_writes() {
+    let mut cluster = Cluster::start_ready(1);
+    let folder = start_archive(&cluster, &local_schedule(&cluster, "5m"));
+    assert!(cluster.put(0, "app", "last"));
+    assert_ne!(status(&cluster)["archive_lag"], 0);
+    cluster.nodes[0].terminate();
+    let mut copy = cluster.prepare_extra_node("copy", "");
+    spawn_restore(&mut copy, &folder, "latest", &[]);
+    assert_eq!(open_restored(&cluster, &mut copy), "last");
+}
+
+#[test]
+fn the_archive_spans_a_rekey_and_a_key_rotation() {
+    let mut cluster = Cluster::start_ready(1);
+    let folder = start_archive(&cluster, &local_schedule(&cluster, "1s"));
+    let before = write_and_archive(&cluster, "old keys");
+    let restore = format!("operator raft snapshot restore {}", save_snapshot(&cluster).display());
+    let begun = post(&cluster, "sys/rekey/init", &json!({ "secret_shares": 1, "secret_threshold": 1 })).ok();
+    let new_share = cluster.shares.iter().find_map(|share| {
+        let answer = post(&cluster, "sys/rekey/update", &json!({ "key": share, "nonce": begun["nonce"] })).ok();
+        answer["keys"][0].as_str().map(String::from)
+    });
+    post(&cluster, "sys/rotate", &json!({})).ok();
+    let after = write_and_archive(&cluster, "new keys");
+    assert_eq!(period_ends(&cluster).len(), 1);
+
+    // The newer key must survive the restore of an older snapshot, or that restore could not be undone.
+    let (code, output) = cluster.run_own_cli(0, &restore);
+    assert_eq!(code, Some(0), "{output}");
+    poll_until("a new timeline", 60, || (period_ends(&cluster).len() == 2).then_some(()));
+    let (old_shares, new_shares) = (cluster.shares.clone(), vec![new_share.expect("a finished rekey")]);
+    for (time, value, shares) in [(before, "old keys", old_shares), (after, "new keys", new_shares)] {
+        assert_eq!(read_at(&cluster, time).as_deref(), Ok(value));
+        let mut spare = Cluster::prepare(1, &ExtraConfig::default());
+        spawn_restore(&mut spare.nodes[0], &folder, &time.rfc3339(), &["-rehearsal"]);
+        (cluster.threshold, cluster.shares) = (shares.len().min(2), shares);
+        assert_eq!(open_restored(&cluster, &mut spare.nodes[0]), value);
+    }
 }
 
 #[test]

@@ -114,11 +114,23 @@ impl RuleSet {
         explanation: &'a Explanation,
         kv_mount: Option<&'a str>,
     ) -> impl Iterator<Item = (&'a SourceRule, NearMiss)> {
+        let needed = Capability::for_operation(query.operation);
+        needed.into_iter().flat_map(move |needed| self.near_misses_for(needed, query, explanation, kv_mount))
+    }
+
+    /// Like [`RuleSet::near_misses`], for the rules that grant this capability.
+    pub fn near_misses_for<'a>(
+        &'a self,
+        needed: Capability,
+        query: RuleQuery<'a>,
+        explanation: &'a Explanation,
+        kv_mount: Option<&'a str>,
+    ) -> impl Iterator<Item = (&'a SourceRule, NearMiss)> {
         let (path, caseless) = (self.acl.with_prefix(query.path), self.acl.shift_segments(query.caseless));
         let kv_mount = kv_mount.map(|mount| self.acl.with_prefix(mount));
         self.rules.iter().filter_map(move |rule| {
             let query = RuleQuery { path: &path, operation: query.operation, caseless: &caseless };
-            if rule.has_decided(explanation, &caseless) || !rule.grants(query.operation) {
+            if rule.has_decided(explanation, &caseless) || !rule.rule().capabilities.has(needed) {
                 return None;
             }
             Some((rule, rule.near_miss(query, kv_mount.as_deref())?))

@@ -58,26 +58,28 @@ impl Doubt {
             Doubt::Namespace => {
                 ("namespace", "the deciding rule changes, and the caller also has policies of another namespace")
             }
-            Doubt::Objects => {
-                ("objects", "a changed rule may apply to the objects of a move, copy, search or token list")
-            }
+            Doubt::Objects => (
+                "objects",
+                "a changed rule may apply to the objects of a move, copy, search or token list, or to the source of a recovery",
+            ),
         }
     }
 }
 
-/// Returns the effect of the new text, and the explanation under that text.
+/// Returns the effect of the new text, and the explanations under the present and the new text.
 pub(super) fn compare(
     rules: &RuleSets,
     request: &AclRequest<'_>,
     terms: &EndpointTerms<'_>,
     fields: &[Field],
     aliases: MountAliases,
+    is_recovery: bool,
     was_denied: bool,
-) -> (Change, Explanation) {
-    let (present, new) = (
-        rules.present.acl.explain_with_fields(request, terms, fields, aliases),
-        rules.new.acl.explain_with_fields(request, terms, fields, aliases),
-    );
+) -> (Change, [Explanation; 2]) {
+    let [present, new] = [&rules.present.acl, &rules.new.acl].map(|acl| match is_recovery {
+        true => acl.explain_recovery(request, terms, aliases),
+        false => acl.explain_with_fields(request, terms, fields, aliases),
+    });
     let change = match (to_decision(&present, request, fields), to_decision(&new, request, fields)) {
         (Decision::Allowed(one), Decision::Allowed(other)) if one == other && one == was_denied => {
             Change::DiffersFromLog
@@ -89,7 +91,7 @@ pub(super) fn compare(
         (_, Decision::Allowed(true)) => Change::Allowed,
         (_, Decision::Allowed(false)) => Change::Denied,
     };
-    (change, new)
+    (change, [present, new])
 }
 
 fn to_decision<'a>(explanation: &'a Explanation, request: &AclRequest<'_>, fields: &[Field]) -> Decision<'a> {
@@ -164,7 +166,7 @@ mod tests {
             let both = RuleSets { present: rules(present), new: rules(&new), doubt: None };
             let terms = EndpointTerms::new("a", None, None, None, &[]);
             assert_eq!(
-                compare(&both, &request, &terms, &[], MountAliases::default(), was_denied).0,
+                compare(&both, &request, &terms, &[], MountAliases::default(), false, was_denied).0,
                 expected,
                 "{present} -> {new}"
             );

@@ -28,6 +28,7 @@ mod progress;
 mod rates;
 mod recovery;
 mod rehearsal;
+mod resend;
 mod standby;
 mod subject;
 mod target;
@@ -37,6 +38,7 @@ mod trailing_slash;
 pub use admission::{BodyLimit, admit_body, refuse_body};
 pub use election::ElectionWait;
 pub use rates::serve_counted_reads;
+pub use resend::may_resend;
 pub use tenants::tenant_of_body;
 
 use std::time::Duration;
@@ -49,7 +51,8 @@ use crate::request::external::NextStep;
 use crate::request::init_exchange;
 use crate::request::pipeline::admission::{check_rate_limits_early, refuse_unresolved};
 use crate::request::pipeline::consistency::{
-    ReadProof, acquire_read_index, check_reads, ensure_linearizable, has_no_effect, is_repeatable, is_single_commit,
+    ReadProof, acquire_read_index, check_reads, ensure_linearizable, explain_if_replaced, has_no_effect, is_repeatable,
+    is_single_commit,
 };
 use crate::request::pipeline::dispatch::AttemptResult;
 use crate::request::pipeline::guards::authorize_and_dispatch;
@@ -64,6 +67,7 @@ use holdfast_backend::logical::{Error, Operation, Request, Response, Result, sna
 use holdfast_backend::policy::lists::CLUSTER_VERSION as SCAN_VERSION;
 use holdfast_base::limits;
 use holdfast_base::runtime::box_in_place;
+use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
 use holdfast_base::telemetry::{RequestStep, RequestTimes};
 use holdfast_config::initialize::RequestName;
@@ -139,9 +143,13 @@ async fn resolve_and_run(
     const RESOLUTIONS_MAX: usize = 8;
     progress.client_path = Some(request.path.clone());
     for _ in 0..RESOLUTIONS_MAX {
+        let epoch = core.raft.state().epoch();
         let resolution = match namespace::resolve(core, request, &request.path).await {
             Ok(resolution) => resolution,
-            Err(error) => return Err(refuse_unresolved(core, request, core.node.explain_if_removed(error)).await),
+            Err(error) => {
+                let error = explain_if_replaced(core, request, progress, epoch, error);
+                return Err(refuse_unresolved(core, request, core.node.explain_if_removed(error)).await);
+            }
         };
         let inner = resolution.inner_request(request);
         (progress.namespace, progress.namespace_refusal) = (resolution.namespace, resolution.refusal);
@@ -170,7 +178,10 @@ async fn run_in_namespace(
         Some(_) => Target::default(),
     };
     let synced = core.metrics.total_sync_time();
-    let outcome = run_and_audit(core, request, progress).await.map_err(|error| core.node.explain_if_removed(error));
+    let epoch = core.raft.state().epoch();
+    let outcome = run_and_audit(core, request, progress).await;
+    let outcome = outcome.map_err(|error| explain_if_replaced(core, request, progress, epoch, error));
+    let outcome = outcome.map_err(|error| core.node.explain_if_removed(error));
     if std::mem::take(&mut progress.is_misrouted) {
         // The audit entry and the answer of another service belong to the old place.
         (progress.audit_receipt, progress.external_answer, progress.tenant_share) = (None, None, None);
@@ -284,6 +295,7 @@ async fn retry_on_conflict(core: &Core, request: &Request, progress: &mut Reques
 /// next attempt then has its answer.
 async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestState) -> Result<Option<Response>> {
     let unsealed = core.node.require_unsealed().await?;
+    hold_point("request-keys-read").await;
     if progress.init_name.is_none() {
         core.node.self_init.require_finished()?;
     }

@@ -18,6 +18,7 @@ use crate::Core;
 use crate::snapshots::records::Schedule;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::failpoint::mutant;
 use holdfast_base::telemetry::MetricId;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -34,7 +35,10 @@ const RETRY_MAX: Duration = Duration::from_secs(300);
 /// Maximum time that a request waits until the rest of the log is stored.
 pub(super) const FLUSH_DEADLINE: Duration = Duration::from_secs(10);
 
-/// A standby waits this long for a restore point. If none comes, the last one includes all writes.
+/// Maximum time that a stopping node waits until the rest of the log is stored.
+const STOP_DEADLINE: Duration = Duration::from_secs(4);
+
+/// A flush waits this long for a restore point, and then stores the earlier ones.
 const POINT_WAIT: Duration = Duration::from_secs(2);
 
 /// Time between two checks for that point.
@@ -63,6 +67,8 @@ impl Drop for StatusGuard<'_> {
 
 /// Archives the log while a schedule asks for it. It never returns.
 pub(crate) async fn run_archive(core: &Core, term: u64) {
+    // The cancelled job of an earlier term may end after this one began, and would remove its status.
+    let _only_job = if mutant("archive-jobs-overlap") { None } else { Some(core.log_archive.job_lock.lock().await) };
     loop {
         let epoch = core.raft.state().epoch();
         // `run_schedules` logs an unreadable schedule.
@@ -72,10 +78,15 @@ pub(crate) async fn run_archive(core: &Core, term: u64) {
         };
         let _guard = StatusGuard(core);
         let monitor: BoxFuture<'_, ()> = Box::pin(monitor_until_changed(core, &name, &schedule, epoch));
+        // The previous active node may have stopped before the point for its last writes.
+        core.log_archive.on_write(None);
+        // Points do not wait for the writer: a later writer would take a time without points for one without writes.
+        let points: BoxFuture<'_, ()> = Box::pin(run_points(core, term));
         let writer: BoxFuture<'_, ()> = Box::pin(run_writer(core, &name, &schedule, term));
         tokio::select! {
             biased;
             () = monitor => {}
+            () = points => {}
             () = writer => {}
         }
     }
@@ -90,12 +101,33 @@ pub(crate) async fn flush_before_restore(core: &Core) {
     }
 }
 
+/// Stores the rest of the log if this node archives it, because the disks of a stopped cluster may be discarded.
+// An `async fn` would be compiled again by the crate that calls it.
+#[inline(never)]
+pub fn flush_before_stop(core: &Core) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let writer = core.log_archive.writer.lock().upgrade();
+        let Some(writer) = writer.filter(|_| core.node.is_active()) else { return };
+        let late = |what: &str| Error::Unavailable(format!("{what} took too long"));
+        let end = Instant::now() + STOP_DEADLINE;
+        // The other nodes may have stopped already.
+        let point = timeout(POINT_WAIT, writer.commit_point(core)).await.unwrap_or_else(|_| Err(late("the commit")));
+        let rest = end.saturating_duration_since(Instant::now());
+        let stored = timeout(rest, writer.store_segments(core)).await.unwrap_or_else(|_| Err(late("the upload")));
+        if let Err(error) = stored.and(point) {
+            tracing::warn!(%error, "stopping, but could not archive the last writes: they remain on the nodes' disks");
+        }
+    })
+}
+
 pub(super) fn flush_timeout() -> Error {
     Error::Unavailable(format!("the newest writes were not archived within {FLUSH_DEADLINE:?}"))
 }
 
 /// Returns the archive's fields in the status of a schedule. Only the active node knows them.
-pub(crate) fn archive_status(core: &Core, name: &str) -> Map<String, Value> {
+pub(crate) async fn archive_status(core: &Core, name: &str) -> Map<String, Value> {
+    // The job's lag is up to a second old, but 0 promises that the archive has all writes.
+    let (_, is_complete) = find_archived_end(core, name).await;
     let writer = core.log_archive.writer(name);
     let summary = writer.as_ref().map(|writer| writer.summary()).unwrap_or_default();
     let health = core.log_archive.health.lock();
@@ -112,11 +144,12 @@ pub(crate) fn archive_status(core: &Core, name: &str) -> Map<String, Value> {
         .map(|period| json!({ "timeline": period.timeline, "from": period.from.rfc3339(), "to": period.to.rfc3339() }));
     let gaps =
         gaps(&summary.periods).into_iter().map(|(from, to)| json!({ "from": from.rfc3339(), "to": to.rfc3339() }));
+    let lag = if is_complete { 0 } else { health.lag.as_secs().max(1) };
     let fields: [(&str, Value); 5] = [
         ("archive_url", writer.map(|writer| writer.folder.url("")).unwrap_or_default().into()),
         ("archive_periods", periods.collect()),
         ("archive_gaps", gaps.collect()),
-        ("archive_lag", health.lag.as_secs().into()),
+        ("archive_lag", lag.into()),
         ("archive_error", errors.join("; ").into()),
     ];
     fields.into_iter().map(|(name, value)| (name.to_string(), value)).collect()
@@ -151,11 +184,7 @@ async fn monitor_until_changed(core: &Core, name: &str, schedule: &Schedule, epo
         if has_changed || core.raft.state().epoch() != epoch {
             return;
         }
-        let newest = RestorePoint::newest(core).await.ok().flatten().map(|point| point.time);
-        let summary = core.log_archive.writer(name).map(|writer| writer.summary()).unwrap_or_default();
-        // A timeline with later times than the newest point is from a clock that was wrong.
-        let end = summary.periods.iter().map(|period| period.to).filter(|to| Some(*to) <= newest).max();
-        let is_complete = end.is_some() && end == newest && !core.log_archive.has_new_writes();
+        let (end, is_complete) = find_archived_end(core, name).await;
         let now = core.runtime.clock.now();
         complete_at = if is_complete { Some(now) } else { complete_at.filter(|at| *at <= now).max(end) };
         let mut health = core.log_archive.health.lock();
@@ -165,6 +194,18 @@ async fn monitor_until_changed(core: &Core, name: &str, schedule: &Schedule, epo
             core.metrics.by_id(metric).replace_series([(vec![name.to_string()], value)]);
         }
     }
+}
+
+/// Returns the last restorable time, and whether it includes all applied writes.
+async fn find_archived_end(core: &Core, name: &str) -> (Option<UnixTime>, bool) {
+    let archive = &core.log_archive;
+    // A point takes over the new writes before its commit.
+    let is_idle = archive.point_lock.try_lock().is_ok_and(|_no_point| !archive.has_new_writes());
+    let newest = RestorePoint::newest(core).await.ok().flatten().map(|point| point.time);
+    let summary = archive.writer(name).map(|writer| writer.summary()).unwrap_or_default();
+    // A timeline with later times than the newest point is from a clock that was wrong.
+    let end = summary.periods.iter().map(|period| period.to).filter(|to| Some(*to) <= newest).max();
+    (end, is_idle && end.is_some() && end == newest)
 }
 
 async fn run_writer(core: &Core, name: &str, schedule: &Schedule, term: u64) {
@@ -180,36 +221,33 @@ async fn run_writer(core: &Core, name: &str, schedule: &Schedule, term: u64) {
         }
     };
     *core.log_archive.writer.lock() = Arc::downgrade(&writer);
-    // The previous active node may have stopped before the point for its last writes.
-    core.log_archive.on_write(None);
-    let points: BoxFuture<'_, ()> = Box::pin(run_points(core, &writer));
-    let segments: BoxFuture<'_, ()> = Box::pin(run_segments(core, &writer));
+    let segments: BoxFuture<'_, ()> = Box::pin(run_segments(core, &writer, term));
     let snapshots: BoxFuture<'_, ()> = Box::pin(run_snapshots(core, &writer));
     tokio::select! {
         biased;
-        () = points => {}
         () = segments => {}
         () = snapshots => {}
     }
 }
 
-async fn run_points(core: &Core, writer: &ArchiveWriter) {
+async fn run_points(core: &Core, term: u64) {
     loop {
         let fraction = core.runtime.clock.now().plus(POINT_LEAD).since(UnixTime(0)).subsec_nanos();
         sleep(SECOND - Duration::new(0, fraction)).await;
-        commit_due_point(core, writer).await;
+        commit_due_point(core, term).await;
     }
 }
 
-async fn commit_due_point(core: &Core, writer: &ArchiveWriter) {
-    let result = if core.log_archive.has_new_writes() { writer.commit_point(core).await.map(drop) } else { Ok(()) };
+async fn commit_due_point(core: &Core, term: u64) {
+    let is_due = core.log_archive.has_new_writes() && core.raft.cluster_version() >= CLUSTER_VERSION;
+    let result = if is_due { RestorePoint::commit(core, term).await.map(drop) } else { Ok(()) };
     record_result(core, "committing a restore point", result);
 }
 
-async fn run_segments(core: &Core, writer: &ArchiveWriter) {
+async fn run_segments(core: &Core, writer: &ArchiveWriter, term: u64) {
     loop {
         let next = Instant::now() + writer.schedule.archive_interval;
-        commit_due_point(core, writer).await;
+        commit_due_point(core, term).await;
         record_result(core, "storing a segment", writer.store_segments(core).await);
         sleep_until(next).await;
     }

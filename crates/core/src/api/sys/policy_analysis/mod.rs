@@ -9,9 +9,11 @@ mod viewer;
 mod who;
 
 use crate::api::endpoint::{Endpoint, serve, update};
+use crate::api::path_target::PathTarget;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Result};
-use holdfast_backend::policy::{self, Capability};
+use holdfast_backend::policy::explanation::Explanation;
+use holdfast_backend::policy::{self, Acl, AclRequest, Capability};
 
 pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -35,26 +37,25 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
                 .multiline()
                 .user_data(),
         ],
-        verbs: &[update("Explains the decision. The request is not carried out.", serve!(explain::explain))
-            .with_response_fields(&[
-                Field::new("allowed", FieldKind::Any, "The decision; null if it depends on objects that are hidden."),
-                COMPLETE,
-                Field::new(
-                    "conditional",
-                    FieldKind::Flag,
-                    "Whether the deciding rule restricts parameters or wrapping.",
-                ),
-                Field::new("path", FieldKind::Text, "The path as the policies see it."),
-                Field::new("operation", FieldKind::Text, "The operation as the policies see it."),
-                Field::new("reason", FieldKind::Text, "The reason as a word, such as no_rule."),
-                Field::new("message", FieldKind::Text, "The reason as a sentence."),
-                Field::new(
-                    "rules",
-                    FieldKind::Any,
-                    "The rules that decided, with their policies and the sources of those.",
-                ),
-                Field::new("close_rules", FieldKind::Any, "Rules that almost allow a denied request, with the reason."),
-            ])],
+        verbs: &[update(
+            "Explains the decision. The request is not carried out.",
+            serve!(explain::explain).read_only(),
+        )
+        .with_response_fields(&[
+            Field::new("allowed", FieldKind::Any, "The decision; null if it depends on objects that are hidden."),
+            COMPLETE,
+            Field::new("conditional", FieldKind::Flag, "Whether the deciding rule restricts parameters or wrapping."),
+            Field::new("path", FieldKind::Text, "The path as the policies see it."),
+            Field::new("operation", FieldKind::Text, "The operation as the policies see it."),
+            Field::new("reason", FieldKind::Text, "The reason as a word, such as no_rule."),
+            Field::new("message", FieldKind::Text, "The reason as a sentence."),
+            Field::new(
+                "rules",
+                FieldKind::Any,
+                "The rules that decided, with their policies and the sources of those.",
+            ),
+            Field::new("close_rules", FieldKind::Any, "Rules that almost allow a denied request, with the reason."),
+        ])],
     },
     Endpoint {
         path: "policies/who",
@@ -69,7 +70,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             Field::new("after", FieldKind::Text, "The field `next` of the previous page."),
             Field::new("limit", FieldKind::Integer, "Number of objects to examine, at most and by default 500."),
         ],
-        verbs: &[update("Examines one page of objects, and returns those with access.", serve!(who::who))
+        verbs: &[update("Examines one page of objects, and returns those with access.", serve!(who::who).read_only())
             .with_response_fields(&[
                 Field::new("holders", FieldKind::Any, "The objects with their operations and the granting policies."),
                 Field::new("next", FieldKind::Text, "The `after` of the next page; empty on the last page."),
@@ -82,29 +83,50 @@ const PATH: Field = Field::new("path", FieldKind::Text, "The path, without /v1/.
 const COMPLETE: Field =
     Field::new("complete", FieldKind::Flag, "False if objects were left out because the caller may not read them.");
 
-/// The operations that policies decide on.
-const OPERATIONS: &[Operation] = &[
-    Operation::Read,
-    Operation::List,
-    Operation::Scan,
-    Operation::Create,
-    Operation::Update,
-    Operation::Patch,
-    Operation::Delete,
+/// A kind of request that policies decide on.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Action {
+    operation: Operation,
+    capability: Capability,
+}
+
+const CREATE: Action = Action { operation: Operation::Create, capability: Capability::Create };
+const UPDATE: Action = Action { operation: Operation::Update, capability: Capability::Update };
+const RECOVER: Action = Action { operation: Operation::Update, capability: Capability::Recover };
+
+const ACTIONS: &[Action] = &[
+    Action { operation: Operation::Read, capability: Capability::Read },
+    Action { operation: Operation::List, capability: Capability::List },
+    Action { operation: Operation::Scan, capability: Capability::Scan },
+    CREATE,
+    UPDATE,
+    Action { operation: Operation::Patch, capability: Capability::Patch },
+    Action { operation: Operation::Delete, capability: Capability::Delete },
+    RECOVER,
 ];
 
 /// The name for a create or an update, whichever applies.
 const WRITE: &str = "write";
 
-fn operation_name(operation: Operation) -> &'static str {
-    Capability::for_operation(operation).map_or("help", Capability::name)
-}
+impl Action {
+    fn parse(field: &str, name: &str) -> Result<Action> {
+        ACTIONS.iter().copied().find(|action| action.name() == name).ok_or_else(|| {
+            let names: Vec<&str> = ACTIONS.iter().copied().map(Action::name).collect();
+            Error::field(field, &format!("expected {} or {WRITE}", names.join(", ")))
+        })
+    }
 
-fn parse_operation(field: &str, name: &str) -> Result<Operation> {
-    OPERATIONS.iter().copied().find(|operation| operation_name(*operation) == name).ok_or_else(|| {
-        let names: Vec<&str> = OPERATIONS.iter().copied().map(operation_name).collect();
-        Error::field(field, &format!("expected {} or {WRITE}", names.join(", ")))
-    })
+    fn name(self) -> &'static str {
+        self.capability.name()
+    }
+
+    fn explain(self, acl: &Acl, request: &AclRequest<'_>, target: &PathTarget) -> Explanation {
+        let terms = target.terms(self.operation);
+        match self {
+            RECOVER => acl.explain_recovery(request, &terms, target.aliases),
+            _ => acl.explain_with_fields(request, &terms, target.fields(), target.aliases),
+        }
+    }
 }
 
 /// Returns the field `path` as a request with this operation would have it.
