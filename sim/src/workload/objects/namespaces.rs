@@ -23,6 +23,10 @@ pub(super) fn move_into_child(mut plan: RequestPlan, params: &PlanParams) -> Req
     if plan.set_up.iter().chain(&plan.probes).any(|request| request.path.starts_with("secret/")) {
         set_up.push(mount("secret", "kv-v2").in_namespace(&namespace));
     }
+    // These methods find the simulated clouds through the environment of the nodes.
+    if plan.set_up.iter().any(|request| ["\"azure\"", "\"gcp\""].iter().any(|method| request.body.contains(method))) {
+        set_up.push(post(format!("sys/config/host-access/{namespace}"), json!({ "allow_server_identity": true })));
+    }
     for request in [&mut plan.set_up, &mut plan.actions, &mut plan.probes, &mut plan.clean_up].into_iter().flatten() {
         request.namespace.clone_from(&namespace);
     }
