@@ -83,9 +83,14 @@ impl Driver {
             let snapshot = self.download_snapshot(self.members()[0], end).await?;
             let found = leftovers::find_orphan_records(&snapshot)
                 .map_err(|error| liveness_violation(format!("a saved snapshot: {error}")))?;
-            let Some(first) = found.first() else { return Ok(()) };
+            if found.is_empty() {
+                return Ok(());
+            }
             if tokio::time::Instant::now() > self.extended_deadline(end) {
-                let what = format!("{} records of deleted things are left after {WITHIN:?}: {first}", found.len());
+                // The keys are sorted, so a sample at equal distances shows most of their kinds.
+                let sample: Vec<&str> = found.iter().step_by(found.len().div_ceil(12)).map(String::as_str).collect();
+                let sample = sample.join(", ");
+                let what = format!("{} records of deleted things are left after {WITHIN:?}: {sample}", found.len());
                 return Err(Violation::safety("leftovers", what));
             }
             tokio::time::sleep(Duration::from_secs(1)).await;

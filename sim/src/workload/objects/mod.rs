@@ -368,12 +368,16 @@ impl WorkloadInner {
         let result = timeout(within, sent).await;
         lock(&self.idle).push(http);
         let (mut status, unknown) = (0, |why: String| Reply::Unknown { why });
+        let mut refusal = String::new();
         let reply = match result {
             Ok(Ok(answer)) => {
                 if answer.is_secondary_refusal() {
                     return None;
                 }
                 status = answer.status;
+                if let Some(error) = answer.body["errors"][0].as_str().filter(|_| status < 500) {
+                    refusal = format!(" ({})", error.escape_debug());
+                }
                 if self.config.namespaces || !request.namespace.is_empty() {
                     scope.shown_labels = find_labels(&answer.body.to_string());
                 }
@@ -397,6 +401,7 @@ impl WorkloadInner {
             return None;
         }
         let (end, end_ns) = if reply.is_known() { (self.next_serial(), self.now_ns()) } else { (u64::MAX, u64::MAX) };
+        let text = text + refusal.as_str();
         let (model, order, is_final, is_after_jobs) = (request.model.clone(), (id, end), false, false);
         let call = ObjectCall { id, node, text, model, start_ns, end_ns, order, is_final, is_after_jobs, reply, scope };
         let completion = request.completion.clone().filter(|_| status == 204).map(|model| {
