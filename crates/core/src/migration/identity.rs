@@ -39,12 +39,16 @@ impl Conversion<'_> {
             this.import_entity(&links, entity)
         });
         required("the entities", entities)?;
+        let mut has_upper_members = false;
         let groups = self.for_each_group(mount, |this, mut group, entities| {
-            this.import_upper_members(&mut group, entities)?;
+            has_upper_members |= this.import_upper_members(&mut group, entities)? > 0;
             this.import_group(&links, group)
         });
         required("the groups", groups)?;
         self.import_mfa(mount)?;
+        if has_upper_members {
+            self.report_enforced_groups();
+        }
         self.in_mount(mount, oidc::import::import_records)
     }
 
@@ -121,8 +125,9 @@ impl Conversion<'_> {
         self.report.note_change(format!("{MOUNT}entity/name/{}", holder.name), reason);
     }
 
-    /// Stores the group's members from above, and hands the group on to the groups below that contain it.
-    fn import_upper_members(&mut self, group: &mut Group, entities: &[String]) -> ImportResult<()> {
+    /// Stores the group's members from above, and hands the group on to the groups below that contain it. Returns the
+    /// number of these members.
+    fn import_upper_members(&mut self, group: &mut Group, entities: &[String]) -> ImportResult<usize> {
         let groups = self.upper_groups.remove(&group.id).unwrap_or_default();
         let mut upper = UpperMembers { groups, ..UpperMembers::default() };
         for entity in entities {
@@ -138,7 +143,7 @@ impl Conversion<'_> {
                 group.parents.push(parent);
             }
         }
-        Ok(())
+        Ok(upper.count())
     }
 
     fn import_group(&mut self, links: &Table, mut group: Group) -> ImportResult<()> {

@@ -33,6 +33,12 @@ impl Conversion<'_> {
                 let reason = "all its methods are left out: its logins fail until it gets a TOTP method";
                 this.report.note_change(format!("{ENFORCEMENTS_PATH}{}", old.name), reason);
             }
+            let is_outside = |id: &&String| !this.tree.of_id(id).record.path.starts_with(&this.namespace.record.path);
+            if let Some(id) = old.entities.iter().chain(&old.groups).find(is_outside) {
+                let reason = format!("it does not hold for {id}, whose namespace needs an enforcement of its own");
+                this.report.note_change(format!("{ENFORCEMENTS_PATH}{}", old.name), reason);
+            }
+            this.enforced_groups.extend(old.groups.iter().cloned());
             let enforcement = Enforcement {
                 id: old.id,
                 mfa_method_ids: old.methods,
@@ -46,6 +52,16 @@ impl Conversion<'_> {
             Ok(())
         })?;
         self.in_mount(mount, |import| import.put_json(ENFORCEMENTS, &all))
+    }
+
+    /// Announces that the enforced groups of this namespace refuse members from above, whose logins check no code for them.
+    pub(super) fn report_enforced_groups(&mut self) {
+        let (tree, own) = (self.tree, self.namespace.record.number);
+        for id in self.enforced_groups.iter().filter(|id| tree.of_id(id).record.number == own) {
+            let reason = "an MFA enforcement names this group, so its direct and indirect members from above get status \
+                          403 here: enforce their second factor in their own namespace instead";
+            self.report.note_change(format!("{MOUNT}group/id/{id}"), reason);
+        }
     }
 
     /// Imports the secrets of one entity. `secrets` has their settings, by method.

@@ -125,6 +125,8 @@ struct Conversion<'a> {
     upper_groups: BTreeMap<String, BTreeSet<String>>,
     /// Ids of the imported MFA methods. An enforcement may name one of an ancestor.
     mfa_methods: BTreeSet<String>,
+    /// Ids of the groups that an MFA enforcement names.
+    enforced_groups: BTreeSet<String>,
 }
 
 impl<'a> Conversion<'a> {
@@ -147,6 +149,7 @@ impl<'a> Conversion<'a> {
             refused_policies,
             upper_groups: BTreeMap::new(),
             mfa_methods: BTreeSet::new(),
+            enforced_groups: BTreeSet::new(),
         })
     }
 
