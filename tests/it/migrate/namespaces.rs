@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::examples::{self, Example, arguments, convert_and_start, from_snapshot, take_over};
 use super::live_snapshot::start_peer_with;
-use super::servers::{DevServer, Values, findings};
+use super::servers::{DevServer, Proxy, Treatment, Values, findings};
 use crate::support::{Node, assert_contains_all, bao, call};
 
 const TREE: &str = r#"
@@ -121,11 +121,19 @@ fn tokens_leases_and_locks_of_a_real_openbao_live_on() {
     };
     assert_eq!(access(source), [200, 403, 403, 200, 403]);
 
+    let method = post(source, "a/x/identity/mfa/method/totp", json!({ "issuer": "x" }));
+    let enforced = text(&post(source, "a/x/identity/group", json!({ "name": "enforced" }))["data"]["id"]);
+    let groups = [enforced.clone(), text(&staff["data"]["id"])];
+    let enforcement = json!({ "mfa_method_ids": [method["data"]["method_id"]], "identity_group_ids": groups });
+    post(source, "a/x/identity/mfa/login-enforcement/all", enforcement);
+
     let file = old.folder.path().join("old.snap");
     std::fs::write(&file, source.get("sys/storage/raft/snapshot", root).body).expect("a file");
     drop(peer);
     let (new, report) = take_over(&file, &old.shares[1..], "");
     assert_eq!(examples::findings(&report, "left_out"), [""; 0]);
+    let announced = ["a/x/identity/mfa/login-enforcement/all", &format!("a/x/identity/group/id/{enforced}")];
+    assert_contains_all(&examples::findings(&report, "changed").join("\n"), &announced);
     let node = new.active();
     assert_eq!(access(node), [200, 403, 403, 200, 403]);
     for namespace in ["a", "a/x"] {
@@ -196,7 +204,7 @@ fn a_conflict_holds_back_secrets_and_related_logins() {
 }
 
 #[test]
-fn a_copy_reports_a_member_group_from_beside() {
+fn a_copy_reports_a_member_from_beside() {
     needs!("bao");
     let (old, _peer) = start_peer_with(bao::binary(), "unsafe_cross_namespace_identity = true");
     let (source, new) = (old.active(), DevServer::holdfast());
@@ -211,4 +219,32 @@ fn a_copy_reports_a_member_group_from_beside() {
     let output = new.client().run(&format!("migrate from-server -format=json http://127.0.0.1:{}", source.api));
     let expected = ["left_out a/identity/group/name/outer", "left_out b/auth/approle/role/app"];
     assert_contains_all(&findings(&output, 3).join("\n"), &expected);
+
+    let entity = post("b/identity/entity", json!({ "name": "bob" }));
+    post("a/identity/group/name/outer", json!({ "member_group_ids": [], "member_entity_ids": [entity["data"]["id"]] }));
+    let output = new.client().run(&format!("migrate from-server -format=json http://127.0.0.1:{}", source.api));
+    assert_contains_all(&findings(&output, 3).join("\n"), &expected);
+}
+
+#[test]
+fn a_copy_reports_the_rules_of_the_root_that_it_lacks() {
+    let (old, new) = (DevServer::holdfast(), DevServer::holdfast());
+    old.fill(TREE, &mut Values::new());
+    old.post("sys/config/host-access/a/x", json!({ "allow_proxy": true }));
+    old.post("sys/quotas/namespace/b", json!({ "max_namespaces": 0 }));
+    let proxy = Proxy::start(&old, |_, path| match path {
+        "sys/config/group-policy-application" => {
+            Treatment::Answer(r#"{"data":{"group_policy_application_mode":"any"}}"#)
+        }
+        _ => Treatment::Pass,
+    });
+    let settings = ["sys/config/host-access/a/x allow_proxy", "sys/quotas/namespace/b max_namespaces"];
+    let copy =
+        findings(&new.client().run(&format!("migrate from-server -format=json {}", proxy.address)), 3).join("\n");
+    assert_contains_all(&copy, &settings);
+    assert_contains_all(&copy, &["left_out sys/config/group-policy-application", "left_out a/auth/approle/role/app"]);
+    let compare = format!("migrate compare -copy -format=json {} {}", old.address(), new.address());
+    assert_contains_all(&findings(&new.client().run(&compare), 3).join("\n"), &settings);
+    let subtree = new.client().run(&format!("migrate from-server -format=json -namespace=b {}", old.address()));
+    assert_contains_all(&findings(&subtree, 0).join("\n"), &["by_hand ../"]);
 }

@@ -181,6 +181,8 @@ pub enum Treatment {
     Pass,
     /// Answers with this status in place of the server.
     Refuse(u16),
+    /// Answers with this body in place of the server.
+    Answer(&'static str),
     /// Passes the request on, and replaces the answer by this status.
     LoseAnswer(u16),
 }
@@ -211,6 +213,7 @@ impl Proxy {
                         (answer.status, answer.body)
                     }
                     Treatment::Refuse(status) => (status, br#"{"errors":[]}"#.to_vec()),
+                    Treatment::Answer(body) => (200, body.as_bytes().to_vec()),
                     Treatment::LoseAnswer(status) => {
                         pass();
                         (status, br#"{"errors":[]}"#.to_vec())

@@ -8,7 +8,7 @@ use futures_util::future::try_join;
 use super::servers::fields::{self, Fields, Origin};
 use super::servers::ids::IdMap;
 use super::servers::kinds::{self, Class, Shape};
-use super::servers::namespaces::{NAMESPACES, read_child_mounts};
+use super::servers::namespaces::{NAMESPACES, is_holdfast, read_child_mounts};
 use super::servers::objects::{self, Mount, MountTable, Object};
 use super::servers::report::{FindingKind, Report};
 use super::servers::server::RequestError;
@@ -98,6 +98,9 @@ impl Comparison {
             let (servers, report) = (servers.child(name), self.report.child(name));
             let Some(old) = read_child_mounts(&servers.old, old, &report).await? else { continue };
             let Some(new) = read_child_mounts(&servers.new, new, &report).await? else { continue };
+            if is_holdfast(&old) && is_holdfast(&new) {
+                servers.report_tenant_settings(&report, FindingKind::Different, "").await?;
+            }
             children.push((Comparison { servers, origin: self.origin, ids: Arc::clone(&self.ids), report }, old, new));
         }
         Ok(children)

@@ -19,6 +19,7 @@ use futures_util::future::try_join;
 
 use super::servers::ids::IdMap;
 use super::servers::kinds::{Class, STAGES, Shape, Stage, Transfer};
+use super::servers::namespaces::is_holdfast;
 use super::servers::objects::{Mount, MountTable, Object};
 use super::servers::report::{FindingKind, Report};
 use super::servers::server::{Cause, RequestError, Side};
@@ -104,6 +105,11 @@ pub async fn run(context: &Context, args: FromServer) -> Outcome {
     };
     let (old, new) = copier.read_mounts().await?;
     let report = copier.report.clone();
+    if !copier.servers.old.is_root() {
+        let advice = "the copy cannot read the namespaces above: write their MFA enforcements, quotas and limits on the \
+                      new server, and add the members from there to their groups";
+        report.add(FindingKind::ByHand, "../", advice);
+    }
     if let Err(failure) = copier.copy_tree(old, new).await {
         report.print(context, "The copy has stopped. Run the command again to continue it.")?;
         return Err(failure);
@@ -127,7 +133,7 @@ impl Copier {
         }
         let (old, new) = try_join(Mount::read_all(&self.servers.old), Mount::read_all(&self.servers.new)).await?;
         // The copy relies on a server that refuses each restriction that it does not honour.
-        if !new.get("sys/").is_some_and(|mount| text(&mount.data, "running_plugin_version").ends_with("holdfast")) {
+        if !is_holdfast(&new) {
             return Err(Failure::local(format!("{address} is not a Holdfast. Set VAULT_ADDR to the new cluster.")));
         }
         Ok((old, new))
@@ -249,6 +255,10 @@ impl Copier {
             && !(object.kind.class == Class::OidcKey && object.name == "default")
         {
             self.report.add(FindingKind::ByHand, &Object::top(&object.mount, object.kind).path(), advice);
+        }
+        // The new server refuses a member from beside, which an MFA enforcement may name through this group.
+        if object.kind.class == Class::Group && result.is_err() {
+            self.block_all_namespaces(&object.path());
         }
         if !self.report_result(object.kind.noun, &object.path(), result)? {
             // An object of the new server that only has the same name must not get aliases and memberships.

@@ -1,5 +1,6 @@
 //! Creates the namespaces of the old server, and finds the missing objects that restrict logins across them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::json;
@@ -8,8 +9,9 @@ use super::{ALL_LOGINS, Copier, Verdict};
 use crate::cli::Failure;
 use crate::cli::commands::migrate::servers::fields::{Fields, Origin};
 use crate::cli::commands::migrate::servers::kinds::NAMESPACE;
-use crate::cli::commands::migrate::servers::namespaces::{NAMESPACES, read_child_mounts};
+use crate::cli::commands::migrate::servers::namespaces::{NAMESPACES, is_holdfast, read_child_mounts};
 use crate::cli::commands::migrate::servers::objects::MountTable;
+use crate::cli::commands::migrate::servers::report::FindingKind;
 use crate::cli::commands::migrate::servers::server::RequestError;
 use crate::cli::commands::migrate::servers::{Data, text};
 use crate::client::ApiRequest;
@@ -45,6 +47,13 @@ impl Copier {
                 true => Some(MountTable::new()),
                 false => read_child_mounts(&child.servers.new, &present.unwrap_or_default(), &child.report).await?,
             };
+            if is_holdfast(&old) && !child.servers.new.is_absent {
+                let advice = "this setting of a tenant concerns the machines: write it on the new server";
+                child.servers.report_tenant_settings(&child.report, FindingKind::ByHand, advice).await?;
+            } else {
+                let reason = "each new namespace has the default limits, and no access to the host: check large teams";
+                self.report.top().add(FindingKind::Changed, "sys/quotas/namespace/", reason);
+            }
             children.extend(new.map(|new| (child, old, new)));
         }
         Ok(children)
@@ -55,7 +64,8 @@ impl Copier {
     pub(super) fn login_blockers_here(&self, limit: usize) -> Vec<String> {
         let (own, all) = (self.servers.old.namespace.as_str(), self.login_blockers.lock());
         let related = all.iter().filter(|(other, _)| other.starts_with(own) || own.starts_with(other.as_str()));
-        related.flat_map(|(_, paths)| paths).take(limit).cloned().collect()
+        let paths: BTreeSet<&String> = related.flat_map(|(_, paths)| paths.iter().take(limit)).collect();
+        paths.into_iter().take(limit).cloned().collect()
     }
 
     /// Holds back all logins for a group whose lost members may be of any namespace.

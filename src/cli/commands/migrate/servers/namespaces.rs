@@ -9,10 +9,14 @@ use super::kinds::Kind;
 use super::objects::{Mount, MountTable};
 use super::report::{FindingKind, Report};
 use super::server::{Cause, RequestError, Server};
-use super::{Data, Servers};
+use super::{Data, Servers, text};
 use crate::cli::Failure;
+use crate::client::ApiRequest;
 
 pub const NAMESPACES: &str = "sys/namespaces/";
+
+/// The root's folders with the permissions and the limits of each namespace.
+const TENANT_SETTINGS: [&str; 2] = ["sys/config/host-access/", "sys/quotas/namespace/"];
 
 impl Servers {
     /// Returns both servers within a child namespace.
@@ -47,6 +51,37 @@ impl Servers {
         }
         Ok(children)
     }
+
+    /// Reports the permissions and limits of this child that differ. Only Holdfast has them, and only its root shows them.
+    pub async fn report_tenant_settings(
+        &self,
+        report: &Report,
+        kind: FindingKind,
+        reason: &str,
+    ) -> Result<(), Failure> {
+        let [old, new] = [&self.old, &self.new].map(Server::top);
+        let top = Servers { old, new, parallel: self.parallel, excluded: Arc::clone(&self.excluded) };
+        let paths = TENANT_SETTINGS.map(|folder| format!("{folder}{}", self.old.namespace.trim_end_matches('/')));
+        for path in paths.iter().filter(|path| top.old.is_root() && !top.is_excluded(path)) {
+            match top.tenant_differences(path).await {
+                Ok(fields) if fields.is_empty() => {}
+                Ok(fields) => report.top().add_fields(kind, path, fields, reason),
+                Err(error) => report.top().add(FindingKind::Unreadable, path, error.reason()?),
+            }
+        }
+        Ok(())
+    }
+
+    async fn tenant_differences(&self, path: &str) -> Result<Vec<String>, RequestError> {
+        let old = self.old.read(ApiRequest::get(path)).await?.unwrap_or_default();
+        let new = self.new.read(ApiRequest::get(path)).await?.unwrap_or_default();
+        let differing = old.into_iter().filter(|(name, value)| name != "usage" && new.get(name) != Some(value));
+        Ok(differing.map(|(name, _)| name).collect())
+    }
+}
+
+pub fn is_holdfast(mounts: &MountTable) -> bool {
+    mounts.get("sys/").is_some_and(|mount| text(&mount.data, "running_plugin_version").ends_with("holdfast"))
 }
 
 /// Reads the mounts of a child with this record. Reports a child that cannot be read, and returns `None` for it.

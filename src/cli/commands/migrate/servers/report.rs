@@ -67,6 +67,11 @@ impl Report {
         Report { content: Arc::clone(&self.content), namespace: format!("{}{name}/", self.namespace) }
     }
 
+    /// Returns this report for the findings within the namespace in which the command began.
+    pub fn top(&self) -> Report {
+        Report { content: Arc::clone(&self.content), namespace: String::new() }
+    }
+
     pub fn count(&self, action: &'static str, noun: &'static str) {
         *self.content.lock().counts.entry(action).or_default().entry(noun).or_default() += 1;
     }

@@ -116,6 +116,11 @@ impl Server {
         self.namespace.is_empty() && self.client.config().namespace.is_none()
     }
 
+    /// Returns this server within the client's own namespace.
+    pub fn top(&self) -> Server {
+        Server { side: self.side, client: self.client.clone(), namespace: String::new(), is_absent: false }
+    }
+
     pub fn child(&self, name: &str) -> Server {
         let namespace = format!("{}{name}/", self.namespace);
         Server { side: self.side, client: self.client.clone(), namespace, is_absent: self.is_absent }
