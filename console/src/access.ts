@@ -15,10 +15,11 @@ export async function readOwnRules(): Promise<OwnRule[]> {
   const options = { namespace: namespaces.token };
   const acl = (await call<Acl>("GET", "sys/internal/ui/resultant-acl", undefined, options)).data;
   if (acl.root) return [{ path: "*", capabilities: ["root"] }];
-  const exact = Object.entries(acl.exact_paths).map(([path, rule]) => ({ ...rule, path }));
+  const relative = (path: string) => path.slice(options.namespace.length);
+  const exact = Object.entries(acl.exact_paths).map(([path, rule]) => ({ ...rule, path: relative(path) }));
   // The server leaves the star out, unless the pattern has a `+`.
   const pattern = (key: string) => (key.includes("+") ? key : `${key}*`);
-  const patterns = Object.entries(acl.glob_paths).map(([key, rule]) => ({ ...rule, path: pattern(key) }));
+  const patterns = Object.entries(acl.glob_paths).map(([key, rule]) => ({ ...rule, path: pattern(relative(key)) }));
   return [...exact, ...patterns].sort((one, other) => one.path.localeCompare(other.path));
 }
 

@@ -82,7 +82,10 @@ function Frame({ at, ...props }: Props & { at: Location }) {
   const account = useAccount();
   const pages = useLoaded("pages", usablePages);
   const rules = useLoaded("rules", readOwnRules);
-  const permissions = useMemo(() => new Permissions(rules.value, policyPrefix()), [rules.value]);
+  // The token's own rules lack those of its groups in lower namespaces.
+  const isMember = policyPrefix() !== "" && Object.keys(account.value?.external_namespace_policies ?? {}).length > 0;
+  const known = isMember ? undefined : rules.value;
+  const permissions = useMemo(() => new Permissions(known, policyPrefix()), [known]);
   // Policies change during a session. A token with limited uses must not spend them on this.
   useEffect(() => {
     if (rules.value && !account.value?.num_uses) rules.reload();

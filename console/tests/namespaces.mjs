@@ -82,6 +82,18 @@ await runCases({
     assert.equal(await page.getByRole("button", { name: "Create" }).count(), 0);
   },
 
+  async "a member from above is offered what a group of the team allows"(page) {
+    await api("POST", "sys/auth/staff", { type: "userpass" });
+    await api("POST", "auth/staff/users/bob", { password: "secret" });
+    const { auth } = await api("POST", "auth/staff/login/bob", { password: "secret" });
+    await api("POST", "shop/identity/group", { policies: "admin", member_entity_ids: auth.entity_id });
+    await open(page, "namespaces/", auth.client_token);
+    await follow(page, "shop/");
+    await switcher(page, "shop/").click();
+    await submit(page, "Create", { Name: "of-bob" });
+    await text(page, "The namespace was created.");
+  },
+
   async "unsaved input holds the switch"(page) {
     await open(page, "policies/admin?namespace=shop");
     await page.locator("textarea").first().fill("# changed");

@@ -319,6 +319,8 @@ def policies() -> None:
         token = new_token(prefix, {rule: ["read"]})
         for namespace in ["", "a", "a/x", "b"]:
             expect(case, run("read kv/s", namespace, token), 200 if namespace in reached else 403)
+    acl = run("read sys/internal/ui/resultant-acl", "a", new_token("a/", {"x/kv/*": ["read"]}))
+    equal(46, acl.get("data.glob_paths.a/x/kv/"), {"capabilities": ["read"]})
     for command in ["write cubbyhole/x a=b", "token capabilities kv/s"]:
         expect(47, run(command, "a", new_token("", {"kv/*": ["read"]})), 403)
     for prefix in ["", "a/"]:
@@ -370,10 +372,10 @@ def identity() -> None:
     equal(56, [run(f"read identity/entity/id/{entity}", namespace).status for namespace in ["a", ""]], [200, 404])
     expect(56, run("write auth/up/login/ann password=secret", token=""), 403)
     # Holdfast accepts members from above without a setting, and no others.
-    unrelated, policy = differs(openbao=200, holdfast=400), ""
-    for prefix, status in [("", unrelated), ("b/", unrelated), ("a/x/", 200)]:
+    unrelated, policy = differs(openbao=(200, ""), holdfast=(400, "invalid entity ID")), ""
+    for prefix, outcome in [("", unrelated), ("b/", unrelated), ("a/x/", (200, ""))]:
         policy = new_policy(prefix, {"kv/*": ["read"]})
-        expect(57, run(f"write identity/group member_entity_ids={entity} policies={policy}", prefix), status)
+        expect(57, run(f"write identity/group member_entity_ids={entity} policies={policy}", prefix), *outcome)
         expect(58, run("read kv/s", prefix, token), 200 if prefix == "a/x/" else 403)
     equal(58, run("token lookup", token=token).get(f"data.external_namespace_policies.{id_of('x', 'a/')}"), [policy])
     accessor, of_root = send("GET a/sys/auth").get("data.up/.accessor"), post("identity/entity").get("data.id")
@@ -416,7 +418,7 @@ def system() -> None:
     for namespace in ["a", "nope"]:
         expect(62, run("read sys/seal-status", namespace), sealed=False)
     for command in ["read sys/key-status", "write -f sys/rotate"]:
-        expect(63, run(command, "a"), 400, "namespace")
+        expect(63, run(command, "a"), 400, "namespace is not sealable")
     below = differs(openbao="a/x/kv/", holdfast="x/kv/")
     for path, namespace, mount in [("kv/s", "a", "kv/"), ("a/kv/s", "", "a/kv/"), ("x/kv/s", "a", below)]:
         expect(64, run(f"read sys/internal/ui/mounts/{path}", namespace), path=mount)

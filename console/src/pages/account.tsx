@@ -21,6 +21,7 @@ export interface Account {
   identity_policies?: string[];
   expire_time: string | null;
   num_uses: number;
+  external_namespace_policies?: Record<string, string[]> | null;
   renewable?: boolean;
 }
 

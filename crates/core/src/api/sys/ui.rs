@@ -66,8 +66,15 @@ const ACL: &[Field] = &[
     Field::new("glob_paths", FieldKind::Any, "Capabilities on all paths with a prefix."),
 ];
 
+/// Each path begins with the whole path of the request's namespace, as in OpenBao.
 async fn resultant_acl(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    Ok(Response::data(context.authorized.acl.to_resultant_acl_json()))
+    let (mut shown, prefix) = (context.authorized.acl.to_resultant_acl_json(), context.authorized.namespace.path());
+    for field in ["exact_paths", "glob_paths"] {
+        if let Some(Value::Object(rules)) = shown.get_mut(field) {
+            *rules = std::mem::take(rules).into_iter().map(|(path, rule)| (format!("{prefix}{path}"), rule)).collect();
+        }
+    }
+    Ok(Response::data(shown))
 }
 
 async fn list_namespaces(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

@@ -187,6 +187,10 @@ impl NamespaceRefusal {
             None => missing_caller_error(request, WrappingUse::None),
             Some(caller) if !namespace.is_within(caller.namespace()) => Error::denied(),
             Some(_) if self == NamespaceRefusal::Unknown => not_found_error(),
+            // OpenBao serves these paths in a namespace with a seal of its own.
+            Some(_) if request.path == "sys/key-status" || request.path.starts_with("sys/rotate") => {
+                Error::invalid("namespace is not sealable: operation only available in root namespace")
+            }
             Some(_) => Error::invalid("operation only available in root namespace"),
         }
     }
