@@ -511,7 +511,7 @@ impl Raft {
         // A restore that pins the file meanwhile waits for this lock, and then finds that the file is missing.
         let counts = pinned.counts.lock().await;
         if pinned.is_complete && !counts.contains_key(&file.name()) {
-            // The next start removes the file if this fails.
+            // If this fails, the next start pins the file, and it is removed when the log of that start is purged.
             let _ = self.disk().remove(&file.path(self.data_dir())).await;
         }
     }
