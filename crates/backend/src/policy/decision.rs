@@ -46,9 +46,9 @@ impl<'a> EndpointTerms<'a> {
         }
     }
 
-    /// Returns the terms of a recovery, which always needs a rule. A mount also needs sudo: it has all its secrets.
-    pub(super) fn for_recovery(&self, path: &str) -> EndpointTerms<'a> {
-        let needs_sudo = self.access == AccessRule::Sudo || path.starts_with("sys/mounts/");
+    /// Returns the terms of a recovery, which always needs a rule.
+    pub(super) fn for_recovery(&self, needs_sudo: bool) -> EndpointTerms<'a> {
+        let needs_sudo = needs_sudo || self.access == AccessRule::Sudo;
         EndpointTerms { access: if needs_sudo { AccessRule::Sudo } else { AccessRule::Policy }, ..*self }
     }
 
@@ -91,10 +91,12 @@ impl Acl {
     }
 
     /// Decides about a recovery from a loaded snapshot: an update that needs the capability `recover` instead.
+    /// `needs_sudo` says that the row demands sudo for a recovery, even if its update does not.
     pub fn decide_recovery(
         &self,
         request: &AclRequest<'_>,
         terms: &EndpointTerms<'_>,
+        needs_sudo: bool,
         aliases: MountAliases,
     ) -> Verdict {
         let (rules, path) = self.ignoring_case(request.path, terms.caseless);
@@ -103,7 +105,8 @@ impl Acl {
         let verdict = check(&path);
         let bare = terms.second_path(&path, request.operation).map_or(verdict, check);
         let sudo = verdict.sudo && bare.sudo;
-        let allowed = verdict.allowed && bare.allowed && (sudo || terms.for_recovery(&path).access != AccessRule::Sudo);
+        let allowed =
+            verdict.allowed && bare.allowed && (sudo || terms.for_recovery(needs_sudo).access != AccessRule::Sudo);
         Verdict { allowed: allowed && self.primary_denial(request, terms, aliases).is_none(), sudo, ..verdict }
     }
 

@@ -118,9 +118,11 @@ impl Acl {
         &self,
         request: &AclRequest<'_>,
         terms: &EndpointTerms<'_>,
+        needs_sudo: bool,
         aliases: MountAliases,
     ) -> Explanation {
-        let (verdict, terms) = (self.decide_recovery(request, terms, aliases), terms.for_recovery(request.path));
+        let verdict = self.decide_recovery(request, terms, needs_sudo, aliases);
+        let terms = terms.for_recovery(needs_sudo);
         self.explain_verdict(verdict, Some(Capability::Recover), request, &terms, &[], aliases)
     }
 

@@ -36,12 +36,19 @@ pub(crate) struct HandlerFunctions {
     pub open: Option<AnonymousHandler>,
     /// See [`HandlerFunctions::read_only`].
     pub is_read_only: bool,
+    /// See [`HandlerFunctions::with_sudo_for_recovery`].
+    pub recovery_needs_sudo: bool,
 }
 
 impl HandlerFunctions {
     /// Marks a POST of `sys/` that changes nothing. Like a read, it runs again if a restore or a failover interrupts it.
     pub const fn read_only(self) -> HandlerFunctions {
         HandlerFunctions { is_read_only: true, ..self }
+    }
+
+    /// Marks an update that needs sudo if it recovers its object from a loaded snapshot.
+    pub const fn with_sudo_for_recovery(self) -> HandlerFunctions {
+        HandlerFunctions { recovery_needs_sudo: true, ..self }
     }
 }
 
@@ -146,6 +153,7 @@ macro_rules! serve {
     ($checked:path $(, value($more:expr))*) => {
         $crate::api::endpoint::HandlerFunctions {
             is_read_only: false,
+            recovery_needs_sudo: false,
             checked: $crate::api::endpoint::serve!(@checked $checked $(, $more)*),
             open: None,
         }
@@ -153,6 +161,7 @@ macro_rules! serve {
     (anonymous = $open:path $(, value($more:expr))*) => {
         $crate::api::endpoint::HandlerFunctions {
             is_read_only: false,
+            recovery_needs_sudo: false,
             checked: None,
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::Always,
@@ -163,6 +172,7 @@ macro_rules! serve {
     ($checked:path $(, value($more:expr))*, anonymous(HandlerDecides) = $open:path) => {
         $crate::api::endpoint::HandlerFunctions {
             is_read_only: false,
+            recovery_needs_sudo: false,
             checked: $crate::api::endpoint::serve!(@checked $checked $(, $more)*),
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::HandlerDecides,
@@ -173,6 +183,7 @@ macro_rules! serve {
     ($checked:path, anonymous($access:ident) = $open:path) => {
         $crate::api::endpoint::HandlerFunctions {
             is_read_only: false,
+            recovery_needs_sudo: false,
             checked: $crate::api::endpoint::serve!(@checked $checked),
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::$access,

@@ -49,12 +49,22 @@ pub fn builtin_endpoint_rows() -> [(&'static str, Vec<EndpointInfo>); 3] {
     ]
 }
 
+/// Returns whether the row of a path within a namespace demands sudo for a recovery from a loaded snapshot.
+pub fn recovery_needs_sudo(path: &str) -> bool {
+    find_endpoint(path).is_some_and(BuiltinEndpoint::recovery_needs_sudo)
+}
+
 impl BuiltinEndpoint {
     pub fn endpoint(self) -> Option<&'static endpoint::Endpoint> {
         let (BuiltinEndpoint::System(endpoint)
         | BuiltinEndpoint::Token(endpoint)
         | BuiltinEndpoint::Identity(endpoint)) = self;
         endpoint
+    }
+
+    pub fn recovery_needs_sudo(self) -> bool {
+        let update = self.endpoint().and_then(|row| row.find_handler(Operation::Update));
+        update.is_some_and(|served| served.serve.recovery_needs_sudo)
     }
 
     pub fn contract(self) -> Option<EndpointContract> {

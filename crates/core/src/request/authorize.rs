@@ -148,6 +148,7 @@ pub(crate) struct AccessRequest<'a> {
     pub contract: Option<EndpointContract>,
     /// Positions of the path's segments whose case the endpoint ignores.
     pub caseless: &'a [usize],
+    pub recovery_needs_sudo: bool,
 }
 
 /// Checks tokens and their permissions. Tokens, policies and entities are cached in memory, and each write to the state
@@ -432,6 +433,7 @@ impl AccessControl {
             route_match: routed,
             contract,
             caseless,
+            recovery_needs_sudo,
         } = asked;
         let caller = caller.ok_or_else(|| missing_caller_error(request, wrapping))?;
         // This also holds for the rows that need no policy.
@@ -452,7 +454,7 @@ impl AccessControl {
         let aliases = with_aliases.map(|routed| mount_aliases(&self.mounts, &routed.mount)).unwrap_or_default();
         let fields = contract.map(|row| row.fields).unwrap_or_default();
         let verdict = match snapshot::recovery_id(request).filter(|_| !mutant("update-allows-recovery")) {
-            Some(_) => acl.decide_recovery(&ask, &terms, aliases),
+            Some(_) => acl.decide_recovery(&ask, &terms, recovery_needs_sudo, aliases),
             None => acl.decide_with_fields(&ask, &terms, fields, aliases),
         };
         let is_allowed = verdict.allowed || snapshot::read_id(request).is_some() && mutant("snapshot-read-unchecked");

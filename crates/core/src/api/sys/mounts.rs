@@ -84,8 +84,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             read("Returns the mount at the path.", serve!(read_mount, value(MountClass::Secret)))
                 .with_response_fields(SHOWN)
                 .with_top_level_data(),
-            update("Enables a secret engine at the path.", serve!(enable_mount, value(MountClass::Secret)))
-                .with_top_level_data(),
+            // A recovered mount has all its secrets.
+            update(
+                "Enables a secret engine at the path.",
+                serve!(enable_mount, value(MountClass::Secret)).with_sudo_for_recovery(),
+            )
+            .with_top_level_data(),
             delete(
                 "Disables the mount at the path and deletes its data.",
                 serve!(disable_mount, value(MountClass::Secret)),

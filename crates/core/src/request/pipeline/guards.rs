@@ -175,6 +175,7 @@ pub(super) async fn check_access(
                 route_match: routed,
                 contract,
                 caseless: &caseless,
+                recovery_needs_sudo: progress.target.endpoint.is_some_and(BuiltinEndpoint::recovery_needs_sudo),
             };
             core.access.authorize(unsealed, txn, caller.clone(), asked).await
         }

@@ -3,9 +3,9 @@
 use serde_json::{Map, json};
 
 use crate::Core;
-use crate::api::path_case;
 use crate::api::snapshot_rows::{MOUNT_ROW, is_readable, is_recoverable};
 use crate::api::sys::{mounts, policies};
+use crate::api::{path_case, recovery_needs_sudo};
 use crate::request::authorize::{AuthorizedRequest, mount_aliases, mount_type};
 use crate::request::pipeline::target::Target;
 use crate::request::upgrades::upgrading_error;
@@ -60,7 +60,7 @@ pub(super) async fn authorize(
     if is_mount {
         // `read` covers only the settings of a mount, but its copy has all secrets, under other policies.
         let recovery = AclRequest { operation: Operation::Update, data: &request.data, ..read };
-        is_allowed &= acl.decide_recovery(&recovery, &terms, aliases).allowed;
+        is_allowed &= acl.decide_recovery(&recovery, &terms, recovery_needs_sudo(path), aliases).allowed;
     }
     if is_allowed { Ok(()) } else { Err(Error::Denied(vec!["the policies do not allow the source path".into()])) }
 }
