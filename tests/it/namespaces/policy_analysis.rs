@@ -44,6 +44,19 @@ async fn a_path_may_lead_into_a_child() {
     tree.check(&tree.root, lines).await;
 }
 
+#[tokio::test]
+async fn only_the_root_is_offered_the_recovery_of_a_mount() {
+    let tree = Tree::start().await;
+    tree.token("root", &[("sys/mounts/*", "recover"), ("a/*", "recover sudo")]).await;
+    let lines = r#"POST sys/policies/explain {"policies":"p","path":"sys/mounts/kv","operation":"recover"} => 200 missing_sudo
+        POST sys/policies/explain {"policies":"p","path":"a/sys/mounts/kv","operation":"recover"} => 200 cannot be recovered
+        POST sys/policies/who {"path":"a/sys/mounts/kv","operations":"recover"} => 200 "holders":[]
+        POST sys/policies/who {"path":"a/kv/s","operations":"recover"} => 200 "policies":["p"]
+        POST a/sys/mounts/new?recover_snapshot_id=any => 400 only in the root namespace
+        GET a/gone/s?read_snapshot_id=any => 400 only in the root namespace"#;
+    tree.check(&tree.root, lines).await;
+}
+
 #[test]
 fn logged_requests_are_decided_in_their_namespaces() {
     let cluster = Cluster::start_ready_with(1, &ExtraConfig::default());

@@ -42,6 +42,8 @@ use holdfast_raft::barrier::BarrierTxn;
 
 pub(crate) use holdfast_node::mounts::table::{Mount, RouteMatch};
 
+pub(super) const MOUNT_RECOVERY_IN_CHILD: &str = "a whole mount can be recovered only in the root namespace";
+
 /// The valid token of a request.
 #[derive(Clone)]
 pub(crate) struct Caller {
@@ -771,7 +773,10 @@ fn no_route_error(request: &Request) -> Error {
     let path = &request.path;
     // Clients would take a 404 for a secret that the snapshot lacks.
     if snapshot::any_id(request).is_some() {
-        let remedy = "recover a deleted mount from the loaded snapshot as a whole, at sys/mounts/PATH";
+        let remedy = match request.namespace() {
+            "" => "recover a deleted mount from the loaded snapshot as a whole, at sys/mounts/PATH",
+            _ => MOUNT_RECOVERY_IN_CHILD,
+        };
         return Error::invalid(format!("no mount has the path \"{path}\" today: {remedy}"));
     }
     Error::NoRoute(format!("no handler for route \"{path}\". route entry not found."))

@@ -154,10 +154,6 @@ pub(crate) async fn recover_mount(
     snapshot_id: &str,
     force: bool,
 ) -> Result<Response> {
-    // The cluster copies one mount at a time, and the copy could outlast the deletion of its namespace.
-    if !txn.namespace().is_root() {
-        return Err(Error::invalid("a whole mount can be recovered only in the root namespace"));
-    }
     let [path, source] = [path, source].map(|path| full_path(MountClass::Secret, path));
     let (router, _) = core.mounts.table_in_txn(snapshot).await?;
     let old = &router.by_path(&source).ok_or(Error::Absent)?.record;

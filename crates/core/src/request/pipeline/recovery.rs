@@ -3,16 +3,17 @@
 use serde_json::{Map, json};
 
 use crate::Core;
-use crate::api::snapshot_rows::{MOUNT_ROW, is_readable, is_recoverable};
+use crate::api::snapshot_rows::{MOUNT_ROW, is_readable, is_recoverable, recovers_whole_mounts};
 use crate::api::sys::{mounts, policies};
 use crate::api::{path_case, recovery_needs_sudo};
-use crate::request::authorize::{AuthorizedRequest, mount_aliases, mount_type};
+use crate::request::authorize::{AuthorizedRequest, MOUNT_RECOVERY_IN_CHILD, mount_aliases, mount_type};
 use crate::request::pipeline::target::Target;
 use crate::request::upgrades::upgrading_error;
 use crate::snapshots::loaded::{self, LoadedSnapshot};
 use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result, snapshot};
 use holdfast_backend::policy::{AclRequest, EndpointTerms};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::mutant;
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::state::UnsealedKeys;
@@ -148,7 +149,10 @@ async fn begin_in_mount(
         Some(_) => None,
     };
     if let Some(problem) = problem {
-        let remedy = "an earlier mount can be recovered as a whole, at a free path";
+        let remedy = match recovers_whole_mounts(authorized.namespace.id()) {
+            true => "an earlier mount can be recovered as a whole, at a free path",
+            false => MOUNT_RECOVERY_IN_CHILD,
+        };
         return Err(Error::invalid(format!("the mount at {} {problem}: {remedy}", mount.path)));
     }
     if mount.upgrading {
@@ -190,16 +194,19 @@ fn changed_response(changed: bool) -> Response {
 }
 
 pub(super) fn unsupported_error(mount: Option<&Mount>) -> Error {
-    let hint = match mount {
-        Some(mount) if mount.is_versioned_kv() => {
-            ": KV version 2 has its secrets below data/, and lists them below metadata/"
-        }
-        Some(mount) if matches!(mount.kind.as_str(), "transit" | "totp" | "pki") => {
-            ": recover the whole mount, at a free path below sys/mounts/"
-        }
-        Some(mount) if mount.kind == "system" => ": use sys/policies/acl/NAME, or recover sys/mounts/PATH",
-        Some(mount) if mount.kind == "database" => ": the passwords in a snapshot are outdated",
-        _ => "",
-    };
+    let hint = mount.and_then(find_alternative).map(|hint| format!(": {hint}")).unwrap_or_default();
     Error::invalid(format!("this path does not support this operation on a loaded snapshot{hint}"))
+}
+
+fn find_alternative(mount: &Mount) -> Option<&'static str> {
+    Some(match mount.kind.as_str() {
+        _ if mount.is_versioned_kv() => "KV version 2 has its secrets below data/, and lists them below metadata/",
+        "transit" | "totp" | "pki" | "system" if !recovers_whole_mounts(NamespaceId::new(mount.namespace)) => {
+            MOUNT_RECOVERY_IN_CHILD
+        }
+        "transit" | "totp" | "pki" => "recover the whole mount, at a free path below sys/mounts/",
+        "system" => "use sys/policies/acl/NAME, or recover sys/mounts/PATH",
+        "database" => "the passwords in a snapshot are outdated",
+        _ => return None,
+    })
 }
