@@ -1,6 +1,8 @@
 //! The namespace in which a request acts, and the tokens and policies that reach it.
 
 use holdfast_backend::logical::Operation::Read;
+use holdfast_backend::logical::{Request, namespace};
+use holdfast_core::request::pipeline::may_resend;
 use serde_json::json;
 
 use super::tree::{ALL, Tree, text};
@@ -193,4 +195,32 @@ async fn a_trimmed_slash_opens_no_row_of_the_root() {
     tree.send(&admin, r#"[a] POST sys/mounts/sys/tune {"trim_request_trailing_slashes":true}"#).await;
     tree.check(&admin, "[a] POST sys/rotate/ => 400").await;
     assert_eq!(tree.ok("GET sys/key-status").await["data"]["term"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_post_is_resent_only_if_it_reads_in_its_own_namespace() {
+    let tree = Tree::start().await;
+    for (name, kind) in [("root", "transit"), ("a", "transit"), ("a/x", "transit"), ("b", "kv")] {
+        tree.ok(&format!(r#"[{name}] POST sys/mounts/t {{"type":"{kind}"}}"#)).await;
+    }
+    for line in ["POST t/keys/k", "POST a/t/keys/k"] {
+        tree.ok(line).await;
+    }
+    for (header, path, only_reads) in [
+        ("", "t/encrypt/k", true),
+        ("a", "t/encrypt/k", true),
+        ("", "a/t/encrypt/k", true),
+        ("", "a/sys/tools/random", true),
+        // The first two would create a key, and the third would write a secret.
+        ("a/x", "t/encrypt/k", false),
+        ("a", "x/t/encrypt/k", false),
+        ("b", "t/encrypt/k", false),
+        ("", "b/t/sys/tools/random", false),
+        ("t", "encrypt/k", false),
+        ("a", "sys/audit-hash/file", false),
+    ] {
+        let headers = [(namespace::HEADER.to_string(), header.to_string())].into();
+        let request = Request { token: Some(tree.root.as_str().into()), headers, ..Request::internal(path) };
+        assert_eq!(may_resend(tree.node.core(), &request, false).await, only_reads, "[{header}] {path}");
+    }
 }

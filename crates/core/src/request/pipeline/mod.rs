@@ -58,7 +58,6 @@ use crate::request::pipeline::dispatch::AttemptResult;
 use crate::request::pipeline::guards::authorize_and_dispatch;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::standby::read_on_standby;
-use crate::request::pipeline::target::Target;
 use crate::request::rate_limits::CountMode;
 use crate::request::upgrades::await_upgrades;
 use crate::snapshots::loaded;
@@ -151,8 +150,7 @@ async fn resolve_and_run(
                 return Err(refuse_unresolved(core, request, core.node.explain_if_removed(error)).await);
             }
         };
-        let inner = resolution.inner_request(request);
-        (progress.namespace, progress.namespace_refusal) = (resolution.namespace, resolution.refusal);
+        let inner = progress.enter(resolution, request);
         if let Some(outcome) = run_in_namespace(core, &inner, began, progress).await {
             return outcome;
         }
@@ -172,11 +170,7 @@ async fn run_in_namespace(
         false => None,
     };
     let request = trimmed.as_deref().unwrap_or(request);
-    // A refused request has no endpoint, so no function without a token serves it.
-    progress.target = match progress.namespace_refusal {
-        None => Target::from_request(core, request),
-        Some(_) => Target::default(),
-    };
+    progress.select_target(core, request);
     let synced = core.metrics.total_sync_time();
     let epoch = core.raft.state().epoch();
     let outcome = run_and_audit(core, request, progress).await;

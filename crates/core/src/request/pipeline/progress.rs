@@ -1,19 +1,22 @@
 //! The state that a request keeps from one attempt to the next.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::Core;
 use crate::request::audit::AuditReceipt;
-use crate::request::pipeline::namespace::NamespaceRefusal;
+use crate::request::authorize::RouteMatch;
+use crate::request::pipeline::namespace::{NamespaceRefusal, Resolution};
 use crate::request::pipeline::target::Target;
-use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::runtime::answer_memory::AnswerMemory;
 use holdfast_base::runtime::shares::Share;
 use holdfast_base::telemetry::{RequestStep, RequestTimes};
 use holdfast_config::initialize::RequestName;
 use holdfast_node::namespace::Namespace;
+use holdfast_node::state::UnsealedKeys;
 
 /// State of a request that is kept from one attempt to the next.
 #[derive(Default)]
@@ -63,6 +66,39 @@ pub(super) struct RequestState {
 }
 
 impl RequestState {
+    /// Moves to the namespace of `resolution`. Returns the client's request with its path within that namespace.
+    pub(super) fn enter<'a>(&mut self, resolution: Resolution, request: &'a Request) -> Cow<'a, Request> {
+        let inner = resolution.inner_request(request);
+        (self.namespace, self.namespace_refusal) = (resolution.namespace, resolution.refusal);
+        inner
+    }
+
+    /// Finds the endpoint, as far as that needs no mount table.
+    pub(super) fn select_target(&mut self, core: &Core, request: &Request) {
+        // A refused request has no endpoint, so no function without a token serves it.
+        self.target = match self.namespace_refusal {
+            None => Target::from_request(core, request),
+            Some(_) => Target::default(),
+        };
+    }
+
+    /// Finds the mount, and completes the target with its row. A request that its namespace refuses has neither.
+    pub(super) async fn route(
+        &mut self,
+        core: &Core,
+        unsealed: &UnsealedKeys,
+        request: &Request,
+    ) -> Result<Option<RouteMatch>> {
+        if self.namespace_refusal.is_some() {
+            return Ok(None);
+        }
+        let routed = core.mounts.route_in(unsealed, self.namespace.id(), request).await?;
+        if let Some(routed) = routed.as_ref().filter(|_| self.target.endpoint.is_none()) {
+            self.target.resolve_backend_endpoint(core, routed, request.operation);
+        }
+        Ok(routed)
+    }
+
     /// Returns the proof that an audit device has accepted the request's entry.
     pub(super) fn audit_receipt(&self) -> Result<&AuditReceipt> {
         self.audit_receipt.as_ref().ok_or_else(|| Error::Internal("a request continued without its audit entry".into()))

@@ -1,14 +1,16 @@
 //! Decides whether a standby sends a forwarded request again after its answer was lost.
 
+use std::borrow::Cow;
+
 use futures_util::future::BoxFuture;
 
 use crate::Core;
+use crate::request::authorize::RouteMatch;
 use crate::request::pipeline::election::linearize_after_election;
 use crate::request::pipeline::guards::check_access;
-use crate::request::pipeline::namespace::locate;
+use crate::request::pipeline::namespace::resolve;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::standby::check_standby_may_serve;
-use crate::request::pipeline::target::Target;
 use holdfast_backend::logical::{Operation, Request, Result, snapshot};
 use holdfast_base::runtime::failpoint::mutant;
 
@@ -31,29 +33,34 @@ pub fn may_resend<'a>(core: &'a Core, request: &'a Request, is_plain_read: bool)
 async fn is_read_only_post(core: &Core, request: &Request) -> Result<bool> {
     let is_plain =
         request.operation == Operation::Update && request.wrap_ttl.is_none() && snapshot::any_id(request).is_none();
-    if !is_plain || mutant("read-only-post-not-resent") {
+    // A setting of the mount decides which row serves a path with a slash at its end.
+    if !is_plain || request.path.ends_with('/') || mutant("read-only-post-not-resent") {
         return Ok(false);
     }
-    let (namespace, inner) = locate(core, request).await?;
-    let mut progress = RequestState { target: Target::from_request(core, &inner), ..RequestState::default() };
-    let unsealed = core.node.require_unsealed().await?;
-    let Some(known) = core.mounts.route_in(&unsealed, namespace.id(), &inner).await? else { return Ok(false) };
-    if progress.target.endpoint.is_none() {
-        progress.target.resolve_backend_endpoint(core, &known, request.operation);
-    }
-    if !progress.target.is_read_only(request) {
-        return Ok(false);
-    }
+    let mut progress = RequestState::default();
+    let Some((_, known)) = route_if_read_only(core, request, &mut progress).await? else { return Ok(false) };
     // The old leader may have known another namespace or mount at this path, or a newer token.
     linearize_after_election(core).await?;
-    let unsealed = core.node.require_unsealed().await?;
-    let (namespace, inner) = locate(core, request).await?;
-    let routed = core.mounts.route_in(&unsealed, namespace.id(), &inner).await?;
-    if routed.as_ref().is_none_or(|routed| routed.mount.uuid != known.mount.uuid || routed.rest != known.rest) {
+    let Some((inner, routed)) = route_if_read_only(core, request, &mut progress).await? else { return Ok(false) };
+    if routed.mount.uuid != known.mount.uuid || routed.rest != known.rest {
         return Ok(false);
     }
-    let mut txn = core.state.begin_in(&unsealed, namespace.id());
-    progress.namespace = namespace;
-    let (_, authorized) = check_access(core, &unsealed, &mut txn, &inner, routed.as_ref(), &progress).await?;
+    let unsealed = core.node.require_unsealed().await?;
+    let mut txn = core.state.begin_in(&unsealed, progress.namespace.id());
+    let (_, authorized) = check_access(core, &unsealed, &mut txn, &inner, Some(&routed), &progress).await?;
     Ok(check_standby_may_serve(&authorized).is_ok())
+}
+
+/// Returns the request within its namespace and its mount, if its row only reads.
+async fn route_if_read_only<'a>(
+    core: &Core,
+    request: &'a Request,
+    progress: &mut RequestState,
+) -> Result<Option<(Cow<'a, Request>, RouteMatch)>> {
+    let resolution = resolve(core, request, &request.path).await?;
+    let inner = progress.enter(resolution, request);
+    progress.select_target(core, &inner);
+    let unsealed = core.node.require_unsealed().await?;
+    let routed = progress.route(core, &unsealed, &inner).await?;
+    Ok(routed.filter(|_| progress.target.is_read_only(request)).map(|routed| (inner, routed)))
 }

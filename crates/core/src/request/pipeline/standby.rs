@@ -126,16 +126,7 @@ async fn can_any_node_serve(
         return Ok(false);
     }
     // The active node audits all refusals, and may know a namespace that this node does not know yet.
-    if progress.namespace_refusal.is_some() {
-        return Ok(false);
-    }
-    let Some(routed) = core.mounts.route_in(unsealed, progress.namespace.id(), request).await? else {
-        return Ok(false);
-    };
-    if progress.target.endpoint.is_none() {
-        progress.target.resolve_backend_endpoint(core, &routed, request.operation);
-    }
-    Ok(progress.target.is_for_any_node())
+    Ok(progress.route(core, unsealed, request).await?.is_some() && progress.target.is_for_any_node())
 }
 
 /// Checks that a standby may serve a request. The active node must serve requests that are refused, that use up a use
