@@ -55,8 +55,17 @@ async fn no_tenant_reaches_a_token_above_or_beside() {
         tree.check(&token, "GET auth/token/lookup-self => 200").await;
     }
     // The other direction needs a rule for the child.
-    let above = tree.token("root", &[("auth/token/*", "update")]).await;
-    tree.check(&above, &format!(r#"POST auth/token/revoke {{"token":"{admin}"}} => 403"#)).await;
+    let above = tree.token("root", &[("auth/token/*", "update sudo")]).await;
+    let accessor = text(&tree.send(&admin, "GET auth/token/lookup-self").await.1["data"]["accessor"]);
+    for verb in ["lookup", "renew", "revoke", "revoke-orphan"] {
+        tree.check(&above, &format!(r#"POST auth/token/{verb} {{"token":"{admin}"}} => 403"#)).await;
+        tree.check(&above, &format!("POST auth/token/{verb}/{admin} => 403")).await;
+    }
+    for (verb, answer) in [("lookup", "400"), ("renew", "400"), ("revoke", "200 No token found")] {
+        tree.check(&above, &format!(r#"POST auth/token/{verb}-accessor {{"accessor":"{accessor}"}} => {answer}"#))
+            .await;
+    }
+    tree.check(&admin, &format!(r#"[b] POST auth/token/lookup-accessor {{"accessor":"{accessor}"}} => 200"#)).await;
     tree.check(&tree.root, &format!(r#"POST auth/token/revoke {{"token":"{admin}"}} => 204"#)).await;
     tree.check(&admin, "GET auth/token/lookup-self => 403").await;
 }
@@ -78,13 +87,27 @@ async fn no_tenant_reaches_a_lease_above_or_beside() {
         )
         .await;
     }
+    tree.check(&admin, &format!(r#"[b] POST sys/leases/lookup {{"lease_id":"{lease}"}} => 403"#)).await;
+    // These ids name no namespace, or the caller's own, so the requests are allowed. They must find nothing.
+    let forged = format!("{bare}.{}", text(&tree.ok("GET sys/namespaces/b").await["data"]["id"]));
+    create_lease(&tree, "b").await;
+    for id in [bare, of_root.as_str(), forged.as_str()] {
+        tree.check(&admin, &format!(r#"[b] POST sys/leases/lookup {{"lease_id":"{id}"}} => 400"#)).await;
+        for folder in ["sys", "sys/leases"] {
+            let lines = format!(
+                r#"[b] POST {folder}/renew {{"lease_id":"{id}"}} => 400 not found
+                   [b] POST {folder}/renew/{id} => 400 not found
+                   [b] POST {folder}/revoke {{"lease_id":"{id}"}} => 204
+                   [b] POST {folder}/revoke/{id} => 204"#
+            );
+            tree.check(&admin, &lines).await;
+        }
+    }
     let (sibling, _) = tree.create_token("a", json!({})).await;
     tree.check(
         &admin,
         &format!(
-            "[b] POST sys/revoke/{bare} => 204
-             [b] POST sys/revoke/{of_root} => 204
-             [b] POST sys/leases/revoke-force/{lease} => 204
+            "[b] POST sys/leases/revoke-force/{lease} => 204
              [b] POST sys/leases/revoke-prefix/ssh => 204"
         ),
     )
@@ -109,7 +132,13 @@ async fn no_spelling_leaves_a_namespace() {
     let tree = Tree::start().await;
     let admin = tree.admin("a").await;
     for method in ["GET", "POST", "PATCH", "DELETE"] {
-        tree.check(&admin, &format!("[a] {method} sys/namespaces/root => 400 reserved")).await;
+        for name in ["root", "root/", "sys", "audit", "auth", "cubbyhole", "identity"] {
+            tree.check(&admin, &format!("[a] {method} sys/namespaces/{name} => 400 reserved")).await;
+        }
+    }
+    for header in ["root", "root/", "/", ""] {
+        tree.check(&tree.root, &format!("[{header}] GET kv/s => 200 <root>")).await;
+        tree.check(&admin, &format!("[{header}] GET kv/s => 403")).await;
     }
     tree.check(
         &admin,
@@ -147,8 +176,13 @@ async fn a_deletion_ends_despite_restarts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_creation_names_the_policies_that_reach_it() {
     let tree = Tree::start().await;
-    tree.token("root", &[("team/*", "read"), ("b/team/*", "read")]).await;
-    tree.check(&tree.root, "POST sys/namespaces/team => 200 has rules below team/").await;
+    tree.ok(r#"POST sys/mounts/team {"type":"kv"}"#).await;
+    let reader = tree.token("root", &[("team/*", "read"), ("b/team/*", "read")]).await;
+    tree.ok("DELETE sys/mounts/team").await;
+    let warning = r#"The policy \"p\" of the namespace root has rules below team/"#;
+    tree.check(&tree.root, &format!("POST sys/namespaces/team => 200 {warning}")).await;
+    // The rule applies, because policies may be written before their namespace.
+    tree.check(&reader, "[team] GET sys/mounts => 200").await;
     let admin = tree.admin("b").await;
     tree.check(&admin, r#"[b] POST sys/namespaces/team => 200 "warnings":null"#).await;
 }
@@ -161,9 +195,16 @@ async fn a_child_has_no_root_policy() {
     tree.check(
         &admin,
         r#"[a] POST sys/auth/up {"type":"userpass"} => 204
+           [a] POST sys/policies/acl/response-wrapping {"policy":"path \"a\" { policy = \"read\" }"} => 400
+           [a] POST sys/policy/root {"policy":"path \"a\" { policy = \"read\" }"} => 400
+           [a] POST identity/entity/name/e => 200
+           [a] POST identity/group/name/g => 200
+           [a] POST auth/token/roles/any {"allowed_policies_glob":"*"} => 204
            [a] POST sys/policies/acl/ROOT {"policy":"path \"a\" { policy = \"read\" }"} => 400"#,
     )
     .await;
+    let (child, _) = tree.create_token("a", json!({})).await;
+    tree.check(&child, r#"GET auth/token/lookup-self => 200 "policies":["default"]"#).await;
     for name in ["root", " ROOT "] {
         tree.check(&tree.root, &format!(r#"[a] POST auth/token/create {{"policies":["{name}"]}} => 400 root tokens"#))
             .await;
@@ -171,6 +212,10 @@ async fn a_child_has_no_root_policy() {
             &admin,
             &format!(
                 r#"[a] POST auth/token/create {{"policies":["{name}"]}} => 400
+                   [a] POST auth/token/create-orphan {{"policies":["{name}"]}} => 400
+                   [a] POST auth/token/create/any {{"policies":["{name}"]}} => 400
+                   [a] POST identity/entity/name/e {{"policies":"default,{name}"}} => 400
+                   [a] POST identity/group/name/g {{"policies":"default,{name}"}} => 400
                    [a] POST identity/entity {{"policies":["{name}"]}} => 400
                    [a] POST identity/group {{"policies":["{name}"]}} => 400"#
             ),
@@ -240,7 +285,9 @@ async fn a_stranger_cannot_tell_which_namespaces_exist() {
             }
         }
     }
-    tree.check(&admin, "GET sys/internal/ui/namespaces => 403").await;
+    for token in ["", admin.as_str()] {
+        tree.check(token, "GET sys/internal/ui/namespaces => 403").await;
+    }
     let reader = tree.token("root", &[("a/kv/*", "read")]).await;
     tree.check(&reader, r#"GET sys/internal/ui/namespaces => 200 "keys":["a/"]"#).await;
 }

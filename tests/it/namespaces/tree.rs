@@ -68,12 +68,16 @@ impl Tree {
 
     /// Checks lines of the form `REQUEST => STATUS TEXT`. The body must contain the optional text.
     pub async fn check(&self, token: &str, lines: &str) {
+        let mut failures = Vec::new();
         for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (request, expected) = line.split_once(" => ").expect("an arrow");
             let (status, text) = expected.split_once(' ').unwrap_or((expected, ""));
             let (got, body) = self.send(token, request).await;
-            assert!(status.parse() == Ok(got) && body.to_string().contains(text), "{line}: {got} {body}");
+            if status.parse() != Ok(got) || !body.to_string().contains(text) {
+                failures.push(format!("{line}: {got} {body}"));
+            }
         }
+        assert!(failures.is_empty(), "{}", failures.join("\n"));
     }
 
     /// Writes the policy `p` of a namespace, and returns a token with it and `default`.
