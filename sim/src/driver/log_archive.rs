@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use holdfast_base::runtime::UnixTime;
-use holdfast_core::snapshots::log_archive::segment::UNKNOWN_KEY;
 use hyper::Method;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -46,10 +45,11 @@ pub(super) struct ArchiveHistory {
     writes: Vec<(String, ProbeWrite)>,
     /// After a wrong clock, advertised times must still load, but they say nothing about writes or about the expiry.
     pub(super) has_moved_clock: bool,
-    /// Whether a recovery has lost a key. Only `server -restore` opens the files that this key has sealed.
+    /// Whether a recovery has lost a key. Only then may the status move times to `periods_without_key`.
     pub(super) has_lost_key: bool,
     url: Value,
     periods: Vec<ArchivePeriod>,
+    periods_without_key: Vec<ArchivePeriod>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +68,24 @@ struct ArchivePeriod {
     to: UnixTime,
 }
 
+impl ArchiveHistory {
+    /// Returns whether the status lists each time of `old` that is not before `start`.
+    fn keeps(&self, old: &ArchivePeriod, start: UnixTime) -> bool {
+        let without_key = self.periods_without_key.iter().filter(|_| self.has_lost_key);
+        let listed = self.periods.iter().chain(without_key).filter(|new| new.timeline == old.timeline);
+        let mut next = old.from.max(start);
+        while let Some(new) = listed.clone().find(|new| (new.from..=new.to).contains(&next)) {
+            next = UnixTime(new.to.0 + 1);
+        }
+        next > old.to
+    }
+}
+
 impl ArchivePeriod {
+    fn parse_list(periods: &Value) -> Vec<ArchivePeriod> {
+        periods.as_array().into_iter().flatten().filter_map(ArchivePeriod::parse).collect()
+    }
+
     fn parse(period: &Value) -> Option<ArchivePeriod> {
         let timeline = period["timeline"].as_str()?.to_string();
         Some(ArchivePeriod { timeline, from: parse_time(&period["from"])?, to: parse_time(&period["to"])? })
@@ -111,9 +128,7 @@ impl Driver {
         // Another cluster has another archive.
         let is_comparable = earlier_url == self.archive.url && !self.archive.has_moved_clock;
         for old in earlier.iter().filter(|old| old.to >= start && is_comparable) {
-            let from = old.from.max(start);
-            let is_kept = |new: &ArchivePeriod| new.timeline == old.timeline && new.from <= from && old.to <= new.to;
-            if !self.archive.periods.iter().any(is_kept) {
+            if !self.archive.keeps(old, start) {
                 let what = format!("{old:?} was lost before its expiry; the archive has {:?}", self.archive.periods);
                 return Err(Violation::safety(PROPERTY, what));
             }
@@ -139,14 +154,15 @@ impl Driver {
                 writes.push(ProbeWrite { version, created, acknowledged_by: created.plus(sent.elapsed()), sent });
             }
             let (_, status) = self.call_archive_api(Method::GET, &format!("{SCHEDULES}/status/log"), None).await;
-            let periods = status["data"]["archive_periods"].as_array().into_iter().flatten();
-            let periods: Vec<ArchivePeriod> = periods.filter_map(ArchivePeriod::parse).collect();
+            let periods = ArchivePeriod::parse_list(&status["data"]["archive_periods"]);
             let with_timeline = |write: &ProbeWrite| {
                 periods.iter().rfind(|period| period.includes(write)).map(|period| (period.timeline.clone(), *write))
             };
             let archived: Vec<(String, ProbeWrite)> = writes.iter().filter_map(with_timeline).collect();
             if let [(_, first), _, _, ..] = archived[..] {
                 self.archive.writes.extend(archived);
+                self.archive.periods_without_key =
+                    ArchivePeriod::parse_list(&status["data"]["archive_periods_without_key"]);
                 (self.archive.url, self.archive.periods) = (status["data"]["archive_url"].clone(), periods);
                 return Ok(first);
             }
@@ -175,9 +191,7 @@ impl Driver {
                     break (point, parse_version(&body["data"]["metadata"]));
                 }
             }
-            let has_ended = self.archive.writes.last().is_some_and(|(present, _)| present != timeline);
-            let needs_lost_key = self.archive.has_lost_key && has_ended && text.contains(UNKNOWN_KEY);
-            if time < clock.window_start() || needs_lost_key {
+            if time < clock.window_start() {
                 return Ok(());
             }
             failures += u32::from(data["status"] == "error");

@@ -5,7 +5,7 @@
 //! tag. The whole storage key is associated data, so a value can only be decrypted under the key that it was written
 //! to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aes_gcm::Aes256Gcm;
@@ -63,6 +63,16 @@ impl Keyring {
 
     pub fn info(&self) -> KeyInfo {
         KeyInfo { term: self.active, installed: self.terms[&self.active].installed }
+    }
+
+    /// Returns the public fingerprint of the active key. The term is no such name: a recovery may use it again.
+    pub fn active_fingerprint(&self) -> u64 {
+        self.terms[&self.active].fingerprint()
+    }
+
+    /// Returns the fingerprints of all keys.
+    pub fn fingerprints(&self) -> BTreeSet<u64> {
+        self.terms.values().map(|term| term.fingerprint()).collect()
     }
 
     /// Encrypts a value with the active term; `key` is its storage key.
@@ -138,6 +148,11 @@ impl TermKey {
     fn new(key: Key, installed: UnixTime) -> TermKey {
         let cipher = key.cipher();
         TermKey { key, cipher, installed }
+    }
+
+    fn fingerprint(&self) -> u64 {
+        let hash = blake3::derive_key("holdfast 1: fingerprint of a keyring term", self.key.danger_expose());
+        u64::from_be_bytes(std::array::from_fn(|at| hash[at]))
     }
 }
 

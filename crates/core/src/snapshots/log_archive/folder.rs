@@ -59,8 +59,19 @@ impl BackupFolder {
         }
     }
 
-    /// Lists the files of an archive.
-    pub(crate) async fn list(&self) -> Result<Inventory> {
+    /// Lists the files of an archive for a running cluster, which can load only those that its keys have sealed.
+    pub(super) async fn list(&self, core: &Core) -> Result<Inventory> {
+        let mut inventory = self.list_without_keys().await?;
+        // Another node may have stored entries, or used a key, that this one has not applied yet.
+        core.state.linearize().await?;
+        let unsealed = core.node.require_unsealed().await?;
+        if !mutant("archive-advertises-lost-key") {
+            inventory.restrict_to_keys(&unsealed.keyring.fingerprints());
+        }
+        Ok(inventory)
+    }
+
+    pub(super) async fn list_without_keys(&self) -> Result<Inventory> {
         let too_long = || Error::invalid(format!("{} has more than {FILES_MAX} files: move some aside", self.url("")));
         let (mut inventory, mut count) = (Inventory::default(), 0);
         let mut add = |path: &str, size: u64| {

@@ -1,7 +1,7 @@
 //! The files of one cluster's archive. Their names say everything that the status and the retention need, so these
 //! work without the right to read the bucket. This file does no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,9 @@ pub(super) const TIMELINE_BYTES: usize = 8;
 /// Number of periods that an error names.
 const CHOICES_MAX: usize = 8;
 
+const NEEDS_LOST_KEY: &str = "needs a key that this cluster does not have: open it on a spare node with \
+                              `server -restore=FOLDER@TIME -rehearsal`";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct SegmentName {
     /// Index before the first entry.
@@ -26,6 +29,9 @@ pub(super) struct SegmentName {
     pub(super) term: u64,
     /// Time of the last restore point up to here; zero if the timeline has none yet.
     pub(super) until: UnixTime,
+    /// Fingerprint of the key that has sealed the file. The content of the file does not repeat it.
+    #[serde(skip)]
+    pub(super) key: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +39,8 @@ pub(super) struct SnapshotName {
     pub(super) index: u64,
     /// Time of a restore point that is not before `index`.
     pub(super) time: UnixTime,
+    /// Fingerprint of the key that has sealed the file.
+    pub(super) key: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,9 +56,16 @@ struct Timeline {
     segments: BTreeMap<SegmentName, u64>,
 }
 
-/// The timelines by name. The name is empty for files that are directly in the folder.
 #[derive(Default)]
-pub(crate) struct Inventory(BTreeMap<String, Timeline>);
+pub(crate) struct Inventory {
+    /// The name is empty for files that are directly in the folder.
+    timelines: BTreeMap<String, Timeline>,
+    lost_keys: LostKeys,
+}
+
+/// Fingerprints of keys that have sealed files, but are not in the keyring. These files only wait for their expiry.
+#[derive(Default)]
+struct LostKeys(BTreeSet<u64>);
 
 /// Times that can be restored, including both ends.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,24 +106,30 @@ impl FileName {
     /// Returns the path below the cluster's folder.
     pub(super) fn path(self, timeline: &str) -> String {
         let slash = if timeline.is_empty() { "" } else { "/" };
-        match self {
-            FileName::Snapshot(SnapshotName { index, time }) => format!("{timeline}{slash}{index:016}-{}.snap", time.0),
-            FileName::Segment(SegmentName { after, last, term, until }) => {
-                format!("{timeline}{slash}{after:016}-{last:016}-{term}-{}.seg", until.0)
+        let (numbers, key, ending) = match self {
+            FileName::Snapshot(SnapshotName { index, time, key }) => (format!("{index:016}-{}", time.0), key, "snap"),
+            FileName::Segment(SegmentName { after, last, term, until, key }) => {
+                (format!("{after:016}-{last:016}-{term}-{}", until.0), key, "seg")
             }
-        }
+        };
+        let key = key.map(|key| format!("-k{key:016x}")).unwrap_or_default();
+        format!("{timeline}{slash}{numbers}{key}.{ending}")
     }
 
     /// Reverses [`FileName::path`]. Returns `None` for every path that the archive does not create.
     pub(super) fn parse(path: &str) -> Option<(&str, FileName)> {
         let (timeline, file) = path.split_once('/').unwrap_or(("", path));
         let (stem, ending) = file.split_once('.')?;
+        let (stem, key) = match stem.split_once("-k") {
+            Some((stem, key)) => (stem, Some(u64::from_str_radix(key, 16).ok()?)),
+            None => (stem, None),
+        };
         let numbers: Vec<u64> = stem.split('-').map(|number| number.parse().ok()).collect::<Option<_>>()?;
         let time = UnixTime(i64::try_from(*numbers.last()?).ok()?);
         let name = match (ending, &numbers[..]) {
-            ("snap", &[index, _]) => FileName::Snapshot(SnapshotName { index, time }),
+            ("snap", &[index, _]) => FileName::Snapshot(SnapshotName { index, time, key }),
             ("seg", &[after, last, term, _]) if after < last && last < u64::MAX => {
-                FileName::Segment(SegmentName { after, last, term, until: time })
+                FileName::Segment(SegmentName { after, last, term, until: time, key })
             }
             _ => return None,
         };
@@ -120,11 +141,17 @@ pub(super) fn is_timeline(name: &str) -> bool {
     name.len() == 2 * TIMELINE_BYTES && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
+impl LostKeys {
+    fn contains(&self, key: Option<u64>) -> bool {
+        key.is_some_and(|key| self.0.contains(&key))
+    }
+}
+
 impl Timeline {
     /// Joins the segments that touch or overlap. A deposed leader may store entries that the next one stores again.
-    fn joined_segments(&self) -> Vec<SegmentName> {
+    fn joined_segments(&self, lost: &LostKeys) -> Vec<SegmentName> {
         let mut joined: Vec<SegmentName> = Vec::new();
-        for segment in self.segments.keys() {
+        for segment in self.segments.keys().filter(|segment| !lost.contains(segment.key)) {
             match joined.last_mut() {
                 Some(log) if segment.last <= log.last => {}
                 Some(log) if segment.after <= log.last => *log = SegmentName { after: log.after, ..*segment },
@@ -135,15 +162,20 @@ impl Timeline {
     }
 
     /// Returns the snapshots that `log` continues to their restore point, the oldest first.
-    fn snapshots_in(&self, log: SegmentName) -> impl DoubleEndedIterator<Item = (SnapshotName, u64)> + '_ {
-        let all = self.snapshots.iter().map(|(name, size)| (*name, *size));
+    fn snapshots_in<'a>(
+        &'a self,
+        log: SegmentName,
+        lost: &'a LostKeys,
+    ) -> impl DoubleEndedIterator<Item = (SnapshotName, u64)> + 'a {
+        let all =
+            self.snapshots.iter().map(|(name, size)| (*name, *size)).filter(move |(name, _)| !lost.contains(name.key));
         all.filter(move |(name, _)| (log.after..log.last).contains(&name.index) && name.time <= log.until)
     }
 }
 
 impl Inventory {
     pub(super) fn insert(&mut self, timeline: &str, name: FileName, size: u64) {
-        let timeline = self.0.entry(timeline.to_string()).or_default();
+        let timeline = self.timelines.entry(timeline.to_string()).or_default();
         match name {
             FileName::Snapshot(name) => timeline.snapshots.insert(name, size),
             FileName::Segment(name) => timeline.segments.insert(name, size),
@@ -151,31 +183,64 @@ impl Inventory {
     }
 
     pub(super) fn remove(&mut self, timeline: &str, name: FileName) {
-        let Some(timeline) = self.0.get_mut(timeline) else { return };
+        let Some(timeline) = self.timelines.get_mut(timeline) else { return };
         match name {
             FileName::Snapshot(name) => timeline.snapshots.remove(&name),
             FileName::Segment(name) => timeline.segments.remove(&name),
         };
     }
 
+    /// Removes from the periods and plans all listed files whose key is not among these fingerprints.
+    pub(super) fn restrict_to_keys(&mut self, known: &BTreeSet<u64>) {
+        for files in self.timelines.values() {
+            let keys = files.snapshots.keys().map(|name| name.key).chain(files.segments.keys().map(|name| name.key));
+            self.lost_keys.0.extend(keys.flatten().filter(|key| !known.contains(key)));
+        }
+    }
+
     /// Returns the segment with the newest entry, and its timeline.
     pub(super) fn last_segment(&self) -> Option<(&str, SegmentName)> {
-        let all = self.0.iter().flat_map(|(name, files)| files.segments.keys().map(move |one| (name.as_str(), *one)));
+        let all =
+            self.timelines.iter().flat_map(|(name, files)| files.segments.keys().map(move |one| (name.as_str(), *one)));
         all.max_by_key(|(_, segment)| (segment.term, segment.last))
     }
 
     /// Returns the newest snapshot from which the segments lead to the end of a timeline.
     pub(super) fn last_snapshot(&self, timeline: &str) -> Option<SnapshotName> {
-        let files = self.0.get(timeline)?;
-        files.snapshots_in(files.joined_segments().pop()?).next_back().map(|(name, _)| name)
+        let files = self.timelines.get(timeline)?;
+        let log = files.joined_segments(&self.lost_keys).pop()?;
+        files.snapshots_in(log, &self.lost_keys).next_back().map(|(name, _)| name)
     }
 
     /// Returns the restorable periods, the oldest first.
     pub(super) fn periods(&self) -> Vec<Period> {
+        self.find_periods(&self.lost_keys)
+    }
+
+    /// Returns the times that need a lost key. `server -restore` opens them, since it uses the keyring of their time.
+    pub(super) fn periods_without_key(&self) -> Vec<Period> {
+        if self.lost_keys.0.is_empty() {
+            return Vec::new();
+        }
+        let (loadable, mut parts) = (self.periods(), Vec::new());
+        for mut rest in self.find_periods(&LostKeys::default()) {
+            for period in &loadable {
+                if period.timeline == rest.timeline && (rest.from..=rest.to).contains(&period.to) {
+                    parts.push(Period { to: UnixTime(period.from.0 - 1), ..rest.clone() });
+                    rest.from = UnixTime(period.to.0.saturating_add(1));
+                }
+            }
+            parts.push(rest);
+        }
+        parts.retain(|part| part.from <= part.to);
+        parts
+    }
+
+    fn find_periods(&self, lost: &LostKeys) -> Vec<Period> {
         let mut periods = Vec::new();
-        for (timeline, files) in &self.0 {
-            for log in files.joined_segments() {
-                if let Some((first, _)) = files.snapshots_in(log).next() {
+        for (timeline, files) in &self.timelines {
+            for log in files.joined_segments(lost) {
+                if let Some((first, _)) = files.snapshots_in(log, lost).next() {
                     periods.push(Period { from: first.time, to: log.until, timeline: timeline.clone(), log });
                 }
             }
@@ -190,7 +255,14 @@ impl Inventory {
     /// 400 with the choices, unless exactly one period has the time.
     pub(crate) fn plan(&self, target: RestoreTarget, timeline: Option<&str>) -> Result<ReplayPlan> {
         let all = self.periods();
-        let periods = || all.iter().filter(|period| timeline.is_none_or(|name| name == period.timeline));
+        let is_chosen = |period: &Period| timeline.is_none_or(|name| name == period.timeline);
+        let periods = || all.iter().filter(|period| is_chosen(period));
+        if let RestoreTarget::Time(time) = target {
+            let has_time = |period: &Period| is_chosen(period) && (period.from..=period.to).contains(&time);
+            if !all.iter().any(has_time) && self.periods_without_key().iter().any(has_time) {
+                return Err(refusal(&format!("{} {NEEDS_LOST_KEY}", time.rfc3339()), &all, time));
+            }
+        }
         let Some(newest) = periods().max_by_key(|period| period.to) else {
             let subject = if timeline.is_some() { "this timeline" } else { "the archive" };
             let reason = format!("{subject} has no restorable period: a snapshot or its segments are missing");
@@ -201,7 +273,7 @@ impl Inventory {
             RestoreTarget::Latest => newest.to,
         };
         let refuse = |reason: &str| refusal(reason, &all, time);
-        let chosen = self.0.iter().filter(|(name, _)| timeline.is_none_or(|wanted| wanted == name.as_str()));
+        let chosen = self.timelines.iter().filter(|(name, _)| timeline.is_none_or(|wanted| wanted == name.as_str()));
         let has_later_files = chosen.map(|(_, files)| files).any(|files| {
             files.segments.keys().any(|segment| segment.until > newest.to || segment.term > newest.log.term)
                 || files.snapshots.keys().any(|snapshot| snapshot.time > newest.to)
@@ -224,11 +296,11 @@ impl Inventory {
     }
 
     fn plan_in(&self, period: &Period, time: UnixTime) -> Option<ReplayPlan> {
-        let files = self.0.get(&period.timeline)?;
-        let snapshot = files.snapshots_in(period.log).rfind(|(name, _)| name.time <= time)?;
+        let files = self.timelines.get(&period.timeline)?;
+        let snapshot = files.snapshots_in(period.log, &self.lost_keys).rfind(|(name, _)| name.time <= time)?;
         let (mut reached, mut segments) = (snapshot.0.index, Vec::new());
         for (segment, size) in &files.segments {
-            if segment.last > reached {
+            if segment.last > reached && !self.lost_keys.contains(segment.key) {
                 segments.push((*segment, *size));
                 reached = segment.last;
                 if segment.until >= time {
@@ -246,7 +318,7 @@ impl Inventory {
         let (Some(start), Some(newest)) = (self.window_start(schedule, now), self.last_snapshot(current)) else {
             return expired;
         };
-        for (timeline, files) in self.0.iter().filter(|(timeline, _)| is_timeline(timeline)) {
+        for (timeline, files) in self.timelines.iter().filter(|(timeline, _)| is_timeline(timeline)) {
             let needed = files.snapshots.keys().rfind(|snapshot| snapshot.time <= start).map_or(0, |one| one.index);
             let has_ended = files.segments.keys().all(|segment| segment.until < start)
                 && files.snapshots.keys().all(|snapshot| snapshot.time < start);
@@ -268,7 +340,7 @@ impl Inventory {
     fn window_start(&self, schedule: &Schedule, now: UnixTime) -> Option<UnixTime> {
         let ago = |span: Duration| UnixTime(now.0.saturating_sub(UnixTime(0).plus(span).0));
         let mut times: Vec<UnixTime> =
-            self.0.values().flat_map(|one| one.snapshots.keys()).map(|one| one.time).collect();
+            self.timelines.values().flat_map(|one| one.snapshots.keys()).map(|one| one.time).collect();
         // Snapshots from a clock that was ahead must not displace the others.
         times.retain(|time| *time <= now);
         times.sort();
@@ -315,11 +387,11 @@ mod tests {
 
     /// In these tests, the time of a file equals its last index.
     fn segment(after: u64, last: u64) -> FileName {
-        FileName::Segment(SegmentName { after, last, term: 1, until: UnixTime(last as i64) })
+        FileName::Segment(SegmentName { after, last, term: 1, until: UnixTime(last as i64), key: None })
     }
 
     fn snapshot(index: u64) -> FileName {
-        FileName::Snapshot(SnapshotName { index, time: UnixTime(index as i64) })
+        FileName::Snapshot(SnapshotName { index, time: UnixTime(index as i64), key: None })
     }
 
     fn sample() -> Inventory {
@@ -378,6 +450,25 @@ mod tests {
         inventory.remove(NEW, segment(50, 60));
         assert_refused(&inventory, at(65), "in a gap");
         assert_refused(&inventory, RestoreTarget::Latest, "files are missing");
+    }
+
+    #[test]
+    fn times_with_a_lost_key_are_listed_apart() {
+        let mut inventory = sample();
+        for file in [
+            "0000000000000030-0000000000000033-1-33-k0000000000000001.seg",
+            "0000000000000033-0000000000000038-1-38-k0000000000000002.seg",
+            "0000000000000032-32-k0000000000000002.snap",
+        ] {
+            inventory.insert(OLD, FileName::parse(file).unwrap().1, 1);
+        }
+        assert_eq!(inventory.plan(at(38), None).unwrap().snapshot.0.index, 32);
+        inventory.restrict_to_keys(&BTreeSet::from([1]));
+        let ends = |periods: Vec<Period>| periods.iter().map(|one| (one.from.0, one.to.0)).collect::<Vec<_>>();
+        assert_eq!(ends(inventory.periods()), [(5, 33), (45, 70)]);
+        assert_eq!(ends(inventory.periods_without_key()), [(34, 38)]);
+        assert_eq!(inventory.plan(at(33), None).unwrap().snapshot.0.index, 25);
+        assert_refused(&inventory, at(34), "needs a key");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::inventory::gaps;
+use super::inventory::{Period, gaps};
 use super::point::RestorePoint;
 use super::writer::ArchiveWriter;
 use super::{CLUSTER_VERSION, find_schedule};
@@ -138,16 +138,17 @@ pub(crate) async fn archive_status(core: &Core, name: &str) -> Map<String, Value
     } else if errors.is_empty() && summary.last_snapshot.is_none() {
         errors.push("the archive is starting: new writes cannot be restored yet".into());
     }
-    let periods = summary
-        .periods
-        .iter()
-        .map(|period| json!({ "timeline": period.timeline, "from": period.from.rfc3339(), "to": period.to.rfc3339() }));
+    let to_json = |period: &Period| {
+        let Period { timeline, from, to, .. } = period;
+        json!({ "timeline": timeline, "from": from.rfc3339(), "to": to.rfc3339() })
+    };
     let gaps =
         gaps(&summary.periods).into_iter().map(|(from, to)| json!({ "from": from.rfc3339(), "to": to.rfc3339() }));
     let lag = if is_complete { 0 } else { health.lag.as_secs().max(1) };
-    let fields: [(&str, Value); 5] = [
+    let fields: [(&str, Value); 6] = [
         ("archive_url", writer.map(|writer| writer.folder.url("")).unwrap_or_default().into()),
-        ("archive_periods", periods.collect()),
+        ("archive_periods", summary.periods.iter().map(to_json).collect()),
+        ("archive_periods_without_key", summary.periods_without_key.iter().map(to_json).collect()),
         ("archive_gaps", gaps.collect()),
         ("archive_lag", lag.into()),
         ("archive_error", errors.join("; ").into()),

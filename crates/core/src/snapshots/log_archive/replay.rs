@@ -59,7 +59,7 @@ impl Replay {
             }
             None => {
                 let folder = BackupFolder::of_archive(core, schedule).await?;
-                let plan = folder.list().await?.plan(target, timeline)?;
+                let plan = folder.list(core).await?.plan(target, timeline)?;
                 (folder, plan)
             }
         };
@@ -166,7 +166,7 @@ impl Replay {
             "it is from another cluster than the snapshot"
         } else if !timeline.is_empty() && segment.timeline != *timeline {
             "it is from another timeline"
-        } else if segment.name != name {
+        } else if segment.name != (SegmentName { key: None, ..name }) {
             "it was stored under another name"
         } else {
             return Ok(segment);
@@ -198,11 +198,11 @@ async fn plan_with_writer(
     let known = match writer.plan(target, timeline) {
         Some(Ok(plan)) if !writer.has_failed_replay.swap(false, Ordering::Relaxed) => return Ok(plan),
         Some(known) => known,
-        None => return writer.folder.list().await?.plan(target, timeline),
+        None => return writer.folder.list(core).await?.plan(target, timeline),
     };
     // The operator may have put files back since the last listing.
     writer.needs_listing.store(true, Ordering::Relaxed);
-    match timeout(LISTING_WAIT, writer.folder.list()).await {
+    match timeout(LISTING_WAIT, writer.folder.list(core)).await {
         Ok(Ok(inventory)) => inventory.plan(target, timeline),
         _ => known,
     }

@@ -26,8 +26,7 @@ const FORMAT: u8 = 1;
 const HASH_CONTEXT: &[u8] = b"log segment checksum";
 
 /// The reason why a file is refused that the keyring has not sealed.
-pub const UNKNOWN_KEY: &str = "this cluster's keys did not seal its checksum. If a recovery or a failback has lost a \
-                               rotation of the keyring, open this time on a spare node with `server -restore -rehearsal`";
+pub(super) const UNKNOWN_KEY: &str = "this cluster's keys did not seal its checksum";
 
 /// A part of a timeline's log.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,7 +122,7 @@ mod tests {
             cluster_version: 5,
             cluster_id: "c".into(),
             timeline: "t".into(),
-            name: SegmentName { after: 7, last: 8, term: 2, until: time },
+            name: SegmentName { after: 7, last: 8, term: 2, until: time, key: None },
             points: vec![RestorePoint { term: 2, index: 7, content: SetHash::default(), time, previous: None }],
             entries: vec![EntryEffects { term: 2, index: 8, steps }],
         }

@@ -36,7 +36,7 @@ impl ArchiveSource {
             return Ok(None);
         };
         let folder = BackupFolder::Directory(disk.clone(), directory.to_path_buf());
-        let inventory = folder.list().await?;
+        let inventory = folder.list_without_keys().await?;
         if inventory.last_segment().is_none() {
             return Err(Error::invalid(
                 "this directory has no segments: name a snapshot file, or a copy of the folder archive/CLUSTER_ID",

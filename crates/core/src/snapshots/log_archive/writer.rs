@@ -70,6 +70,7 @@ pub(super) struct ArchiveSummary {
     /// The snapshot from which the end of that timeline can be restored.
     pub(super) last_snapshot: Option<SnapshotName>,
     pub(super) periods: Vec<Period>,
+    pub(super) periods_without_key: Vec<Period>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -121,9 +122,7 @@ impl ArchiveWriter {
         let is_listed = self.files.lock().inventory.is_some();
         if !is_listed {
             core.raft.keep_log_for(LOG_READER, 0);
-            let inventory = self.folder.list().await?;
-            // Another node may have stored entries that this one has not applied yet.
-            core.state.linearize().await?;
+            let inventory = self.folder.list(core).await?;
             let last = inventory.last_segment().filter(|(timeline, _)| !timeline.is_empty());
             *cursor = last.map(|(timeline, end)| LogCursor { timeline: timeline.to_string(), end });
             self.update_files(|files| files.inventory = Some(inventory));
@@ -168,12 +167,13 @@ impl ArchiveWriter {
         core.raft.keep_log_for(LOG_READER, applied.index);
         self.update_files(|files| files.summary.timeline.clone_from(&timeline));
         let (last, term) = (applied.index, applied.leader_id.term);
-        Ok(LogCursor { timeline, end: SegmentName { after: last, last, term, until: UnixTime(0) } })
+        Ok(LogCursor { timeline, end: SegmentName { after: last, last, term, until: UnixTime(0), key: None } })
     }
 
     async fn store_segment(&self, core: &Core, segment: Segment) -> Result<()> {
-        let (timeline, name) = (segment.timeline.clone(), FileName::Segment(segment.name));
         let keyring = Arc::clone(&core.node.require_unsealed().await?.keyring);
+        let name = FileName::Segment(SegmentName { key: Some(keyring.active_fingerprint()), ..segment.name });
+        let timeline = segment.timeline.clone();
         let (bytes, entropy) = (segment.entries.iter().map(entry_bytes).sum(), core.runtime.entropy.clone());
         let file = core.runtime.offload.compute(bytes, move || segment.encode(&keyring, &entropy)).await;
         let size = file.len() as u64;
@@ -211,7 +211,8 @@ impl ArchiveWriter {
             if self.store_segments(core).await? != timeline {
                 return Err(Error::Unavailable("the timeline ended during its snapshot".into()));
             }
-            let name = FileName::Snapshot(SnapshotName { index, time: point.time });
+            let key = Some(unsealed.keyring.active_fingerprint());
+            let name = FileName::Snapshot(SnapshotName { index, time: point.time, key });
             self.folder.put_snapshot(core, &name.path(&timeline), &unfinished, size).await?;
             self.update_files(|files| files.insert(&timeline, name, size));
             Ok(())
@@ -226,7 +227,7 @@ impl ArchiveWriter {
     pub(super) async fn apply_retention(&self, core: &Core) -> Result<()> {
         self.needs_listing.store(false, Ordering::Relaxed);
         self.files.lock().recent.clear();
-        let mut inventory = self.folder.list().await?;
+        let mut inventory = self.folder.list(core).await?;
         let mut expired = Vec::new();
         self.update_files(|files| {
             files.recent.drain(..).for_each(|(timeline, name, size)| inventory.insert(&timeline, name, size));
@@ -251,6 +252,7 @@ impl ArchiveWriter {
         change(&mut files);
         if let KnownFiles { inventory: Some(inventory), summary, .. } = &mut *files {
             summary.periods = inventory.periods();
+            summary.periods_without_key = inventory.periods_without_key();
             summary.last_snapshot = inventory.last_snapshot(&summary.timeline);
         }
     }
