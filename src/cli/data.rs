@@ -96,7 +96,7 @@ fn parse_object(bytes: &[u8]) -> Result<Map<String, Value>, String> {
     if text.trim().is_empty() {
         return Err("EOF".to_string());
     }
-    serde_json::from_str(&text).map_err(|error| format!("invalid JSON object: {error}"))
+    holdfast_base::text::json::parse(text.as_bytes()).map_err(|error| format!("invalid JSON object: {error}"))
 }
 
 fn decode_text(bytes: &[u8]) -> Result<String, String> {

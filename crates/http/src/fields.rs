@@ -30,9 +30,6 @@ pub fn parse_body(bytes: &[u8], is_form: bool) -> Result<Map<String, Value>, Ref
         return Ok(fields);
     }
     match json::parse(bytes) {
-        Ok(Value::Object(fields)) if fields.iter().any(|(name, value)| has_reserved_key(name, value)) => {
-            Err(Refusal::invalid(format!("refused JSON input: no name may begin with {MISREAD:?}")))
-        }
         Ok(Value::Object(fields)) => Ok(fields),
         Ok(Value::Null) => Ok(Map::new()),
         Ok(_) => Err(Refusal::invalid("failed to decode JSON input: the body is not a JSON object")),
@@ -61,25 +58,12 @@ fn as_utf8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
     })
 }
 
-/// serde_json would read an object with such a name as a number: from storage, on another node and in audit entries.
-/// The value would be lost.
-const MISREAD: &str = "$serde_json::private::";
-
-fn has_reserved_key(name: &str, value: &Value) -> bool {
-    name.starts_with(MISREAD)
-        || match value {
-            Value::Object(fields) => fields.iter().any(|(name, value)| has_reserved_key(name, value)),
-            Value::Array(values) => values.iter().any(|value| has_reserved_key("", value)),
-            _ => false,
-        }
-}
-
 /// Converts query parameters to fields: a string, or a list if a parameter is given several times. `list` and `help`
 /// choose the operation and are left out.
 pub fn from_pairs(pairs: Vec<(String, String)>) -> Map<String, Value> {
     let mut fields = Map::new();
     for (name, value) in pairs {
-        if name == "list" || name == "help" || name.is_empty() || name.starts_with(MISREAD) {
+        if name == "list" || name == "help" || name.is_empty() || name.starts_with(json::RESERVED_PREFIX) {
             continue;
         }
         let value = Value::String(value);
@@ -154,7 +138,13 @@ mod tests {
     #[test]
     fn no_field_name_turns_an_object_into_a_number() {
         let name = "$serde_json::private::Number";
-        for body in [format!("{{\"a\":1,\"{name}\":\"x\"}}"), format!("{{\"a\":[{{\"b\":1,\"{name}\":\"x\"}}]}}")] {
+        assert!(parse_body(format!(r#"{{"$ref":"{name}","b":1}}"#).as_bytes(), false).is_ok());
+        for body in [
+            format!(r#"{{"a":1,"{name}":"x"}}"#),
+            format!(r#"{{"a":[{{"b":1,"{name}":"x"}}]}}"#),
+            format!(r#"{{"a":{{"{name}":"12"}}}}"#),
+            r#"{"a":{"\u0024serde\u005fjson::private::Number" : "12"}}"#.to_string(),
+        ] {
             assert!(error_message(parse_body(body.as_bytes(), false)).contains("no name may begin"), "{body}");
         }
         assert_eq!(from_pairs(vec![("a".into(), "b".into()), (name.into(), "x".into())]).len(), 1);

@@ -6,6 +6,9 @@ use serde_json::Value;
 
 use crate::limits::http as limits;
 
+/// serde_json reads an object with such a name as a number: in a request, from storage and in audit entries.
+pub const RESERVED_PREFIX: &str = "$serde_json::private::";
+
 /// The reason why JSON was not parsed.
 #[derive(Debug, thiserror::Error)]
 pub enum JsonError {
@@ -22,9 +25,14 @@ pub enum JsonError {
 /// Parses JSON of any length.
 ///
 /// # Errors
-/// If the text is invalid, nested too deeply, or has too many values.
+/// If the text is invalid, nested too deeply, has too many values, or has a name with [`RESERVED_PREFIX`].
 pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
-    estimate_memory(bytes)?;
+    let mut has_reserved_name = false;
+    scan(bytes, |name| has_reserved_name |= is_reserved(name))?;
+    if has_reserved_name {
+        let message = format!("no name may begin with {RESERVED_PREFIX:?}");
+        return Err(JsonError::Syntax(serde::de::Error::custom(message)));
+    }
     Ok(serde_json::from_slice(bytes)?)
 }
 
@@ -45,16 +53,30 @@ pub fn parse_field<T: DeserializeOwned>(text: impl AsRef<[u8]>) -> Result<T, Jso
 /// # Errors
 /// If the text is nested too deeply or has too many values.
 pub fn estimate_memory(bytes: &[u8]) -> Result<usize, JsonError> {
+    scan(bytes, |_| {})
+}
+
+/// `quoted` is a name as it stands in the text, where any character may be escaped.
+fn is_reserved(quoted: &[u8]) -> bool {
+    matches!(quoted, [b'"', b'$' | b'\\', ..])
+        && serde_json::from_slice::<String>(quoted).is_ok_and(|name| name.starts_with(RESERVED_PREFIX))
+}
+
+/// Does the work of [`estimate_memory`], and passes each quoted name to `on_name`.
+fn scan(text: &[u8], mut on_name: impl FnMut(&[u8])) -> Result<usize, JsonError> {
     let (mut depth, mut values, mut containers) = (0_usize, 1_usize, 0_usize);
-    let mut bytes = bytes.iter();
+    let (mut bytes, mut last_string) = (text.iter(), 0..0);
     while let Some(byte) = bytes.next() {
         match byte {
             // Skips to the end of the text.
             b'"' => {
+                let start = text.len() - bytes.len() - 1;
                 while let Some(b'\\') = bytes.find(|byte| matches!(byte, b'"' | b'\\')) {
                     bytes.next();
                 }
+                last_string = start..text.len() - bytes.len();
             }
+            b':' => on_name(&text[std::mem::take(&mut last_string)]),
             b'{' | b'[' => (depth, containers) = (depth + 1, containers + 1),
             b'}' | b']' => depth = depth.saturating_sub(1),
             b',' => values += 1,
