@@ -186,7 +186,11 @@ impl Node {
         // The snapshot must be restored before the node looks for a cluster to join.
         if let Some(archive) = archive {
             let failed = |error: Error| ServerError::Restore(format!("{}: {error}", archive.display()));
-            has_restored = restore_at_startup(&core, &archive).await.map_err(failed)?;
+            let restored = restore_at_startup(&core, &archive).await;
+            if restored.is_err() && raft.identity().cluster().is_none() {
+                rehearsal::record_failed_restore(&config, &data).await;
+            }
+            has_restored = restored.map_err(failed)?;
             match has_restored {
                 true => {
                     tracing::info!(

@@ -164,10 +164,13 @@ async fn serve(args: ServerArgs, mut settings: ServerConfig, rehearses: bool) ->
     let (tls_auto_reload, requests_level) = (settings.tls_auto_reload.clone(), settings.log_requests_level);
     let (shutdown_delay, administrative) = (settings.shutdown_delay, settings.administrative_namespace.clone());
     let config = node_headers::add(settings);
-    let pid_file = config.pid_file.clone();
+    let (pid_file, directory) = (config.pid_file.clone(), config.storage.path.clone());
     let tuning = Tuning { environment: environment(), restore: args.restore.clone(), ..Tuning::default() };
     let node = Node::start_with(config, runtime.clone(), tuning, metrics).await;
     let node = node.map_err(|error| error.to_string())?;
+    if let Some(directory) = &directory {
+        rehearsal::forget_failed_restore(directory, &runtime).await;
+    }
     node.http.set_request_log(requests_level);
     node.core().set_administrative_namespace(&administrative.unwrap_or_default());
     if let Some(known) = node.raft().outdated_label().filter(|_| !node.raft().is_alone()) {

@@ -18,6 +18,10 @@ pub(super) const VERSION: u32 = 5;
 
 const MARKER_FILE: &str = "rehearsal";
 
+/// A copy of the identity file after a failed restore. Each start changes the identity, so the two files are equal only
+/// while the directory still has no data.
+const FAILURE_FILE: &str = "failed-restore";
+
 const AUDIT_FILE: &str = "rehearsal-audit.log";
 
 /// Marks a data directory without data as that of a rehearsal. Refuses a directory with the rehearsal of another
@@ -29,13 +33,17 @@ pub(super) async fn mark_directory(config: &Config, runtime: &Runtime, snapshot:
         Some(path) => Some(hash_source(path, runtime).await.map_err(|error| format!("{}: {error}", path.display()))?),
         None => None,
     };
-    if let Some(marker) = disk.read_if_exists(&directory.join(MARKER_FILE)).await.map_err(failed)? {
+    let identity = disk.read_if_exists(&directory.join(IDENTITY_FILE)).await.map_err(failed)?;
+    let failure = disk.read_if_exists(&directory.join(FAILURE_FILE)).await.map_err(failed)?;
+    let has_failed = identity.is_some() && identity == failure;
+    let marker = disk.read_if_exists(&directory.join(MARKER_FILE)).await.map_err(failed)?;
+    if let Some(marker) = marker.filter(|_| !has_failed) {
         if digest.is_some_and(|digest| !String::from_utf8_lossy(&marker).contains(&digest)) {
             return Err(format!("{} has the rehearsal of another snapshot: use an empty `path`", directory.display()));
         }
         return Ok(());
     }
-    if disk.read_if_exists(&directory.join(IDENTITY_FILE)).await.map_err(failed)?.is_some() {
+    if identity.is_some() && !has_failed {
         return Err(format!("{} has the data of a real node: give the rehearsal its own `path`", directory.display()));
     }
     let digest = digest.ok_or("name a snapshot with -restore")?;
@@ -45,6 +53,22 @@ pub(super) async fn mark_directory(config: &Config, runtime: &Runtime, snapshot:
          SHA-256 of its snapshot: {digest}\n"
     );
     disk.replace(&directory.join(MARKER_FILE), text.into()).await.map_err(failed)
+}
+
+/// Notes that a restore has failed before it created a cluster, so that a rehearsal may use the directory.
+pub(super) async fn record_failed_restore(config: &Config, runtime: &Runtime) {
+    // A rehearsal ignores `node_key_path`, so it could not use that identity.
+    if let (Some(directory), None) = (&config.storage.path, &config.node_key_path)
+        && let Ok(Some(identity)) = runtime.disk.read_if_exists(&directory.join(IDENTITY_FILE)).await
+    {
+        // Without the file, a rehearsal only asks for another directory.
+        let _ = runtime.disk.replace(&directory.join(FAILURE_FILE), identity).await;
+    }
+}
+
+/// Removes that note after a start, which has made it invalid.
+pub(super) async fn forget_failed_restore(directory: &Path, runtime: &Runtime) {
+    let _ = runtime.disk.remove(&directory.join(FAILURE_FILE)).await;
 }
 
 async fn hash_source(path: &Path, runtime: &Runtime) -> Result<String, String> {

@@ -412,6 +412,55 @@ fn the_archive_spans_a_rekey_and_a_key_rotation() {
 }
 
 #[test]
+fn a_rehearsal_opens_the_times_of_a_lost_key() {
+    let mut cluster = Cluster::start_ready(1);
+    let folder = start_archive(&cluster, &local_schedule(&cluster, "1s"));
+    let before = write_and_archive(&cluster, "kept key");
+    let (data, old_disk) = (cluster.nodes[0].data_dir(), cluster.folder.path().join("old-disk"));
+    cluster.nodes[0].terminate();
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &old_disk]).status().expect("it runs").success());
+    let start_and_rotate = |cluster: &mut Cluster, value: &str| {
+        cluster.nodes[0].start();
+        cluster.unseal_all();
+        post(cluster, "sys/rotate", &json!({})).ok();
+        write_and_archive(cluster, value)
+    };
+    let lost = start_and_rotate(&mut cluster, "lost key");
+    cluster.nodes[0].kill();
+    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&old_disk, &data)).expect("a folder");
+    let after = start_and_rotate(&mut cluster, "same term, other key");
+
+    let lists_lost_time = |field: &str| {
+        let parse = |time: &Value| time.as_str().and_then(UnixTime::parse_rfc3339).expect("a time");
+        let periods = status(&cluster)[field].as_array().cloned().unwrap_or_default();
+        periods.iter().any(|period| (parse(&period["from"])..=parse(&period["to"])).contains(&lost))
+    };
+    assert_eq!(["archive_periods", "archive_periods_without_key"].map(lists_lost_time), [false, true]);
+    assert_eq!(read_at(&cluster, before).as_deref(), Ok("kept key"));
+    assert_eq!(read_at(&cluster, after).as_deref(), Ok("same term, other key"));
+    assert_contains_all(&read_at(&cluster, lost).expect_err("no key"), &["400", "needs a key", "-rehearsal"]);
+    let mut spare = cluster.prepare_extra_node("spare", "");
+    spawn_restore(&mut spare, &folder, &lost.rfc3339(), &["-rehearsal"]);
+    assert_eq!(open_restored(&cluster, &mut spare), "lost key");
+}
+
+#[test]
+fn a_failed_restore_leaves_the_directory_to_a_rehearsal() {
+    let mut cluster = Cluster::start_ready(1);
+    assert!(cluster.put(0, "app", "saved"));
+    let folder = start_archive(&cluster, &local_schedule(&cluster, "5m"));
+    cluster.nodes[0].terminate();
+    let mut spare = cluster.prepare_extra_node("spare", "");
+    assert_restore_fails(&mut spare, &folder, "yesterday", "the time must be");
+    let config = spare.config_path().display().to_string();
+    spare.spawn(&[&format!("-config={config}"), &format!("-restore={config}"), "-rehearsal"]);
+    assert!(!spare.wait_for_exit(60).success());
+    assert_contains_all(&spare.log(), &["failed to read snapshot file"]);
+    spawn_restore(&mut spare, &folder, "latest", &["-rehearsal"]);
+    assert_eq!(open_restored(&cluster, &mut spare), "saved");
+}
+
+#[test]
 fn wrong_settings_and_sources_are_refused() {
     let cluster = Cluster::start_ready(1);
     let schedule = local_schedule(&cluster, "1s");
