@@ -12,7 +12,7 @@ use holdfast_base::records::namespace::{NamespaceId, is_registry_key, split_name
 use holdfast_base::records::schema::{Kind, REMOVALS};
 use holdfast_node::identity::upper_members;
 use holdfast_node::state::policies;
-use holdfast_node::{lease, namespace};
+use holdfast_node::{lease, namespace, token_store};
 
 /// Returns the records in a saved snapshot whose owner does not exist, and the marks of unfinished background work.
 ///
@@ -120,7 +120,7 @@ fn owner_key(key: &[u8]) -> Option<Vec<u8>> {
         return token::keys::parse_child(key).map(|child| token::keys::token(&child).to_vec());
     }
     if is(Kind::TokenExpiry) {
-        return token::keys::parse_expiry(key).map(|(_, hash)| token::keys::token(&hash).to_vec());
+        return token_store::queues::parse_expiry(key).map(|(_, hash)| token::keys::token(&hash).to_vec());
     }
     if is(Kind::LeaseDue) || is(Kind::LeaseRetry) {
         return lease::keys::parse_schedule_key(key).map(|(_, _, id)| lease::keys::record_key(id).to_vec());

@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
+use holdfast_backend::token::{Entry, keys};
 use holdfast_base::limits::Limits;
 use holdfast_base::records::namespace::{is_registry_key, split_namespace};
+use holdfast_base::records::schema;
+use holdfast_base::runtime::{Network, Runtime, UnixTime};
 use holdfast_node::lease::{self, Lease};
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::SharedState;
-use serde_json::json;
+use holdfast_node::token_store::{self, queues};
+use serde_json::{Value, json};
 
+use super::host_access::{FakeNetwork, SILENT, postgres};
 use super::known_faults::create_lease;
 use super::tree::{Tree, text};
 use crate::support::{LocalNode, wait_until};
@@ -28,14 +33,25 @@ pub(super) async fn wait_until_no_key_has(tree: &Tree, part: &str) {
 /// Stores a lease that the engine cannot revoke, at the mount `db/` of a namespace, and returns its id.
 pub(super) async fn store_broken_lease(tree: &Tree, name: &str, failures: u32) -> String {
     tree.ok(&format!(r#"[{name}] POST sys/mounts/db {{"type":"database"}}"#)).await;
-    let (core, path) = (tree.node.core(), format!("{name}/db/"));
+    store_lease(tree, name, "db/", json!(0), failures).await
+}
+
+async fn store_lease(tree: &Tree, name: &str, mount: &str, secret: Value, failures: u32) -> String {
+    let (core, path) = (tree.node.core(), format!("{name}/{mount}"));
     let unsealed = core.node.require_unsealed().await.expect("the keys");
     let (namespace, _) = core.mounts.split_path(&unsealed, Namespace::ROOT, &path).await.expect("a namespace");
     let router = core.mounts.table_of(&unsealed, namespace.id()).await.expect("the mounts");
     let (mount, id) =
-        (router.by_path("db/").expect("a mount").record.uuid, namespace.with_suffix("db/creds/app/1".into()));
+        (router.by_path(mount).expect("a mount").record.uuid, namespace.with_suffix(format!("{mount}creds/app/1")));
     let later = core.runtime.clock.now().plus(Duration::from_secs(3600));
-    let record = Lease { mount, secret: b"0".to_vec(), failures, expires: later, retry: later, ..Lease::default() };
+    let record = Lease {
+        mount,
+        secret: secret.to_string().into_bytes(),
+        failures,
+        expires: later,
+        retry: later,
+        ..Lease::default()
+    };
     let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
     let mut txn = state.begin_in(&unsealed, namespace.id());
     lease::store::create(&mut txn, &id, &record);
@@ -96,6 +112,95 @@ async fn the_leases_of_tokens_stay_in_their_namespace() {
         tree.check(&token, "GET auth/token/lookup-self => 403").await;
     }
     tree.check(&of_a, &format!("[a] POST sys/leases/revoke/{id} => 204\nGET auth/token/lookup-self => 403")).await;
+}
+
+/// Returns a new token of a namespace that has the mount of [`create_lease`], and a lease of that token.
+async fn create_token_with_lease(tree: &Tree, name: &str) -> (String, String) {
+    let token = tree.admin(name).await;
+    let (_, made) = tree.send(&token, &format!(r#"[{name}] POST ssh/creds/otp {{"ip":"127.0.0.1"}}"#)).await;
+    (token, text(&made["lease_id"]))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_ended_tokens_delay_only_their_tenant() {
+    let limits = Limits { revoke_page: 1, children_page: 1, ..SMALL_PAGES };
+    let tree = Tree::create_on(LocalNode::start_with_env(&[], limits).await).await;
+    let core = tree.node.core();
+    let unsealed = core.node.require_unsealed().await.unwrap();
+    let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
+    let busy = core.mounts.split_path(&unsealed, Namespace::ROOT, "a/kv").await.unwrap().0.id();
+    let (salt, mut leases) = (&unsealed.secrets.salt, Vec::new());
+    for name in ["root", "b"] {
+        create_lease(&tree, name).await;
+        leases.push(create_token_with_lease(&tree, name).await);
+    }
+    let sample = salt.hash(&tree.admin("a").await);
+    let sample = token_store::get(&mut state.begin_in(&unsealed, busy), &sample).await.unwrap().unwrap();
+    // In a shared queue, these expired and revoked tokens would come first: they have the earliest time and the smallest hashes.
+    for batch in 0..40 {
+        let mut txn = state.begin_in(&unsealed, busy);
+        for number in 0..250 {
+            let mut hash = [0; 32];
+            hash[30..].copy_from_slice(&[batch, number]);
+            let entry = Entry { accessor: hex::encode(hash), expires: Some(UnixTime(1)), ..sample.clone() };
+            match number % 2 {
+                0 => token_store::create(&mut txn, salt, &hash, &entry),
+                _ => token_store::begin_revocation(&mut txn, busy, &hash),
+            }
+        }
+        state.commit(txn).await.unwrap();
+    }
+    for (token, lease) in leases {
+        let (hash, mut txn) = (salt.hash(&token), state.begin_in(&unsealed, Namespace::ROOT.id()));
+        let old = token_store::get(&mut txn, &hash).await.unwrap().unwrap();
+        token_store::update(&mut txn, &hash, &old, &Entry { expires: Some(UnixTime(2)), ..old.clone() });
+        state.commit(txn).await.unwrap();
+        wait_until_no_key_has(&tree, &lease).await;
+    }
+    let expired = token_store::list_expired(&mut state.begin_in(&unsealed, busy), UnixTime(1), 1).await.unwrap();
+    let marks = queues::key_in(busy, keys::revocation_prefix());
+    let revoked = core.raft.state().keys(&marks, &schema::prefix_end(&marks), 1).await.unwrap();
+    assert_eq!((expired.len(), revoked.len()), (1, 1), "the others have waited for the busy tenant");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hanging_database_delays_only_the_leases_of_its_tenant() {
+    const ONE_SLOT: Limits = Limits { lease_mounts_at_once: 1, ..SMALL_PAGES };
+    let network = FakeNetwork::default();
+    let runtime = Runtime { net: Network::new(network.clone()), limits: &ONE_SLOT, ..Runtime::real() };
+    let tree = Tree::create_on(LocalNode::start_on(runtime, None, &[], |_, _| {}).await).await;
+    let others = [create_lease(&tree, "root").await, create_lease(&tree, "b").await];
+    let (mut config, mut hanging) = (postgres(&format!("postgres://u:p@{SILENT}/db")), Vec::new());
+    config["verify_connection"] = json!(false);
+    for number in 0..6 {
+        tree.ok(&format!(r#"[a] POST sys/mounts/db{number} {{"type":"database"}}"#)).await;
+        tree.ok(&format!("[a] POST db{number}/config/db {config}")).await;
+        let user = json!({ "database": "db", "username": "app", "revocation": [], "renewal": [] });
+        hanging.push(store_lease(&tree, "a", &format!("db{number}/"), user, 0).await);
+    }
+    for id in hanging {
+        tree.ok(&format!(r#"POST sys/leases/revoke/{id} {{"sync":false}}"#)).await;
+    }
+    wait_until("a revocation connects", async || network.has_reached(SILENT)).await;
+    for id in others {
+        tree.check(&tree.root, &format!("POST sys/leases/revoke/{id} => 204")).await;
+    }
+    let failed = tree.node.core().raft.state().all_keys(&[schema::Kind::LeaseRetry as u8]).await.unwrap();
+    assert!(failed.is_empty(), "the others have waited until the database timed out");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_with_many_children_is_revoked_alone() {
+    let tree = start().await;
+    create_lease(&tree, "a").await;
+    let ((parent, lease), mut child) = (create_token_with_lease(&tree, "a").await, String::new());
+    for _ in 0..5 {
+        child = text(&tree.send(&parent, "[a] POST auth/token/create {}").await.1["auth"]["client_token"]);
+    }
+    tree.ok(&format!("[a] POST auth/token/revoke-orphan/{parent}")).await;
+    wait_until_no_key_has(&tree, &lease).await;
+    wait_until_no_key_has(&tree, "revoked/").await;
+    tree.check(&child, r#"[a] GET auth/token/lookup-self => 200 "orphan":true"#).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Finds and schedules the background work of child namespaces, except their leases and intents.
+//! Finds and schedules the background work of child namespaces, except their tokens, leases and intents.
 //!
 //! No round visits all namespaces. A task starts when its key is written, or when a new active node finds the key, and
 //! ends when a step finds nothing to do.

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::Core;
 use crate::jobs::scheduler::Scheduler;
-use crate::jobs::signals::{Inbox, LeaseTimetable, parse_due_time};
+use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable, parse_due_time};
 use crate::request::revocations::{CHILD_MARKS, MARKS, PrefixRevocation};
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::token::{self, Entry, Hash};
@@ -40,9 +40,6 @@ use holdfast_raft::state::Pair;
 
 /// Pause of a mount whose due leases are all being renewed, or where a request wrote the same records first.
 const SHORT_PAUSE: Duration = Duration::from_millis(10);
-
-/// Pause between two pages while a new active node fills its timetable.
-const SCAN_PAUSE: Duration = Duration::from_millis(1);
 
 /// Pause before the second attempt; it doubles with each further attempt.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
@@ -145,7 +142,7 @@ pub(crate) async fn revoke_due_leases(core: &Core, term: u64) {
 struct ExpiryJob<'a> {
     core: &'a Core,
     term: u64,
-    inbox: Arc<Mutex<Inbox<LeaseTimetable>>>,
+    inbox: Arc<Mutex<Inbox<Timetable<MountId>>>>,
     scheduler: Scheduler<MountId>,
     mounts: Mutex<BTreeMap<MountId, MountState>>,
 }
@@ -566,12 +563,21 @@ pub(crate) async fn revoke_tokens_by_prefix(
     mark: &PrefixRevocation,
     page: usize,
 ) -> Result<Option<Vec<u8>>> {
-    let (found, last) = read_token_page(core, txn.namespace(), &mark.behind, page).await?;
-    for (key, stored) in &found {
-        let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
-        let Some(hash) = token::keys::parse_token(key) else { continue };
-        let is_foreign = entry.namespace != mark.namespace;
-        if is_foreign || entry.orphaning || !token_lease_id(&entry.path, &hash).starts_with(&mark.prefix) {
+    let (mut own, mut last) = (Vec::new(), Some(mark.behind.clone()));
+    // The tokens of children cost the root a read, but they do not fill its page, which costs a commit.
+    for _ in 0..core.runtime.limits.job_steps {
+        let Some(behind) = last.as_deref().filter(|_| own.len() < page) else { break };
+        let (found, next) = read_token_page(core, txn.namespace(), behind, page).await?;
+        for (key, stored) in &found {
+            let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
+            if let Some(hash) = token::keys::parse_token(key).filter(|_| entry.namespace == mark.namespace) {
+                own.push((hash, entry));
+            }
+        }
+        last = next;
+    }
+    for (hash, entry) in own {
+        if entry.orphaning || !token_lease_id(&entry.path, &hash).starts_with(&mark.prefix) {
             continue;
         }
         if !mark.covers(txn, entry.created, entry.login.as_ref().map(|login| &login.mount), &entry.path).await? {

@@ -3,6 +3,7 @@
 //! active node continues it.
 
 pub(crate) mod aliases;
+mod child_tokens;
 mod children;
 pub mod gauges;
 pub(crate) mod key_rotation;
@@ -24,6 +25,7 @@ use futures_util::future::BoxFuture;
 
 use crate::Core;
 use crate::jobs::aliases::migrate_aliases;
+use crate::jobs::child_tokens::remove_child_tokens;
 use crate::jobs::children::run_child_tasks;
 use crate::jobs::key_rotation::rotate_if_due;
 use crate::jobs::leases::{finish_prefix_revocations, revoke_due_leases};
@@ -36,6 +38,7 @@ use crate::jobs::versions::record_version;
 use crate::snapshots::log_archive::job::run_archive;
 use crate::snapshots::schedule::run_schedules;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::{mark, mutant};
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_node::admit::promote_learners;
@@ -108,6 +111,7 @@ async fn run_all_jobs(core: &Core, term: u64) {
     let leases: BoxFuture<'_, ()> = Box::pin(revoke_due_leases(core, term));
     let leftovers: BoxFuture<'_, ()> = Box::pin(undo_unfinished_changes(core, term));
     let children: BoxFuture<'_, ()> = Box::pin(run_child_tasks(core, term));
+    let child_tokens: BoxFuture<'_, ()> = Box::pin(remove_child_tokens(core, term));
     let usage: BoxFuture<'_, ()> = Box::pin(count_usage_periodically(core));
     let lease_counts: BoxFuture<'_, ()> = Box::pin(track_lease_counts(core));
     let snapshots: BoxFuture<'_, ()> = Box::pin(run_schedules(core, term));
@@ -118,10 +122,20 @@ async fn run_all_jobs(core: &Core, term: u64) {
         () = leases => {}
         () = leftovers => {}
         () = children => {}
+        () = child_tokens => {}
         () = usage => {}
         () = lease_counts => {}
         () = snapshots => {}
         () = archive => {}
+    }
+}
+
+fn log_failure(core: &Core, throttle: &LogThrottle, error: &Error) {
+    // Other errors, such as a lost leadership, are temporary and are logged elsewhere.
+    let is_news = matches!(error, Error::Internal(_) | Error::EntryTooLarge);
+    match is_news && throttle.allows(&core.runtime.clock, &error.to_string()) {
+        true => tracing::warn!(%error, "background job failed, will retry"),
+        false => tracing::debug!(%error, "background job failed, will retry"),
     }
 }
 
@@ -134,12 +148,7 @@ async fn run_rounds(core: &Core, term: u64, scope: JobScope) {
             round.add(Err(error));
         }
         for error in &round.failures {
-            // Other errors, such as a lost leadership, are temporary and are logged elsewhere.
-            let is_news = matches!(error, Error::Internal(_) | Error::EntryTooLarge);
-            match is_news && throttle.allows(&core.runtime.clock, &error.to_string()) {
-                true => tracing::warn!(%error, "background job failed, will retry"),
-                false => tracing::debug!(%error, "background job failed, will retry"),
-            }
+            log_failure(core, &throttle, error);
         }
         match round {
             RoundResult { busy: true, .. } => tokio::time::sleep(SHORT_PAUSE).await,
@@ -208,7 +217,7 @@ async fn run_round(
         record_version(core, &unsealed, term).await?;
         *version_noted = true;
     }
-    let (unsealed, limits) = (&unsealed, core.runtime.limits);
+    let (unsealed, limits, root) = (&unsealed, core.runtime.limits, NamespaceId::ROOT);
     if scope == JobScope::Members {
         run_membership_jobs(core, unsealed, term, round).await;
         return Ok(());
@@ -218,9 +227,13 @@ async fn run_round(
         round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
         return Ok(());
     }
-    round.add(run_steps(core, term, limits.revoke_page, |page| expire_tokens(core, unsealed, term, page)).await);
-    round.add(run_steps(core, term, limits.children_page, |page| finish_revocations(core, unsealed, term, page)).await);
-    round.add(run_steps(core, term, limits.revoke_page, |page| finish_orphaning(core, unsealed, term, page)).await);
+    round.add(run_steps(core, term, limits.revoke_page, |page| expire_tokens(core, unsealed, root, term, page)).await);
+    round.add(
+        run_steps(core, term, limits.children_page, |page| finish_revocations(core, unsealed, root, term, page)).await,
+    );
+    round.add(
+        run_steps(core, term, limits.revoke_page, |page| finish_orphaning(core, unsealed, root, term, page)).await,
+    );
     round.add(run_steps(core, term, limits.tidy_page, |page| finish_tidying(core, unsealed, term, page)).await);
     round.add(
         run_steps(core, term, limits.revoke_page, |page| finish_prefix_revocations(core, unsealed, term, page)).await,

@@ -3,23 +3,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use crate::jobs::children::ChildTask;
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::sync::Mutex;
 use holdfast_node::lease::{MountId, keys};
+use holdfast_node::token_store::queues;
+
+/// Pause between two pages while a new active node fills a timetable.
+pub(super) const SCAN_PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
 pub(crate) struct JobSignals {
-    pub(super) leases: Subscribers<LeaseTimetable>,
+    pub(super) leases: Subscribers<Timetable<MountId>>,
+    pub(super) tokens: Subscribers<Timetable<NamespaceId>>,
     pub(super) children: Subscribers<BTreeSet<ChildTask>>,
     /// Wakes the job for child namespaces.
     pub(super) child_marked: Notify,
-    /// The mark of the revoked token that had the last turn.
-    pub(super) last_revocation: Mutex<Vec<u8>>,
+    /// For each namespace, the mark of the revoked token that had the last turn.
+    pub(super) last_revocation: Mutex<BTreeMap<NamespaceId, Vec<u8>>>,
 }
 
 impl JobSignals {
@@ -28,10 +35,13 @@ impl JobSignals {
         let Some(key) = key else {
             self.leases.update(|inbox| inbox.needs_scan = true);
             self.children.update(|inbox| inbox.needs_scan = true);
+            self.tokens.update(|inbox| inbox.needs_scan = true);
             return;
         };
         if let Some((mount, at)) = parse_due_time(key) {
             self.leases.update(|inbox| inbox.work.add(mount, at));
+        } else if let Some((namespace, at)) = queues::parse_due_time(key) {
+            self.tokens.update(|inbox| inbox.work.add(namespace, at));
         } else if let Some(task) = ChildTask::of_key(key) {
             self.children.update(|inbox| inbox.work.extend([task.clone()]));
             if !matches!(task, ChildTask::PeriodicWork(_)) {
@@ -76,30 +86,30 @@ impl<T: Default> Subscribers<T> {
     }
 }
 
-/// For each mount, a time before which none of its leases is due.
+/// For each mount or namespace, a time before which none of its leases or tokens is due.
 #[derive(Default)]
-pub(super) struct LeaseTimetable {
-    by_mount: BTreeMap<MountId, UnixTime>,
-    by_time: BTreeSet<(UnixTime, MountId)>,
+pub(super) struct Timetable<K> {
+    by_owner: BTreeMap<K, UnixTime>,
+    by_time: BTreeSet<(UnixTime, K)>,
 }
 
-impl LeaseTimetable {
-    pub(super) fn add(&mut self, mount: MountId, at: UnixTime) {
-        if self.by_mount.get(&mount).is_none_or(|known| at < *known) {
-            if let Some(later) = self.by_mount.insert(mount, at) {
-                self.by_time.remove(&(later, mount));
+impl<K: Ord + Copy> Timetable<K> {
+    pub(super) fn add(&mut self, owner: K, at: UnixTime) {
+        if self.by_owner.get(&owner).is_none_or(|known| at < *known) {
+            if let Some(later) = self.by_owner.insert(owner, at) {
+                self.by_time.remove(&(later, owner));
             }
-            self.by_time.insert((at, mount));
+            self.by_time.insert((at, owner));
         }
     }
 
-    /// Removes the mounts that are due. The caller adds each again, with the time of its next lease.
-    pub(super) fn take_due(&mut self, now: UnixTime) -> Vec<MountId> {
+    /// Removes the owners that are due. The caller adds each again, with the time of its next work.
+    pub(super) fn take_due(&mut self, now: UnixTime) -> Vec<K> {
         let mut due = Vec::new();
-        while let Some((_, mount)) = self.by_time.first().copied().filter(|(at, _)| *at <= now) {
+        while let Some((_, owner)) = self.by_time.first().copied().filter(|(at, _)| *at <= now) {
             self.by_time.pop_first();
-            self.by_mount.remove(&mount);
-            due.push(mount);
+            self.by_owner.remove(&owner);
+            due.push(owner);
         }
         due
     }

@@ -13,12 +13,18 @@ use holdfast_base::runtime::failpoint::{mark_if, mutant};
 use holdfast_kv::cubbyhole;
 use holdfast_node::lease;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_node::token_store;
+use holdfast_node::token_store::{self, queues};
 use holdfast_raft::barrier::BarrierTxn;
 
-/// Deletes a page of expired tokens, in the order in which they expired.
-pub(crate) async fn expire_tokens(core: &Core, unsealed: &UnsealedKeys, term: u64, page: usize) -> Result<bool> {
-    let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
+/// Deletes a page of a namespace's expired tokens, in the order in which they expired.
+pub(crate) async fn expire_tokens(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    namespace: NamespaceId,
+    term: u64,
+    page: usize,
+) -> Result<bool> {
+    let mut txn = core.state.begin_job(unsealed, namespace, term);
     let now = core.leases.clock.now(&core.runtime.clock);
     let expired = token_store::list_expired(&mut txn, now, page as u32).await?;
     holdfast_base::runtime::delay::hold_point("expired-tokens-listed").await;
@@ -43,7 +49,7 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &UnsealedKeys, term: u6
             // The token was deleted or renewed: the index entry is outdated.
             _ => {
                 holdfast_base::runtime::failpoint::mark("token-changed-during-expiry");
-                txn.delete(keys::expiry(*at, hash))
+                txn.delete(queues::key_in(namespace, keys::expiry(*at, hash)))
             }
         }
     }
@@ -53,14 +59,20 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &UnsealedKeys, term: u6
 
 /// Continues the revocation of tokens: revokes a page of their children, and deletes the marks of tokens without
 /// children. The marks take turns, so that a token with many children or leases does not delay the others.
-pub(crate) async fn finish_revocations(core: &Core, unsealed: &UnsealedKeys, term: u64, page: usize) -> Result<bool> {
-    let marks = next_revocation_marks(core).await?;
+pub(crate) async fn finish_revocations(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    namespace: NamespaceId,
+    term: u64,
+    page: usize,
+) -> Result<bool> {
+    let marks = next_revocation_marks(core, namespace).await?;
     let Some(cubbyholes) = find_cubbyhole_prefix(core, unsealed).await? else { return Ok(false) };
     let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
     let mut left = page;
     for mark in &marks {
-        let Some(hash) = keys::parse_revocation_marker(mark).filter(|_| left > 0) else { break };
-        *core.job_signals.last_revocation.lock() = mark.to_vec();
+        let Some(hash) = queues::parse_token(mark).filter(|_| left > 0) else { break };
+        core.job_signals.last_revocation.lock().insert(namespace, mark.to_vec());
         let Some(last) = txn.get(mark).await? else { continue };
         let all = keys::children_prefix(&hash);
         // Starts after the last child, so that the store need not skip deleted keys each time.
@@ -89,7 +101,7 @@ pub(crate) async fn finish_revocations(core: &Core, unsealed: &UnsealedKeys, ter
         }
         match children.last() {
             Some(last) if mark_if("children-second-page", children.len() == left) => txn.put(mark.clone(), last),
-            _ => txn.delete(mark.clone()),
+            _ => token_store::finish_revocation(&mut txn, namespace, &hash),
         }
         // A mark without children also costs a step, so it counts as one child.
         left = left.saturating_sub(children.len().max(1));
@@ -98,10 +110,10 @@ pub(crate) async fn finish_revocations(core: &Core, unsealed: &UnsealedKeys, ter
     Ok(!marks.is_empty())
 }
 
-async fn next_revocation_marks(core: &Core) -> Result<Vec<Bytes>> {
-    let all = keys::revocation_prefix();
-    let last = std::mem::take(&mut *core.job_signals.last_revocation.lock());
-    if !last.is_empty() {
+async fn next_revocation_marks(core: &Core, namespace: NamespaceId) -> Result<Vec<Bytes>> {
+    let all = queues::key_in(namespace, keys::revocation_prefix());
+    let last = core.job_signals.last_revocation.lock().remove(&namespace);
+    if let Some(last) = last {
         let (from, to) = (schema::key_after(&last), schema::prefix_end(&all));
         let later = core.raft.state().keys(&from, &to, core.runtime.limits.revoke_page).await?;
         if !later.is_empty() {
@@ -136,10 +148,16 @@ pub(super) async fn revoke_namespace_tokens(
 }
 
 /// Continues the revocation of tokens whose children stay valid: turns a page of children into orphans.
-pub(crate) async fn finish_orphaning(core: &Core, unsealed: &UnsealedKeys, term: u64, page: usize) -> Result<bool> {
-    let marks = list_marker_keys(core, &keys::orphaning_prefix()).await?;
+pub(crate) async fn finish_orphaning(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    namespace: NamespaceId,
+    term: u64,
+    page: usize,
+) -> Result<bool> {
+    let marks = list_marker_keys(core, &queues::key_in(namespace, keys::orphaning_prefix())).await?;
     for mark in &marks {
-        let Some(hash) = keys::parse_orphaning_marker(mark) else { continue };
+        let Some(hash) = queues::parse_token(mark) else { continue };
         let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
         let from = keys::children_prefix(&hash);
         let children = txn.scan_keys(&from, &schema::prefix_end(&from), page as u32).await?;
@@ -150,7 +168,7 @@ pub(crate) async fn finish_orphaning(core: &Core, unsealed: &UnsealedKeys, term:
             // cubbyhole.
             txn.delete(mark.clone());
             txn.delete(keys::token(&hash));
-            txn.put(keys::revocation_marker(&hash), b"");
+            token_store::begin_revocation(&mut txn, namespace, &hash);
         }
         core.state.commit(txn).await?;
     }
@@ -201,11 +219,12 @@ async fn tidy_child(core: &Core, txn: &mut BarrierTxn, key: &Bytes, child: &Hash
         txn.delete(key.clone());
         return Ok(true);
     }
-    let (token, mark) = (keys::token(&parent), keys::revocation_marker(&parent));
+    let (token, [mark, of_child]) = (keys::token(&parent), queues::revocation_flags(&parent));
     let lost = state.get(&token).await?.is_none()
         && state.get(&mark).await?.is_none()
+        && state.get(&of_child).await?.is_none()
         && txn.get(&token).await?.is_none()
-        && txn.get(&mark).await?.is_none();
+        && !token_store::is_being_revoked(txn, &parent).await?;
     if lost {
         txn.put(mark, b"");
     }

@@ -25,6 +25,7 @@ use holdfast_node::mounts::table::Mount;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::views::{Table, TableView};
 use holdfast_node::state::{UnsealedKeys, settings};
+use holdfast_node::token_store;
 use holdfast_raft::barrier::BarrierTxn;
 
 /// Name in [`Login::data`] of the mount's last move before the login. Without it, a token would be valid again if its
@@ -313,8 +314,8 @@ impl AccessControl {
             return Ok(false);
         }
         // Without both records, the job has marked the token's leases, or an import has kept a lease without its token.
-        let is_revoked = reads.get(&keys::token(token)).await?.is_some()
-            || reads.get(&keys::revocation_marker(token)).await?.is_some();
+        let is_revoked =
+            reads.get(&keys::token(token)).await?.is_some() || token_store::is_being_revoked(&mut reads, token).await?;
         if reads.raw_txn().is_outdated().await? { Err(Error::Conflict) } else { Ok(is_revoked) }
     }
 }

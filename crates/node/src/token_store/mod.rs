@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod imported;
+pub mod queues;
 
 use crate::record_writer::RecordWriter;
 use holdfast_backend::token::{Entry, Hash, Salt, keys};
@@ -23,8 +24,12 @@ pub fn create(txn: &mut impl RecordWriter, salt: &Salt, hash: &Hash, entry: &Ent
         txn.put(keys::child(parent, hash), b"");
     }
     if let Some(expires) = entry.expires {
-        txn.put(keys::expiry(expires, hash), b"");
+        txn.put(queue_key(entry, keys::expiry(expires, hash)), b"");
     }
+}
+
+fn queue_key(entry: &Entry, key: bytes::Bytes) -> bytes::Bytes {
+    queues::key_in(NamespaceId::new(entry.namespace), key)
 }
 
 fn namespace_index_key(hash: &Hash, entry: &Entry) -> Option<bytes::Bytes> {
@@ -72,10 +77,10 @@ pub async fn find_by_accessor(
 pub fn update(txn: &mut BarrierTxn, hash: &Hash, old: &Entry, new: &Entry) {
     if old.expires != new.expires {
         if let Some(expires) = old.expires {
-            txn.delete(keys::expiry(expires, hash));
+            txn.delete(queue_key(old, keys::expiry(expires, hash)));
         }
         if let Some(expires) = new.expires {
-            txn.put(keys::expiry(expires, hash), b"");
+            txn.put(queue_key(new, keys::expiry(expires, hash)), b"");
         }
     }
     txn.put_record(keys::token(hash), new);
@@ -85,7 +90,31 @@ pub fn update(txn: &mut BarrierTxn, hash: &Hash, old: &Entry, new: &Entry) {
 /// parents are. Background work then removes their records and the token's cubbyhole.
 pub fn revoke(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Entry) {
     remove_record(txn, salt, hash, entry);
-    txn.put(keys::revocation_marker(hash), b"");
+    begin_revocation(txn, NamespaceId::new(entry.namespace), hash);
+}
+
+/// Marks a deleted token, so that background work removes its children, leases and cubbyhole.
+pub fn begin_revocation(txn: &mut BarrierTxn, namespace: NamespaceId, hash: &Hash) {
+    revocation_keys(namespace, hash).into_iter().for_each(|key| txn.put(key, b""));
+}
+
+/// Reverses [`begin_revocation`].
+pub fn finish_revocation(txn: &mut BarrierTxn, namespace: NamespaceId, hash: &Hash) {
+    revocation_keys(namespace, hash).into_iter().for_each(|key| txn.delete(key));
+}
+
+fn revocation_keys(namespace: NamespaceId, hash: &Hash) -> Vec<bytes::Bytes> {
+    let [mark, of_child] = queues::revocation_flags(hash);
+    if namespace.is_root() { vec![mark] } else { vec![queues::key_in(namespace, mark), of_child] }
+}
+
+/// Returns whether the revocation of a token of any namespace is unfinished.
+///
+/// # Errors
+/// If the store or the barrier fails.
+pub async fn is_being_revoked(txn: &mut BarrierTxn, hash: &Hash) -> Result<bool, BarrierError> {
+    let [of_root, of_child] = queues::revocation_flags(hash);
+    Ok(txn.get(&of_root).await?.is_some() || txn.get(&of_child).await?.is_some())
 }
 
 /// Does the same as [`revoke`], for background work. With `is_bare` (the token has no children and no cubbyhole), no
@@ -103,7 +132,7 @@ pub fn revoke_before_orphaning(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, e
     remove_record(txn, salt, hash, entry);
     let left = Entry { orphaning: true, parent: None, expires: None, ..entry.clone() };
     txn.put_record(keys::token(hash), &left);
-    txn.put(keys::orphaning_marker(hash), b"");
+    txn.put(queue_key(entry, keys::orphaning_marker(hash)), b"");
 }
 
 /// Removes the parent of the tokens in `children`, which are keys of [`keys::child`].
@@ -149,14 +178,14 @@ pub fn remove_record(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Ent
     }
     txn.delete(keys::accessor(&salt.hash(&entry.accessor)));
     if let Some(expires) = entry.expires {
-        txn.delete(keys::expiry(expires, hash));
+        txn.delete(queue_key(entry, keys::expiry(expires, hash)));
     }
     if let Some(parent) = &entry.parent {
         txn.delete(keys::child(parent, hash));
     }
 }
 
-/// Returns at most `limit` tokens that have expired at `now`, ordered by expiry.
+/// Returns at most `limit` tokens of the transaction's namespace that have expired at `now`, ordered by expiry.
 ///
 /// # Errors
 /// If the store fails.
@@ -165,9 +194,10 @@ pub async fn list_expired(
     now: UnixTime,
     limit: u32,
 ) -> Result<Vec<(UnixTime, Hash)>, BarrierError> {
-    let from = schema::key(schema::Kind::TokenExpiry, b"");
-    let found = txn.scan_keys(&from, &keys::expiry_upper_bound(now), limit).await?;
-    Ok(found.iter().filter_map(|key| keys::parse_expiry(key)).collect())
+    let from = queues::key_in(txn.namespace(), schema::key(schema::Kind::TokenExpiry, b""));
+    let to = queues::key_in(txn.namespace(), keys::expiry_upper_bound(now));
+    let found = txn.scan_keys(&from, &to, limit).await?;
+    Ok(found.iter().filter_map(|key| queues::parse_expiry(key)).collect())
 }
 
 #[cfg(test)]

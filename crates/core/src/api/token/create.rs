@@ -230,7 +230,7 @@ async fn store_token(
         }
         // The last token with this id is not completely removed yet: the new one must not get its cubbyhole or its
         // children.
-        Some(id) if context.txn.get(&keys::revocation_marker(&salt.hash(&id))).await?.is_some() => {
+        Some(id) if token_store::is_being_revoked(context.txn, &salt.hash(&id)).await? => {
             return Err(Error::invalid("cannot create a token with a duplicate ID"));
         }
         Some(id) => id,
