@@ -1,7 +1,7 @@
 //! Limits the stored data of each tenant. A stored counter would make all writes of a tenant conflict. So the active node
 //! counts in the background: at the tenant's first write, and again when the writes since then could reach the limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::Core;
@@ -13,7 +13,8 @@ use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_kv::cubbyhole;
-use holdfast_node::namespace::{Namespace, Tenant};
+use holdfast_node::namespace::{Namespace, Tenant, keys};
+use holdfast_node::state::UnsealedKeys;
 
 /// Shortest pause between two counts of a tenant. After a slow count, the pause is five times as long as the count.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -137,7 +138,7 @@ async fn recount(core: Core, namespace: Namespace, basis: CountBasis, included: 
     }
 }
 
-/// Returns the size of a tenant's keys and values, with its leases, tokens and cubbyholes.
+/// Returns the size of a tenant's keys and values, with its leases, intents, tokens, cubbyholes and deleted namespaces.
 pub(crate) async fn count_bytes(core: &Core, tenant: Tenant<'_>) -> Result<usize> {
     // The count needs no keys, and must not keep them after a seal.
     let (namespaces, cubbyholes) = {
@@ -145,14 +146,21 @@ pub(crate) async fn count_bytes(core: &Core, tenant: Tenant<'_>) -> Result<usize
         let router = core.mounts.table_of(&unsealed, NamespaceId::ROOT).await?;
         let cubbyholes =
             router.by_path("cubbyhole/").map(|found| schema::mount_prefix(found.record.namespace, &found.record.uuid));
-        (core.mounts.namespaces.of_tenant(&unsealed, tenant).await?, cubbyholes)
+        let living = core.mounts.namespaces.of_tenant(&unsealed, tenant).await?;
+        let mut namespaces: BTreeSet<NamespaceId> = living.iter().map(Namespace::id).collect();
+        namespaces.extend(deleted_namespaces(core, &unsealed, tenant.id).await?);
+        (namespaces, cubbyholes)
     };
     let mut bytes = 0;
     for namespace in namespaces {
         for kind in [Kind::Data, Kind::Lease, Kind::TokenRole] {
-            bytes += bytes_below(core, &schema::key(kind, &namespace.id().number().to_be_bytes())).await?;
+            bytes += bytes_below(core, &schema::key(kind, &namespace.number().to_be_bytes())).await?;
         }
-        let mut index = core.raft.state().pages(&token::keys::namespace_prefix(namespace.id()));
+        for key in core.state.reader(namespace).all_keys(&[Kind::Mount as u8]).await? {
+            let uuid = &key[1..];
+            bytes += bytes_below(core, &schema::key(Kind::Intent, uuid)).await?;
+        }
+        let mut index = core.raft.state().pages(&token::keys::namespace_prefix(namespace));
         while let Some(page) = index.keys().await? {
             for key in page {
                 let Some(hash) = token::keys::parse_of_namespace(&key) else { continue };
@@ -165,6 +173,23 @@ pub(crate) async fn count_bytes(core: &Core, tenant: Tenant<'_>) -> Result<usize
         }
     }
     Ok(bytes)
+}
+
+/// Returns the namespaces of a tenant whose deletion is unfinished. Its own database can delay that forever.
+pub(crate) async fn deleted_namespaces(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    tenant: TenantId,
+) -> Result<Vec<NamespaceId>> {
+    let mut found = Vec::new();
+    for key in core.raft.state().all_keys(&keys::deletion_prefix()).await? {
+        if let Some(id) = keys::parse_deletion(&key)
+            && core.mounts.tenant_of(unsealed, id).await? == tenant
+        {
+            found.push(id);
+        }
+    }
+    Ok(found)
 }
 
 async fn bytes_below(core: &Core, prefix: &[u8]) -> Result<usize> {

@@ -185,10 +185,18 @@ async fn delete_limits(core: &Core, context: &mut EndpointContext<'_>) -> Result
 pub(super) async fn check_namespace_count(core: &Core, context: &EndpointContext<'_>) -> Result<()> {
     let Some(tenant) = context.authorized.namespace.tenant() else { return Ok(()) };
     let most = tenant.limits.namespaces;
-    if context.authorized.caller()?.entry.is_root()
-        || core.mounts.namespaces.of_tenant(context.unsealed, tenant).await?.len() <= most
-    {
+    if context.authorized.caller()?.entry.is_root() {
         return Ok(());
     }
-    Err(Error::invalid(format!("namespace quota exceeded: max_namespaces is {most}")))
+    if core.mounts.namespaces.of_tenant(context.unsealed, tenant).await?.len() > most {
+        return Err(Error::invalid(format!("namespace quota exceeded: max_namespaces is {most}")));
+    }
+    // These count apart, so that a full tenant can replace a namespace without waiting for the job.
+    let deleted = tenant_storage::deleted_namespaces(core, context.unsealed, tenant.id).await?.len();
+    if deleted > most {
+        return Err(Error::invalid(format!(
+            "namespace quota exceeded: {deleted} deletions are unfinished, and max_namespaces is {most}"
+        )));
+    }
+    Ok(())
 }
