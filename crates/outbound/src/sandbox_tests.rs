@@ -29,7 +29,8 @@ async fn the_token_of_the_machine_needs_a_permission() {
         let web = FakeWebServer::new(|_| make_response(200, r#"{"access_token":"token","expires_in":3600}"#));
         let runtime = web.sandboxed_runtime(HostAccess { server_identity, ..HostAccess::default() });
         let (http, direct) = (Http::new(runtime.clone(), HttpOptions::default()), metadata_client(&runtime));
-        let tokens = google::TokenProvider::new(runtime, http, direct, None, Arc::default());
+        let env = Arc::new([("GCE_METADATA_HOST".to_string(), "127.0.0.1:80".to_string())].into());
+        let tokens = google::TokenProvider::new(runtime, http, direct, None, env);
         assert_eq!(tokens.access_token().await.is_ok(), server_identity);
         assert_eq!(web.take_requests().len(), usize::from(server_identity));
     }

@@ -9,7 +9,7 @@ pub mod mock_services;
 mod oidc_provider;
 mod openldap;
 pub mod stock_client;
-mod upgrades;
+pub mod upgrades;
 mod weaknesses;
 
 use holdfast_backend::logical::Operation::{Delete, List, Read, Update};

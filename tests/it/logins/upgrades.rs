@@ -79,7 +79,7 @@ async fn a_revocation_list_above_the_size_of_a_log_entry_waits_for_the_upgrade()
 }
 
 /// Returns the body that writes a list with this number of entries.
-fn revocations(count: u64) -> Value {
+pub fn revocations(count: u64) -> Value {
     let mut ca = rcgen::CertificateParams::default();
     ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let ca = rcgen::Issuer::new(ca, rcgen::KeyPair::generate().expect("a key"));

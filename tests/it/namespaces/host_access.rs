@@ -1,6 +1,7 @@
 //! The mounts of a child namespace use only the parts of the machine that the root allows. The node's connections end in
-//! memory, except in one test with a mock on loopback.
+//! memory, except in two tests with mocks on loopback.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,9 +10,13 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, pending, ready};
 use holdfast_backend::logical::Error;
 use holdfast_backend::logical::Operation::{Delete, Read, Update};
+use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::runtime::net::{NetworkSource, SocketFile};
+use holdfast_base::runtime::sandbox::{HostAccess, Sandbox, SandboxAccounts, SandboxRules};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::sync::Mutex;
+use holdfast_outbound::cloud::{azure, metadata_client};
+use holdfast_outbound::{Http, HttpOptions};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -19,6 +24,9 @@ use crate::support::local::LocalNode;
 
 /// The address of a service that never answers.
 pub(super) const SILENT: &str = "192.0.2.99:5432";
+
+/// The file of a pod with its own token.
+const TOKEN_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
 /// Records the connections of a node, and opens no socket for them. Every name has the address of loopback.
 #[derive(Clone, Default)]
@@ -80,10 +88,17 @@ async fn answer_once(mut stream: Stream, answer: String, received: Arc<Mutex<Str
     let _ = stream.read_to_end(&mut request).await;
 }
 
+/// Returns a machine in memory, whose only file is [`TOKEN_FILE`].
+async fn fake_host() -> (Runtime, FakeNetwork) {
+    let (network, disk, file) = (FakeNetwork::default(), MemDisk::new().disk(), Path::new(TOKEN_FILE));
+    disk.create_dir_all(file.parent().expect("a folder")).await.expect("a folder");
+    disk.replace(file, "of-the-server".into()).await.expect("a file");
+    (Runtime { net: Network::new(network.clone()), disk, ..Runtime::real() }, network)
+}
+
 /// Starts a node with the namespaces `a`, `a/x` and `b`.
 pub(super) async fn start(variables: &[(&str, &str)]) -> (Arc<LocalNode>, FakeNetwork) {
-    let network = FakeNetwork::default();
-    let runtime = Runtime { net: Network::new(network.clone()), ..Runtime::real() };
+    let (runtime, network) = fake_host().await;
     let node = LocalNode::start_on(runtime, None, variables, |_, _| {}).await;
     for path in ["sys/namespaces/a", "a/sys/namespaces/x", "sys/namespaces/b"] {
         node.write(path, json!({})).await;
@@ -176,10 +191,88 @@ async fn the_aws_engine_signs_as_the_server_only_with_permission() {
 }
 
 #[tokio::test]
+async fn kubernetes_sends_the_token_of_the_pod_only_with_permission() {
+    let (node, network) = start(&[]).await;
+    node.write("a/sys/auth/kubernetes", json!({ "type": "kubernetes" })).await;
+    node.write("a/auth/kubernetes/config", json!({ "kubernetes_host": "http://192.0.2.1" })).await;
+    let role = json!({ "bound_service_account_names": "*", "bound_service_account_namespaces": "shop" });
+    node.write("a/auth/kubernetes/role/app", role).await;
+    for (identity, files) in [(false, false), (true, false), (false, true)] {
+        let access = json!({ "allow_server_identity": identity, "allow_files": files });
+        node.write("sys/config/host-access/a", access).await;
+        let error = failure(&node, "a/auth/kubernetes/login", json!({ "role": "app", "jwt": "of-the-caller" })).await;
+        let received = std::mem::take(&mut *network.received.lock());
+        let sent = ["of-the-server", "Bearer of-the-caller"].map(|token| received.contains(token));
+        assert_eq!(sent, [identity, !identity], "{error}: {received}");
+    }
+}
+
+#[tokio::test]
+async fn azure_completes_its_config_from_the_environment_only_with_permission() {
+    let (node, _) = start(&[("AZURE_TENANT_ID", "of-the-server")]).await;
+    node.write("a/sys/auth/azure", json!({ "type": "azure" })).await;
+    let config = json!({ "resource": "api://shop" });
+    let error = failure(&node, "a/auth/azure/config", config.clone()).await;
+    assert!(error.contains("tenant_id is required"), "{error}");
+    node.write("sys/config/host-access/a", json!({ "allow_server_identity": true })).await;
+    node.write("a/auth/azure/config", config).await;
+}
+
+/// The provider gets the whole environment here, so that it knows the mocks and only its runtime can stop it.
+#[tokio::test]
+async fn each_identity_of_the_server_at_azure_needs_the_permission() {
+    let common = [
+        ("AZURE_AUTHORITY_HOST", "http://192.0.2.1"),
+        ("AZURE_POD_IDENTITY_AUTHORITY_HOST", "http://127.0.0.1:1"),
+        ("AZURE_TENANT_ID", "tenant"),
+        ("AZURE_CLIENT_ID", "client"),
+    ];
+    let sources: [(&[(&str, &str)], &str); 3] = [
+        (&[], "127.0.0.1:1"),
+        (&[("IDENTITY_ENDPOINT", "http://127.0.0.1:2/"), ("IDENTITY_HEADER", "of-the-server")], "127.0.0.1:2"),
+        (&[("AZURE_FEDERATED_TOKEN_FILE", TOKEN_FILE)], "192.0.2.1:80"),
+    ];
+    let addresses = vec!["127.0.0.0/8".to_string()];
+    let all_others = HostAccess { server_identity: false, proxy: true, files: true, unix_sockets: true, addresses };
+    for access in [all_others, HostAccess { server_identity: true, ..HostAccess::default() }] {
+        for (variables, target) in sources {
+            let (host, network) = fake_host().await;
+            let env: BTreeMap<String, String> =
+                common.iter().chain(variables).map(|(name, value)| (name.to_string(), value.to_string())).collect();
+            let rules = SandboxRules { access: access.clone(), max_connections: 8, ..SandboxRules::default() };
+            let runtime = Sandbox::new(&host, &env, rules, &SandboxAccounts::default()).runtime;
+            let (http, direct) = (Http::new(runtime.clone(), HttpOptions::default()), metadata_client(&runtime));
+            let (cloud, identity) = (azure::Cloud::find("", &env).unwrap(), azure::Identity::default());
+            let tokens = azure::TokenProvider::new(runtime, http, direct, &cloud, identity, "api".into(), env.into());
+            let error = tokens.access_token(None).await.unwrap_err();
+            assert_eq!(network.has_reached(target), access.server_identity, "{target}: {error}");
+        }
+    }
+}
+
+#[cfg(feature = "aws")]
+#[tokio::test]
+async fn a_deleted_namespace_revokes_with_its_last_permissions() {
+    let (tree, mut ports) = (super::jobs::start().await, crate::support::ports::Ports::reserve());
+    let (node, port) = (&tree.node, ports.next());
+    crate::support::iam::start_stand_in(port);
+    node.write("sys/config/host-access/b", json!({ "allowed_addresses": format!("127.0.0.1:{port}") })).await;
+    node.write("b/sys/mounts/aws", json!({ "type": "aws" })).await;
+    let url = format!("http://127.0.0.1:{port}");
+    let config = json!({ "access_key": "id", "secret_key": "secret", "iam_endpoint": url, "sts_endpoint": url });
+    node.write("b/aws/config/root", config).await;
+    node.write("b/aws/roles/app", json!({ "credential_type": "iam_user", "iam_groups": "apps" })).await;
+    let lease = super::tree::text(&tree.ok("GET b/aws/creds/app").await["lease_id"]);
+    assert!(node.has_key_with(&lease).await);
+    tree.ok("DELETE sys/namespaces/b").await;
+    super::jobs::wait_until_no_key_has(&tree, &lease).await;
+}
+
+#[tokio::test]
 async fn files_need_a_permission() {
-    let ((node, _), file) = (start(&[]).await, tempfile::NamedTempFile::new().unwrap());
+    let (node, _) = start(&[]).await;
     node.write("a/sys/mounts/db", json!({ "type": "database" })).await;
-    let url = format!("host=192.0.2.1 port=5433 user=u sslmode=verify-ca sslrootcert={}", file.path().display());
+    let url = format!("host=192.0.2.1 port=5433 user=u sslmode=verify-ca sslrootcert={TOKEN_FILE}");
     for (allowed, expected) in [(false, "allow_files"), (true, "Couldn't parse PEM")] {
         node.write("sys/config/host-access/a", json!({ "allow_files": allowed })).await;
         let error = failure(&node, "a/db/config/db", postgres(&url)).await;

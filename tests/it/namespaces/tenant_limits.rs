@@ -3,10 +3,17 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use holdfast_backend::logical::Operation::{Delete, Read, Update};
-use holdfast_backend::logical::{Error, Response};
+use holdfast_backend::logical::{Error, Request, Response};
+use holdfast_base::records::namespace::NamespaceId;
+use holdfast_core::request::pipeline::tenant_of_body;
+use holdfast_node::lease::IRREVOCABLE_AFTER;
+use holdfast_node::mounts::intents::StoredIntent;
+use holdfast_node::state::SharedState;
 use serde_json::{Value, json};
 
 use super::host_access::{SILENT, administrator, postgres, start};
+use super::jobs;
+use crate::logins::upgrades::revocations;
 use crate::support::local::LocalNode;
 use crate::support::wait_until;
 
@@ -99,6 +106,93 @@ async fn children_count_for_their_tenant() {
     assert!(create("a/sys/namespaces/z").await.unwrap_err().to_string().contains("max_namespaces"));
     node.write("sys/quotas/namespace/a/x", json!({})).await;
     create("a/sys/namespaces/z").await.unwrap();
+}
+
+#[tokio::test]
+async fn unfinished_deletions_and_rollbacks_count_for_their_tenant() {
+    let tree = jobs::start().await;
+    let (node, admin) = (&tree.node, tree.admin("a").await);
+    node.write("sys/quotas/namespace/a", json!({ "max_namespaces": 1 })).await;
+    for _ in 0..2 {
+        tree.check(&admin, "POST a/sys/namespaces/x => 200").await;
+        jobs::store_broken_lease(&tree, "a/x", IRREVOCABLE_AFTER).await;
+        store_intent(node, "a/x/sys/mounts/db", 100_000).await;
+        tree.check(&admin, "DELETE a/sys/namespaces/x => 200").await;
+    }
+    tree.check(&admin, "POST a/sys/namespaces/x => 400 2 deletions are unfinished").await;
+    for (name, expected) in [("a", 200_000..300_000), ("b", 0..100_000)] {
+        let shown = read(node, &format!("sys/quotas/namespace/{name}")).await;
+        assert!(expected.contains(&shown["usage"]["storage_bytes"].as_u64().unwrap()), "{shown}");
+    }
+}
+
+/// Stores an intent of this size, which the mount cannot roll back.
+async fn store_intent(node: &LocalNode, mount: &str, bytes: usize) {
+    let uuid = read(node, mount).await["uuid"].as_str().expect("a UUID").replace('-', "");
+    let uuid: [u8; 16] = hex::decode(uuid).expect("hex").try_into().expect("a UUID");
+    let core = node.core();
+    let unsealed = core.node.require_unsealed().await.expect("the keys");
+    let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
+    let mut txn = state.begin_in(&unsealed, NamespaceId::ROOT);
+    let intent = StoredIntent { intent: vec![b' '; bytes], late_until: core.runtime.clock.now(), given_up: true };
+    txn.put_record(core.mounts.new_intent_key(&uuid), &intent);
+    state.commit(txn).await.expect("a commit");
+}
+
+#[tokio::test]
+async fn a_body_counts_for_the_tenant_of_its_token_or_else_of_its_path() {
+    let (node, _) = start(&[]).await;
+    let tenant = async |path: &str, token: Option<&str>| {
+        let request = Request { token: token.map(Into::into), ..Request::internal(path) };
+        tenant_of_body(node.core(), &request).await
+    };
+    let (a, b) = (tenant("a/kv/s", None).await, tenant("b/kv/s", None).await);
+    assert!(a.is_some() && b.is_some() && a != b);
+    let of_x = administrator(&node, "a/x/").await;
+    for (path, of_path) in [("kv/s", None), ("a/x/kv/s", a), ("b/kv/s", b)] {
+        assert_eq!(tenant(path, Some(node.root.as_str())).await, of_path, "{path}");
+        assert_eq!(tenant(path, Some(of_x.as_str())).await, a, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn an_unread_openapi_document_delays_only_its_tenant() {
+    let (node, _) = start(&[]).await;
+    let fetch = async |namespace: &str| {
+        node.call(Read, &format!("{namespace}sys/internal/specs/openapi"), &node.root, json!({})).await
+    };
+    let unread = fetch("a/").await.unwrap();
+    let others = async {
+        for namespace in ["b/", "", "b/"] {
+            fetch(namespace).await.unwrap();
+        }
+    };
+    let second = async { while fetch("a/x/").await.is_err() {} };
+    tokio::select! {
+        biased;
+        () = second => panic!("the tenant has two documents"),
+        () = others => drop(unread),
+    }
+    fetch("a/x/").await.unwrap();
+}
+
+#[tokio::test]
+async fn crls_that_do_not_fit_are_an_error_and_not_ignored() {
+    let (node, _) = start(&[]).await;
+    node.write("sys/quotas/namespace/a", json!({ "max_memory_bytes": 1000 })).await;
+    for (name, fits) in [("a", false), ("b", true)] {
+        node.write(&format!("{name}/sys/auth/cert"), json!({ "type": "cert" })).await;
+        let path = format!("{name}/auth/cert/crls/list");
+        node.write(&path, revocations(100)).await;
+        // The first failure must leave no empty set in memory.
+        for _ in 0..2 {
+            match node.call(Read, &path, &node.root, json!({})).await {
+                Ok(_) => assert!(fits),
+                Err(error) => assert!(!fits && error.to_string().contains("max_memory_bytes"), "{error}"),
+            }
+        }
+        assert_eq!(read(&node, &format!("sys/quotas/namespace/{name}")).await["usage"]["memory_bytes"] != 0, fits);
+    }
 }
 
 #[tokio::test]

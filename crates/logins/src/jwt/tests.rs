@@ -153,6 +153,21 @@ fn a_token_with_an_audience_needs_a_role_with_audiences() {
     assert!(log_in(&mut mount, &token).unwrap_err().contains("no audiences bound"));
 }
 
+#[tokio::test]
+async fn keys_without_room_in_the_tenant_also_end_the_older_ones() {
+    use holdfast_base::runtime::UnixTime;
+    use holdfast_base::runtime::sandbox::{Sandbox, SandboxAccounts, SandboxRules};
+
+    let (kept, question) = (holdfast_backend::MountCache::default(), json!({ "url": "a" }));
+    let rules = SandboxRules { max_memory_bytes: 100_000, ..SandboxRules::default() };
+    kept.sandbox_or_init(|| Sandbox::new(&Runtime::real(), &Default::default(), rules, &SandboxAccounts::default()));
+    for (bytes, is_cached) in [(1, true), (100_000, false)] {
+        let reply = json!({ "keys": [], "asked": question, "padding": "x".repeat(bytes) });
+        keys::cache_keys(&kept, &reply, UnixTime(1)).unwrap();
+        assert_eq!(keys::cached_keys(&kept, &question, None, UnixTime(1)).is_some(), is_cached);
+    }
+}
+
 #[test]
 fn keys_of_an_issuer_that_was_replaced_are_not_used() {
     let (kept, now) = (holdfast_backend::MountCache::default(), holdfast_base::runtime::UnixTime(1));

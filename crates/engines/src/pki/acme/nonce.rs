@@ -87,6 +87,20 @@ impl Nonces {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_base::runtime::Runtime;
+    use holdfast_base::runtime::sandbox::{Sandbox, SandboxAccounts, SandboxRules};
+
+    #[tokio::test]
+    async fn a_full_tenant_forgets_nonces_and_still_refuses_them() {
+        let (entropy, kept, accounts) = (Entropy::seeded_u64(1), MountCache::default(), SandboxAccounts::default());
+        kept.sandbox_or_init(|| Sandbox::new(&Runtime::real(), &BTreeMap::new(), SandboxRules::default(), &accounts));
+        let nonces = Nonces::new(&entropy);
+        let all: Vec<String> = (1..).take(2 * KEPT_MIN).map(|time| nonces.generate(&entropy, UnixTime(time))).collect();
+        assert!(all.iter().all(|nonce| nonces.redeem(nonce, "first")));
+        nonces.limit_memory(&kept);
+        assert_eq!(nonces.used.lock().by.len(), KEPT_MIN);
+        assert!(!all.iter().any(|nonce| nonces.redeem(nonce, "second")));
+    }
 
     #[test]
     fn a_nonce_is_valid_for_one_request() {
