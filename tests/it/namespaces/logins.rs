@@ -195,6 +195,7 @@ async fn no_member_from_above_passes_an_enforcement_without_its_factor() {
     tree.check(&ann, "GET a/kv/s => 200").await;
     tree.ok(&format!(r#"POST a/identity/group/name/outer {{"member_group_ids":"{team}"}}"#)).await;
     tree.check(&ann, "GET a/kv/s => 403 second factor\nGET a/x/kv/s => 403 second factor\nGET kv/s => 200").await;
+    tree.check(&ann, r#"POST sys/capabilities-self {"paths":"a/kv/s"} => 200 ["deny"]"#).await;
     tree.ok(&format!("DELETE {path}")).await;
     tree.check(&ann, "GET a/kv/s => 200").await;
 }

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::Core;
-use crate::request::authorize::Caller;
 use crate::request::lockout::{LockoutPolicy, scoped_accessor};
 use crate::request::login::ResolvedLogin;
 use holdfast_backend::logical::namespace::ROOT;
@@ -20,6 +19,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::mutant;
 use holdfast_kv::totp::key::Key;
+use holdfast_node::identity::lower_groups::LowerGroups;
 use holdfast_node::identity::{Entity, Group};
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::mounts::view::MountView;
@@ -93,15 +93,15 @@ impl Core {
 
     /// Refuses a member from above if an enforcement names one of its groups here: its login has not seen that group.
     /// The membership may be newer than the enforcement, indirect or imported.
-    pub(super) async fn check_lower_enforcements(
+    pub(crate) async fn check_lower_enforcements(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
-        caller: &Caller,
+        lower: &[LowerGroups],
     ) -> Result<()> {
         let all = self.enforcements(unsealed, txn).await?;
         let named: BTreeSet<&String> = all.values().flat_map(|one| &one.identity_group_ids).collect();
-        let mut groups = caller.lower_groups.iter().flat_map(|level| &level.groups);
+        let mut groups = lower.iter().flat_map(|level| &level.groups);
         match groups.find(|group| named.contains(&group.record.id)) {
             Some(group) => Err(Error::Forbidden(format!(
                 "permission denied: the group {} needs a second factor, which a login above its namespace cannot check",

@@ -1,5 +1,6 @@
 //! `sys/capabilities`, `-self` and `-accessor`: the capabilities of a token on paths.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Map, json};
@@ -14,6 +15,9 @@ use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::aliases::find_primary_denial;
 use holdfast_backend::token::Entry;
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_node::identity::resolve::Identity;
+use holdfast_node::namespace::Namespace;
+use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 
 /// Number of paths that are checked before other tasks get their turn. Each check may try all patterns of the token.
@@ -110,7 +114,7 @@ async fn build_response(
     let identity = core.access.token_identity(unsealed, txn, entry).await?.ok_or_else(invalid_token)?;
     let (own, policies) = (NamespaceId::new(entry.namespace), merge_names(&entry.policies, &identity.policies));
     let acl_here = core.access.acl_in(unsealed, own, &authorized.namespace, &policies, &identity).await?;
-    let mut data = Map::new();
+    let (mut data, mut refusals) = (Map::new(), BTreeMap::<u32, bool>::new());
     for (index, given) in paths.iter().enumerate() {
         if (index + 1).is_multiple_of(PATHS_AT_ONCE) {
             tokio::task::yield_now().await;
@@ -131,7 +135,12 @@ async fn build_response(
             }
             None => Default::default(),
         };
-        let is_denied = find_primary_denial(&acl, aliases, Operation::List, path, &caseless).is_some();
+        let is_refused = match refusals.get(&namespace.id().number()) {
+            Some(known) => *known,
+            None => lacks_second_factor(core, unsealed, &namespace, entry, &identity).await?,
+        };
+        refusals.insert(namespace.id().number(), is_refused);
+        let is_denied = is_refused || find_primary_denial(&acl, aliases, Operation::List, path, &caseless).is_some();
         let (rules, path) = acl.ignoring_case(path, &caseless);
         let capabilities = if is_denied { json!(["deny"]) } else { json!(rules.capabilities(&path)) };
         if paths.len() == 1 {
@@ -140,4 +149,24 @@ async fn build_response(
         data.insert(given.clone(), capabilities);
     }
     Ok(Response { data: Some(data), ..Response::default() }.with_top_level_data())
+}
+
+/// Returns whether an enforcement refuses all requests of a member from above in this namespace.
+async fn lacks_second_factor(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    namespace: &Namespace,
+    entry: &Entry,
+    identity: &Identity,
+) -> Result<bool> {
+    let home = NamespaceId::new(entry.namespace);
+    if home == namespace.id() || entry.is_root() {
+        return Ok(false);
+    }
+    let mut reads = core.state.begin_in(unsealed, namespace.id());
+    let lower = core.access.entities.load_lower_groups(unsealed, &mut reads, home, namespace, identity).await?;
+    match core.check_lower_enforcements(unsealed, &mut reads, &lower).await {
+        Err(Error::Forbidden(_)) => Ok(true),
+        checked => checked.map(|()| false),
+    }
 }

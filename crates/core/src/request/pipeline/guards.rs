@@ -143,7 +143,7 @@ pub(super) async fn check_access(
     };
     let mut added = core.access.add_lower_groups(unsealed, txn, &progress.namespace, caller.as_mut()).await;
     if let Some(member) = caller.as_ref().filter(|caller| added.is_ok() && !caller.lower_groups.is_empty()) {
-        added = Box::pin(core.check_lower_enforcements(unsealed, txn, member)).await;
+        added = Box::pin(core.check_lower_enforcements(unsealed, txn, &member.lower_groups)).await;
     }
     if let Err(refusal) = added {
         return Ok((caller, Err(refusal)));
