@@ -1,10 +1,9 @@
 //! Entities and groups in namespaces, and the members of a group that come from above.
 
-use std::time::Duration;
-
 use serde_json::json;
 
 use super::tree::{ALL, Tree, text};
+use crate::support::wait_until;
 
 /// Creates the user `ann` with the policy `own`. Returns her token and the id of her entity.
 pub async fn log_in(tree: &Tree, namespace: &str) -> (String, String) {
@@ -86,12 +85,24 @@ async fn a_membership_follows_a_merge_and_ends_with_its_namespace() {
     }
     tree.admin("b").await;
     tree.check(&ann, "GET a/sys/mounts => 403\nGET b/sys/mounts => 403").await;
-    let deleted = async {
-        while tree.node.has_key_with(&index).await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+    wait_until("the index is deleted", async || !tree.node.has_key_with(&index).await).await;
+}
+
+#[tokio::test]
+async fn members_from_above_are_limited_by_group_and_by_namespace() {
+    let (tree, mut entities) = (Tree::start().await, Vec::new());
+    for _ in 0..1001 {
+        entities.push(text(&tree.ok("POST identity/entity").await["data"]["id"]));
+    }
+    let create = async |namespace: &str, count: usize| {
+        let members = json!({ "member_entity_ids": entities[..count] });
+        tree.send(&tree.root, &format!("[{namespace}] POST identity/group {members}")).await.0
     };
-    tokio::time::timeout(Duration::from_secs(60), deleted).await.expect("the index is deleted");
+    assert_eq!(create("a", 1001).await, 400);
+    for _ in 0..10 {
+        assert_eq!(create("a", 1000).await, 200);
+    }
+    assert_eq!([create("a", 1).await, create("b", 1).await], [400, 200]);
 }
 
 #[tokio::test]
