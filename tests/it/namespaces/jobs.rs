@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use holdfast_backend::token::{Entry, keys};
 use holdfast_base::limits::Limits;
+use holdfast_base::limits::tenant::UNFINISHED_CHANGES;
 use holdfast_base::records::namespace::{is_registry_key, split_namespace};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::{Network, Runtime, UnixTime};
 use holdfast_node::lease::{self, Lease};
+use holdfast_node::mounts::intents::IntentGuard;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::SharedState;
 use holdfast_node::token_store::{self, queues};
@@ -187,6 +189,41 @@ async fn a_hanging_database_delays_only_the_leases_of_its_tenant() {
     }
     let failed = tree.node.core().raft.state().all_keys(&[schema::Kind::LeaseRetry as u8]).await.unwrap();
     assert!(failed.is_empty(), "the others have waited until the database timed out");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_has_a_limit_of_unfinished_changes() {
+    let runtime = Runtime { net: Network::new(FakeNetwork::default()), limits: &SMALL_PAGES, ..Runtime::real() };
+    let tree = Tree::create_on(LocalNode::start_on(runtime, None, &[], |_, _| {}).await).await;
+    let mut config = postgres("postgres://u:p@192.0.2.1/db");
+    config["verify_connection"] = json!(false);
+    config["allowed_roles"] = json!("*");
+    let role = json!({ "db_name": "db", "creation_statements": "CREATE ROLE \"{{name}}\"" });
+    for name in ["a", "a/x", "b"] {
+        tree.ok(&format!(r#"[{name}] POST sys/mounts/db {{"type":"database"}}"#)).await;
+        tree.ok(&format!("[{name}] POST db/config/db {config}")).await;
+        tree.ok(&format!("[{name}] POST db/roles/app {role}")).await;
+    }
+    let core = tree.node.core();
+    let unsealed = core.node.require_unsealed().await.unwrap();
+    let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
+    let busy = core.mounts.split_path(&unsealed, Namespace::ROOT, "a/x/db").await.unwrap().0.id();
+    let mount = core.mounts.table_of(&unsealed, busy).await.unwrap().by_path("db/").unwrap().record.uuid;
+    let intents = Vec::from_iter((0..UNFINISHED_CHANGES).map(|_| core.mounts.new_intent_key(&mount)));
+    let _running = Vec::from_iter(intents.iter().map(|key| IntentGuard::new(&core.mounts.intents, key.clone())));
+    for batch in intents.chunks(1000) {
+        let mut txn = state.begin_in(&unsealed, busy);
+        batch.iter().for_each(|key| txn.put(key.clone(), b""));
+        state.commit(txn).await.unwrap();
+    }
+    let status = async |name: &str| tree.send(&tree.root, &format!("[{name}] GET db/creds/app")).await.0;
+    wait_until("the tenant is refused", async || status("a").await == 429).await;
+    assert_eq!(status("b").await, 503, "the database refuses the connection");
+
+    let mut txn = state.begin_in(&unsealed, busy);
+    intents[..1000].iter().for_each(|key| txn.delete(key.clone()));
+    state.commit(txn).await.unwrap();
+    wait_until("the tenant is admitted", async || status("a").await == 503).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

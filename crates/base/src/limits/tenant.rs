@@ -18,6 +18,10 @@ pub const STORAGE_BYTES: usize = 1024 * 1024 * 1024;
 /// Default number of namespaces below the tenant's own.
 pub const NAMESPACES: usize = 256;
 
+/// Number of unfinished changes in other services at which requests can begin no more. The rollback job reads the keys of
+/// all tenants' changes each second.
+pub const UNFINISHED_CHANGES: usize = 10_000;
+
 /// Number of host names that are resolved at a time. Each lookup blocks a thread.
 pub const LOOKUPS: usize = 8;
 

@@ -1,16 +1,18 @@
 //! Undoes changes in other services that a request began and did not finish.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::Core;
-use crate::jobs::scheduler::Scheduler;
-use holdfast_backend::logical::Error;
+use crate::jobs::scheduler::{Scheduler, tenant_of_mount};
+use holdfast_backend::logical::{Error, Result};
+use holdfast_base::limits::tenant::UNFINISHED_CHANGES;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::{mark, mutant};
+use holdfast_base::runtime::shares::TenantId;
 use holdfast_node::lease::MountId;
 
 /// Undoes unfinished external changes, of this node and of earlier active nodes, as long as this node is active in the
@@ -30,6 +32,8 @@ async fn find_due_mounts(core: &Core, term: u64, scheduler: &Scheduler<MountId>)
                 for mount in core.mounts.intents.due_by_mount(&keys, core.runtime.clock.boot()).into_keys() {
                     scheduler.add_mount(core, mount).await;
                 }
+                let tenants = find_tenants_at_limit(core, &keys).await;
+                *core.job_signals.tenants_at_intent_limit.lock() = tenants;
             }
             Err(error) => tracing::debug!(%error, "search for unfinished external changes failed, will retry"),
         }
@@ -37,15 +41,45 @@ async fn find_due_mounts(core: &Core, term: u64, scheduler: &Scheduler<MountId>)
     }
 }
 
+async fn find_tenants_at_limit(core: &Core, keys: &BTreeSet<Bytes>) -> BTreeSet<TenantId> {
+    if keys.len() < UNFINISHED_CHANGES {
+        return BTreeSet::new();
+    }
+    let (mut by_mount, mut by_tenant) = (BTreeMap::<MountId, usize>::new(), BTreeMap::<TenantId, usize>::new());
+    for mount in keys.iter().filter_map(|key| key[1..].first_chunk::<16>()) {
+        *by_mount.entry(*mount).or_default() += 1;
+    }
+    for (mount, count) in by_mount {
+        if let Some(tenant) = tenant_of_mount(core, &mount).await {
+            *by_tenant.entry(tenant).or_default() += count;
+        }
+    }
+    by_tenant.into_iter().filter(|(_, count)| *count >= UNFINISHED_CHANGES).map(|(tenant, _)| tenant).collect()
+}
+
+/// Refuses a further intent of a tenant whose service leaves too many unfinished.
+pub(crate) fn admit_intent(core: &Core, tenant: TenantId) -> Result<()> {
+    if !core.job_signals.tenants_at_intent_limit.lock().contains(&tenant) {
+        return Ok(());
+    }
+    let message = format!(
+        "namespace quota exceeded: {UNFINISHED_CHANGES} changes in other services are unfinished; repair the connections"
+    );
+    Err(Error::TooMany { message, headers: Vec::new() })
+}
+
 /// Returns `None` if the mount has no due intent. After a failed read, the next search finds the mount again.
 fn undo_page(core: &Core, term: u64, mount: MountId) -> BoxFuture<'_, Option<Duration>> {
     Box::pin(async move {
+        let began = tokio::time::Instant::now();
         let keys = core.raft.state().all_keys(&schema::key(Kind::Intent, &mount)).await.ok()?;
         let mut due = core.mounts.intents.due_among(&BTreeSet::from_iter(keys), core.runtime.clock.boot());
         let mut keys = due.remove(&mount).filter(|_| core.node.is_active_in(term))?;
         keys.truncate(core.runtime.limits.intents_page);
+        // A service that refuses at once must not make the job read the keys all the time.
+        let pause = (4 * began.elapsed()).min(core.runtime.limits.job_pause);
         undo_intents(core, term, &keys).await;
-        Some(Duration::ZERO)
+        Some(pause)
     })
 }
 

@@ -84,7 +84,7 @@ impl Scheduler<MountId> {
     }
 }
 
-async fn tenant_of_mount(core: &Core, mount: &MountId) -> Option<TenantId> {
+pub(super) async fn tenant_of_mount(core: &Core, mount: &MountId) -> Option<TenantId> {
     let unsealed = core.node.require_unsealed().await.ok()?;
     let namespace = core.mounts.namespaces.of_mount(&unsealed, mount).await.ok()??;
     core.mounts.tenant_of(&unsealed, namespace).await.ok()

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use crate::Core;
+use crate::jobs::rollback::admit_intent;
 use crate::request::authorize::{AuthorizedRequest, RouteMatch, mount_aliases};
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
@@ -85,6 +86,9 @@ impl Core {
         intent: ExternalIntent,
     ) -> Result<Response> {
         let mount = &authorized.mount;
+        if let Some(tenant) = authorized.namespace.tenant().filter(|_| request.operation != Operation::Delete) {
+            admit_intent(self, tenant.id)?;
+        }
         let key = self.mounts.new_intent_key(&mount.uuid);
         let late_until = self.runtime.clock.now().plus(limits::OUTSIDE_EFFECT);
         txn.put_record(key.clone(), &StoredIntent { intent: encode(&intent)?, late_until, given_up: false });
