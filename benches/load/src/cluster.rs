@@ -179,6 +179,15 @@ impl Cluster {
         self.unseal(node).await
     }
 
+    /// Replaces all processes, one after another.
+    pub async fn restart_all(&mut self) -> Result<(), String> {
+        for node in 0..NODES {
+            self.kill(node);
+            self.restart(node).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the CPU time that all nodes have used.
     pub fn cpu_time(&self) -> Duration {
         (0..NODES).map(|node| self.node_cpu_time(node)).sum()

@@ -81,12 +81,13 @@ async fn measure_writes(args: &Args, directory: &Path) -> Result<String, String>
 }
 
 async fn measure_loads(args: &Args, directory: &Path, secrets: u64) -> Result<String, String> {
-    let cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port + 10).await?;
+    let mut cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port + 10).await?;
     cluster.call_active("POST", "sys/mounts/plain", &json!({ "type": "kv" })).await?;
     start_archive(&cluster, &directory.join("replay")).await?;
     let mut text = String::from("| loaded state | time | processor | more memory at the peak |\n|---|---|---|---|\n");
     let value = json!({ "value": "x".repeat(100) }).to_string();
-    let write = |key: u64| format_request("POST", &format!("plain/{}/{key}", key / 1000), &cluster.token, &value);
+    let token = cluster.token.clone();
+    let write = |key: u64| format_request("POST", &format!("plain/{}/{key}", key / 1000), &token, &value);
     for (from, to) in [(0, secrets / 10), (secrets / 10, secrets)] {
         eprintln!("writing the secrets {from} to {to}");
         for first in (from..to).step_by(PART as usize) {
@@ -96,10 +97,10 @@ async fn measure_loads(args: &Args, directory: &Path, secrets: u64) -> Result<St
                 send_numbered_requests(&cluster, cluster.active_node().await?, 64, keys, &write).await?;
             }
         }
-        text += &measure_load(&cluster, &format!("a log of {to} writes")).await?;
+        text += &measure_load(&mut cluster, &format!("a log of {to} writes")).await?;
     }
     start_archive(&cluster, &directory.join("snapshot")).await?;
-    text += &measure_load(&cluster, &format!("a snapshot of {secrets} secrets")).await?;
+    text += &measure_load(&mut cluster, &format!("a snapshot of {secrets} secrets")).await?;
     Ok(text)
 }
 
@@ -125,12 +126,17 @@ async fn start_archive(cluster: &Cluster, folder: &Path) -> Result<(), String> {
 
 /// Returns the status of the schedule.
 async fn wait_until_archived(cluster: &Cluster) -> Result<Value, String> {
-    let is_complete = |status: &Value| status["archive_lag"] == 0 && status["archive_error"] == "";
+    let is_complete = |status: &Value| {
+        !status["archive_periods"][0].is_null() && status["archive_lag"] == 0 && status["archive_error"] == ""
+    };
     poll(cluster, &format!("{SCHEDULES}/status/bench"), is_complete).await
 }
 
 /// Loads the latest state several times. Returns a row with the median times and the largest growth of memory.
-async fn measure_load(cluster: &Cluster, name: &str) -> Result<String, String> {
+async fn measure_load(cluster: &mut Cluster, name: &str) -> Result<String, String> {
+    wait_until_archived(cluster).await?;
+    // A load would reuse the memory that the writes have freed.
+    cluster.restart_all().await?;
     let has_one_timeline = wait_until_archived(cluster).await?["archive_periods"][1].is_null();
     let note = if has_one_timeline { "" } else { " (invalid: a new timeline has shortened the replay)" };
     let (mut times, mut cpu_times, mut memory) = (Vec::new(), Vec::new(), 0_u64);

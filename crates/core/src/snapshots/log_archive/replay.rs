@@ -15,7 +15,7 @@ use super::inventory::{FileName, ReplayPlan, RestoreTarget, SegmentName};
 use super::job::{FLUSH_DEADLINE, flush_timeout};
 use super::point::RestorePoint;
 use super::segment::{FILE_BYTES_MAX, FULL_BYTES, Segment, SegmentError, UNKNOWN_KEY};
-use super::writer::ArchiveWriter;
+use super::writer::{ArchiveWriter, entry_bytes};
 use crate::Core;
 use crate::snapshots::records::Schedule;
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
@@ -26,6 +26,9 @@ use holdfast_raft::sites::ReplicatedStep;
 
 /// Maximum number of segments that are downloaded at once. Most are small, so the latency of the bucket dominates.
 const DOWNLOADS_MAX: usize = 8;
+
+/// No download starts while this many bytes are under way. A decoded segment takes several times the size of its file.
+const DOWNLOAD_BYTES: u64 = FULL_BYTES as u64 / 2;
 
 /// Maximum time that a request waits for a new listing. The job lists a larger archive for the next request.
 const LISTING_WAIT: Duration = Duration::from_secs(3);
@@ -94,13 +97,13 @@ impl Replay {
         let mut downloads = FuturesOrdered::<BoxFuture<'_, Result<Segment>>>::new();
         let (mut waiting, mut bytes) = (needed.iter(), 0u64);
         for (_, size) in needed {
-            while downloads.len() < DOWNLOADS_MAX && bytes < 2 * FULL_BYTES as u64 {
+            while downloads.len() < DOWNLOADS_MAX && bytes < DOWNLOAD_BYTES {
                 let Some(next) = waiting.next() else { break };
                 bytes = bytes.saturating_add(next.1);
                 downloads.push_back(Box::pin(self.read_segment(*next, &cluster_id)));
             }
             let Some(segment) = downloads.next().await else { break };
-            apply_segment(&mut scratch, segment?, point.index).await?;
+            apply_segment(&mut scratch, segment?, point.index, self.core.runtime.limits.restore_commit_bytes).await?;
             bytes = bytes.saturating_sub(*size);
             progress.advance(*size);
         }
@@ -152,7 +155,8 @@ impl Replay {
         let timeline = &self.plan.timeline;
         let path = FileName::Segment(name).path(timeline);
         let refuse = |error: SegmentError| Error::invalid(format!("{}: {error}", self.folder.url(&path)));
-        let (mut parts, mut file) = (self.folder.get(&path, Some(size)).await?, Vec::new());
+        let mut parts = self.folder.get(&path, Some(size)).await?;
+        let mut file = Vec::with_capacity(size.min(FILE_BYTES_MAX) as usize);
         while let Some(part) = parts.try_next().await? {
             if (file.len() + part.len()) as u64 > FILE_BYTES_MAX {
                 return Err(refuse(SegmentError::Damaged("it is too large")));
@@ -209,20 +213,22 @@ async fn plan_with_writer(
 }
 
 /// Applies the entries that follow the scratch state, at most to the index `upto`.
-async fn apply_segment(scratch: &mut ScratchSnapshot, segment: Segment, upto: u64) -> Result<()> {
+async fn apply_segment(scratch: &mut ScratchSnapshot, segment: Segment, upto: u64, commit_bytes: usize) -> Result<()> {
     if let Some(own) = &mut scratch.meta.holdfast {
         own.cluster_version = own.cluster_version.max(segment.cluster_version);
     }
-    let mut steps = Vec::new();
+    let (mut steps, mut bytes) = (Vec::new(), 0);
     for entry in segment.entries {
         if entry.index - 1 != scratch.meta.index || entry.index > upto {
             continue;
         }
         scratch.meta.index = entry.index;
+        bytes += entry_bytes(&entry);
         steps.extend(entry.steps);
         // A deletion is small in the segment, but its keys take memory until the commit.
-        if matches!(steps.last(), Some(ReplicatedStep::DeletePrefix { .. })) {
+        if bytes >= commit_bytes || matches!(steps.last(), Some(ReplicatedStep::DeletePrefix { .. })) {
             scratch.apply_steps(std::mem::take(&mut steps)).await?;
+            bytes = 0;
         }
     }
     scratch.apply_steps(steps).await

@@ -322,7 +322,7 @@ fn find_points(entry: &EntryEffects, keyring: &Keyring, mut until: UnixTime) -> 
     Some(points)
 }
 
-fn entry_bytes(entry: &EntryEffects) -> usize {
+pub(super) fn entry_bytes(entry: &EntryEffects) -> usize {
     let write_bytes = |write: &Write| match write {
         Write::Put { key, value } => ITEM_BYTES + key.len() + value.len(),
         Write::Delete { key } => ITEM_BYTES + key.len(),
