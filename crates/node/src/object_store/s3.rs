@@ -71,7 +71,7 @@ pub(super) struct S3Client {
 
 enum Credentials {
     Aws { client: Box<aws::Client>, endpoint: Endpoint },
-    Google { tokens: GoogleTokens, account: Option<Value> },
+    Google { tokens: Box<GoogleTokens>, account: Option<Value> },
 }
 
 impl S3Client {
@@ -98,7 +98,7 @@ impl S3Client {
                 let file = google::credentials_from_env(&env);
                 let tokens = GoogleTokens::new(runtime.clone(), http.clone(), direct, file, env);
                 (
-                    Credentials::Google { tokens, account },
+                    Credentials::Google { tokens: Box::new(tokens), account },
                     endpoint.unwrap_or_else(|| "https://storage.googleapis.com".into()),
                 )
             }
