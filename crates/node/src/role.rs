@@ -93,6 +93,7 @@ impl Node {
             // in the meantime.
             let audits = self.hooks.can_audit().await;
             self.raft.set_leader_eligibility(self.cached_secrets().is_some(), audits);
+            self.raft.set_active_term(self.cached_secrets().map(|_| self.role.term()));
             self.refresh_leader_address().await;
             self.reload_removed_members().await;
             match (self.raft.leader_term(), self.cached_secrets().is_some()) {
@@ -124,6 +125,7 @@ impl Node {
                 self.metrics.observe(Metric::PostUnseal, took);
                 self.metrics.add(Metric::RaftLeaderships, 1);
                 self.role.set_active(term, self.runtime.clock.now());
+                self.raft.set_active_term(Some(term));
                 tracing::info!(term, "this node is active");
                 // Scripts for Vault wait for this line.
                 tracing::info!(target: "core", "post-unseal setup complete");
@@ -242,7 +244,8 @@ impl Node {
             standby: !active,
             performance_standby: false,
             removed: self.is_self_removed(),
-            ha_unhealthy: !active && (!self.raft.has_leader() || self.is_leader_sealed()),
+            ha_unhealthy: !active
+                && (!self.raft.has_leader() || self.is_leader_sealed() || self.raft.is_leader_inactive()),
             dr_secondary: !self.hooks.serves_clients(),
             last_wal: site.head().map(|head| head.position.index),
             replication_performance_mode: if secrets.is_some() { "disabled" } else { "unknown" }.into(),
@@ -256,6 +259,7 @@ impl Node {
                 .or_else(|| self.seals.sealed_reason())
                 .or_else(|| self.self_init_obstacle())
                 .or_else(|| self.runtime.is_rehearsal().then(|| crate::REHEARSAL.into()))
+                .or_else(|| self.raft.read_obstacle().filter(|_| secrets.is_some()))
                 .unwrap_or_default(),
         }
     }

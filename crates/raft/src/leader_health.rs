@@ -1,4 +1,4 @@
-//! Whether the leader can commit (protocol.md, section 9). A follower cannot see this: a leader without a quorum still
+//! Whether the leader can serve (protocol.md, section 9). A follower cannot see this: a leader without a quorum still
 //! sends heartbeats. So the leader reports its problem for as long as the problem lasts. A healthy leader sends nothing.
 
 use std::sync::Arc;
@@ -20,11 +20,19 @@ enum LeaderProblem {
     NoQuorum,
     /// The leader serves reads, but refuses writes or cannot commit them. Contains the reason.
     NoWrites(String),
+    /// The leader is unsealed, but has not completed the first steps of its term.
+    NotActive,
+    /// The leader does not apply committed entries, so it answers no reads either.
+    NoReads,
 }
 
-/// The last report of a leader, which may be this node.
 #[derive(Default)]
-pub(crate) struct LeaderHealth(Mutex<Option<ProblemReport>>);
+pub(crate) struct LeaderHealth {
+    /// The last report of a leader, which may be this node.
+    report: Mutex<Option<ProblemReport>>,
+    /// See [`Raft::set_active_term`].
+    active_term: Mutex<Option<u64>>,
+}
 
 #[derive(Clone)]
 struct ProblemReport {
@@ -36,7 +44,30 @@ struct ProblemReport {
 
 const STALLED: &str = "the active node cannot commit its writes: check the disks of the voters";
 
+const NOT_ACTIVE: &str = "the leader has not become active: check the disks and the logs of the voters";
+
+const NO_READS: &str = "the active node is behind in applying its log: unless it restores a snapshot, check its disk";
+
 impl Raft {
+    /// Sets the term in which this node has become active: 0 on a standby, `None` on a sealed node.
+    pub fn set_active_term(&self, term: Option<u64>) {
+        *self.inner().leader_health.active_term.lock() = term;
+    }
+
+    /// Returns whether the leader has had a quorum for an election timeout without becoming active.
+    pub fn is_leader_inactive(&self) -> bool {
+        self.leader_problem() == Some(LeaderProblem::NotActive)
+    }
+
+    /// Returns the reason why a leader with a quorum answers no reads, as far as this node knows.
+    pub fn read_obstacle(&self) -> Option<String> {
+        match self.leader_problem()? {
+            LeaderProblem::NotActive => Some(NOT_ACTIVE.into()),
+            LeaderProblem::NoReads => Some(NO_READS.into()),
+            LeaderProblem::NoQuorum | LeaderProblem::NoWrites(_) => None,
+        }
+    }
+
     /// Returns the reason why the leader would refuse a write or could not commit it, as far as this node knows.
     pub fn write_obstacle(&self) -> Option<String> {
         let refusal = match self.leader_term() {
@@ -48,6 +79,7 @@ impl Raft {
         };
         refusal.or_else(|| match self.leader_problem()? {
             LeaderProblem::NoWrites(reason) => Some(reason),
+            LeaderProblem::NotActive | LeaderProblem::NoReads => self.read_obstacle(),
             LeaderProblem::NoQuorum => None,
         })
     }
@@ -80,7 +112,7 @@ impl Raft {
     }
 
     fn leader_problem(&self) -> Option<LeaderProblem> {
-        let report = self.inner().leader_health.0.lock().clone()?;
+        let report = self.inner().leader_health.report.lock().clone()?;
         let age = self.inner().runtime.clock.boot().saturating_sub(report.received_at);
         // The report must outlast the last heartbeat of a leader that is lost.
         let is_recent = age <= 2 * self.inner().options.timing.max_leaderless_time();
@@ -91,7 +123,7 @@ impl Raft {
         if self.leader() == Some(leader) {
             let received_at = self.inner().runtime.clock.boot();
             let report = problem.map(|problem| ProblemReport { leader, received_at, problem });
-            *self.inner().leader_health.0.lock() = report;
+            *self.inner().leader_health.report.lock() = report;
         }
     }
 
@@ -111,21 +143,31 @@ impl Raft {
         let (timing, clock) = (self.inner().options.timing, &self.inner().runtime.clock);
         let interval = 2 * timing.heartbeat;
         let (mut applied, mut progress_at) = (0, clock.boot());
+        let mut activation_began = clock.boot();
         let (mut was_leader, mut had_problem) = (false, false);
         loop {
             tokio::time::sleep(interval).await;
             // A new leader needs a moment for its first acknowledgements.
             let leads = std::mem::replace(&mut was_leader, self.is_leader()) && was_leader;
-            let (_, last, now_applied) = self.term_and_indexes();
+            let (term, last, now_applied) = self.term_and_indexes();
             if !leads || now_applied != applied || now_applied >= last {
                 (applied, progress_at) = (now_applied, clock.boot());
+            }
+            let active_term = *self.inner().leader_health.active_term.lock();
+            if !leads || active_term.is_none_or(|active| active == term) || mutant("inactive-leader-unreported") {
+                activation_began = clock.boot();
             }
             if !leads {
                 continue;
             }
             let is_stalled = clock.boot().saturating_sub(progress_at) > timing.max_leaderless_time();
+            let is_inactive = clock.boot().saturating_sub(activation_began) > timing.max_leaderless_time();
+            let may_serve = active_term == Some(term) && self.leader_term().is_some();
+            let fails_reads = is_stalled && may_serve && !self.can_read().await;
             let problem = match self.leader_term() {
                 None => Some(LeaderProblem::NoQuorum),
+                Some(_) if is_inactive => Some(LeaderProblem::NotActive),
+                Some(_) if fails_reads => Some(LeaderProblem::NoReads),
                 Some(_) => self
                     .full_quorum_reason()
                     .or_else(|| is_stalled.then(|| STALLED.into()))
@@ -144,6 +186,13 @@ impl Raft {
             }
         }
     }
+
+    /// Tries a read. The attempt ends before the previous report expires.
+    async fn can_read(&self) -> bool {
+        let patience = self.inner().options.timing.max_leaderless_time();
+        mutant("stalled-reads-unreported")
+            || matches!(tokio::time::timeout(patience, self.read_index()).await, Ok(Ok(_)))
+    }
 }
 
 #[cfg(test)]
@@ -154,5 +203,6 @@ mod tests {
     fn golden_bytes() {
         let reports = [None, Some(LeaderProblem::NoQuorum), Some(LeaderProblem::NoWrites("a".into()))];
         assert_eq!(encode(&reports)[..], [0, 1, 0, 1, 1, 1, b'a']);
+        assert_eq!(encode(&[LeaderProblem::NotActive, LeaderProblem::NoReads])[..], [2, 3]);
     }
 }

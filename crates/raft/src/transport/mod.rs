@@ -198,6 +198,8 @@ struct TransportInner {
     fastest_voters: Mutex<BTreeSet<Incarnation>>,
     /// Limits the log lines about nodes that this node does not admit, and about nodes that do not admit this node.
     not_admitted: LogThrottle,
+    /// Limits the log lines about a snapshot that is sent again and again.
+    snapshot_attempts: LogThrottle,
     /// Signals that a connection of a member has ended.
     disconnected: Notify,
     stopped: AtomicBool,
@@ -251,6 +253,7 @@ impl Transport {
             facts,
             hooks: RwLock::default(),
             not_admitted: LogThrottle::default(),
+            snapshot_attempts: LogThrottle::default(),
             disconnected: Notify::new(),
             stopped: AtomicBool::new(false),
             listening: Mutex::default(),

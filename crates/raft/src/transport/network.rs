@@ -165,11 +165,14 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
             facts.members.get(&self.target).map(|member| member.label.clone()).unwrap_or_default()
         };
         let began = Instant::now();
-        tracing::info!(
-            node = label,
-            index,
-            "a node lacks entries that were removed from the log, sending it a snapshot"
-        );
+        let (throttle, clock) = (&self.transport.0.snapshot_attempts, &self.transport.0.runtime.clock);
+        if throttle.allows(clock, &format!("{} {index}", self.target)) {
+            tracing::info!(
+                node = label,
+                index,
+                "a node lacks entries that were removed from the log, sending it a snapshot"
+            );
+        }
         let sending = snapshot::send(&self.transport, self.target, vote, meta, &snapshot, deadline);
         let sent = tokio::select! {
             biased;
@@ -183,7 +186,12 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
             }
             Err(SendError::Call(error)) => Err(self.rpc_error(RPCTypes::InstallSnapshot, deadline, error).into()),
             // The next snapshot may be readable, so this error must not stop Raft.
-            Err(error @ SendError::Read(_)) => Err(Unreachable::from_string(error).into()),
+            Err(error @ SendError::Read(_)) => {
+                if throttle.allows(clock, "unreadable") {
+                    tracing::warn!(node = label, %error, "could not send a snapshot, will retry: check this node's disk");
+                }
+                Err(Unreachable::from_string(error).into())
+            }
             Err(error @ SendError::Damaged(_)) => {
                 tracing::error!(
                     "{error}. This node keeps working, but hands leadership over as soon as it can. Replace its disk, \
