@@ -22,6 +22,7 @@ pub(crate) mod versions;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tokio::sync::Notify;
 
 use crate::Core;
 use crate::jobs::aliases::migrate_aliases;
@@ -217,7 +218,7 @@ async fn run_round(
         record_version(core, &unsealed, term).await?;
         *version_noted = true;
     }
-    let (unsealed, limits, root) = (&unsealed, core.runtime.limits, NamespaceId::ROOT);
+    let unsealed = &unsealed;
     if scope == JobScope::Members {
         run_membership_jobs(core, unsealed, term, round).await;
         return Ok(());
@@ -227,6 +228,35 @@ async fn run_round(
         round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
         return Ok(());
     }
+    let finished = Notify::new();
+    let paced: BoxFuture<'_, ()> = Box::pin(async {
+        run_paced_jobs(core, unsealed, term, round).await;
+        finished.notify_one();
+    });
+    let urgent: BoxFuture<'_, ()> = Box::pin(repeat_urgent_jobs(core, term, &finished));
+    futures_util::future::join(paced, urgent).await;
+    run_membership_jobs(core, unsealed, term, round).await;
+    round.add(rotate_if_due(core, unsealed, term).await.map(|()| false));
+    Ok(())
+}
+
+/// Repeats the jobs that cannot wait for the paced ones, which take minutes on slow disks. For example, a cluster that
+/// restarts before it has recorded its copy obeys that copy.
+async fn repeat_urgent_jobs(core: &Core, term: u64, finished: &Notify) {
+    while tokio::time::timeout(core.runtime.limits.job_pause, finished.notified()).await.is_err() {
+        if !core.node.is_active_in(term) || mutant("urgent-jobs-wait") || core.state.linearize().await.is_err() {
+            continue;
+        }
+        let Ok(unsealed) = core.node.require_unsealed().await else { continue };
+        // Each round also runs these jobs itself, and logs their lasting failures.
+        let mut ignored = RoundResult::default();
+        ignored.add(core.limits.sync_lockouts(&unsealed, term).await.map(|()| false));
+        run_membership_jobs(core, &unsealed, term, &mut ignored).await;
+    }
+}
+
+async fn run_paced_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: &mut RoundResult) {
+    let (limits, root) = (core.runtime.limits, NamespaceId::ROOT);
     round.add(run_steps(core, term, limits.revoke_page, |page| expire_tokens(core, unsealed, root, term, page)).await);
     round.add(
         run_steps(core, term, limits.children_page, |page| finish_revocations(core, unsealed, root, term, page)).await,
@@ -248,11 +278,8 @@ async fn run_round(
             .await,
     );
     round.add(run_steps(core, term, 1, |_| run_periodic_work(core, unsealed, term)).await);
-    run_membership_jobs(core, unsealed, term, round).await;
-    round.add(rotate_if_due(core, unsealed, term).await.map(|()| false));
     round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
     round.add(run_steps(core, term, limits.tick_page, |page| migrate_aliases(core, unsealed, term, page)).await);
-    Ok(())
 }
 
 async fn run_membership_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: &mut RoundResult) {
