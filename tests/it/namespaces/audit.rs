@@ -38,5 +38,7 @@ async fn entries_name_both_namespaces_and_filters_select_by_them() {
     assert_eq!(below["auth"]["namespace"]["path"], "a/");
     assert_eq!(above["request"]["namespace"], json!({ "id": "root" }));
     assert!(unknown.to_string().contains("nope/auth/token/revoke/hmac-sha256:"), "{unknown}");
-    assert_eq!(logged_requests(&own).len(), 1);
+    // A new device gets a test entry, whatever its filter is.
+    let paths: Vec<Value> = logged_requests(&own).iter().map(|entry| entry["request"]["path"].clone()).collect();
+    assert_eq!(paths, ["sys/audit/test", "kv/s"]);
 }

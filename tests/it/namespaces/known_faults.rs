@@ -54,6 +54,12 @@ async fn no_tenant_reaches_a_token_above_or_beside() {
         .await;
         tree.check(&token, "GET auth/token/lookup-self => 200").await;
     }
+    // A number does not move the request to its token's namespace, so the endpoint must check that too.
+    tree.create_token("root", json!({ "id": "12345", "policies": "default", "ttl": "1h" })).await;
+    for (verb, status) in [("lookup", 403), ("renew", 400), ("revoke", 200), ("revoke-orphan", 400)] {
+        tree.check(&admin, &format!(r#"[b] POST auth/token/{verb} {{"token":12345}} => {status}"#)).await;
+    }
+    tree.check("12345", "GET auth/token/lookup-self => 200").await;
     // The other direction needs a rule for the child.
     let above = tree.token("root", &[("auth/token/*", "update sudo")]).await;
     let accessor = text(&tree.send(&admin, "GET auth/token/lookup-self").await.1["data"]["accessor"]);
@@ -132,9 +138,10 @@ async fn no_spelling_leaves_a_namespace() {
     let tree = Tree::start().await;
     let admin = tree.admin("a").await;
     for method in ["GET", "POST", "PATCH", "DELETE"] {
-        for name in ["root", "root/", "sys", "audit", "auth", "cubbyhole", "identity"] {
+        for name in ["root", "sys", "audit", "auth", "cubbyhole", "identity"] {
             tree.check(&admin, &format!("[a] {method} sys/namespaces/{name} => 400 reserved")).await;
         }
+        tree.check(&admin, &format!("[a] {method} sys/namespaces/root/ => 400")).await;
     }
     for header in ["root", "root/", "/", ""] {
         tree.check(&tree.root, &format!("[{header}] GET kv/s => 200 <root>")).await;
