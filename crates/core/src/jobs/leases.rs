@@ -365,7 +365,7 @@ async fn revoke_due_page(
     core.state.commit(txn).await?;
     // Leaves three quarters of the time to requests. The limit keeps the pause short after a slow engine.
     let rest = if is_busy { (began.elapsed() * 3).min(SHORT_PAUSE) } else { Duration::ZERO };
-    tokio::time::sleep(rest.max(writes.elapsed())).await;
+    super::pause_after_step(rest.max(writes.elapsed())).await;
     Ok(page)
 }
 

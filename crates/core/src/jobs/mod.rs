@@ -51,6 +51,9 @@ use holdfast_node::unseal::record_finished_seals;
 /// Pause after a round with work, or with a conflict.
 const SHORT_PAUSE: Duration = Duration::from_millis(10);
 
+/// Maximum pause after a step. A longer step has waited for a disk or a quorum, and so took no time from requests.
+const STEP_PAUSE_MAX: Duration = Duration::from_secs(1);
+
 /// Result of one round through all jobs.
 #[derive(Default)]
 struct RoundResult {
@@ -195,9 +198,14 @@ where
         if !busy {
             return Ok(taken > 0);
         }
-        tokio::time::sleep(pause_factor * began.elapsed()).await;
+        pause_after_step(pause_factor * began.elapsed()).await;
     }
     Ok(true)
+}
+
+/// Leaves time to requests. `pause` is a multiple of the time that the step took.
+async fn pause_after_step(pause: Duration) {
+    tokio::time::sleep(if mutant("job-pause-unlimited") { pause } else { pause.min(STEP_PAUSE_MAX) }).await;
 }
 
 /// Takes some steps of each job. The other jobs run even if one fails.

@@ -165,7 +165,7 @@ async fn count_leases(core: &Core, is_known: &mut bool) -> Result<()> {
     let mut began = tokio::time::Instant::now();
     while !core.raft.state().count_leases().await? {
         core.metrics.observe(Metric::BarrierList, began.elapsed());
-        tokio::time::sleep(4 * began.elapsed()).await;
+        super::pause_after_step(4 * began.elapsed()).await;
         began = tokio::time::Instant::now();
     }
     if core.leases.retries_changed() || !*is_known {
@@ -354,7 +354,7 @@ async fn for_each_key(core: &Core, prefix: Vec<u8>, mut show: impl FnMut(&[u8]))
 /// Leaves four fifths of the time to requests: waits four times as long as the last page took. Returns the time after the pause.
 async fn pause_after_page(pages: &PageCursor<'_>, began: tokio::time::Instant) -> tokio::time::Instant {
     if !pages.is_at_end() {
-        tokio::time::sleep(4 * began.elapsed()).await;
+        super::pause_after_step(4 * began.elapsed()).await;
     }
     tokio::time::Instant::now()
 }
