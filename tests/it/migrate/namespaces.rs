@@ -18,6 +18,8 @@ const TREE: &str = r#"
     a/auth/approle/role/app {"role_id": "app", "bind_secret_id": false, "secret_id_bound_cidrs": "127.0.0.0/8"}
     ENTITY=/auth/entity_id a/auth/approle/login {"role_id": "app"}
     a/identity/group {"name": "readers", "policies": ["reader"], "member_entity_ids": ["<ENTITY>"]}
+    METHOD=/data/method_id identity/mfa/method/totp {"issuer": "all"}
+    a/identity/mfa/login-enforcement/people {"mfa_method_ids": ["<METHOD>"], "auth_method_types": ["userpass"]}
     sys/quotas/rate-limit/of-x {"path": "a/x/kv/", "rate": 5000}"#;
 
 /// Returns the flags with the keys of the namespace `closed`.
@@ -83,7 +85,10 @@ fn tokens_leases_and_locks_of_a_real_openbao_live_on() {
     let ann = text(&login["auth"]["client_token"]);
     let as_ann = |path: &str, body: Value| source.http("POST", path, &ann, &body).ok();
     let batch = text(&as_ann("a/auth/token/create", json!({ "type": "batch" }))["auth"]["client_token"]);
-    let child = text(&as_ann("a/x/auth/token/create", json!({ "policies": ["default"] }))["auth"]["client_token"]);
+    // OpenBao refuses a token that has inherited an entity from above, so this parent has none.
+    let parent = text(&post(source, "a/auth/token/create", json!({ "policies": ["all"] }))["auth"]["client_token"]);
+    let child = source.http("POST", "a/x/auth/token/create", &parent, &json!({ "policies": ["default"] })).ok();
+    let child = text(&child["auth"]["client_token"]);
     for namespace in ["a", "a/x"] {
         as_ann(&format!("{namespace}/cubbyhole/own"), json!({ "in": namespace }));
     }
@@ -152,6 +157,7 @@ fn tokens_leases_and_locks_of_a_real_openbao_live_on() {
     let statuses = || [&batch, &child].map(|token| node.get("auth/token/lookup-self", token).status);
     assert_eq!(statuses(), [200; 2]);
     post(node, "a/auth/token/revoke-accessor", json!({ "accessor": login["auth"]["accessor"] }));
+    post(node, "a/auth/token/revoke", json!({ "token": parent }));
     assert_eq!(statuses(), [403; 2]);
 }
 

@@ -210,7 +210,8 @@ pub const MOUNT: Kind = Kind {
     noun: "mounts",
     ignored: &["external_entropy_access", "deprecation_status", "running_plugin_version", "running_sha256"],
     assigned: &["accessor", "uuid"],
-    defaults: &[("options.version", "1"), ("config.token_type", "default-service")],
+    // OpenBao shows the type `default` for the token store of a child.
+    defaults: &[("options.version", "1"), ("config.token_type", "default-service"), ("config.token_type", "default")],
     ..single("")
 };
 

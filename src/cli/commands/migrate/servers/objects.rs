@@ -184,6 +184,14 @@ impl Object {
             Class::Lease => !matches!(name.as_str(), "" | "/") && !is_token_hash(name),
             _ => !name.is_empty(),
         });
+        // OpenBao also lists the methods of the ancestors.
+        if self.kind.class == Class::MfaMethod
+            && !listing.names.is_empty()
+            && let Some(parent) = server.parent()
+        {
+            let inherited = parent.list(&self.path()).await?.names;
+            listing.names.retain(|id| !inherited.contains(id));
+        }
         Ok(listing)
     }
 

@@ -121,6 +121,12 @@ impl Server {
         Server { side: self.side, client: self.client.clone(), namespace: String::new(), is_absent: false }
     }
 
+    /// Returns `None` within the client's own namespace.
+    pub fn parent(&self) -> Option<Server> {
+        let above = self.namespace.strip_suffix('/')?.trim_end_matches(|character: char| character != '/');
+        Some(Server { namespace: above.to_string(), ..self.top() })
+    }
+
     pub fn child(&self, name: &str) -> Server {
         let namespace = format!("{}{name}/", self.namespace);
         Server { side: self.side, client: self.client.clone(), namespace, is_absent: self.is_absent }
