@@ -1,8 +1,5 @@
 //! Requests from the sandbox of a child namespace. The network is in memory.
 
-use std::sync::Arc;
-
-use crate::cloud::{google, metadata_client};
 use crate::testing::{FakeWebServer, make_response, redirect};
 use crate::{Http, HttpOptions, Proxies};
 use holdfast_base::runtime::answer_memory::AnswerMemory;
@@ -20,19 +17,6 @@ async fn no_redirect_leads_to_a_local_address() {
             assert!(error.reason.contains("allowed_addresses"), "{target}: {error}");
             assert_eq!(web.take_requests().len(), 1, "{target}");
         }
-    }
-}
-
-#[tokio::test]
-async fn the_token_of_the_machine_needs_a_permission() {
-    for server_identity in [false, true] {
-        let web = FakeWebServer::new(|_| make_response(200, r#"{"access_token":"token","expires_in":3600}"#));
-        let runtime = web.sandboxed_runtime(HostAccess { server_identity, ..HostAccess::default() });
-        let (http, direct) = (Http::new(runtime.clone(), HttpOptions::default()), metadata_client(&runtime));
-        let env = Arc::new([("GCE_METADATA_HOST".to_string(), "127.0.0.1:80".to_string())].into());
-        let tokens = google::TokenProvider::new(runtime, http, direct, None, env);
-        assert_eq!(tokens.access_token().await.is_ok(), server_identity);
-        assert_eq!(web.take_requests().len(), usize::from(server_identity));
     }
 }
 

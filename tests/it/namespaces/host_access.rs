@@ -15,7 +15,7 @@ use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::sandbox::{HostAccess, Sandbox, SandboxAccounts, SandboxRules};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::sync::Mutex;
-use holdfast_outbound::cloud::{azure, metadata_client};
+use holdfast_outbound::cloud::{azure, google, metadata_client};
 use holdfast_outbound::{Http, HttpOptions};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -247,6 +247,24 @@ async fn each_identity_of_the_server_at_azure_needs_the_permission() {
             let error = tokens.access_token(None).await.unwrap_err();
             assert_eq!(network.has_reached(target), access.server_identity, "{target}: {error}");
         }
+    }
+}
+
+#[tokio::test]
+async fn the_identity_of_the_machine_at_google_needs_the_permission() {
+    for server_identity in [false, true] {
+        let (host, network) = fake_host().await;
+        let env = BTreeMap::from([("GCE_METADATA_HOST".to_string(), "127.0.0.1:1".to_string())]);
+        let access = HostAccess { server_identity, ..HostAccess::default() };
+        let rules = SandboxRules { access, max_connections: 8, ..SandboxRules::default() };
+        let runtime = Sandbox::new(&host, &env, rules, &SandboxAccounts::default()).runtime;
+        let (http, direct) = (Http::new(runtime.clone(), HttpOptions::default()), metadata_client(&runtime));
+        let tokens = google::TokenProvider::new(runtime, http, direct, None, env.into());
+        let error = tokens.access_token().await.unwrap_err().to_string();
+        assert_eq!(
+            [network.has_reached("127.0.0.1:1"), !error.contains("allow_server_identity")],
+            [server_identity; 2]
+        );
     }
 }
 

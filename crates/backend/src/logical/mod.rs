@@ -10,6 +10,7 @@ pub mod list_page;
 pub mod metadata;
 pub mod namespace;
 pub mod pattern;
+pub(crate) mod printable;
 pub mod probe;
 pub mod request;
 pub mod response;

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use super::printable::is_printable;
 use super::{Error, Request, Result};
-use crate::policy::path::canonicalize;
 
 /// The header with which a client names a namespace. The path of its request may name further levels.
 pub const HEADER: &str = "x-vault-namespace";
@@ -45,8 +45,10 @@ fn check_segment(name: &str) -> Result<()> {
         format!("{name:?} contains space characters")
     } else if name.contains(['+', '*', '{', '}']) {
         format!("{name:?} contains wildcard characters or braces, which have a meaning in policies")
-    } else if let Err(error) = canonicalize(name) {
-        format!("{name:?} is invalid: {error}")
+    } else if matches!(name, "." | "..") {
+        format!("{name:?} is invalid: relative paths not supported")
+    } else if !name.chars().all(is_printable) {
+        format!("{name:?} is invalid: path must not contain non-printable characters")
     } else {
         return Ok(());
     };

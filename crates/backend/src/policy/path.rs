@@ -1,6 +1,7 @@
 //! Makes paths canonical. The policy check, the router and the storage all use the resulting string.
 
 use super::name;
+use crate::logical::printable::is_printable;
 
 /// Reason why a path is refused with status 400.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,18 +70,6 @@ pub fn with_trailing_slash(mut canonical: String) -> String {
         canonical.push('/');
     }
     canonical
-}
-
-/// Does the same as Go's `unicode.IsPrint`: accepts letters, marks, numbers, punctuation, symbols and the ASCII space.
-fn is_printable(c: char) -> bool {
-    if c.is_ascii() {
-        return (' '..='~').contains(&c);
-    }
-    // `escape_debug` escapes characters that do not print, but marks only at the start of a string. So put a
-    // letter before the character.
-    let mut buffer = [b'a'; 5];
-    let length = 1 + c.encode_utf8(&mut buffer[1..]).len();
-    std::str::from_utf8(&buffer[..length]).is_ok_and(|text| text.escape_debug().nth(1) == Some(c))
 }
 
 pub const MAX_PATH_BYTES: usize = 8192;

@@ -83,7 +83,7 @@ impl Offload {
 
     /// Returns a handle whose jobs in all pools count for this tenant.
     #[must_use]
-    pub fn for_tenant(&self, tenant: TenantId) -> Offload {
+    pub(crate) fn for_tenant(&self, tenant: TenantId) -> Offload {
         Offload { tenant: Some(tenant), ..self.clone() }
     }
 

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 
 use crate::Core;
 use crate::jobs::scheduler::{Scheduler, tenant_of_mount};
-use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::logical::Error;
 use holdfast_base::limits::tenant::UNFINISHED_CHANGES;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::{mark, mutant};
@@ -33,7 +33,7 @@ async fn find_due_mounts(core: &Core, term: u64, scheduler: &Scheduler<MountId>)
                     scheduler.add_mount(core, mount).await;
                 }
                 let tenants = find_tenants_at_limit(core, &keys).await;
-                *core.job_signals.tenants_at_intent_limit.lock() = tenants;
+                *core.limits.storage.tenants_at_intent_limit.lock() = tenants;
             }
             Err(error) => tracing::debug!(%error, "search for unfinished external changes failed, will retry"),
         }
@@ -55,17 +55,6 @@ async fn find_tenants_at_limit(core: &Core, keys: &BTreeSet<Bytes>) -> BTreeSet<
         }
     }
     by_tenant.into_iter().filter(|(_, count)| *count >= UNFINISHED_CHANGES).map(|(tenant, _)| tenant).collect()
-}
-
-/// Refuses a further intent of a tenant whose service leaves too many unfinished.
-pub(crate) fn admit_intent(core: &Core, tenant: TenantId) -> Result<()> {
-    if !core.job_signals.tenants_at_intent_limit.lock().contains(&tenant) {
-        return Ok(());
-    }
-    let message = format!(
-        "namespace quota exceeded: {UNFINISHED_CHANGES} changes in other services are unfinished; repair the connections"
-    );
-    Err(Error::TooMany { message, headers: Vec::new() })
 }
 
 /// Returns `None` if the mount has no due intent. After a failed read, the next search finds the mount again.

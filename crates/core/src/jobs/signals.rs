@@ -11,7 +11,6 @@ use crate::jobs::children::ChildTask;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_node::lease::{MountId, keys};
 use holdfast_node::token_store::queues;
@@ -28,8 +27,6 @@ pub(crate) struct JobSignals {
     pub(super) child_marked: Notify,
     /// For each namespace, the mark of the revoked token that had the last turn.
     pub(super) last_revocation: Mutex<BTreeMap<NamespaceId, Vec<u8>>>,
-    /// The tenants that had too many intents at the last search.
-    pub(super) tenants_at_intent_limit: Mutex<BTreeSet<TenantId>>,
 }
 
 impl JobSignals {

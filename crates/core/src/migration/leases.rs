@@ -43,7 +43,8 @@ impl Conversion<'_> {
         let (token, salt) = (old.text("client_token")?, &self.output.salt);
         if batch::is_batch(&token) {
             // The lease of a batch token ends with the token's parent, and no renewal takes it beyond the token.
-            let entry = keys.open_batch_in(&self.tree.of_id(&token).record, salt, &token).unwrap_or_default();
+            let owner = &self.tree.of_id(&token).record;
+            let entry = keys.open_batch_in(owner.id(), &owner.public_id, salt, &token).unwrap_or_default();
             let end = entry.expires.map_or(expires, |end| end.max(expires));
             (lease.token, lease.max_ttl) = (entry.parent, min_nonzero(lease.max_ttl, end.since(lease.issued)));
         } else if !token.is_empty() {

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use crate::Core;
-use crate::jobs::rollback::admit_intent;
 use crate::request::authorize::{AuthorizedRequest, RouteMatch, mount_aliases};
+use crate::request::tenant_storage::admit_intent;
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::AclRequest;

@@ -52,7 +52,8 @@ impl AccessControl {
         let salt = &unsealed.secrets.salt;
         let Some(id) = token.split('.').nth(2) else { return Ok(keys.open_batch(salt, token)) };
         let namespace = Box::pin(self.mounts.namespaces.by_public_id(unsealed, id)).await?;
-        Ok(namespace.and_then(|namespace| keys.open_batch_in(namespace.record()?, salt, token)))
+        Ok(namespace
+            .and_then(|namespace| keys.open_batch_in(namespace.id(), &namespace.record()?.public_id, salt, token)))
     }
 
     /// Returns whether a batch token of the old cluster may be valid at `now`.

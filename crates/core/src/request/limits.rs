@@ -24,7 +24,7 @@ pub struct ClientLimits {
     pub(super) read_queue: ReadQueue,
     pub(super) recent_counts: RecentCounts,
     pub(super) lease_counts: Counters,
-    pub(super) storage: StorageCounters,
+    pub(crate) storage: StorageCounters,
     pub(super) lockouts: Lockouts,
     /// Lockout settings for mounts without their own.
     pub(super) lockout_rules: LockoutRules,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::Core;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token;
+use holdfast_base::limits::tenant::UNFINISHED_CHANGES;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::TaskLock;
@@ -38,6 +39,8 @@ pub(crate) struct StorageCounters {
     usage: Mutex<BTreeMap<TenantId, Usage>>,
     /// Held for each read of a count, so that all counts together take one thread of the state, in turns.
     reading: TaskLock,
+    /// The tenants that had too many intents at the last search of the rollback job.
+    pub(crate) tenants_at_intent_limit: Mutex<BTreeSet<TenantId>>,
 }
 
 /// A count is valid only as long as all of these stay the same.
@@ -121,6 +124,17 @@ pub(crate) fn admit_write(core: &Core, namespace: &Namespace, request: StorageRe
         return Ok(());
     }
     let message = format!("namespace quota exceeded: max_storage_bytes is {limit}; delete data, or ask the operator");
+    Err(Error::TooMany { message, headers: Vec::new() })
+}
+
+/// Refuses a further intent of a tenant whose service leaves too many unfinished.
+pub(crate) fn admit_intent(core: &Core, tenant: TenantId) -> Result<()> {
+    if !core.limits.storage.tenants_at_intent_limit.lock().contains(&tenant) {
+        return Ok(());
+    }
+    let message = format!(
+        "namespace quota exceeded: {UNFINISHED_CHANGES} changes in other services are unfinished; repair the connections"
+    );
     Err(Error::TooMany { message, headers: Vec::new() })
 }
 

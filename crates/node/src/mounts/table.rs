@@ -286,7 +286,7 @@ impl Router {
     }
 
     /// Returns whether the path of a mount begins with the first name of `path`. No child namespace has that name then.
-    pub fn shares_first_name(&self, path: &str) -> bool {
+    pub(crate) fn shares_first_name(&self, path: &str) -> bool {
         let Some(name) = path.find('/').map(|slash| &path[..=slash]) else { return false };
         let mut later = self.by_path.range::<str, _>((Bound::Included(name), Bound::Unbounded));
         later.next().is_some_and(|(path, _)| path.starts_with(name))

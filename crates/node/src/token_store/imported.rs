@@ -11,12 +11,12 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use zeroize::ZeroizeOnDrop;
 
-use crate::namespace::NamespaceRecord;
 use crate::seal::foreign::open_barrier_value;
 use holdfast_backend::policy::name;
 use holdfast_backend::token::{Entry, Hash, Salt, id};
 use holdfast_base::cidr::Cidr;
 use holdfast_base::records::codec::Record;
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_raft::barrier::cipher::Key;
 
@@ -77,12 +77,12 @@ impl ImportedKeys {
     /// Returns the record of a batch token of the old cluster; `None` also if the token has a restriction that no
     /// record can hold.
     pub fn open_batch(&self, salt: &Salt, token: &str) -> Option<Entry> {
-        self.open_batch_in(&NamespaceRecord::default(), salt, token)
+        self.open_batch_in(NamespaceId::ROOT, ROOT_NAMESPACE, salt, token)
     }
 
-    /// Like [`ImportedKeys::open_batch`], for a token of this namespace. That of a child ends with the child's id.
-    pub fn open_batch_in(&self, namespace: &NamespaceRecord, salt: &Salt, token: &str) -> Option<Entry> {
-        let (is_root, id) = (namespace.id().is_root(), namespace.public_id.as_str());
+    /// Like [`ImportedKeys::open_batch`], for a token of this namespace. That of a child ends with its public `id`.
+    pub fn open_batch_in(&self, namespace: NamespaceId, id: &str, salt: &Salt, token: &str) -> Option<Entry> {
+        let is_root = namespace.is_root();
         let token = if is_root { token } else { token.strip_suffix(id)?.strip_suffix('.')? };
         let text = token.strip_prefix(super::batch::PREFIX).or(token.strip_prefix(super::batch::OLD_PREFIX))?;
         let key_of_term = |term| Key::from_slice(&self.batch_keys.iter().find(|(known, _)| *known == term)?.1);
@@ -111,7 +111,7 @@ impl ImportedKeys {
             role: Some(old.role).filter(|role| !role.is_empty()),
             bound_cidrs: old.bound_cidrs.iter().map(|block| Cidr::parse(block).ok()).collect::<Option<_>>()?,
             batch: true,
-            namespace: namespace.number,
+            namespace: namespace.number(),
             entity_id: old.entity_id,
             ..Entry::default()
         })
@@ -219,10 +219,10 @@ mod tests {
 
     #[test]
     fn a_batch_token_opens_only_in_its_namespace() {
-        let team = NamespaceRecord { number: 7, public_id: "VVRnsL".into(), ..NamespaceRecord::default() };
+        let team = NamespaceId::new(7);
         for (inner, number) in [("VVRnsL", Some(7)), ("other", None), ("root", None), ("", None)] {
             let token = encrypt(|token| token.namespace = inner.into()).unwrap() + ".VVRnsL";
-            assert_eq!(keys().open_batch_in(&team, &SALT, &token).map(|entry| entry.namespace), number);
+            assert_eq!(keys().open_batch_in(team, "VVRnsL", &SALT, &token).map(|entry| entry.namespace), number);
             assert_eq!(keys().open_batch(&SALT, &token), None);
         }
     }
