@@ -92,9 +92,12 @@ pub(super) async fn authorize_and_dispatch(
         progress.use_consumed = true;
         progress.record_time(core, RequestStep::Raft);
         // The count of uses has changed the token's record, so this reads everything again for a complete read set.
-        let is_forgotten = !progress.namespace.is_root() && mutant("second-transaction-in-root");
-        *txn = core.state.begin_in(unsealed, if is_forgotten { NamespaceId::ROOT } else { progress.namespace.id() });
+        *txn = core.state.begin_in(unsealed, progress.namespace.id());
         (_, authorized) = check_access(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+        // Before the check this bug would only cause a conflict, because the root lacks the mount's record.
+        if !progress.namespace.is_root() && mutant("second-transaction-in-root") {
+            *txn = core.state.begin_in(unsealed, NamespaceId::ROOT);
+        }
         progress.is_refused &= authorized.is_err();
         ensure_audited(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
     }
