@@ -14,11 +14,18 @@ use holdfast_node::identity::upper_members;
 use holdfast_node::state::policies;
 use holdfast_node::{lease, namespace, token_store};
 
-/// Returns the records in a saved snapshot whose owner does not exist, and the marks of unfinished background work.
+pub struct Leftovers {
+    /// The records whose owner does not exist, and the marks of unfinished background work.
+    pub records: Vec<String>,
+    /// Whether a disabled mount of a child namespace has an intent. Its rollback needs the mount's data.
+    pub awaits_rollback: bool,
+}
+
+/// Searches a saved snapshot.
 ///
 /// # Errors
 /// If the snapshot cannot be read.
-pub fn find_orphan_records(snapshot: &[u8]) -> Result<Vec<String>, String> {
+pub fn find_orphan_records(snapshot: &[u8]) -> Result<Leftovers, String> {
     let (mut reader, mut pairs, mut keys) = (Reader::default(), PairReader::default(), BTreeSet::new());
     for part in reader.push(snapshot).map_err(|error| error.to_string())? {
         if let ArchivePart::State(bytes) = part {
@@ -28,7 +35,12 @@ pub fn find_orphan_records(snapshot: &[u8]) -> Result<Vec<String>, String> {
     while let Some((key, _)) = pairs.next_pair().map_err(|error| error.to_string())? {
         keys.insert(key_text::parse(&key).ok_or("a malformed key")?);
     }
-    Ok(find_orphan_keys(&keys))
+    Ok(Leftovers { records: find_orphan_keys(&keys), awaits_rollback: awaits_rollback(&keys) })
+}
+
+fn awaits_rollback(keys: &BTreeSet<Vec<u8>>) -> bool {
+    let mut mounts = keys.iter().filter_map(|key| key.strip_prefix(&[Kind::Intent as u8])?.first_chunk::<16>());
+    mounts.any(|mount| keys.contains(&namespace::keys::mount_change(mount)[..]))
 }
 
 /// The namespace of each mount, by its UUID.
@@ -184,8 +196,15 @@ mod tests {
         let mut archive = writer.take_output().to_vec();
         let sums = writer.end_state();
         archive.extend_from_slice(&writer.finish(&sums, b""));
-        let found = find_orphan_records(&archive).unwrap();
+        let found = find_orphan_records(&archive).unwrap().records;
         assert!(found.len() == 1 && found[0].contains("\\t\\t"), "{found:?}");
+    }
+
+    #[test]
+    fn only_its_own_intent_delays_a_disabled_mount() {
+        let intent = |mount: u8| [&[Kind::Intent as u8][..], &[mount; 32]].concat();
+        let keys = |mount: u8| BTreeSet::from([namespace::keys::mount_change(&[7; 16]).to_vec(), intent(mount)]);
+        assert!(awaits_rollback(&keys(7)) && !awaits_rollback(&keys(8)));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_base::archive::Reader;
+use holdfast_base::limits::OUTSIDE_EFFECT;
 use hyper::Method;
 use serde_json::{Value, json};
 
@@ -78,19 +79,25 @@ impl Driver {
 
     /// Waits until the background jobs have deleted all records of deleted mounts, tokens and leases.
     pub(super) async fn expect_no_orphan_records(&self) -> StepResult {
-        let end = tokio::time::Instant::now() + WITHIN;
+        let began = tokio::time::Instant::now();
+        let mut end = began + WITHIN;
         loop {
             let snapshot = self.download_snapshot(self.members()[0], end).await?;
-            let found = leftovers::find_orphan_records(&snapshot)
+            let leftovers::Leftovers { records: found, awaits_rollback } = leftovers::find_orphan_records(&snapshot)
                 .map_err(|error| liveness_violation(format!("a saved snapshot: {error}")))?;
             if found.is_empty() {
                 return Ok(());
             }
+            // The server repeats a rollback when the unanswered request can no longer take effect.
+            if awaits_rollback && began.elapsed() < OUTSIDE_EFFECT {
+                tokio::time::sleep(Duration::from_secs(10)).await;
+                end = tokio::time::Instant::now() + WITHIN;
+            }
             if tokio::time::Instant::now() > self.extended_deadline(end) {
                 // The keys are sorted, so a sample at equal distances shows most of their kinds.
                 let sample: Vec<&str> = found.iter().step_by(found.len().div_ceil(12)).map(String::as_str).collect();
-                let sample = sample.join(", ");
-                let what = format!("{} records of deleted things are left after {WITHIN:?}: {sample}", found.len());
+                let (sample, waited) = (sample.join(", "), began.elapsed());
+                let what = format!("{} records of deleted things are left after {waited:.0?}: {sample}", found.len());
                 return Err(Violation::safety("leftovers", what));
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
