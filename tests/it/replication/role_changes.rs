@@ -498,6 +498,8 @@ async fn a_secondary_serves_namespaces_only_after_its_upgrade() {
     wait_until("the primary has namespaces", async || a.post("sys/namespaces/team", json!({})).await.is_ok()).await;
     a.post("team/sys/mounts/kv", json!({ "type": "kv" })).await.expect("a mount");
     b.assert_not_promotable(&token, "needs version 5").await;
+    // A secondary opens with the shares of its primary.
+    std::sync::Arc::get_mut(&mut b.node).expect("nobody else has the node").share.clone_from(&a.node.share);
     b.node = b.node.upgrade().await;
     wait_until("the secondary has version 5", async || b.node.cluster_version() == KNOWN).await;
     b.until_in_step_with(&a).await;
