@@ -294,7 +294,7 @@ def tokens() -> None:
     expect(40, run("token lookup", "a", child), 403)
     for verb, namespace in [("lookup", ""), ("renew", "b"), ("revoke", "b"), ("revoke", "")]:
         unknown = send(f"POST auth/token/{verb}-accessor", {"accessor": "unknown"}).status
-        expect(41, run(f"token {verb} -accessor {accessor}", namespace), differs(openbao=500, holdfast=unknown))
+        expect(41, run(f"token {verb} -accessor {accessor}", namespace), differs(openbao=500, holdfast=unknown if namespace else 400))
     of_root = new_token("")
     for verb in ["lookup", "revoke"]:
         expect(42, run(f"token {verb} {own}", "b", of_b), 403)

@@ -272,7 +272,7 @@ async fn a_stuck_lease_holds_back_only_its_mount_until_the_root_forces_it() {
            GET sys/leases?type=irrevocable => 200 "lease_count":0
            [b] {LIST} => 200 "lease_count":0
            [a] GET sys/leases/count?type=irrevocable&include_child_namespaces=true => 200 "x/db/":1
-           POST sys/leases/revoke-force/{stuck} => 204
+           POST sys/leases/revoke-force/{stuck} => 400 namespace a/x/
            DELETE a/sys/namespaces/x => 200
            [a] POST sys/leases/revoke-force/{stuck} => 204
            DELETE sys/namespaces/a => 200

@@ -67,7 +67,7 @@ async fn no_tenant_reaches_a_token_above_or_beside() {
         tree.check(&above, &format!(r#"POST auth/token/{verb} {{"token":"{admin}"}} => 403"#)).await;
         tree.check(&above, &format!("POST auth/token/{verb}/{admin} => 403")).await;
     }
-    for (verb, answer) in [("lookup", "400"), ("renew", "400"), ("revoke", "200 No token found")] {
+    for (verb, answer) in [("lookup", "400"), ("renew", "400"), ("revoke", "400 namespace b/")] {
         tree.check(&above, &format!(r#"POST auth/token/{verb}-accessor {{"accessor":"{accessor}"}} => {answer}"#))
             .await;
     }
@@ -130,6 +130,30 @@ async fn no_tenant_reaches_a_lease_above_or_beside() {
     .await;
     tree.check(&admin, "GET auth/token/lookup-self => 403").await;
     tree.check(&sibling, "GET auth/token/lookup-self => 200").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_in_an_ancestor_reports_no_false_success() {
+    let tree = Tree::start().await;
+    let lease = create_lease(&tree, "a/x").await;
+    let (_, accessor) = tree.create_token("a/x", json!({ "policies": "default" })).await;
+    let lines = format!(
+        r#"POST a/x/sys/auth/up {{"type":"userpass"}} => 204
+           POST auth/token/revoke-accessor {{"accessor":"{accessor}"}} => 400 namespace a/x/
+           POST sys/leases/revoke-prefix/a => 400 namespace a/
+           POST sys/leases/revoke-prefix/a/x/ssh => 400 namespace a/x/
+           [a] POST sys/leases/revoke-force/x/auth/up => 400 namespace a/x/
+           [a] POST sys/leases/revoke-prefix/{lease} => 400 namespace a/x/
+           DELETE sys/mounts/a/x/ssh => 400 namespace a/x/
+           DELETE sys/auth/a/x/up => 400 namespace a/x/
+           [a] DELETE sys/auth/x/auth/up => 400 namespace a/x/
+           DELETE sys/auth/a/gone => 204
+           DELETE sys/mounts/a => 204
+           [a/x] POST auth/token/revoke-accessor {{"accessor":"{accessor}"}} => 204
+           [a/x] POST auth/token/revoke-accessor {{"accessor":"{accessor}"}} => 200 No token found
+           [a/x] POST sys/leases/revoke-prefix/{lease} => 204"#
+    );
+    tree.check(&tree.root, &lines).await;
 }
 
 /// GHSA-mwr2-wmgp-crj6.

@@ -20,7 +20,7 @@ pub(crate) mod lockout;
 pub(crate) mod login;
 pub(crate) mod memberships;
 pub(crate) mod metrics;
-mod namespaces;
+pub(crate) mod namespaces;
 pub(crate) mod openapi_budget;
 pub(crate) mod operation_token;
 pub mod pipeline;

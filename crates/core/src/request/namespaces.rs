@@ -2,7 +2,7 @@
 
 use crate::Core;
 use crate::request::authorize::{Caller, RouteMatch};
-use holdfast_backend::logical::{Request, Result, namespace};
+use holdfast_backend::logical::{Error, Request, Result, namespace};
 use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::mutant;
@@ -12,6 +12,20 @@ use holdfast_node::mounts::view::MountView;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
+
+/// Returns the error for a revocation that names an object of a namespace below its own. The revocation of an unknown
+/// object succeeds, so the caller would otherwise believe that the access has ended.
+pub(crate) fn lower_namespace_error(object: &str, namespace: &Namespace) -> Error {
+    let path = namespace.path();
+    Error::invalid(format!("nothing was changed: the {object} belongs to the namespace {path}; send the request there"))
+}
+
+/// Returns the id of a namespace at the end of an accessor or a lease id.
+pub(super) fn namespace_suffix(id: &str) -> Option<&str> {
+    const SUFFIX_BYTES_MAX: usize = 64;
+    let (_, suffix) = id.rsplit_once('.')?;
+    (suffix.len() <= SUFFIX_BYTES_MAX && !suffix.contains('/') && suffix != namespace::ROOT).then_some(suffix)
+}
 
 impl Core {
     /// Applies `administrative_namespace_path`. Only the first call has an effect.
@@ -46,6 +60,21 @@ impl Core {
     pub(crate) async fn new_accessor(&self, unsealed: &UnsealedKeys, namespace: NamespaceId) -> Result<String> {
         let namespace = self.mounts.namespaces.require(unsealed, namespace).await?;
         Ok(namespace.with_suffix(token::id::new_accessor(&self.runtime.entropy)))
+    }
+
+    /// Refuses an accessor or a lease id that ends with the id of a namespace below `own`.
+    pub(crate) async fn check_no_lower_suffix(
+        &self,
+        unsealed: &UnsealedKeys,
+        own: NamespaceId,
+        object: &str,
+        id: &str,
+    ) -> Result<()> {
+        let Some(suffix) = namespace_suffix(id) else { return Ok(()) };
+        match self.mounts.namespaces.by_public_id(unsealed, suffix).await? {
+            Some(owner) if owner.id() != own && owner.is_within(own) => Err(lower_namespace_error(object, &owner)),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the data of a mount for a caller's request. The cubbyholes of all namespaces are in the root's mount and

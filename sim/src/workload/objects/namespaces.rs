@@ -201,8 +201,8 @@ pub(super) fn plan_neighbours(params: &PlanParams) -> RequestPlan {
         write(SIBLING),
         by_token(write(CHILD)).with_model(deny),
         by_token(write_record(outside, serial)).with_model(deny),
-        // The revocation of an unknown accessor succeeds.
-        by_accessor("revoke"),
+        // In a sibling the accessor is unknown, so its revocation succeeds.
+        if outside.is_empty() { by_accessor("revoke").with_model(|_| Err(400)) } else { by_accessor("revoke") },
     ];
     let probes = vec![
         by_token(read(HOME)),

@@ -11,6 +11,7 @@ use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, list, read, serve, update};
 use crate::jobs::leases::{prefix_cutoff, revoke_prefix_page, token_lease_id};
 use crate::jobs::namespaces::find_deleted;
+use crate::request::namespaces::lower_namespace_error;
 use crate::request::revocations::PrefixRevocation;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
@@ -361,6 +362,7 @@ async fn revoke_prefix(core: &Core, context: &mut EndpointContext<'_>, force: bo
         return revoke_engine_lease(core, context, namespace, &id, &lease, DueTime::Forced).await;
     }
     let prefix = format!("{}/", context.param().trim_end_matches('/'));
+    check_own_prefix(core, context, &prefix).await?;
     let until = prefix_cutoff(core, context.unsealed, context.namespace(), &prefix).await?;
     let mark = PrefixRevocation { prefix, until, behind: Vec::new(), force, namespace: context.namespace().number() };
     let (namespace, uuid) = (&context.authorized.namespace, core.runtime.entropy.uuid());
@@ -386,6 +388,19 @@ async fn revoke_prefix(core: &Core, context: &mut EndpointContext<'_>, force: bo
         }
     }
     Err(goes_on(&"this node is no longer active"))
+}
+
+/// Refuses a prefix that leads into a namespace below that of the request.
+async fn check_own_prefix(core: &Core, context: &mut EndpointContext<'_>, prefix: &str) -> Result<()> {
+    let (unsealed, own) = (context.unsealed, context.authorized.namespace.clone());
+    // The leases of a disabled mount can outlast the creation of a namespace with its name.
+    let (reader, all) = (core.state.reader(own.id()), lease::keys::record_key(prefix));
+    if !reader.keys(&all, &schema::prefix_end(&all), 1).await?.is_empty() {
+        return Ok(());
+    }
+    core.check_no_lower_suffix(unsealed, own.id(), "lease", prefix.trim_end_matches('/')).await?;
+    let (owner, inner) = core.mounts.split_path(unsealed, own, prefix).await?;
+    if inner == prefix { Ok(()) } else { Err(lower_namespace_error("prefix", &owner)) }
 }
 
 /// Waits until all leases of a revocation by prefix are revoked.

@@ -10,6 +10,7 @@ use crate::api::sys::leases::revoke_mount_leases;
 use crate::api::sys::tune::tune_new_mount;
 use crate::jobs::leases::revocation_cutoff;
 use crate::jobs::mount_recovery::{MountRecovery, check_room};
+use crate::request::namespaces::lower_namespace_error;
 use crate::request::revocations::vacate_path;
 use holdfast_backend::catalog::{self, Catalog};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
@@ -279,7 +280,9 @@ async fn read_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mount
 async fn disable_mount(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let (router, path) =
         (core.mounts.table_of(context.unsealed, context.namespace()).await?, full_path(class, context.param()));
-    let Some(found) = router.by_path(&path) else { return Ok(Response::empty()) };
+    let Some(found) = router.by_path(&path) else {
+        return check_no_lower_mount(core, context, class).await.map(|()| Response::empty());
+    };
     if found.record.is_built_in() || found.record.class != class {
         return Err(Error::invalid(match class {
             MountClass::Secret => format!("cannot unmount \"{path}\""),
@@ -298,6 +301,18 @@ async fn disable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mo
         }
     }
     Ok(Response::empty())
+}
+
+/// Refuses a path that names a mount of a namespace below that of the request.
+async fn check_no_lower_mount(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<()> {
+    let (unsealed, path) = (context.unsealed, context.param());
+    let (owner, inner) = core.mounts.split_path(unsealed, context.authorized.namespace.clone(), path).await?;
+    if inner == path {
+        return Ok(());
+    }
+    let inner = full_path(class, inner.strip_prefix("auth/").unwrap_or(inner));
+    let exists = core.mounts.table_of(unsealed, owner.id()).await?.by_path(&inner).is_some();
+    if exists { Err(lower_namespace_error("mount", &owner)) } else { Ok(()) }
 }
 
 /// Returns the canonical path of a mount, as in its record.

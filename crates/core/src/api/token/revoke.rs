@@ -25,7 +25,10 @@ pub(super) async fn revoke_self(core: &Core, context: &mut EndpointContext<'_>) 
 pub(super) async fn revoke_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (accessor, warning) = accessor_in_request(core, context).await?;
     let response = match token_store::find_by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await? {
-        None => Response::empty().warn("No token found with this accessor"),
+        None => {
+            core.check_no_lower_suffix(context.unsealed, context.namespace(), "accessor", &accessor).await?;
+            Response::empty().warn("No token found with this accessor")
+        }
         Some((hash, _)) => revoke_by_hash(context, &hash).await?,
     };
     Ok(with_warning(response, warning))

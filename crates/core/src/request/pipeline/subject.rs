@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::Core;
+use crate::request::namespaces::namespace_suffix;
 use crate::request::wrap;
-use holdfast_backend::logical::namespace::ROOT;
 use holdfast_backend::logical::{Request, Result};
 use holdfast_backend::token::Entry;
 use holdfast_base::records::namespace::NamespaceId;
@@ -83,7 +83,7 @@ impl<'a> Subject<'a> {
                 let token = find_token(core, unsealed, path_or_field(in_path, request, "token")).await?;
                 token.map(|token| NamespaceId::new(token.namespace))
             }
-            Subject::Lease(in_path) => match lease_suffix(path_or_field(in_path, request, "lease_id")) {
+            Subject::Lease(in_path) => match namespace_suffix(path_or_field(in_path, request, "lease_id")) {
                 Some(suffix) => registry.number_of(unsealed, suffix).await?,
                 None => None,
             },
@@ -100,13 +100,6 @@ fn path_or_field<'a>(in_path: &'a str, request: &'a Request, field: &str) -> &'a
         "" => request.data.get(field).and_then(Value::as_str).unwrap_or_default(),
         _ => in_path,
     }
-}
-
-/// Returns the id of a namespace at the end of a lease id.
-fn lease_suffix(id: &str) -> Option<&str> {
-    const SUFFIX_BYTES_MAX: usize = 64;
-    let (_, suffix) = id.rsplit_once('.')?;
-    (suffix.len() <= SUFFIX_BYTES_MAX && !suffix.contains('/') && suffix != ROOT).then_some(suffix)
 }
 
 async fn find_token(core: &Core, unsealed: &UnsealedKeys, id: &str) -> Result<Option<Arc<Entry>>> {
@@ -139,6 +132,6 @@ mod tests {
         ] {
             assert_eq!(Subject::of_path(path), subject, "{path}");
         }
-        assert_eq!([lease_suffix("db/1.a"), lease_suffix("db.a/1")], [Some("a"), None]);
+        assert_eq!([namespace_suffix("db/1.a"), namespace_suffix("db.a/1")], [Some("a"), None]);
     }
 }
