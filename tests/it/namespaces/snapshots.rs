@@ -1,12 +1,13 @@
 //! Namespaces in restored and loaded snapshots.
 
-use holdfast_backend::logical::snapshot::RECOVER_HEADER;
+use holdfast_backend::logical::snapshot::{RECOVER_HEADER, SOURCE_HEADER};
 use holdfast_backend::logical::{Request, Upload};
 use serde_json::{Value, json};
 
 use super::jobs::{start, wait_until_no_key_has};
 use super::known_faults::create_lease;
 use super::tree::{Tree, text};
+use crate::support::wait_until;
 
 async fn upload(tree: &Tree, path: &str, query: Value, archive: Vec<u8>) -> Value {
     let upload = Some(Upload::new(futures_util::stream::iter([Ok(archive.into())])));
@@ -66,4 +67,32 @@ async fn a_child_recovers_its_own_secrets_but_not_those_of_its_predecessor() {
         assert_eq!(tree.node.send(&request).await.is_ok(), is_recovered, "{path}");
     }
     tree.check(&tree.root, "GET a/kv/s => 200 <a>\nGET kv/s => 200 <root>").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_root_recovers_the_mounts_of_a_deleted_namespace() {
+    let tree = start().await;
+    let archive = tree.node.save_snapshot(&tree.root).await.expect("a snapshot");
+    let id = text(&upload(&tree, "sys/storage/raft/snapshot-load", json!({}), archive).await["snapshot_id"]);
+    for line in ["DELETE a/sys/namespaces/x", "POST a/sys/namespaces/x", "POST sys/namespaces/api-lock/lock/b"] {
+        tree.ok(line).await;
+    }
+    let rules = [("sys/mounts/*", "read recover sudo"), ("a/x/sys/mounts/kv", "recover sudo"), ("a/sys/*", "recover")];
+    let operator = tree.token("root", &rules).await;
+    for (token, source, expected) in [
+        (&operator, "a/kv", "sudo on a/sys/mounts/kv"),
+        (&tree.root, "b/kv", "locked"),
+        (&operator, "a/x/kv", "accepted"),
+    ] {
+        let headers =
+            [(RECOVER_HEADER.to_string(), id.clone()), (SOURCE_HEADER.to_string(), format!("sys/mounts/{source}"))]
+                .into();
+        let request = Request { token: Some(token.as_str().into()), headers, ..Request::internal("sys/mounts/old") };
+        let outcome = tree.node.send(&request).await.map_or_else(|error| error.to_string(), |_| "accepted".to_string());
+        assert!(outcome.contains(expected), "{source}: {outcome}");
+    }
+    wait_until("the copy", async || tree.send(&tree.root, "GET old/s").await.0 == 200).await;
+    tree.ok(r#"POST sys/remount {"from":"old","to":"a/x/kv"}"#).await;
+    wait_until("the move", async || tree.send(&tree.root, "GET a/x/kv/s").await.0 == 200).await;
+    tree.check(&tree.root, "GET a/x/kv/s => 200 <a/x>\nGET kv/s => 200 <root>").await;
 }

@@ -18,7 +18,7 @@ use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark, mutant};
 use holdfast_node::mounts::table::Mount;
-use holdfast_node::namespace;
+use holdfast_node::namespace::{self, IndexedMount};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -133,7 +133,13 @@ async fn copy_page(
     page: usize,
 ) -> Result<()> {
     let mut old = loaded::find(core, &recovery.snapshot_id)?.begin(core, unsealed, txn.namespace())?;
-    let [source, target] = [&recovery.source, &mount.uuid].map(|uuid| schema::mount_prefix(mount.namespace, uuid));
+    // The index has only the mounts of child namespaces.
+    let key = namespace::keys::mount(&recovery.source);
+    let indexed: Option<IndexedMount> = old.get(&key).await?.map(|stored| codec::decode(&key, &stored)).transpose()?;
+    let owner = indexed.map_or(NamespaceId::ROOT, |indexed| NamespaceId::new(indexed.namespace));
+    let mut old = old.in_namespace(owner);
+    let source = schema::mount_prefix(owner.number(), &recovery.source);
+    let target = schema::mount_prefix(mount.namespace, &mount.uuid);
     let from = [source.as_slice(), recovery.position.as_slice()].concat();
     let keys = old.scan_keys(&from, &schema::prefix_end(&source), page as u32).await?;
     if keys.is_empty() {

@@ -42,7 +42,8 @@ use holdfast_raft::barrier::BarrierTxn;
 
 pub(crate) use holdfast_node::mounts::table::{Mount, RouteMatch};
 
-pub(super) const MOUNT_RECOVERY_IN_CHILD: &str = "a whole mount can be recovered only in the root namespace";
+pub(super) const MOUNT_RECOVERY_IN_CHILD: &str =
+    "a whole mount can be recovered only in the root namespace, from the source sys/mounts/NAMESPACE/PATH";
 
 /// The valid token of a request.
 #[derive(Clone)]

@@ -15,7 +15,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_raft::barrier::BarrierTxn;
 
-pub use record::{IndexedMount, NamespaceRecord};
+pub use record::{IndexedMount, NamespaceRecord, descend_in_txn};
 pub use registry::{NAMESPACES_MAX, Registry};
 pub use tenant::{Tenant, TenantLimits};
 

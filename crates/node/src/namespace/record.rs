@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::namespace::{TenantLimits, keys};
 use crate::record_writer::RecordWriter;
-use holdfast_base::records::codec::Record;
+use holdfast_backend::logical::Result;
+use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::{CLUSTER_VERSION, NamespaceId};
 use holdfast_base::runtime::sandbox::HostAccess;
 use holdfast_raft::barrier::BarrierTxn;
@@ -77,6 +78,19 @@ impl NamespaceRecord {
     }
 }
 
+/// Returns the deepest namespace that the beginning of a whole path names, and the rest of the path. Unlike the
+/// registry, it reads `txn`, which may belong to a loaded snapshot.
+pub async fn descend_in_txn<'p>(txn: &mut BarrierTxn, mut path: &'p str) -> Result<(NamespaceId, &'p str)> {
+    let mut namespace = NamespaceId::ROOT;
+    while let Some((name, rest)) = path.split_once('/') {
+        let key = keys::child(namespace, name);
+        let Some(stored) = txn.get(&key).await? else { break };
+        let child: IndexedNumber = codec::decode(&key, &stored)?;
+        (namespace, path) = (NamespaceId::new(child.0), rest);
+    }
+    Ok((namespace, path))
+}
+
 /// The value in the indexes of names and ids.
 #[derive(Serialize, Deserialize)]
 pub(super) struct IndexedNumber(pub(super) u32);
@@ -103,7 +117,6 @@ impl Record for IndexedMount {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_base::records::codec;
 
     #[test]
     fn golden_bytes() {

@@ -176,7 +176,8 @@ pub(crate) async fn recover_mount(
     check_room(core, txn, &path).await?;
     let entropy = &core.runtime.entropy;
     let accessor = format!("{}_{}", old.kind, hex::encode(entropy.bytes::<4>()));
-    let mount = Mount { uuid: entropy.bytes(), accessor, path, moved: None, ..Mount::clone(old) };
+    let namespace = txn.namespace().number();
+    let mount = Mount { uuid: entropy.bytes(), accessor, path, namespace, moved: None, ..Mount::clone(old) };
     MountRecovery::begin(txn, snapshot_id, old.uuid, &mount).await?;
     Ok(Response { accepted: true, ..Response::data(json!({ "changed": true, "uuid": uuid_text(&mount.uuid) })) })
 }

@@ -12,10 +12,12 @@ use crate::request::upgrades::upgrading_error;
 use crate::snapshots::loaded::{self, LoadedSnapshot};
 use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result, snapshot};
+use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{AclRequest, EndpointTerms};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::mutant;
 use holdfast_node::mounts::table::Mount;
+use holdfast_node::namespace::{Namespace, descend_in_txn};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 use holdfast_raft::barrier::BarrierTxn;
@@ -64,6 +66,19 @@ pub(super) async fn authorize(
         is_allowed &= acl.decide_recovery(&recovery, &terms, recovery_needs_sudo(path), aliases).allowed;
     }
     if is_allowed { Ok(()) } else { Err(Error::Denied(vec!["the policies do not allow the source path".into()])) }
+}
+
+/// Checks that the caller may recover the mount `inner` of the namespace with the path `names`. Otherwise a permission
+/// for the root's mounts would reach the secrets of all namespaces.
+fn authorize_mount_of_child(authorized: &AuthorizedRequest, request: &Request, names: &str, inner: &str) -> Result<()> {
+    let path = format!("{names}sys/mounts/{}", inner.trim_end_matches('/'));
+    let terms = EndpointTerms::new(&path, None, None, None, &[]);
+    let recovery = AclRequest { operation: Operation::Update, path: &path, data: &request.data, wrap_ttl: None };
+    let verdict = authorized.acl.decide_recovery(&recovery, &terms, true, MountAliases::default());
+    match verdict.root || verdict.allowed && verdict.sudo {
+        true => Ok(()),
+        false => Err(Error::Forbidden(format!("permission denied: the recovery needs recover and sudo on {path}"))),
+    }
 }
 
 /// Serves a recovery from the snapshot `id`, without the commit.
@@ -124,7 +139,15 @@ async fn write_object(
         let (name, source) = (object_name(target, path)?, object_name(target, source)?);
         if is_mount {
             let force = request.flag(snapshot::FORCE)?.unwrap_or(false);
-            return mounts::recover_mount(core, txn, name, &mut old, source, id, force).await;
+            let (owner, inner) = descend_in_txn(&mut old, source).await?;
+            if !owner.is_root() {
+                let names = &source[..source.len() - inner.len()];
+                authorize_mount_of_child(authorized, request, names, inner)?;
+                let root = Namespace::ROOT;
+                core.mounts.namespaces.descend(unsealed, &root, names).await?.0.require_unlocked()?;
+            }
+            let mut old = old.in_namespace(owner);
+            return mounts::recover_mount(core, txn, name, &mut old, inner, id, force).await;
         }
         policies::recover_policy(core, unsealed, txn, name, &mut old, source).await?;
     }
