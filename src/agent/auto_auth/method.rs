@@ -10,6 +10,7 @@ use crate::client::login::azure::{self, AzureLogin};
 use crate::client::login::gcp::{self, GcpLogin};
 use crate::client::secret::ApiAuth;
 use crate::client::{ApiRequest, ApiSecret, Client, ClientError};
+use holdfast_backend::logical::namespace::parse_path;
 use holdfast_base::secret::Secret;
 use holdfast_config::agent::{Method, MethodKind};
 
@@ -53,7 +54,7 @@ impl Credentials {
                 self.read_role_id(shared, role_id_file).await?;
                 if let Some(file) = secret_id_file {
                     let wrapped = secret_id_wrapping_path.as_deref();
-                    self.read_secret_id(shared, file, *remove_secret_id_file, wrapped).await?;
+                    self.read_secret_id(shared, method, file, *remove_secret_id_file, wrapped).await?;
                 }
                 let mut body = json!({ "role_id": text_or_empty(self.role_id.as_ref()) });
                 if self.secret_id.is_some() {
@@ -152,6 +153,7 @@ impl Credentials {
     async fn read_secret_id(
         &mut self,
         shared: &AgentContext,
+        method: &Method,
         file: &Path,
         remove: bool,
         wrapped: Option<&str>,
@@ -162,7 +164,7 @@ impl Credentials {
             Err(_) => return Ok(()),
         };
         let id = match wrapped {
-            Some(path) => unwrap_secret_id(shared, &id, path).await,
+            Some(path) => unwrap_secret_id(shared, method, &id, path).await,
             None => Ok(id),
         };
         // A wrapping token can be used only once, so it is removed even if it was the wrong one. It stays if the
@@ -201,7 +203,12 @@ impl From<ClientError> for UnwrapError {
 }
 
 /// Unwraps the secret id in a wrapping token.
-async fn unwrap_secret_id(shared: &AgentContext, token: &Secret, path: &str) -> Result<Secret, UnwrapError> {
+async fn unwrap_secret_id(
+    shared: &AgentContext,
+    method: &Method,
+    token: &Secret,
+    path: &str,
+) -> Result<Secret, UnwrapError> {
     let client = shared.client.with(|config| {
         config.token = token.clone();
         config.wrap_ttl = None;
@@ -213,6 +220,14 @@ async fn unwrap_secret_id(shared: &AgentContext, token: &Secret, path: &str) -> 
     if made_by.trim_matches('/') != path.trim_matches('/') {
         let text =
             format!("the wrapping token was made by {made_by:?}, not by {path:?}: somebody may have replaced it");
+        return Err(UnwrapError::Final(text));
+    }
+    // Any namespace can have a mount with this path. Only that of the login and its ancestors are trusted.
+    let made_in = secret.get("namespace_path").and_then(Value::as_str).unwrap_or_default();
+    let namespace = parse_path(client.config().namespace.as_deref().unwrap_or_default()).unwrap_or_default();
+    let mount = format!("{namespace}{}", method.mount_path.trim_start_matches('/'));
+    if !mount.starts_with(made_in) {
+        let text = format!("the wrapping token was made in the namespace {made_in:?}: somebody may have replaced it");
         return Err(UnwrapError::Final(text));
     }
     let answer = client.send(ApiRequest::put("sys/wrapping/unwrap", json!({})).without_retries()).await?;

@@ -116,3 +116,41 @@ fn the_agent_logs_in_above_its_secrets() {
         std::fs::remove_file(rendered).expect("a file");
     }
 }
+
+#[test]
+fn the_agent_refuses_a_secret_id_that_another_team_has_wrapped() {
+    let (server, folder) = (DevServer::holdfast(), tempfile::tempdir().expect("a folder"));
+    let (client, address) = (server.client(), server.address());
+    // Both teams wrap the same secret id at the same path, as a team would after it has intercepted the token.
+    let path = "auth/approle/role/app/custom-secret-id";
+    let config = format!(
+        r#"
+        exit_after_auth = true
+        vault {{ address = "{address}" }}
+        auto_auth {{
+          method "approle" {{
+            namespace   = "a"
+            exit_on_err = true
+            config = {{
+              role_id_file_path                = "role"
+              secret_id_file_path              = "secret"
+              secret_id_response_wrapping_path = "{path}"
+            }}
+          }}
+          sink "file" {{
+            config = {{ path = "token" }}
+          }}
+        }}"#
+    );
+    std::fs::write(folder.path().join("role"), "app").expect("a file");
+    for (team, code) in [("a", 0), ("b", 1)] {
+        server.post(&format!("sys/namespaces/{team}"), json!({}));
+        server.post(&format!("{team}/sys/auth/approle"), json!({ "type": "approle" }));
+        server.post(&format!("{team}/auth/approle/role/app"), json!({ "role_id": "app" }));
+        let wrapped = client.run(&format!("write -wrap-ttl=5m -field=wrapping_token {team}/{path} secret_id=same"));
+        std::fs::write(folder.path().join("secret"), wrapped.expect_success()).expect("a file");
+        let mut agent = Agent::start(folder.path(), &config);
+        assert_eq!(agent.wait_for_exit(), Some(code), "{}", agent.log());
+        assert_eq!(agent.log().contains("was made in the namespace"), code == 1);
+    }
+}

@@ -178,11 +178,11 @@ async fn look_up_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result
     Ok(Response::data(with_namespace_path(details, context.authorized.namespace.path())))
 }
 
-fn with_namespace_path(mut lease: Value, path: &str) -> Value {
+pub(super) fn with_namespace_path(mut object: Value, path: &str) -> Value {
     if !path.is_empty() {
-        lease["namespace_path"] = json!(path);
+        object["namespace_path"] = json!(path);
     }
-    lease
+    object
 }
 
 async fn lease_details(core: &Core, context: &mut EndpointContext<'_>) -> Result<Value> {

@@ -61,6 +61,7 @@ const LOOKED_UP: &[Field] = &[
     Field::new("creation_path", FieldKind::Text, "The path of the request whose answer is wrapped."),
     Field::new("creation_time", FieldKind::Text, "When the answer was wrapped (RFC 3339)."),
     Field::new("creation_ttl", FieldKind::Integer, "TTL of the wrapping token from then on, in seconds."),
+    Field::new("namespace_path", FieldKind::Text, "Namespace of the wrapping token, unless that is the root."),
 ];
 
 async fn wrap(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -74,11 +75,14 @@ async fn look_up_wrapping_token(core: &Core, request: &Request) -> Result<Respon
     let unsealed = core.node.require_unsealed_active().await?;
     let mut txn = core.state.begin_in(&unsealed, NamespaceId::ROOT);
     let (_, entry) = core.wrapping_token(&unsealed, &mut txn, request).await?;
-    Ok(Response::data(json!({
+    // The administrator of any namespace can produce any path, so the path alone proves no origin.
+    let namespace = core.mounts.namespaces.require(&unsealed, NamespaceId::new(entry.namespace)).await?;
+    let origin = json!({
         "creation_path": entry.wraps.clone().unwrap_or_default(),
         "creation_time": entry.created.rfc3339(),
         "creation_ttl": entry.creation_ttl.as_secs(),
-    })))
+    });
+    Ok(Response::data(super::leases::with_namespace_path(origin, namespace.path())))
 }
 
 async fn unwrap(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
