@@ -14,18 +14,20 @@ use holdfast_node::identity::upper_members;
 use holdfast_node::state::policies;
 use holdfast_node::{lease, namespace, token_store};
 
-pub struct Leftovers {
-    /// The records whose owner does not exist, and the marks of unfinished background work.
-    pub records: Vec<String>,
-    /// Whether a disabled mount of a child namespace has an intent. Its rollback needs the mount's data.
-    pub awaits_rollback: bool,
-}
-
-/// Searches a saved snapshot.
+/// Returns the records in a saved snapshot whose owner does not exist, and the marks of unfinished background work.
 ///
 /// # Errors
 /// If the snapshot cannot be read.
-pub fn find_orphan_records(snapshot: &[u8]) -> Result<Leftovers, String> {
+pub fn find_orphan_records(snapshot: &[u8]) -> Result<Vec<String>, String> {
+    Ok(find_orphan_keys(&read_keys(snapshot)?))
+}
+
+/// Returns whether a disabled mount of a child namespace has an intent. Its rollback needs the mount's data.
+pub(crate) fn awaits_rollback(snapshot: &[u8]) -> bool {
+    read_keys(snapshot).is_ok_and(|keys| has_intent_of_disabled_mount(&keys))
+}
+
+fn read_keys(snapshot: &[u8]) -> Result<BTreeSet<Vec<u8>>, String> {
     let (mut reader, mut pairs, mut keys) = (Reader::default(), PairReader::default(), BTreeSet::new());
     for part in reader.push(snapshot).map_err(|error| error.to_string())? {
         if let ArchivePart::State(bytes) = part {
@@ -35,10 +37,10 @@ pub fn find_orphan_records(snapshot: &[u8]) -> Result<Leftovers, String> {
     while let Some((key, _)) = pairs.next_pair().map_err(|error| error.to_string())? {
         keys.insert(key_text::parse(&key).ok_or("a malformed key")?);
     }
-    Ok(Leftovers { records: find_orphan_keys(&keys), awaits_rollback: awaits_rollback(&keys) })
+    Ok(keys)
 }
 
-fn awaits_rollback(keys: &BTreeSet<Vec<u8>>) -> bool {
+fn has_intent_of_disabled_mount(keys: &BTreeSet<Vec<u8>>) -> bool {
     let mut mounts = keys.iter().filter_map(|key| key.strip_prefix(&[Kind::Intent as u8])?.first_chunk::<16>());
     mounts.any(|mount| keys.contains(&namespace::keys::mount_change(mount)[..]))
 }
@@ -196,7 +198,7 @@ mod tests {
         let mut archive = writer.take_output().to_vec();
         let sums = writer.end_state();
         archive.extend_from_slice(&writer.finish(&sums, b""));
-        let found = find_orphan_records(&archive).unwrap().records;
+        let found = find_orphan_records(&archive).unwrap();
         assert!(found.len() == 1 && found[0].contains("\\t\\t"), "{found:?}");
     }
 
@@ -204,7 +206,7 @@ mod tests {
     fn only_its_own_intent_delays_a_disabled_mount() {
         let intent = |mount: u8| [&[Kind::Intent as u8][..], &[mount; 32]].concat();
         let keys = |mount: u8| BTreeSet::from([namespace::keys::mount_change(&[7; 16]).to_vec(), intent(mount)]);
-        assert!(awaits_rollback(&keys(7)) && !awaits_rollback(&keys(8)));
+        assert!(has_intent_of_disabled_mount(&keys(7)) && !has_intent_of_disabled_mount(&keys(8)));
     }
 
     #[test]

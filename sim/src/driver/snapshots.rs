@@ -83,13 +83,13 @@ impl Driver {
         let mut end = began + WITHIN;
         loop {
             let snapshot = self.download_snapshot(self.members()[0], end).await?;
-            let leftovers::Leftovers { records: found, awaits_rollback } = leftovers::find_orphan_records(&snapshot)
+            let found = leftovers::find_orphan_records(&snapshot)
                 .map_err(|error| liveness_violation(format!("a saved snapshot: {error}")))?;
             if found.is_empty() {
                 return Ok(());
             }
             // The server repeats a rollback when the unanswered request can no longer take effect.
-            if awaits_rollback && began.elapsed() < OUTSIDE_EFFECT {
+            if began.elapsed() < OUTSIDE_EFFECT && leftovers::awaits_rollback(&snapshot) {
                 tokio::time::sleep(Duration::from_secs(10)).await;
                 end = tokio::time::Instant::now() + WITHIN;
             }
