@@ -455,7 +455,7 @@ fn a_failed_restore_leaves_the_directory_to_a_rehearsal() {
     let config = spare.config_path().display().to_string();
     spare.spawn(&[&format!("-config={config}"), &format!("-restore={config}"), "-rehearsal"]);
     assert!(!spare.wait_for_exit(60).success());
-    assert_contains_all(&spare.log(), &["failed to read snapshot file"]);
+    assert_contains_all(&spare.log(), &["failed to decompress snapshot"]);
     spawn_restore(&mut spare, &folder, "latest", &["-rehearsal"]);
     assert_eq!(open_restored(&cluster, &mut spare), "saved");
 }
