@@ -478,6 +478,39 @@ async fn a_mariadb_user_exists_as_long_as_its_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_namespace_rotates_static_roles_and_its_deletion_drops_its_users() {
+    needs!("postgresql");
+    let (server, node) = (Postgres::start(), LocalNode::start().await);
+    server.sql("root", "first", "CREATE ROLE old LOGIN").expect("a user");
+    let address = format!("127.0.0.1:{}", server.port);
+    let url = format!("postgresql://root:first@{address}/postgres");
+    let config = json!({ "plugin_name": "postgresql-database-plugin", "connection_url": url, "allowed_roles": "*" });
+    for (path, data) in [
+        ("sys/namespaces/team", json!({})),
+        ("sys/config/host-access/team", json!({ "allowed_addresses": address })),
+        ("team/sys/mounts/db", json!({ "type": "database" })),
+        ("team/db/config/main", config),
+        ("team/db/roles/app", json!({ "db_name": "main", "creation_statements": CREATE })),
+        ("team/db/static-roles/old", json!({ "db_name": "main", "username": "old", "rotation_period": "5s" })),
+    ] {
+        node.write(path, data).await;
+    }
+    let read = async |path: &str| {
+        let data = node.call(Operation::Read, path, &node.root, json!({})).await.ok()?.data?;
+        Some((data["username"].as_str()?.to_string(), data["password"].as_str()?.to_string()))
+    };
+    let logs_in = |(user, password): &(String, String)| server.sql(user, password, "SELECT 7").is_ok();
+    let first = read("team/db/static-creds/old").await.expect("a password");
+    let is_rotated = async || read("team/db/static-creds/old").await.is_some_and(|new| new != first && logs_in(&new));
+    crate::support::wait_until("the password is rotated", is_rotated).await;
+
+    let leased = read("team/db/creds/app").await.expect("a user");
+    assert!(logs_in(&leased));
+    node.call(Operation::Delete, "sys/namespaces/team", &node.root, json!({})).await.expect("a deletion");
+    until("the user is dropped", || !logs_in(&leased)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_name_of_a_static_role_is_no_sql_and_errors_have_no_password() {
     needs!("postgresql");
     let server = Postgres::start();
