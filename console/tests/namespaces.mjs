@@ -75,6 +75,16 @@ await runCases({
     await switcher(page, "shop/test/").waitFor();
   },
 
+  async "the provider of a team signs its user in to an application"(page) {
+    const redirect_uri = new URL("/v1/sys/health", CONSOLE).href;
+    await api("POST", "shop/identity/oidc/client/app", { redirect_uris: redirect_uri, assignments: "allow_all" });
+    const { client_id } = (await api("GET", "shop/identity/oidc/client/app")).data;
+    const query = new URLSearchParams({ client_id, redirect_uri, response_type: "code", scope: "openid", state: "s" });
+    await page.goto(`${CONSOLE}vault/shop/identity/oidc/provider/default/authorize?${query}`);
+    await submit(page, "Log in", { Name: "ann", Password: "secret" });
+    await page.waitForURL((url) => url.searchParams.has("code"));
+  },
+
   async "a token from above is offered what its rules allow below"(page) {
     const rules = 'path "shop/sys/namespaces/*" { capabilities = ["list", "delete"] }';
     await open(page, "namespaces/?namespace=shop", await tokenFor("above", rules));
