@@ -18,6 +18,7 @@ const TREE: &str = r#"
     a/auth/approle/role/app {"role_id": "app", "bind_secret_id": false, "secret_id_bound_cidrs": "127.0.0.0/8"}
     ENTITY=/auth/entity_id a/auth/approle/login {"role_id": "app"}
     a/identity/group {"name": "readers", "policies": ["reader"], "member_entity_ids": ["<ENTITY>"]}
+    a/sys/auth/userpass {"type": "userpass"}
     METHOD=/data/method_id identity/mfa/method/totp {"issuer": "all"}
     a/identity/mfa/login-enforcement/people {"mfa_method_ids": ["<METHOD>"], "auth_method_types": ["userpass"]}
     sys/quotas/rate-limit/of-x {"path": "a/x/kv/", "rate": 5000}"#;
