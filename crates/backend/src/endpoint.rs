@@ -32,12 +32,6 @@ impl OperationHandler<Serve> {
         self.serve.exists = Some(exists);
         self.distinguishes_create()
     }
-
-    /// Refuses a field that the row does not declare. Use it where a misspelled restriction would let more callers in.
-    pub const fn refusing_unknown_fields(mut self) -> OperationHandler<Serve> {
-        self.verb.refuses_unknown_fields = true;
-        self
-    }
 }
 
 /// Names the function that serves an operation, and its arguments after the [`Call`]:
@@ -116,10 +110,8 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
     let params = endpoint.params(call.path).ok_or_else(Error::unsupported_path)?;
     let contract = endpoint.contract();
     let mut admitted = contract.filter_request(request)?;
-    if served.refuses_unknown_fields
-        && let Some(name) = request.data.keys().find(|name| !admitted.data.contains_key(*name))
-    {
-        return Err(Error::field(&format!("{name:.64}"), "is not a field of this path"));
+    if served.refuses_unknown_fields {
+        refuse_dropped_fields(request, &admitted)?;
     }
     if endpoint.find_handler(Operation::Read).is_some() {
         clear_null_collections(endpoint.fields, &mut admitted);
@@ -130,6 +122,15 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
         Effect::Lease(response, lease) => Effect::Lease(endpoint.with_field_warnings(request, response), lease),
         effect => effect,
     })
+}
+
+/// # Errors
+/// 400 if `request` has a field that its row has not admitted.
+pub fn refuse_dropped_fields(request: &Request, admitted: &Request) -> Result<()> {
+    match request.data.keys().find(|name| !admitted.data.contains_key(*name)) {
+        Some(name) => Err(Error::field(&format!("{name:.64}"), "is not a field of this path")),
+        None => Ok(()),
+    }
 }
 
 /// Replaces `null` by an empty list or map in a write of a stored object, as Vault does: Go clients send `null` to clear

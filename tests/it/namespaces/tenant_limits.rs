@@ -109,6 +109,14 @@ async fn children_count_for_their_tenant() {
 }
 
 #[tokio::test]
+async fn a_misspelled_limit_or_permission_is_refused() {
+    let tree = jobs::start().await;
+    let lines = r#"POST sys/quotas/namespace/a {"max_request":1} => 400 max_request
+        POST sys/config/host-access/a {"allow_file":false} => 400 allow_file"#;
+    tree.check(&tree.root, lines).await;
+}
+
+#[tokio::test]
 async fn unfinished_deletions_and_rollbacks_count_for_their_tenant() {
     let tree = jobs::start().await;
     let (node, admin) = (&tree.node, tree.admin("a").await);

@@ -60,6 +60,12 @@ impl<F: Copy> OperationHandler<F> {
         OperationHandler { verb: OperationSpec::new(operation, about), serve }
     }
 
+    /// Refuses a field that the row does not declare. Use it where a misspelled restriction would let more callers in.
+    pub const fn refusing_unknown_fields(mut self) -> Self {
+        self.verb.refuses_unknown_fields = true;
+        self
+    }
+
     /// Sets the fields of the answer's `data`. The name `*` stands for any field.
     pub const fn with_response_fields(mut self, answer: &'static [Field]) -> OperationHandler<F> {
         self.verb.answer = answer;

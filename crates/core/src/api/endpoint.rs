@@ -11,7 +11,7 @@ use crate::api::BuiltinEndpoint;
 use crate::api::sys::{RowScope, row_scope};
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
-use holdfast_backend::endpoint::clear_null_collections;
+use holdfast_backend::endpoint::{clear_null_collections, refuse_dropped_fields};
 use holdfast_backend::logical::endpoint::{self, OperationHandler};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_base::records::namespace::NamespaceId;
@@ -226,6 +226,9 @@ pub(crate) async fn call_builtin(
     let serve = served.serve.checked.ok_or(Error::Unsupported)?;
     let now = core.runtime.clock.now();
     let mut admitted = endpoint.contract().filter_request(request)?;
+    if served.refuses_unknown_fields {
+        refuse_dropped_fields(request, &admitted)?;
+    }
     // Identity also changes its objects at paths without a read, by an id in the body.
     if endpoint.find_handler(Operation::Read).is_some() || matches!(found, BuiltinEndpoint::Identity(_)) {
         clear_null_collections(endpoint.fields, &mut admitted);

@@ -57,7 +57,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: ACCESS,
         verbs: &[
             read("Returns the permissions of the namespace.", serve!(read_access)).with_response_fields(ACCESS),
-            update("Changes the given permissions.", serve!(write_access)),
+            update("Changes the given permissions.", serve!(write_access)).refusing_unknown_fields(),
             delete("Withdraws all permissions.", serve!(delete_access)),
         ],
     },
@@ -67,7 +67,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[REQUESTS, CONNECTIONS, MEMORY, STORAGE, NAMESPACES],
         verbs: &[
             read("Returns the limits and their use.", serve!(read_limits)).with_response_fields(LIMITS_SHOWN),
-            update("Gives the namespace limits of its own, or changes the given ones.", serve!(write_limits)),
+            update("Gives the namespace limits of its own, or changes the given ones.", serve!(write_limits))
+                .refusing_unknown_fields(),
             delete("Returns the namespace to the limits of its parent, or to the defaults.", serve!(delete_limits)),
         ],
     },
