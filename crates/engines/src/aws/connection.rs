@@ -87,6 +87,8 @@ enum SigningKey {
 pub(super) struct CallError {
     action: &'static str,
     error: aws::Error,
+    /// Whether other attempts came before the one with this error.
+    is_retry: bool,
 }
 
 pub(super) type CallResult<T> = std::result::Result<T, CallError>;
@@ -217,7 +219,7 @@ impl Connection {
     ) -> CallResult<Session> {
         let region = if region.is_empty() { &self.region } else { region };
         let endpoint = self.sts.endpoint(Service::Sts, region, Some(&with_scheme(url))).await;
-        let mut endpoint = endpoint.map_err(|error| CallError { action, error })?;
+        let mut endpoint = endpoint.map_err(|error| CallError { action, error, is_retry: false })?;
         // Sessions from the global endpoint are invalid in opt-in regions, and no VPC endpoint serves its name.
         if !endpoint.is_custom && endpoint.url == "https://sts.amazonaws.com" {
             endpoint.url = format!("https://sts.{}.amazonaws.com", aws::DEFAULT_REGION);
@@ -236,12 +238,12 @@ impl Connection {
         loop {
             let mut failure = match call(SigningKey::Present).await {
                 Ok(answer) => return Ok(answer),
-                Err(error) => CallError { action, error },
+                Err(error) => CallError { action, error, is_retry: retries > 0 },
             };
             if self.replaced.is_some() && failure.is("InvalidClientTokenId") {
                 failure = match call(SigningKey::Replaced).await {
                     Ok(answer) => return Ok(answer),
-                    Err(error) => CallError { action, error },
+                    Err(error) => CallError { action, error, is_retry: retries > 0 },
                 };
             }
             // After a timeout at STS, the remaining time belongs to the fallback endpoints.
@@ -282,7 +284,7 @@ pub(super) fn confirm_deletion(deleted: CallResult<()>, name: &str, age: Duratio
 impl CallError {
     pub fn malformed(action: &'static str) -> CallError {
         let reason = "the answer has an unknown format".into();
-        CallError { action, error: aws::Error::Unanswered(TransportError { reason, sent: true }) }
+        CallError { action, error: aws::Error::Unanswered(TransportError { reason, sent: true }), is_retry: false }
     }
 
     /// Returns whether AWS has refused the call with this code.
@@ -310,8 +312,12 @@ impl CallError {
 /// The kind of the error says whether the call may have had an effect: see `Backend::act`.
 impl From<CallError> for Error {
     fn from(failure: CallError) -> Error {
-        let CallError { action, error } = &failure;
+        let CallError { action, error, is_retry } = &failure;
         match error {
+            // An earlier attempt may have reached IAM twice, and only its second copy was throttled.
+            _ if *is_retry && action.starts_with("Create") && !mutant("aws-earlier-attempt-forgotten") => {
+                Error::Unknown(format!("AWS has throttled {action}, and its retry has failed: {error}"))
+            }
             aws::Error::Settings(_) => Error::invalid(format!("cannot use config/root: {error}")),
             aws::Error::Credentials { passes, .. } => {
                 let text = format!("config/root has no access_key, and the server has no identity at AWS: {error}");

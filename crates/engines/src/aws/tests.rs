@@ -288,6 +288,15 @@ async fn no_failure_of_a_creation_leaves_a_user() {
 }
 
 #[tokio::test]
+async fn a_refused_retry_leaves_no_user() {
+    let mut setup = Setup::new();
+    setup.mount.update("config/root", json!({ "max_retries": 1 })).unwrap();
+    setup.aws().failures = vec![("CreateUser", 429, ""), ("CreateUser", 403, "AccessDenied")];
+    assert!(matches!(setup.get("creds/user").await, Err(Error::Unknown(_))));
+    assert_eq!(setup.aws().users.len(), 2);
+}
+
+#[tokio::test]
 async fn a_refused_creation_needs_no_call_for_its_rollback() {
     let mut setup = Setup::new();
     setup.aws().failures.push(("CreateUser", 403, "InvalidClientTokenId"));
