@@ -331,8 +331,11 @@ async fn a_redirect_is_checked_on_its_resolved_address() {
 #[tokio::test]
 async fn only_the_root_sets_permissions_and_limits() {
     let (node, _) = start(&[]).await;
-    let (admin, data) = (administrator(&node, "a/").await, json!({ "allow_files": true, "max_requests": 7 }));
-    for row in ["sys/config/host-access", "sys/quotas/namespace"] {
+    let admin = administrator(&node, "a/").await;
+    for (row, data) in [
+        ("sys/config/host-access", json!({ "allow_files": true })),
+        ("sys/quotas/namespace", json!({ "max_requests": 7 })),
+    ] {
         for path in [format!("{row}/a/x"), format!("a/{row}/x"), format!("a/{row}/a/x")] {
             assert!(node.call(Update, &path, &admin, data.clone()).await.is_err(), "{path}");
         }
