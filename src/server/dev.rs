@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use tokio::signal::unix::Signal;
 
 use super::process::{
-    environment, load_for_reload, log_config_warnings, print_line, run_until_stopped, startup_line, write_pid_file,
-    write_private,
+    StopSignals, environment, load_for_reload, log_config_warnings, print_line, run_until_stopped, startup_line,
+    write_pid_file, write_private,
 };
 use super::{Environment, Node, ServerArgs, Tuning};
 use crate::core::Core;
@@ -78,6 +78,7 @@ pub(super) async fn serve(
     }
     wait_for_voters(&nodes).await;
     let ca = tls.as_ref().map(|tls| tls.path(CA_FILE));
+    let signals = StopSignals::listen()?;
     if let Some(path) = &args.dev_cluster_json {
         write_private(&runtime, path, format_cluster_json(&nodes, ca.as_deref(), &secrets)).await?;
     }
@@ -86,7 +87,8 @@ pub(super) async fn serve(
     }
     print_banner(&nodes, args.product, ca.as_deref(), &secrets);
     let args = &args;
-    run_until_stopped(&nodes[0], &log, args.product, hang_up, || load_for_reload(args, &nodes[0], &runtime)).await?;
+    run_until_stopped(&nodes[0], &log, args.product, hang_up, signals, || load_for_reload(args, &nodes[0], &runtime))
+        .await;
     for node in nodes {
         node.shutdown().await;
     }

@@ -168,6 +168,7 @@ async fn serve(args: ServerArgs, mut settings: ServerConfig, rehearses: bool) ->
     let tuning = Tuning { environment: environment(), restore: args.restore.clone(), ..Tuning::default() };
     let node = Node::start_with(config, runtime.clone(), tuning, metrics).await;
     let node = node.map_err(|error| error.to_string())?;
+    let signals = StopSignals::listen()?;
     if let Some(directory) = &directory {
         rehearsal::forget_failed_restore(directory, &runtime).await;
     }
@@ -191,8 +192,8 @@ async fn serve(args: ServerArgs, mut settings: ServerConfig, rehearses: bool) ->
             tracing::error!("stopping because of a fault (-exit-on-core-shutdown): {fault}");
             ExitCode::FAILURE
         }
-        stopped = run_until_stopped(&node, &log, args.product, hang_up, || load_for_reload(args, &node, &runtime)) => {
-            drain(&node, shutdown_delay, stopped?).await;
+        stopped = run_until_stopped(&node, &log, args.product, hang_up, signals, || load_for_reload(args, &node, &runtime)) => {
+            drain(&node, shutdown_delay, stopped).await;
             ExitCode::SUCCESS
         }
         never = node.http.watch_tls(&tls_auto_reload) => match never {},
@@ -438,6 +439,12 @@ pub(super) struct StopSignals {
 }
 
 impl StopSignals {
+    /// Call this before the pid file and the startup line, after which a script may send a signal at once.
+    pub(super) fn listen() -> Result<StopSignals, String> {
+        let listen = |kind| signal(kind).map_err(|error| error.to_string());
+        Ok(StopSignals { terminate: listen(SignalKind::terminate())?, interrupt: listen(SignalKind::interrupt())? })
+    }
+
     async fn recv(&mut self) {
         tokio::select! {
             biased;
@@ -462,14 +469,12 @@ pub(super) async fn run_until_stopped<F>(
     log: &LogHandle,
     product: &str,
     mut hang_up: Signal,
+    mut signals: StopSignals,
     load: impl Fn() -> F,
-) -> Result<StopSignals, String>
+) -> StopSignals
 where
     F: Future<Output = Result<Config, String>>,
 {
-    let listen = |kind| signal(kind).map_err(|error| error.to_string());
-    let mut signals =
-        StopSignals { terminate: listen(SignalKind::terminate())?, interrupt: listen(SignalKind::interrupt())? };
     // The lines on standard output have no time, and are not in `log_file`.
     tracing::info!(node_id = node.raft().identity().label(), "server started");
     holdfast_base::runtime::real::notify_systemd(sd_notify::NotifyState::Ready);
@@ -487,7 +492,7 @@ where
     holdfast_base::runtime::real::notify_systemd(sd_notify::NotifyState::Stopping);
     print_line(&format!("==> {product} shutdown triggered"));
     tracing::info!("shutdown triggered");
-    Ok(signals)
+    signals
 }
 
 async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {

@@ -145,6 +145,12 @@ impl Node {
     /// Sends SIGTERM, waits for the end of the process, and returns the time that this took.
     #[track_caller]
     pub fn terminate(&mut self) -> Duration {
+        // The API answers during the start, which a signal ends at once.
+        poll_until("the server handles SIGTERM", 30, || {
+            let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
+            let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"))?;
+            (u64::from_str_radix(caught.trim(), 16).ok()? & (1 << (Signal::TERM.as_raw() - 1)) != 0).then_some(())
+        });
         let from = Instant::now();
         self.signal(Signal::TERM);
         let status = self.wait_for_exit(30);
