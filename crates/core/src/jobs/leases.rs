@@ -565,7 +565,7 @@ pub(crate) async fn revoke_tokens_by_prefix(
 ) -> Result<Option<Vec<u8>>> {
     let (mut own, mut last) = (Vec::new(), Some(mark.behind.clone()));
     // The tokens of children cost the root a read, but they do not fill its page, which costs a commit.
-    for _ in 0..core.runtime.limits.job_steps {
+    for _ in 0..core.runtime.limits.job_steps.max(1) {
         let Some(behind) = last.as_deref().filter(|_| own.len() < page) else { break };
         let (found, next) = read_token_page(core, txn.namespace(), behind, page).await?;
         for (key, stored) in &found {

@@ -39,7 +39,7 @@ fn all_operations_are_described() {
         let item = &document["paths"][&path];
         for verb in &row.verbs {
             let method = match verb.operation {
-                Operation::Read | Operation::List => "get",
+                Operation::Read | Operation::List | Operation::Scan => "get",
                 Operation::Update => "post",
                 Operation::Patch => "patch",
                 Operation::Delete => "delete",
