@@ -252,7 +252,9 @@ async fn run_round(
 /// restarts before it has recorded its copy obeys that copy.
 async fn repeat_urgent_jobs(core: &Core, term: u64, finished: &Notify) {
     while tokio::time::timeout(core.runtime.limits.job_pause, finished.notified()).await.is_err() {
-        if !core.node.is_active_in(term) || mutant("urgent-jobs-wait") || core.state.linearize().await.is_err() {
+        // These jobs would sign the missing grants of the second bug within a second, and so hide it.
+        let is_skipped = mutant("urgent-jobs-wait") || mutant("serves-before-old-grants");
+        if !core.node.is_active_in(term) || is_skipped || core.state.linearize().await.is_err() {
             continue;
         }
         let Ok(unsealed) = core.node.require_unsealed().await else { continue };
