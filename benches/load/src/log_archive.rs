@@ -137,6 +137,8 @@ async fn measure_load(cluster: &mut Cluster, name: &str) -> Result<String, Strin
     wait_until_archived(cluster).await?;
     // A load would reuse the memory that the writes have freed.
     cluster.restart_all().await?;
+    // The first count of a new active node fills the block cache of the live data, which is no cost of a load.
+    poll(cluster, "sys/metrics", |metrics| metrics["Gauges"].to_string().contains("secret.kv.count")).await?;
     let has_one_timeline = wait_until_archived(cluster).await?["archive_periods"][1].is_null();
     let note = if has_one_timeline { "" } else { " (invalid: a new timeline has shortened the replay)" };
     let (mut times, mut cpu_times, mut memory) = (Vec::new(), Vec::new(), 0_u64);
@@ -167,9 +169,10 @@ async fn load_latest(cluster: &Cluster, active: usize) -> Result<String, String>
 async fn poll(cluster: &Cluster, path: &str, is_done: impl Fn(&Value) -> bool) -> Result<Value, String> {
     let began = Instant::now();
     loop {
-        let (_, mut answer) = cluster.call(cluster.active_node().await?, "GET", path, &Value::Null).await?;
-        if is_done(&answer["data"]) {
-            return Ok(answer["data"].take());
+        let (_, answer) = cluster.call(cluster.active_node().await?, "GET", path, &Value::Null).await?;
+        let data = answer.get("data").unwrap_or(&answer);
+        if is_done(data) {
+            return Ok(data.clone());
         }
         if began.elapsed() > DEADLINE {
             return Err(format!("{path} still returns {answer}"));
