@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::rights::{ALL, guarded};
 use super::{CHILD, NAME, Scope, Server, assert_none, list_mounted_endpoints, lists};
+use crate::support::wait_until;
 
 /// The name of the sibling, and of objects that only the root and the sibling have.
 const NEIGHBOUR: &str = "neighbour";
@@ -23,6 +24,7 @@ async fn no_row_shows_or_changes_a_neighbour() {
     let mut foreign = fill_neighbour(&server).await;
     server.enter_new_namespace(NEIGHBOUR).await;
     foreign.extend(fill_neighbour(&server).await);
+    wait_for_alias_index(&server).await;
     let before = stored_records(&server).await;
 
     server.enter_new_namespace(CHILD).await;
@@ -119,6 +121,18 @@ async fn fill_neighbour(server: &Server) -> BTreeSet<String> {
         ids.extend(mounts.as_object().expect("mounts").values().map(|mount| mount["accessor"].clone()));
     }
     ids.iter().filter_map(Value::as_str).map(String::from).collect()
+}
+
+/// The first entity of the root starts a job, whose writes would look like those of the child.
+async fn wait_for_alias_index(server: &Server) {
+    let (node, state) = (&server.node.core().node, server.node.raft().state());
+    let (unsealed, cursor) =
+        (node.require_unsealed().await.expect("keys"), schema::key(Kind::EntityAlias, b"!twin-cursor"));
+    let is_finished = async || {
+        let stored = state.get(&cursor).await.expect("the state");
+        stored.is_some_and(|stored| unsealed.keyring.open(&cursor, &stored.value).expect("the cursor").is_empty())
+    };
+    wait_until("the root's aliases are indexed", is_finished).await;
 }
 
 async fn whole_answer(outcome: Result<Response, Error>) -> String {
