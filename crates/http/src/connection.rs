@@ -178,9 +178,10 @@ fn request_handler(
     limits: Limits,
     activity: &Arc<ConnectionState>,
 ) -> impl Fn(http::Request<Incoming>) -> BoxFuture<'static, io::Result<axum::response::Response>> + use<> {
-    let activity = Arc::clone(activity);
+    // A clone of `app` would change several counters that all threads share.
+    let (app, activity) = (Arc::new(app), Arc::clone(activity));
     move |request| {
-        let (app, client, begun) = (app.clone(), client.clone(), activity.begin_request());
+        let (app, client, begun) = (Arc::clone(&app), client.clone(), activity.begin_request());
         let activity = Arc::clone(&activity);
         box_in_place(|| async move {
             let under_way =

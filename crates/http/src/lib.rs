@@ -21,6 +21,7 @@ pub mod error;
 pub mod fields;
 pub mod forward;
 pub mod forwarded_for;
+mod header_names;
 pub mod headers;
 pub mod health;
 pub mod listener;

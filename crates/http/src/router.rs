@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderName, Method};
 use serde_json::{Map, Value};
 
 use holdfast_backend::logical::snapshot::{RECOVER_HEADER, RECOVER_PARAMETER, SOURCE_HEADER};
@@ -15,7 +16,7 @@ use holdfast_backend::policy::path;
 use holdfast_base::secret::Secret;
 
 use crate::error::Refusal;
-use crate::{fields, health, snapshot_params};
+use crate::{fields, header_names, health, snapshot_params};
 use holdfast_base::limits::http as limits;
 
 /// The request without its body.
@@ -48,7 +49,7 @@ pub fn parse_head(parts: &Parts) -> Result<RequestHead, Refusal> {
     let is_get = matches!(parts.method, Method::GET | Method::HEAD);
     let operation = parse_operation(&parts.method, &query)?;
     parse_namespace(&parts.headers)?;
-    let media_type = header_text(&parts.headers, "content-type").unwrap_or("");
+    let media_type = header_text(&parts.headers, &CONTENT_TYPE).unwrap_or("");
     let media_type = media_type.split(';').next().unwrap_or("").trim();
     if operation == Operation::Patch && !media_type.eq_ignore_ascii_case(MERGE_PATCH) {
         return Err(Refusal::MediaType(media_type.chars().take(100).collect()));
@@ -66,7 +67,7 @@ pub fn parse_head(parts: &Parts) -> Result<RequestHead, Refusal> {
         query,
         token: parse_token(&parts.headers)?,
         wrap_ttl: parse_wrap_ttl(&parts.headers)?,
-        no_forwarding: header_text(&parts.headers, NO_FORWARDING)
+        no_forwarding: header_text(&parts.headers, &header_names::NO_FORWARDING)
             .is_some_and(|value| !value.is_empty() && value != "false"),
         is_form: media_type.eq_ignore_ascii_case("application/x-www-form-urlencoded"),
         is_get,
@@ -104,7 +105,7 @@ impl RequestHead {
                 data.extend(fields::parse_body(body, self.is_form)?);
                 data
             }
-            Operation::Update if header_text(headers, "content-type") == Some("application/ocsp-request") => {
+            Operation::Update if header_text(headers, &CONTENT_TYPE) == Some("application/ocsp-request") => {
                 Map::from_iter([("req".to_string(), STANDARD.encode(body).into())])
             }
             Operation::Update if is_token_endpoint(&self.path, self.token.is_some()) => {
@@ -217,9 +218,9 @@ fn query_flag(query: &[(String, String)], flag: &str) -> Result<bool, Refusal> {
 
 /// Returns the token from `X-Vault-Token`, else from `Authorization: Bearer`.
 fn parse_token(headers: &HeaderMap) -> Result<Option<Secret>, Refusal> {
-    let bytes = match headers.get("x-vault-token") {
+    let bytes = match headers.get(&header_names::TOKEN) {
         Some(value) if !value.is_empty() => value.as_bytes(),
-        _ => match headers.get("authorization").map(|value| value.as_bytes()) {
+        _ => match headers.get(AUTHORIZATION).map(|value| value.as_bytes()) {
             Some(value) if value.len() > BEARER.len() && value[..BEARER.len()].eq_ignore_ascii_case(BEARER) => {
                 value[BEARER.len()..].trim_ascii()
             }
@@ -233,7 +234,7 @@ fn parse_token(headers: &HeaderMap) -> Result<Option<Secret>, Refusal> {
 }
 
 fn parse_wrap_ttl(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
-    let Some(value) = headers.get("x-vault-wrap-ttl") else { return Ok(None) };
+    let Some(value) = headers.get(&header_names::WRAP_TTL) else { return Ok(None) };
     let value = value.to_str().unwrap_or("?").trim();
     if value.is_empty() {
         return Ok(None);
@@ -250,7 +251,7 @@ fn parse_wrap_ttl(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
 /// Returns the canonical path in `X-Vault-Namespace`, if the request has that header.
 fn parse_namespace(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
     let mut found: Option<String> = None;
-    for value in headers.get_all(namespace::HEADER) {
+    for value in headers.get_all(&header_names::NAMESPACE) {
         let text =
             std::str::from_utf8(value.as_bytes()).map_err(|_| Refusal::invalid("X-Vault-Namespace: expected UTF-8"))?;
         let path =
@@ -274,7 +275,7 @@ fn is_token_endpoint(path: &str, has_token: bool) -> bool {
 /// Reads the client's id and secret from HTTP basic authentication, each encoded like a form (RFC 6749, section 2.3.1).
 fn parse_basic_auth(headers: &HeaderMap) -> Result<Map<String, Value>, Refusal> {
     let (scheme, pair) =
-        header_text(headers, "authorization").and_then(|value| value.split_once(' ')).unwrap_or_default();
+        header_text(headers, &AUTHORIZATION).and_then(|value| value.split_once(' ')).unwrap_or_default();
     if !scheme.eq_ignore_ascii_case("basic") {
         return Ok(Map::new());
     }
@@ -300,12 +301,11 @@ fn visible_headers(headers: &HeaderMap) -> BTreeMap<String, String> {
     kept
 }
 
-fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+fn header_text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 
 const MERGE_PATCH: &str = "application/merge-patch+json";
-const NO_FORWARDING: &str = "x-vault-no-request-forwarding";
 const BEARER: &[u8] = b"Bearer ";
 const BAD_WRAP_TTL: &str = "error parsing X-Vault-Wrap-TTL header";
 const SECRET: [&str; 4] = ["x-vault-token", "authorization", "proxy-authorization", "cookie"];

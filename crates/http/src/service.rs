@@ -15,7 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
 
 use holdfast_backend::logical::Upload;
-use holdfast_backend::logical::{Client, Error, Operation, Request, Response, Result, namespace};
+use holdfast_backend::logical::{Client, Error, Operation, Request, Response, Result};
 use holdfast_base::limits::http as limits;
 use holdfast_base::runtime::{Clock, Entropy, Offload, Pool};
 use holdfast_base::telemetry::{LogThrottle, Metric, Metrics};
@@ -29,7 +29,7 @@ use crate::error::{self, Refusal};
 use crate::forwarded_for;
 use crate::headers::{ResponseBody, ResponseHeaders};
 use crate::reply::{Reply, StreamingReply};
-use crate::{Handler, cors, fields, health, response, router};
+use crate::{Handler, cors, fields, header_names, health, response, router};
 
 /// State that all requests of a listener share.
 pub struct Service {
@@ -135,7 +135,8 @@ impl Service {
             count_answer(pending, reply.status);
             return self.headers.apply(reply);
         }
-        let named_namespace = request.headers().get(namespace::HEADER).filter(|value| !value.is_empty()).cloned();
+        let named_namespace =
+            request.headers().get(&header_names::NAMESPACE).filter(|value| !value.is_empty()).cloned();
         let answer = match AssertUnwindSafe(self.serve_with_cors(&id, client, request, place, &mut pending))
             .catch_unwind()
             .await
@@ -152,7 +153,7 @@ impl Service {
         let mut response = self.headers.apply(answer);
         // Clients name the namespace in their errors.
         if let Some(value) = named_namespace {
-            response.headers_mut().insert(namespace::HEADER, value);
+            response.headers_mut().insert(&header_names::NAMESPACE, value);
         }
         response
     }

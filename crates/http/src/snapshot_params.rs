@@ -1,12 +1,13 @@
 //! The query parameters and headers that name a loaded snapshot. If one of them were ignored, a read would return live
 //! data, and a recovery would be an ordinary write. So every unclear combination is refused.
 
-use http::HeaderMap;
 use http::request::Parts;
+use http::{HeaderMap, HeaderName};
 
 use crate::error::Refusal;
+use crate::header_names::{RECOVER_SNAPSHOT, RECOVER_SOURCE};
 use holdfast_backend::logical::Operation;
-use holdfast_backend::logical::snapshot::{READ_PARAMETER, RECOVER_HEADER, RECOVER_PARAMETER, SOURCE_HEADER};
+use holdfast_backend::logical::snapshot::{READ_PARAMETER, RECOVER_PARAMETER, SOURCE_HEADER};
 use holdfast_backend::policy::path;
 use holdfast_base::limits::http::PATH_BYTES;
 
@@ -26,7 +27,8 @@ pub(crate) fn check(parts: &Parts, query: &[(String, String)], operation: Operat
     // A script whose variable is empty must not write instead.
     let means_recovery = parts.method == "RECOVER"
         || operation == Operation::Update
-            && (parts.headers.contains_key(RECOVER_HEADER) || query_values(query, RECOVER_PARAMETER).next().is_some());
+            && (parts.headers.contains_key(&RECOVER_SNAPSHOT)
+                || query_values(query, RECOVER_PARAMETER).next().is_some());
     if means_recovery && !recovers {
         Err(missing_id())
     } else if recovers && operation != Operation::Update {
@@ -42,8 +44,8 @@ pub(crate) fn parse_recovery<'a>(
     query: &'a [(String, String)],
     headers: &'a HeaderMap,
 ) -> Result<Option<Recovery<'a>>, Refusal> {
-    let ids = header_values(headers, RECOVER_HEADER).chain(query_values(query, RECOVER_PARAMETER));
-    let source = single_value(SOURCE_HEADER, header_values(headers, SOURCE_HEADER), PATH_BYTES)?;
+    let ids = header_values(headers, &RECOVER_SNAPSHOT).chain(query_values(query, RECOVER_PARAMETER));
+    let source = single_value(SOURCE_HEADER, header_values(headers, &RECOVER_SOURCE), PATH_BYTES)?;
     let source = source.map(path::canonicalize).transpose();
     let source = source.map_err(|error| Refusal::invalid(format!("{SOURCE_HEADER}: {error}")))?;
     match single_value(RECOVER_PARAMETER, ids, ID_BYTES_MAX)? {
@@ -62,7 +64,7 @@ fn query_values<'a>(query: &'a [(String, String)], wanted: &'static str) -> impl
     query.iter().filter(move |(name, _)| name == wanted).map(|(_, value)| value.as_bytes())
 }
 
-fn header_values<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
+fn header_values<'a>(headers: &'a HeaderMap, name: &'static HeaderName) -> impl Iterator<Item = &'a [u8]> {
     headers.get_all(name).into_iter().map(|value| value.as_bytes())
 }
 
