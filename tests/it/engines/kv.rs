@@ -262,4 +262,12 @@ async fn stored_text_gives_the_same_answer_as_parsed_data() {
         assert_eq!([&parsed, &direct].map(|answer| data_text::get(answer).is_some()), [false, is_text], "{path}");
         assert_eq!(success_reply(direct, "id"), success_reply(parsed, "id"), "{path}, version {version}");
     }
+
+    let mut request = Request { token: Some(node.root.as_str().into()), ..Request::internal("two/data/app") };
+    request.operation = Operation::Update;
+    request.data.insert("data".into(), secret);
+    let written = process_http_request(node.core(), &request).await.expect("a write");
+    (request.operation, request.data) = (Operation::Read, Default::default());
+    let read = process_request(node.core(), &request).await.expect("a read").data.expect("data");
+    assert_eq!(data_text::get(&written), Some(read["metadata"].to_string().as_bytes()));
 }

@@ -14,6 +14,9 @@ use holdfast_backend::{Bytes, Call, MountTxn, fields};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::mutant;
 
+/// The usual metadata of a version fit into this many bytes of JSON.
+const METADATA_TEXT_BYTES: usize = 256;
+
 /// Returns a version. A deleted version is 404, with its metadata.
 pub(super) async fn read(call: Call<'_>, path: &str) -> Result<Response> {
     let path = strip_trailing_slash(path);
@@ -155,7 +158,7 @@ impl StoredVersion {
 
     /// Like [`StoredVersion::response`], for data that is JSON text.
     fn text_response(&self, data: &str) -> Response {
-        let mut text = Vec::with_capacity(data.len() + 256);
+        let mut text = Vec::with_capacity(data.len() + METADATA_TEXT_BYTES);
         text.extend_from_slice(br#"{"data":"#);
         text.extend_from_slice(data.as_bytes());
         text.extend_from_slice(br#","metadata":"#);
@@ -180,7 +183,14 @@ fn add_version(
         deleted: config.version_lifetime(&metadata).map(|after| call.now.plus(after)),
         destroyed: false,
     };
-    let shown = metadata.version_json(number, &version);
+    let response = match call.txn.accepts_data_text() {
+        true => {
+            let mut text = Vec::with_capacity(METADATA_TEXT_BYTES);
+            envelope::write_json(&mut text, &metadata.version_metadata(number, &version));
+            data_text::response(text)
+        }
+        false => Response::data(metadata.version_json(number, &version)),
+    };
     if mutant("value-in-log") {
         tracing::info!("{path} is written: {data}");
     }
@@ -203,7 +213,7 @@ fn add_version(
         metadata.oldest = metadata.versions.keys().next().copied().unwrap_or(number);
     }
     metadata.store(call.txn, path);
-    Response::data(shown)
+    response
 }
 
 /// Reads the field `options.cas`: the number of the version that must be the latest.

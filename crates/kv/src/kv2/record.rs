@@ -262,12 +262,12 @@ fn is_null_or_empty(request: &Request, field: &str) -> bool {
 }
 
 fn metadata_key(path: &str) -> String {
-    format!("{METADATA}{path}")
+    [METADATA, path].concat()
 }
 
 /// Returns the storage key of a version's data. The number has a fixed length, so that two versions never share a key.
 fn data_key(path: &str, number: u64) -> String {
-    format!("{DATA}{path}\0{number:016x}")
+    [DATA, path, "\0", &hex::encode(number.to_be_bytes())].concat()
 }
 
 fn malformed_record_error(key: &str) -> Error {
