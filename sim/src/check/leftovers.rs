@@ -23,6 +23,7 @@ pub fn find_orphan_records(snapshot: &[u8]) -> Result<Vec<String>, String> {
 }
 
 /// Returns whether a disabled mount of a child namespace has an intent. Its rollback needs the mount's data.
+#[cfg(not(madsim))]
 pub(crate) fn awaits_rollback(snapshot: &[u8]) -> bool {
     read_keys(snapshot).is_ok_and(|keys| has_intent_of_disabled_mount(&keys))
 }
@@ -40,6 +41,7 @@ fn read_keys(snapshot: &[u8]) -> Result<BTreeSet<Vec<u8>>, String> {
     Ok(keys)
 }
 
+#[cfg(not(madsim))]
 fn has_intent_of_disabled_mount(keys: &BTreeSet<Vec<u8>>) -> bool {
     let mut mounts = keys.iter().filter_map(|key| key.strip_prefix(&[Kind::Intent as u8])?.first_chunk::<16>());
     mounts.any(|mount| keys.contains(&namespace::keys::mount_change(mount)[..]))
