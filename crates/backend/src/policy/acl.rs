@@ -47,6 +47,7 @@ pub struct Acl {
 }
 
 /// The policies that a caller has in one namespace.
+#[derive(Clone)]
 pub struct PolicyLayer<'a> {
     /// The path from the token's namespace down to that of the policies, with its slash.
     pub prefix: &'a str,

@@ -36,6 +36,8 @@ pub(crate) struct HandlerFunctions {
     pub open: Option<AnonymousHandler>,
     /// See [`HandlerFunctions::read_only`].
     pub is_read_only: bool,
+    /// See [`HandlerFunctions::urgent`].
+    pub is_urgent: bool,
     /// See [`HandlerFunctions::with_sudo_for_recovery`].
     pub recovery_needs_sudo: bool,
 }
@@ -44,6 +46,12 @@ impl HandlerFunctions {
     /// Marks a POST of `sys/` that changes nothing. Like a read, it runs again if a restore or a failover interrupts it.
     pub const fn read_only(self) -> HandlerFunctions {
         HandlerFunctions { is_read_only: true, ..self }
+    }
+
+    /// Marks an operation that needs no place among its tenant's requests, so that a stolen token cannot prevent its own
+    /// revocation. It must wait for no other service.
+    pub const fn urgent(self) -> HandlerFunctions {
+        HandlerFunctions { is_urgent: true, ..self }
     }
 
     /// Marks an update that needs sudo if it recovers its object from a loaded snapshot.
@@ -153,6 +161,7 @@ macro_rules! serve {
     ($checked:path $(, value($more:expr))*) => {
         $crate::api::endpoint::HandlerFunctions {
             is_read_only: false,
+            is_urgent: false,
             recovery_needs_sudo: false,
             checked: $crate::api::endpoint::serve!(@checked $checked $(, $more)*),
             open: None,
@@ -161,6 +170,7 @@ macro_rules! serve {
     (anonymous = $open:path $(, value($more:expr))*) => {
         $crate::api::endpoint::HandlerFunctions {
             is_read_only: false,
+            is_urgent: false,
             recovery_needs_sudo: false,
             checked: None,
             open: Some($crate::api::endpoint::AnonymousHandler {
@@ -172,6 +182,7 @@ macro_rules! serve {
     ($checked:path $(, value($more:expr))*, anonymous(HandlerDecides) = $open:path) => {
         $crate::api::endpoint::HandlerFunctions {
             is_read_only: false,
+            is_urgent: false,
             recovery_needs_sudo: false,
             checked: $crate::api::endpoint::serve!(@checked $checked $(, $more)*),
             open: Some($crate::api::endpoint::AnonymousHandler {
@@ -183,6 +194,7 @@ macro_rules! serve {
     ($checked:path, anonymous($access:ident) = $open:path) => {
         $crate::api::endpoint::HandlerFunctions {
             is_read_only: false,
+            is_urgent: false,
             recovery_needs_sudo: false,
             checked: $crate::api::endpoint::serve!(@checked $checked),
             open: Some($crate::api::endpoint::AnonymousHandler {

@@ -548,9 +548,10 @@ impl AccessControl {
             key.to_mut().push(format!("Groups {}", level.namespace.number()));
             key.to_mut().extend_from_slice(&level.policies);
         }
-        let mut layers = vec![PolicyLayer { prefix: "", policies: &own }];
+        let own = [PolicyLayer { prefix: "", policies: &own }];
+        let mut layers = Cow::Borrowed(own.as_slice());
         for (prefix, policies) in &below {
-            layers.push(PolicyLayer { prefix, policies });
+            layers.to_mut().push(PolicyLayer { prefix, policies });
         }
         let is_templated = layers.iter().flat_map(|layer| layer.policies).any(|policy| policy.templated);
         if let Some(entity) = identity.entity.as_ref().filter(|_| is_templated) {

@@ -415,6 +415,11 @@ impl ClientLimits {
         self.quotas.get(self.state.replicated(), &unsealed.keyring).await
     }
 
+    /// Returns false if the cache shows that the cluster has no rate limit.
+    pub(crate) fn may_have_rate_limits(&self) -> bool {
+        self.quotas.with_cached(|all| !all.rules.is_empty()).unwrap_or(true)
+    }
+
     /// Returns whether a rule for a mount or a path limits the secrets that a move or copy uses.
     pub(crate) async fn limits_related_paths(&self, unsealed: &UnsealedKeys, request: &Request) -> Result<bool> {
         let all = self.quota_rules(unsealed).await?;

@@ -272,7 +272,7 @@ impl Router {
     /// Returns the mount whose path is the longest prefix of `path`, and the rest of `path`. The path of a mount
     /// without its slash also finds the mount.
     pub fn route<'p>(&self, path: &'p str) -> Option<(&VersionedRecord<Mount>, &'p str)> {
-        if let Some(found) = self.by_path.get(&format!("{path}/")) {
+        if let Some(found) = self.by_path.get(&[path, "/"].concat()) {
             return Some((found, ""));
         }
         let mut end = path.len();

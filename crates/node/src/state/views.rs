@@ -84,7 +84,8 @@ impl<T: Send + Sync + 'static> View<T> {
             cache.loading.entry(key.clone()).or_insert((0, false)).0 += 1;
         }
         let guard = LoadGuard { cache: &self.cache, key };
-        let loaded = self.load(state, keyring, key).await;
+        // Each request awaits several views, and seldom needs space for a load.
+        let loaded = Box::pin(self.load(state, keyring, key)).await;
         delay(DelayPoint::View).await;
         // The load ends below, under the same lock as the insertion.
         std::mem::forget(guard);
@@ -221,7 +222,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             }
             cache.writes
         };
-        let built = Arc::new((self.build)(self.load(state, keyring, NamespaceId::ROOT).await?.0));
+        let built = Arc::new((self.build)(Box::pin(self.load(state, keyring, NamespaceId::ROOT)).await?.0));
         delay(DelayPoint::View).await;
         let mut cache = self.lock();
         if !mark_if("table-written-during-load", cache.writes != writes) || mutant("table-cached-after-write") {
@@ -257,7 +258,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     }
 
     /// Calls `read` with the root's value, if that is cached. `read` runs under a lock.
-    pub(crate) fn with_cached<R>(&self, read: impl FnOnce(&D) -> R) -> Option<R> {
+    pub fn with_cached<R>(&self, read: impl FnOnce(&D) -> R) -> Option<R> {
         self.lock().built.as_deref().map(read)
     }
 

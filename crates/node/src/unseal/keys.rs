@@ -108,7 +108,7 @@ impl Node {
             self.keys.set_checked(written);
         }
         // Set only after the check, so that other requests wait for it and none continues with old keys.
-        self.check_keys().await?;
+        Box::pin(self.check_keys()).await?;
         self.keys.set_checked(written);
         Ok(())
     }

@@ -28,7 +28,9 @@ impl<K: Ord + Clone, V> WeightedCache<K, V> {
 
     /// Inserts a value, or replaces the one with the same key.
     pub fn insert(&mut self, key: K, value: V, weight: usize) {
-        self.remove(&key);
+        if self.weight + weight > self.capacity {
+            self.remove(&key);
+        }
         while self.weight + weight > self.capacity {
             let behind = self.eviction_cursor.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
             let next = self.entries.range((behind, Bound::Unbounded)).next().or_else(|| self.entries.first_key_value());
@@ -37,7 +39,7 @@ impl<K: Ord + Clone, V> WeightedCache<K, V> {
             self.eviction_cursor = Some(victim);
         }
         self.weight += weight;
-        self.entries.insert(key, (value, weight));
+        self.weight -= self.entries.insert(key, (value, weight)).map_or(0, |(_, replaced)| replaced);
     }
 
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q)

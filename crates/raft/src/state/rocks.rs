@@ -182,7 +182,12 @@ impl RocksEngine {
     }
 
     pub(super) fn commit(&self, changes: &Changes, meta: &StateMeta, blocking: Blocking) -> io::Result<()> {
-        let mut batch = WriteBatch::default();
+        // The batch uses the C library's single arena, so each reallocation takes a lock.
+        let sizes =
+            changes.iter().map(|(key, change)| key.len() + change.as_ref().map_or(0, |found| found.value.len()));
+        let meta = meta.encode();
+        let mut batch =
+            WriteBatch::with_capacity_bytes(sizes.chain([meta.len()]).map(|size| size + BATCH_ALLOWANCE).sum());
         let mut stored = Vec::new();
         for (key, change) in changes {
             match change {
@@ -195,7 +200,7 @@ impl RocksEngine {
                 None => batch.delete(key),
             }
         }
-        batch.put_cf(meta_family(&self.db, &self.directory)?, META_KEY, meta.encode());
+        batch.put_cf(meta_family(&self.db, &self.directory)?, META_KEY, meta);
         let options = match blocking {
             Blocking::Yes => &self.unlogged,
             Blocking::No => &self.unlogged_now,
@@ -330,6 +335,9 @@ fn family_options(cache: &Cache, extra: &str, compaction: bool) -> Result<Option
 const DATA: &str = "default";
 const META: &str = "meta";
 const META_KEY: &[u8] = b"meta";
+
+/// Bytes that a write batch needs for a pair in addition to its key and value, at most.
+const BATCH_ALLOWANCE: usize = 32;
 
 /// Fixed version of the table format: an update of RocksDB must not change the format that older builds read.
 const TABLE_FORMAT: i32 = 6;

@@ -19,13 +19,14 @@ const KEY_LENGTH: usize = 24;
 const PATH: Field = Field::new("path", FieldKind::Text, "Path of a namespace below that of the request.");
 const KEY: Field = Field::new("unlock_key", FieldKind::Text, "The key that the lock has returned.").secret();
 
-const LOCK: &[OperationHandler<HandlerFunctions>] = &[update("Locks the namespace.", serve!(lock))
+const LOCK: &[OperationHandler<HandlerFunctions>] = &[update("Locks the namespace.", serve!(lock).urgent())
     .risky("All requests to the namespace and those below it fail.")
     .frees_space()
     .with_response_fields(&[KEY])];
 
 const UNLOCK: &[OperationHandler<HandlerFunctions>] =
-    &[update("Unlocks the namespace. A token from above with sudo needs no key.", serve!(unlock)).frees_space()];
+    &[update("Unlocks the namespace. A token from above with sudo needs no key.", serve!(unlock).urgent())
+        .frees_space()];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint { path: "namespaces/api-lock/lock", about: "Lock of the request's namespace.", fields: &[], verbs: LOCK },
@@ -69,8 +70,8 @@ async fn unlock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respon
         }
         Some(_) => {}
     }
-    // A lock must hold against the namespace's own administrators, who can give sudo to themselves and to the members
-    // of their groups.
+    // The namespace's own administrators can give sudo to any member of their groups. So sudo replaces the key only if
+    // none of the caller's policies comes from this namespace.
     let may_force = context.authorized.sudo && context.authorized.caller()?.granting_namespace() != record.id();
     let response = match context.request.text(KEY.name)?.filter(|key| !key.is_empty()) {
         Some(key) if record.lock == Some(context.unsealed.secrets.salt.hash(&key)) => Response::empty(),

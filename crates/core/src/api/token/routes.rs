@@ -318,7 +318,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke",
         about: "Revocation of a token and its descendants.",
         fields: &[TOKEN.required()],
-        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke))
+        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke).urgent())
             .risky(ENDS_TREE)
             .frees_space()
             .with_duration_metrics(REVOKE)],
@@ -327,7 +327,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke/{token}",
         about: "Like `revoke`, but with the token in the path, which other systems may log.",
         fields: &[],
-        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke))
+        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke).urgent())
             .risky(ENDS_TREE)
             .frees_space()
             .with_duration_metrics(REVOKE)],
@@ -336,7 +336,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke-self",
         about: "Revocation of the caller's token and its descendants.",
         fields: &[],
-        verbs: &[update("Revokes the caller's token and its descendants.", serve!(revoke::revoke_self))
+        verbs: &[update("Revokes the caller's token and its descendants.", serve!(revoke::revoke_self).urgent())
             .risky(ENDS_TREE)
             .frees_space()
             .with_duration_metrics(REVOKE)],
@@ -345,25 +345,31 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke-accessor",
         about: "Revocation of the token with an accessor, and its descendants.",
         fields: &[ACCESSOR],
-        verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke::revoke_accessor))
-            .risky(ENDS_TREE)
-            .frees_space()
-            .with_duration_metrics(REVOKE)],
+        verbs: &[update(
+            "Revokes the token with this accessor, and its descendants.",
+            serve!(revoke::revoke_accessor).urgent(),
+        )
+        .risky(ENDS_TREE)
+        .frees_space()
+        .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-accessor/{accessor}",
         about: "Like `revoke-accessor`, but with the accessor in the path.",
         fields: &[],
-        verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke::revoke_accessor))
-            .risky(ENDS_TREE)
-            .frees_space()
-            .with_duration_metrics(REVOKE)],
+        verbs: &[update(
+            "Revokes the token with this accessor, and its descendants.",
+            serve!(revoke::revoke_accessor).urgent(),
+        )
+        .risky(ENDS_TREE)
+        .frees_space()
+        .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-orphan",
         about: "Revocation of a token without its children, which become orphans. Needs sudo.",
         fields: &[TOKEN.required()],
-        verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan))
+        verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan).urgent())
             .risky(ENDS_TOKEN)
             .frees_space()
             .with_duration_metrics(REVOKE_ORPHAN)],
@@ -372,7 +378,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke-orphan/{token}",
         about: "Like `revoke-orphan`, but with the token in the path, which other systems may log.",
         fields: &[],
-        verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan))
+        verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan).urgent())
             .risky(ENDS_TOKEN)
             .frees_space()
             .with_duration_metrics(REVOKE_ORPHAN)],

@@ -39,6 +39,10 @@ pub fn admit_body<'a>(
     request: &'a Request,
     may_be_large: bool,
 ) -> BoxFuture<'a, Result<Option<BodyLimit>>> {
+    // Most requests end here, before their namespace is resolved.
+    if !may_be_large && !core.limits.may_have_rate_limits() {
+        return Box::pin(std::future::ready(Ok(None)));
+    }
     box_in_place(|| async move {
         let request = &*within_namespace(core, request).await;
         check_rate_limits_early(core, request, CountMode::OnlyIfRefused).await?;

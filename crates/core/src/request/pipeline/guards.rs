@@ -40,8 +40,7 @@ pub(super) async fn authorize_and_dispatch(
         return Err(secondary_error());
     }
     let began = core.runtime.clock.boot();
-    let routed = core.mounts.route_in(unsealed, progress.namespace.id(), request).await?;
-    let routed = routed.filter(|_| progress.namespace_refusal != Some(NamespaceRefusal::Unknown));
+    let routed = progress.route(core, unsealed, request).await?;
     // A mount of the root proves that no namespace has the path.
     if routed.is_none() || progress.client_path.is_some() {
         Box::pin(namespace::confirm(core, request, progress)).await?;
@@ -52,9 +51,6 @@ pub(super) async fn authorize_and_dispatch(
     }
     if let Some(refusal) = progress.namespace_refusal {
         return Err(Box::pin(refuse_in_namespace(core, unsealed, txn, request, routed, refusal, progress)).await?);
-    }
-    if let Some(routed) = routed.as_ref().filter(|_| progress.target.endpoint.is_none()) {
-        progress.target.resolve_backend_endpoint(core, routed, request.operation);
     }
     if let Some(routed) = routed.as_ref().filter(|_| progress.target.is_login(request)) {
         let (authorized, mount) =

@@ -82,18 +82,21 @@ impl RequestState {
         };
     }
 
-    /// Finds the mount, and completes the target with its row. A request that its namespace refuses has neither.
+    /// Finds the mount, and completes the target with its row. A request that its namespace refuses gets no row, but its
+    /// audit entry and its rate limit need the mount.
     pub(super) async fn route(
         &mut self,
         core: &Core,
         unsealed: &UnsealedKeys,
         request: &Request,
     ) -> Result<Option<RouteMatch>> {
-        if self.namespace_refusal.is_some() {
+        if self.namespace_refusal == Some(NamespaceRefusal::Unknown) {
             return Ok(None);
         }
         let routed = core.mounts.route_in(unsealed, self.namespace.id(), request).await?;
-        if let Some(routed) = routed.as_ref().filter(|_| self.target.endpoint.is_none()) {
+        if let Some(routed) =
+            routed.as_ref().filter(|_| self.target.endpoint.is_none() && self.namespace_refusal.is_none())
+        {
             self.target.resolve_backend_endpoint(core, routed, request.operation);
         }
         Ok(routed)

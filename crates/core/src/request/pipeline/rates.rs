@@ -12,6 +12,7 @@ use crate::request::pipeline::namespace::locate;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::rate_limits::{Allowance, CountMode, QuotaId, QuotaRules, RateDecision, RateLimit};
 use holdfast_backend::logical::{Error, Request, Result};
+use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::failpoint::mutant;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
@@ -27,7 +28,10 @@ pub(super) async fn check_rate_limits(
     progress: &mut RequestState,
 ) -> Result<()> {
     let all = core.limits.quota_rules(unsealed).await?;
-    let rules = find_rules(core, &all, unsealed, txn, request, routed).await?;
+    if !all.may_limit(request) {
+        return Ok(());
+    }
+    let rules = box_in_place(|| find_rules(core, &all, unsealed, txn, request, routed)).await?;
     if rules.is_empty() {
         return Ok(());
     }

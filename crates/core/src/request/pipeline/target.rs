@@ -63,6 +63,12 @@ impl Target {
         self.is_for_any_node() || served.is_some_and(|served| served.serve.is_read_only)
     }
 
+    /// Returns whether the row exempts the operation from its tenant's limit for running requests.
+    pub(super) fn is_urgent(&self, request: &Request) -> bool {
+        let served = self.endpoint.and_then(|builtin| builtin.endpoint()?.find_handler(request.operation));
+        served.is_some_and(|served| served.serve.is_urgent)
+    }
+
     /// Returns whether the request reads information that only this node has.
     pub(super) fn reads_local_data(&self) -> bool {
         self.operation_spec.is_some_and(|verb| verb.node == ServingNode::This && verb.operation == Operation::Read)

@@ -13,8 +13,6 @@ use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_node::mounts::table::MountClass;
 
-const LOCK_PATHS: &str = "sys/namespaces/api-lock/";
-
 /// Returns the tenant whose limits apply to a request.
 pub(super) fn limited_tenant(authorized: &AuthorizedRequest) -> Option<TenantId> {
     let tenant = authorized.namespace.tenant()?;
@@ -24,8 +22,7 @@ pub(super) fn limited_tenant(authorized: &AuthorizedRequest) -> Option<TenantId>
 /// Counts the request for its tenant until its end. It never waits, because a waiting request would keep its place at
 /// the listener.
 pub(super) fn take_request_share(core: &Core, request: &Request, progress: &mut RequestState) -> Result<()> {
-    // A stolen token must not prevent its own revocation. These requests wait for no other service.
-    if request.path.starts_with("auth/token/revoke") || request.path.starts_with(LOCK_PATHS) {
+    if progress.target.is_urgent(request) {
         return Ok(());
     }
     let Some(tenant) = progress.namespace.tenant().filter(|_| progress.tenant_share.is_none()) else { return Ok(()) };
@@ -47,8 +44,7 @@ pub(super) fn admit_commit(
     bytes: usize,
 ) -> Result<()> {
     // Nothing may stop a request that takes access away. A wrapped answer is new data, whatever the request does.
-    let is_urgent = progress.target.frees_space() || request.path.starts_with(LOCK_PATHS);
-    if bytes == 0 || is_urgent && request.wrap_ttl.is_none() {
+    if bytes == 0 || progress.target.frees_space() && request.wrap_ttl.is_none() {
         return Ok(());
     }
     let is_engine = progress.target.backend_endpoint.is_some() && authorized.mount.class == MountClass::Secret;
