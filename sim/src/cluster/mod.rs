@@ -231,6 +231,9 @@ pub trait Cluster: Send + Sync + 'static {
         None
     }
 
+    /// Adds to the run's time limit, for a wait that no scenario can foresee.
+    fn extend_time_limit(&self, _by: Duration) {}
+
     /// Makes a change and returns when it has taken effect.
     ///
     /// The error is a text. It means that the harness failed, not the server.

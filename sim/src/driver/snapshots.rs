@@ -90,8 +90,12 @@ impl Driver {
             }
             // The server repeats a rollback when the unanswered request can no longer take effect.
             if began.elapsed() < OUTSIDE_EFFECT && leftovers::awaits_rollback(&snapshot) {
-                tokio::time::sleep(Duration::from_secs(10)).await;
+                // That time is longer than most scenarios.
+                let pause = Duration::from_secs(10);
+                self.cluster.extend_time_limit(pause);
+                tokio::time::sleep(pause).await;
                 end = tokio::time::Instant::now() + WITHIN;
+                continue;
             }
             if tokio::time::Instant::now() > self.extended_deadline(end) {
                 // The keys are sorted, so a sample at equal distances shows most of their kinds.

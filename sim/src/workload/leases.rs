@@ -423,7 +423,12 @@ impl LeaseWorkload {
                 failed.push(format!("{} accounts were never removed: {}", living.len(), living.join(", ")));
                 return failed;
             }
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            // A deposed node may create an account after its first rollback. Most scenarios end before the second one.
+            let pause = Duration::from_secs(1);
+            if !self.state().issued.iter().any(|lease| living.contains(&lease.record.account)) {
+                self.cluster.extend_time_limit(pause);
+            }
+            tokio::time::sleep(pause).await;
         }
     }
 }

@@ -128,6 +128,8 @@ struct ClusterInner {
     /// Searches for secrets in all bytes that leave a machine.
     wire: Arc<PlaintextScanner>,
     images: Mutex<BTreeMap<String, Arc<damage::NodeImage>>>,
+    /// See [`Cluster::extend_time_limit`].
+    extra_time: Mutex<Duration>,
 }
 
 /// Faults of the links between nodes. The network is set from them.
@@ -201,6 +203,7 @@ impl World {
             faults,
             wire,
             images,
+            extra_time: Mutex::default(),
             settings,
         };
         let hands = SimCluster(Arc::new(inner));
@@ -262,15 +265,14 @@ impl World {
     pub fn run(&mut self, load: impl Future<Output = ()> + Send + 'static) -> Result<(), Violation> {
         let name = self.register_host(LOAD, IpAddr::from([10, 0, 0, 200]));
         self.sim.client(LOAD, run_on_host(name, load));
-        let limit = self.cluster.0.settings.limit;
         loop {
-            match self.sim.step() {
-                Ok(true) => return Ok(()),
-                Ok(false) => {}
-                Err(_) if self.sim.elapsed() > limit => {
-                    return Err(Violation::liveness("bounded-run", format!("the run did not end within {limit:?}")));
-                }
-                Err(error) => return Err(Violation::crash(error.to_string())),
+            if self.sim.step().map_err(|error| Violation::crash(error.to_string()))? {
+                return Ok(());
+            }
+            let limit = self.cluster.0.settings.limit
+                + *self.cluster.0.extra_time.lock().unwrap_or_else(PoisonError::into_inner);
+            if self.sim.elapsed() > limit {
+                return Err(Violation::liveness("bounded-run", format!("the run did not end within {limit:?}")));
             }
             // All events of a step have the time of its start, so that the trace is in the order of time.
             self.cluster.0.trace.set_now(self.sim.elapsed());
@@ -545,6 +547,10 @@ impl Cluster for SimCluster {
         self.0.settings.accounts.then_some(&self.0.accounts)
     }
 
+    fn extend_time_limit(&self, by: Duration) {
+        *self.0.extra_time.lock().unwrap_or_else(PoisonError::into_inner) += by;
+    }
+
     fn delays(&self) -> Option<&Delays> {
         Some(&self.0.delays)
     }
@@ -702,7 +708,8 @@ fn turmoil_builder(settings: &WorldSettings) -> turmoil::Builder {
         .enable_random_order()
         .epoch(UNIX_EPOCH + Duration::from_nanos(EPOCH.0 as u64))
         .tick_duration(settings.step_duration())
-        .simulation_duration(settings.limit)
+        // `World::run` checks the limit, which may grow.
+        .simulation_duration(Duration::MAX)
         .min_message_latency(settings.latency_min())
         .max_message_latency(settings.latency_max)
         // turmoil panics when more connections than this wait for a listener, as they do at a suspended process.

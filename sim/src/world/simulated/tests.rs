@@ -117,4 +117,9 @@ fn a_kms_gets_its_host_when_a_configuration_names_it() {
 fn a_run_ends_at_its_limit() {
     let ended = world(100 * MS, 4 * MS).run(std::future::pending());
     assert_eq!(ended, Err(Violation::liveness("bounded-run", "the run did not end within 100ms")));
+
+    let mut extended = world(100 * MS, 4 * MS);
+    extended.cluster().extend_time_limit(50 * MS);
+    let ended = extended.run(std::future::pending());
+    assert_eq!(ended, Err(Violation::liveness("bounded-run", "the run did not end within 150ms")));
 }
