@@ -13,7 +13,7 @@ use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, mark_if};
+use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::types::Incarnation;
@@ -27,6 +27,13 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Pause between two attempts to become active.
 const ACTIVATION_PAUSE: Duration = Duration::from_millis(20);
 
+/// One start of the leader. It may restart with another API address and lead again, with no other leader in between.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct LeaderProcess {
+    incarnation: Incarnation,
+    start_counter: u64,
+}
+
 /// On the active node: the term and its background jobs. On a standby: the address of the active node.
 #[derive(Default)]
 pub(crate) struct Role {
@@ -35,7 +42,7 @@ pub(crate) struct Role {
     /// Time at which this node became active.
     since: Mutex<Option<UnixTime>>,
     /// The leader, and its API address.
-    leader_api: Mutex<Option<(Incarnation, String)>>,
+    leader_api: Mutex<Option<(LeaderProcess, String)>>,
     jobs: Mutex<Option<AbortHandle>>,
 }
 
@@ -61,7 +68,7 @@ impl Role {
         *self.since.lock()
     }
 
-    fn leader_api(&self) -> Option<(Incarnation, String)> {
+    fn leader_api(&self) -> Option<(LeaderProcess, String)> {
         self.leader_api.lock().clone()
     }
 
@@ -200,15 +207,21 @@ impl Node {
         self.role.active_since().filter(|_| self.is_active())
     }
 
+    fn leader_process(&self) -> Option<LeaderProcess> {
+        let incarnation = self.raft.leader()?;
+        let (counter, _) = self.raft.transport().address_book().record_order(incarnation);
+        Some(LeaderProcess { incarnation, start_counter: if mutant("leader-address-stays") { 0 } else { counter } })
+    }
+
     /// Asks a new leader for its API address.
     async fn refresh_leader_address(&self) {
-        let leader = self.raft.leader().filter(|leader| *leader != self.raft.identity().incarnation());
+        let leader = self.leader_process().filter(|leader| leader.incarnation != self.raft.identity().incarnation());
         if leader == self.role.leader_api().map(|(leader, _)| leader) {
             return;
         }
         let address = match leader {
             None => None,
-            Some(leader) => match self.fetch_node_info(leader).await {
+            Some(leader) => match self.fetch_node_info(leader.incarnation).await {
                 Some(peer_info) => Some((leader, peer_info.api_address)),
                 None => return,
             },
@@ -222,9 +235,9 @@ impl Node {
             return (self.settings.api_addr.clone(), self.settings.cluster_addr.clone());
         }
         match self.role.leader_api() {
-            Some((leader, api)) if self.raft.leader() == Some(leader) => {
+            Some((leader, api)) if self.leader_process() == Some(leader) => {
                 let members = self.raft.members();
-                let member = members.iter().find(|member| member.incarnation == leader);
+                let member = members.iter().find(|member| member.incarnation == leader.incarnation);
                 (api, member.map_or_else(String::new, |member| format!("https://{}", member.address)))
             }
             _ => (String::new(), String::new()),
