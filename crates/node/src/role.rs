@@ -325,7 +325,9 @@ impl Node {
     pub async fn require_unsealed_active(&self) -> Result<UnsealedKeys> {
         let unsealed = self.require_unsealed().await?;
         self.require_active()?;
+        let term = self.role.term();
         self.state.linearize().await?;
-        Ok(unsealed)
+        // A deposed node gets the read index from its successor, and its keys may be outdated then.
+        if self.is_active_in(term) { Ok(unsealed) } else { Err(Error::Standby) }
     }
 }

@@ -36,8 +36,8 @@ pub(super) fn is_single_commit(request: &Request, endpoint: Option<BuiltinEndpoi
     writes && !matches!(endpoint, Some(BuiltinEndpoint::System(_)))
 }
 
-/// Gets a read index before the request reads anything.
-pub(super) async fn acquire_read_index(core: &Core, progress: &RequestState) -> Result<ReadProof> {
+/// Gets a read index before the request reads anything. `term` is the term in which this node was active before.
+pub(super) async fn acquire_read_index(core: &Core, term: Option<u64>, progress: &RequestState) -> Result<ReadProof> {
     if progress.target.reads_local_data() {
         Box::pin(linearize_after_election(core)).await?;
         // The cluster may have been sealed during the wait.
@@ -46,7 +46,11 @@ pub(super) async fn acquire_read_index(core: &Core, progress: &RequestState) -> 
     }
     match core.state.linearize().await {
         // In an emergency, a node must be able to seal itself without a quorum, based on its own state.
-        Err(_) if progress.target.is_for_this_node() => {}
+        _ if progress.target.is_for_this_node() => {}
+        // A deposed node gets the index from its successor. It must start again, with the keys and the seal of that index.
+        Ok(()) if core.node.active_term() != term && !mutant("deposed-node-serves-read") => {
+            return Err(Error::Conflict);
+        }
         linearized => linearized?,
     }
     Ok(ReadProof::ByReadIndex)

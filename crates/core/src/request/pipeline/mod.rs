@@ -310,7 +310,7 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
     }
     let proof = match term.filter(|_| is_single_commit(request, progress.target.endpoint)) {
         Some(term) => Ok(ReadProof::ByCommit { term }),
-        None => acquire_read_index(core, progress).await,
+        None => acquire_read_index(core, term, progress).await,
     };
     progress.record_time(core, RequestStep::Quorum);
     let mut proof = proof?;
