@@ -128,8 +128,8 @@ pub trait MountTxn: Send {
         self.put(key, value);
     }
 
-    /// Confirms with a quorum that this node leads, and that the records read so far are unchanged. Only the work of a
-    /// [convergent](Backend::is_convergent) intent may call it, and should do so just before it sends a change.
+    /// Confirms with a quorum that this node leads, and that the records read so far are unchanged. Only the work of an
+    /// intent may call it. A [convergent](Backend::is_convergent) one should do so just before it sends a change.
     fn confirm_reads(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(std::future::ready(Ok(())))
     }

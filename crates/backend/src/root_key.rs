@@ -22,6 +22,7 @@ use crate::logical::{Error, Result};
 use crate::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::failpoint::mutant;
 
 /// The question for [`list_key_ids`].
 pub const LIST_KEYS: &str = "list-access-keys";
@@ -36,6 +37,12 @@ const UNUSED_KEYS: &str = "rotation/unused-keys";
 /// Key of the id of the [`Attempt`] that is under way. There is only one at a time, so that the cleanup of one attempt
 /// cannot delete the key of another.
 const ATTEMPT: &str = "rotation/attempt";
+
+/// Key of the ids that [`load_history`] returns.
+const HISTORY: &str = "rotation/history";
+
+/// Keys in the history. It must cover the rotations between the two rollbacks of an attempt.
+const HISTORY_MAX: usize = 64;
 
 /// Name of the id of the last attempt that the cloud has refused, in the mount's memory.
 const REFUSED: &str = "refused-rotation";
@@ -190,11 +197,14 @@ pub async fn create_key(
         error => Error::Unknown(error.to_string()),
     })?;
     let new = NewKey { replaces: attempt.access_key, access_key, secret_key };
+    let history = load_history(outside.data, &new.replaces).await.map_err(|error| Error::Unknown(error.to_string()))?;
+    let history: Vec<&String> = std::iter::once(&new.access_key).chain(&history).take(HISTORY_MAX).collect();
     let old =
         UnusedKeys { ids: vec![new.replaces.clone()], successor: new.access_key.clone(), next_attempt: UnixTime(0) };
     let writes = vec![
         RecordWrite { key: NEW_KEY.into(), value: Some(record::encode(&new)) },
         RecordWrite { key: UNUSED_KEYS.into(), value: Some(record::encode(&old)) },
+        RecordWrite { key: HISTORY.into(), value: Some(record::encode(&history)) },
         RecordWrite { key: ATTEMPT.into(), value: None },
     ];
     let data = [("access_key".to_string(), Value::from(new.access_key))].into_iter().collect();
@@ -221,26 +231,7 @@ pub async fn delete_unused_key(
     mut outside: ExternalContext<'_>,
 ) -> Result<Vec<RecordWrite>> {
     match Intent::decode(intent)? {
-        Intent::Create(attempt) => {
-            if record::get::<String>(outside.data, ATTEMPT).await?.is_none_or(|id| id != attempt.id) {
-                return Ok(Vec::new());
-            }
-            let mut writes = vec![RecordWrite { key: ATTEMPT.into(), value: None }];
-            match find_lost_keys(&attempt, config, &mut outside).await {
-                Ok(ids) if ids.is_empty() => {}
-                Ok(ids) => {
-                    let lost = UnusedKeys { ids, successor: attempt.access_key, next_attempt: UnixTime(0) };
-                    writes.push(RecordWrite { key: UNUSED_KEYS.into(), value: Some(record::encode(&lost)) });
-                }
-                Err(error @ Error::Invalid(_)) => tracing::warn!(
-                    mount = outside.mount,
-                    %error,
-                    "cannot look for the access key of a failed rotation: if the owner has a new key, delete it in the cloud"
-                ),
-                Err(error) => return Err(error),
-            }
-            Ok(writes)
-        }
+        Intent::Create(attempt) => roll_back(&attempt, config, &mut outside).await,
         Intent::Delete(unused) => {
             if record::get::<UnusedKeys>(outside.data, UNUSED_KEYS).await?.is_none_or(|now| now.ids != unused.ids) {
                 return Ok(Vec::new());
@@ -261,6 +252,47 @@ pub async fn delete_unused_key(
     }
 }
 
+/// Ends an attempt, and notes its key as unused. This runs again later, because the cloud may create the key afterwards.
+async fn roll_back(
+    attempt: &Attempt,
+    config: &dyn RootKey,
+    outside: &mut ExternalContext<'_>,
+) -> Result<Vec<RecordWrite>> {
+    let mut writes = match record::get::<String>(outside.data, ATTEMPT).await? {
+        Some(id) if id == attempt.id => vec![RecordWrite { key: ATTEMPT.into(), value: None }],
+        _ if mutant("late-root-key-stays") => return Ok(Vec::new()),
+        Some(_) => return Err(Error::Unavailable("a later rotation has not ended yet".into())),
+        None => Vec::new(),
+    };
+    let noted = record::get::<UnusedKeys>(outside.data, UNUSED_KEYS).await?;
+    match find_lost_keys(attempt, config, outside).await {
+        Ok(ids) if ids.is_empty() => {}
+        Ok(mut ids) => {
+            // The key of a rotation that has begun meanwhile would look lost too.
+            outside.data.confirm_reads().await?;
+            let successor = config.id().unwrap_or_default().to_string();
+            ids.extend(noted.filter(|noted| noted.successor == successor).into_iter().flat_map(|noted| noted.ids));
+            ids.sort();
+            ids.dedup();
+            let lost = UnusedKeys { ids, successor, next_attempt: UnixTime(0) };
+            writes.push(RecordWrite { key: UNUSED_KEYS.into(), value: Some(record::encode(&lost)) });
+        }
+        Err(error @ Error::Invalid(_)) => tracing::warn!(
+            mount = outside.mount,
+            %error,
+            "cannot look for the access key of a failed rotation: if the owner has a new key, delete it in the cloud"
+        ),
+        Err(error) => return Err(error),
+    }
+    Ok(writes)
+}
+
+/// Returns `id` and the keys that rotations have replaced by it, the newest first. All of them have the same owner.
+async fn load_history(txn: &mut dyn MountTxn, id: &str) -> Result<Vec<String>> {
+    let stored = record::get::<Vec<String>>(txn, HISTORY).await?;
+    Ok(stored.filter(|ids| ids.first().is_some_and(|newest| newest == id)).unwrap_or_else(|| vec![id.to_string()]))
+}
+
 /// Returns the keys that an attempt may have created. Other keys may belong to an operator.
 async fn find_lost_keys(
     attempt: &Attempt,
@@ -268,12 +300,13 @@ async fn find_lost_keys(
     outside: &mut ExternalContext<'_>,
 ) -> Result<Vec<String>> {
     let was_refused = outside.kept.get::<String>(REFUSED).is_some_and(|id| *id == attempt.id);
-    if was_refused || config.id() != Some(attempt.access_key.as_str()) {
+    let history = load_history(outside.data, config.id().unwrap_or_default()).await?;
+    if was_refused || !history.contains(&attempt.access_key) {
         return Ok(Vec::new());
     }
     let latest = attempt.began.plus(limits::OUTSIDE_EFFECT);
     let is_lost = |(id, created): &ListedKey| {
-        *id != attempt.access_key && !attempt.others.contains(id) && created.is_some_and(|created| created <= latest)
+        !history.contains(id) && !attempt.others.contains(id) && created.is_some_and(|created| created <= latest)
     };
     Ok(list_keys(config, outside).await?.into_iter().filter(is_lost).map(|(id, _)| id).collect())
 }

@@ -293,6 +293,25 @@ fn iam_with_keys(keys: &'static [(&str, &str)]) -> FakeWebServer {
 }
 
 #[tokio::test]
+async fn the_second_rollback_finds_a_late_key_unless_an_operator_has_set_another() {
+    const KEYS: &[(&str, &str)] = &[("AKIAOLD", "2020-01-01"), ("AKIALATE", "2023-11-14")];
+    for (configured, expected) in [("AKIAOLD", vec![json!(["AKIALATE"])]), ("AKIALATE", vec![])] {
+        let mut mount = TestMount::new(Aws);
+        let client = |id| json!({"access_key": id, "secret_key": "secret", "iam_endpoint": "http://iam.test"});
+        mount.update("config/client", client("AKIAOLD")).unwrap();
+        mount.external_reply = Some(json!(["AKIAOLD"]));
+        let effect = mount.run_for_effect(Operation::Update, "config/rotate-root", json!({}));
+        let Ok(Effect::Act(intent)) = effect else { panic!("no intent") };
+        let (before, after) = (iam_with_keys(&KEYS[..1]), iam_with_keys(KEYS));
+        mount.undo(&intent, &before.runtime()).await.unwrap();
+        mount.update("config/client", client(configured)).unwrap();
+        mount.undo(&intent, &after.runtime()).await.unwrap();
+        let due: Vec<_> = mount.due_intents().unwrap().iter().map(|due| due.0["Delete"]["ids"].clone()).collect();
+        assert_eq!(due, expected);
+    }
+}
+
+#[tokio::test]
 async fn an_interrupted_rotation_deletes_only_its_own_key() {
     const OLD: (&str, &str) = ("AKIAOLD", "2020-01-01");
     for (keys, deleted) in [
@@ -316,7 +335,8 @@ async fn an_interrupted_rotation_deletes_only_its_own_key() {
         }
         // The second rollback of the same intent must leave the next rotation alone.
         assert!(matches!(rotate(&mut mount), Ok(Effect::Act(_))));
-        mount.undo(&intent, &iam.runtime()).await.unwrap();
+        assert!(matches!(mount.undo(&intent, &iam.runtime()).await, Err(Error::Unavailable(_))));
+        assert!(mount.due_intents().unwrap().is_empty());
         let bodies: Vec<String> = iam.take_requests().into_iter().map(|request| request.body).collect();
         let ids = bodies
             .iter()
