@@ -304,6 +304,8 @@ async fn the_second_rollback_finds_a_late_key_unless_an_operator_has_set_another
         let Ok(Effect::Act(intent)) = effect else { panic!("no intent") };
         let (before, after) = (iam_with_keys(&KEYS[..1]), iam_with_keys(KEYS));
         mount.undo(&intent, &before.runtime()).await.unwrap();
+        // The cache has a client of the first IAM.
+        mount.restart();
         mount.update("config/client", client(configured)).unwrap();
         mount.undo(&intent, &after.runtime()).await.unwrap();
         let due: Vec<_> = mount.due_intents().unwrap().iter().map(|due| due.0["Delete"]["ids"].clone()).collect();
