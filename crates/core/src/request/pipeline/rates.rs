@@ -28,10 +28,7 @@ pub(super) async fn check_rate_limits(
     progress: &mut RequestState,
 ) -> Result<()> {
     let all = core.limits.quota_rules(unsealed).await?;
-    if !all.may_limit(request) {
-        return Ok(());
-    }
-    let rules = box_in_place(|| find_rules(core, &all, unsealed, txn, request, routed)).await?;
+    let rules = find_rules(core, &all, unsealed, txn, request, routed).await?;
     if rules.is_empty() {
         return Ok(());
     }
@@ -78,12 +75,13 @@ pub(super) async fn find_rules<'a>(
     if !all.may_limit(request) {
         return Ok(Vec::new());
     }
+    // Most requests do not come here, so their future need not have room for these calls.
     let mut caseless = Vec::new();
     if let Some(RouteMatch { mount, rest, .. }) = routed {
         let contract = path_case::find_contract(&core.mounts, &request.path, mount, rest);
-        caseless = path_case::caseless_segments(&core.mounts, txn, contract, mount, rest).await?;
+        caseless = box_in_place(|| path_case::caseless_segments(&core.mounts, txn, contract, mount, rest)).await?;
     }
-    core.limits.find_rules(all, unsealed, txn, request, routed, &caseless).await
+    box_in_place(|| core.limits.find_rules(all, unsealed, txn, request, routed, &caseless)).await
 }
 
 /// Counts the reads of standbys whenever this node is active.
