@@ -447,6 +447,11 @@ impl Raft {
         end.is_some_and(|end| index <= end.index && term.is_none_or(|term| term <= end.leader_id.term))
     }
 
+    /// Returns whether the log has this entry. If so, no leader has replaced an entry before it either.
+    pub fn log_contains(&self, entry: LogId) -> bool {
+        self.0.log.term_at_or_purged(entry.index) == Some(entry.leader_id.term)
+    }
+
     /// Returns the number of free bytes on the log's disk, as of the last check; `None` if unknown.
     pub fn free_space(&self) -> Option<u64> {
         self.0.log.free_space()

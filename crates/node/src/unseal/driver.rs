@@ -9,9 +9,7 @@ use tokio::time::Instant;
 use crate::Node;
 use crate::seal::auto::AutoSeal;
 use crate::unseal::auto_unseal::KmsFetch;
-use crate::unseal::auto_unseal::fetch_key::{
-    handle_kms_result, record_startup_seal, required_operator_action, start_key_fetch,
-};
+use crate::unseal::auto_unseal::fetch_key::{handle_kms_result, required_operator_action, start_key_fetch};
 use crate::unseal::broadcast::{fetch_pending_seals, repeat_seals};
 use crate::unseal::pending::{commit_pending_seal, pending_seal, store_pending_seals};
 use crate::unseal::shares::try_unseal;
@@ -41,7 +39,7 @@ fn start_loops(node: Node) -> BoxFuture<'static, ()> {
 }
 
 async fn follow_seal_state(node: Node) {
-    record_startup_seal(&node).await;
+    node.record_startup_seal().await;
     let (mut life, mut asking, mut leader) = (SealState::default(), KmsFetch::default(), node.raft.watch_leadership());
     loop {
         if node.is_self_removed() {

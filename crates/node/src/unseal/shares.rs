@@ -388,11 +388,8 @@ async fn finish_auto_unseal(node: &Node, config: &plain::SealConfig, auto: &Auto
         let lifter = match node.seals.recovery_key() {
             Some(key) => key,
             None => {
-                match node
-                    .unsealing
-                    .held_key()
-                    .filter(|_| config.threshold == 0 && node.seals.may_lift_seal(&record.id))
-                {
+                let may_lift = config.threshold == 0 && node.was_sealed_at_startup(&record.id).await?;
+                match node.unsealing.held_key().filter(|_| may_lift) {
                     Some(key) => {
                         // The cluster has no recovery keys, and was already sealed when this process started. So the
                         // restart lifts the seal.

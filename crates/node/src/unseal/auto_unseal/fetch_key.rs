@@ -60,13 +60,6 @@ impl KmsFetch {
     }
 }
 
-/// Stores the id of a deliberate seal that existed when this process started.
-pub(crate) async fn record_startup_seal(node: &Node) {
-    if let Ok(Some(record)) = node.seal_record().await {
-        *lock(&node.seals.startup_seal) = Some(record.id);
-    }
-}
-
 /// Starts a request for the seal key. [`KmsFetch::wait_for_key`] returns the answer.
 pub(crate) fn start_key_fetch(node: &Node, asking: &mut KmsFetch) {
     let node = node.clone();
@@ -140,7 +133,7 @@ pub(crate) async fn required_operator_action(node: &Node, config: &SealConfig) -
         Some(_) if config.threshold > 0 => {
             Some("an operator sealed the cluster: enter the recovery keys to lift the seal (operator unseal)")
         }
-        Some(record) if !node.seals.may_lift_seal(&record.id) => {
+        Some(record) if !node.was_sealed_at_startup(&record.id).await? => {
             Some("an operator sealed the cluster, which has no recovery keys: restart a node to lift the seal")
         }
         _ => None,

@@ -4,6 +4,7 @@
 pub mod checks;
 pub(crate) mod fetch_key;
 pub mod key_copies;
+pub(crate) mod startup_seal;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -120,8 +121,7 @@ pub struct ConfiguredSeals {
     migrates: AtomicBool,
     /// Reason why the last shares were rejected, until the client that entered them has read it.
     refused: Mutex<Option<Error>>,
-    /// Id of a deliberate seal that existed when this process started.
-    startup_seal: Mutex<Option<[u8; 16]>>,
+    startup: Mutex<startup_seal::Startup>,
     /// The nonce that the next proof of local access must sign.
     pub(super) access_nonce: Mutex<Option<String>>,
     /// Wakes the task that checks the seals of an unsealed node.
@@ -290,12 +290,6 @@ impl ConfiguredSeals {
 
     pub(crate) fn sealed_reason(&self) -> Option<String> {
         lock(&self.sealed_reason).as_ref().map(SealedReason::to_string)
-    }
-
-    /// Returns whether this process may lift the seal without recovery shares: only a seal that existed when the
-    /// process started. Vault does the same.
-    pub(crate) fn may_lift_seal(&self, id: &[u8; 16]) -> bool {
-        lock(&self.startup_seal).as_ref() == Some(id)
     }
 
     /// Returns whether the cluster may already have migrated to this configuration. Then a request with `migrate` is
