@@ -385,30 +385,14 @@ async fn finish_auto_unseal(node: &Node, config: &plain::SealConfig, auto: &Auto
         node.seals.set_recovery_key(Arc::new(recovery));
     }
     if let Some(record) = node.seal_record().await? {
-        let lifter = match node.seals.recovery_key() {
-            Some(key) => key,
-            None => {
-                let may_lift = config.threshold == 0 && node.was_sealed_at_startup(&record.id).await?;
-                match node.unsealing.held_key().filter(|_| may_lift) {
-                    Some(key) => {
-                        // The cluster has no recovery keys, and was already sealed when this process started. So the
-                        // restart lifts the seal.
-                        let Ok(committed) = node.raft.read_index().await else { return Ok(false) };
-                        let known = SharesPosition { log: node.raft.log_end(), committed, ..SharesPosition::default() };
-                        node.unsealing.set_shares_position(known);
-                        key
-                    }
-                    None => {
-                        mark("kms-key-older-than-seal");
-                        // The KMS gave this key before the node learned of the seal, so it must not lift the seal.
-                        node.unsealing.drop_key();
-                        return Ok(false);
-                    }
-                }
+        let is_lifted = match node.seals.recovery_key() {
+            Some(key) => {
+                key.verify(config).inspect_err(|_| node.seals.clear_recovery_key())?;
+                lift_seal_record(node, &key).await.inspect_err(|_| node.seals.clear_recovery_key())?
             }
+            None => lift_after_restart(node, config, record.id).await?,
         };
-        lifter.verify(config).inspect_err(|_| node.seals.clear_recovery_key())?;
-        if !lift_seal_record(node, &lifter).await.inspect_err(|_| node.seals.clear_recovery_key())? {
+        if !is_lifted {
             return Ok(false);
         }
         node.seals.wake();
@@ -457,7 +441,24 @@ async fn status_after_migration(node: &Node) -> Result<Response> {
     }
 }
 
-/// Lifts a deliberate seal of the cluster. Returns whether there is none now.
+/// Lifts the seal `id` with the key from the KMS, if the cluster has no recovery keys and that seal is older than this
+/// process. Returns whether there is no seal now.
+async fn lift_after_restart(node: &Node, config: &plain::SealConfig, id: SealId) -> Result<bool> {
+    let may_lift = config.threshold == 0 && node.was_sealed_at_startup(&id).await?;
+    let Some(key) = node.unsealing.held_key().filter(|_| may_lift) else {
+        mark("kms-key-older-than-seal");
+        // The KMS gave this key before the node learned of the seal, so it must not lift the seal.
+        node.unsealing.drop_key();
+        return Ok(false);
+    };
+    if node.raft.read_index().await.is_err() {
+        return Ok(false);
+    }
+    key.verify(config)?;
+    propose_lift(node, &key, id).await
+}
+
+/// Lifts a deliberate seal with the key from shares. Returns whether there is none now.
 async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
     if holdfast_base::runtime::failpoint::mutant("miss-seal-record") {
         return Ok(true);
@@ -475,13 +476,15 @@ async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
         let text = "the cluster was sealed after these shares were entered: enter them again to lift the seal";
         return Err(Error::invalid(text));
     }
+    propose_lift(node, key, record.id).await
+}
+
+/// Lifts the seal `id`, and no seal that has replaced it meanwhile. Returns whether there is no seal now.
+async fn propose_lift(node: &Node, key: &SealKey, id: SealId) -> Result<bool> {
     let init = node.state.read_plain::<plain::Init>(Kind::Init).await?;
     let init = init.ok_or_else(|| Error::Internal("there is a seal record but no init record".into()))?;
-    let signature = key.sign_unseal(&init.cluster_id, &record.id);
-    if propose_at_leader(node, CommandBody::Unseal { epoch: node.raft.state().epoch(), id: record.id, signature })
-        .await
-        .is_err()
-    {
+    let signature = key.sign_unseal(&init.cluster_id, &id);
+    if propose_at_leader(node, CommandBody::Unseal { epoch: node.raft.state().epoch(), id, signature }).await.is_err() {
         return Ok(false);
     }
     let _ = node.raft.read_index().await;

@@ -167,6 +167,26 @@ async fn without_recovery_keys_only_a_restart_lifts_a_seal() {
     assert!(node.seal_record().await.unwrap().is_none());
 }
 
+#[tokio::test]
+async fn a_restart_does_not_lift_a_seal_that_comes_during_its_unseal() {
+    let node = start(&MemDisk::new()).await;
+    node.set_seals(vec![(1, seal("kms", Arc::default()))]);
+    init(&node, &request(&json!({ "recovery_shares": 0, "recovery_threshold": 0 }))).await.unwrap();
+    let auto = AutoSeal::from_config(&config_of(&node).await).unwrap().unwrap();
+    let key = Arc::new(unwrap_with_any_kms(&node, &auto).await.unwrap());
+    propose_seal(&node, [1; 16]).await.unwrap();
+    node.record_startup_seal().await;
+    node.unsealing.hold_key(Arc::clone(&key));
+
+    // The unseal has read the first seal. Then another node lifts it, and an operator seals again.
+    assert!(propose_lift(&node, &key, [1; 16]).await.unwrap());
+    propose_seal(&node, [2; 16]).await.unwrap();
+    assert!(!lift_after_restart(&node, &config_of(&node).await, [1; 16]).await.unwrap());
+    assert!(node.unsealing.held_key().is_some(), "the node was allowed to lift the first seal");
+    assert!(!try_unseal(&node).await.unwrap());
+    assert_eq!(node.seal_record().await.unwrap().map(|record| record.id), Some([2; 16]));
+}
+
 /// A node that was emptied receives the cluster's history, and so the seal from before a migration.
 #[tokio::test]
 async fn pending_shares_outlast_the_records_of_a_former_kms() {
