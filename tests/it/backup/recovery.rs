@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, assert_contains_all, call, find_program, poll_until};
+use crate::support::{Cluster, assert_contains_all, call, find_program, poll_until, wait_for_audited_response};
 
 #[track_caller]
 fn run(cluster: &Cluster, node: usize, line: &str) -> String {
@@ -124,7 +124,7 @@ fn recoveries_are_filtered_and_rehearsed() {
         let path = format!("secret/data/{name}?recover_snapshot_id={id}");
         assert_eq!(call(node.api, "PUT", &path, &headers, b"").expect("an answer").status, 200);
     }
-    assert_eq!(std::fs::read_to_string(&log).expect("the audit log").matches(r#""type":"response""#).count(), 2);
+    assert_eq!(wait_for_audited_response(&log, "secret/data/copy").matches(r#""type":"response""#).count(), 2);
     for (capabilities, counts) in
         [(["read", "recover"], [0, 0]), (["read", "update"], [2, 0]), (["list", "recover"], [0, 1])]
     {

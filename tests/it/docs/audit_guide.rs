@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::support::http::call;
 use crate::support::listener::connections;
-use crate::support::{Cluster, ExtraConfig, assert_contains_all, poll_until};
+use crate::support::{Cluster, ExtraConfig, assert_contains_all, poll_until, wait_for_audited_response};
 
 /// Starts a log collector. Returns its address and the lines that it receives.
 fn collector() -> (String, Receiver<String>) {
@@ -131,8 +131,8 @@ fn the_guides_devices_and_queries_work() {
     say("GET", secret, &token, "10.0.1.45", Value::Null).ok();
     assert_eq!(say("GET", "secret/data/other", &token, "10.0.1.45", Value::Null).status, 403);
 
+    let text = wait_for_audited_response(&log, "secret/data/other");
     let log = log.display().to_string();
-    let text = std::fs::read_to_string(&log).expect("the log");
     assert!(!["hunter2", "correct horse", root, &token].iter().any(|hidden| text.contains(hidden)), "{text}");
     let ask = |query: &str| objects(&shell(&format!("cat {log} | jq {query}")));
     // Find all requests for a path: each has a request entry and a response entry.

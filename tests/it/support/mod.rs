@@ -6,6 +6,7 @@ pub mod programs;
 pub mod network;
 
 pub mod agent;
+pub mod audit;
 pub mod bao;
 pub mod cloud;
 pub mod cluster;
@@ -24,6 +25,7 @@ pub mod tls;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+pub use audit::wait_for_audited_response;
 pub use bao::Bao;
 pub use cluster::{Cluster, ExtraConfig};
 pub use http::{HttpResponse, call};
