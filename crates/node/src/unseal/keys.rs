@@ -8,8 +8,8 @@ use crate::seal::{self, ChallengeKey, ClusterKey};
 use crate::state::{Secrets, UnsealedKeys};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::Salt;
-use holdfast_base::records::plain;
 use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::records::{codec, plain};
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_base::sync::RwLock;
@@ -194,6 +194,13 @@ impl Node {
 
     pub(crate) async fn seal_record(&self) -> Result<Option<plain::SealRecord>> {
         self.state.read_plain(Kind::SealRecord).await
+    }
+
+    /// Returns the deliberate seal, and the index of the log entry that wrote it.
+    pub(super) async fn seal_record_with_revision(&self) -> Result<Option<(plain::SealRecord, u64)>> {
+        let key = schema::key(Kind::SealRecord, b"");
+        let Some(stored) = self.raft.state().get(&key).await? else { return Ok(None) };
+        Ok(Some((codec::decode(&key, &stored.value)?, stored.revision)))
     }
 
     /// Returns the configuration of the seal, from the state or from the challenge of a cluster to join.

@@ -16,8 +16,8 @@ use crate::unseal::state::SealState;
 use crate::unseal::{pending_seal, seal_status};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::limits;
-use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::records::{codec, plain};
+use holdfast_base::records::plain;
+use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::failpoint::{mark, mark_if};
 use holdfast_base::runtime::{Entropy, TaskLock};
 use holdfast_base::sync::Mutex;
@@ -463,12 +463,10 @@ async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
     if holdfast_base::runtime::failpoint::mutant("miss-seal-record") {
         return Ok(true);
     }
-    let key_of_record = schema::key(Kind::SealRecord, b"");
-    let Some(stored) = node.raft.state().get(&key_of_record).await? else { return Ok(true) };
-    let record: plain::SealRecord = codec::decode(&key_of_record, &stored.value)?;
+    let Some((record, revision)) = node.seal_record_with_revision().await? else { return Ok(true) };
     let known = node.unsealing.shares_position();
-    let is_later = stored.revision > known.committed && !node.raft.log_contained_entry(known.log, stored.revision);
-    let was_reported = (stored.revision == known.reported.index || known.reported.id == Some(record.id))
+    let is_later = revision > known.committed && !node.raft.log_contained_entry(known.log, revision);
+    let was_reported = (revision == known.reported.index || known.reported.id == Some(record.id))
         && !holdfast_base::runtime::failpoint::mutant("reported-seal-forgotten");
     if is_later && !was_reported && !holdfast_base::runtime::failpoint::mutant("old-shares-lift-seal") {
         node.unsealing.drop_key();
