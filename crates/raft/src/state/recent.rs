@@ -23,13 +23,22 @@ const PAIR_BYTES_MAX: usize = 4096;
 /// Memory of a pair in addition to its bytes: its place in the map, and the overhead of its allocations.
 const PAIR_ALLOWANCE: usize = 200;
 
+/// Least capacity of a shard, in bytes. It keeps a shard's tree about two levels deep, so a full cache is almost as
+/// fast as an empty one.
+const SHARD_BYTES: usize = 4 * PAIR_BYTES_MAX;
+
+/// Limits the memory of an empty cache whose capacity is huge.
+const SHARDS_MAX: usize = 1024;
+
+/// Holds keys with their values, or `None` if absent. The map is ordered by a checksum of the key, because keys have
+/// long common prefixes and are slow to compare. A key replaces another one with the same checksum.
+type Shard = WeightedCache<u32, (Box<[u8]>, Option<VersionedValue>)>;
+
 /// The recent values of one generation of the state.
 pub(super) struct RecentValues(RwLock<RecentPairs>);
 
 struct RecentPairs {
-    /// Keys with their values, or `None` if absent. The map is ordered by a checksum of the key, because keys have long
-    /// common prefixes and are slow to compare. A key replaces another one with the same checksum.
-    by_checksum: WeightedCache<u32, (Box<[u8]>, Option<VersionedValue>)>,
+    shards: Vec<Shard>,
     /// Rises at the start and at the end of each commit, so it is odd during a commit.
     generation: u64,
 }
@@ -37,7 +46,9 @@ struct RecentPairs {
 impl RecentValues {
     /// `capacity` is the memory of all pairs in bytes.
     pub(super) fn new(capacity: usize) -> RecentValues {
-        RecentValues(RwLock::new(RecentPairs { by_checksum: WeightedCache::new(capacity), generation: 0 }))
+        let count = (capacity / SHARD_BYTES).clamp(1, SHARDS_MAX);
+        let shards = (0..count).map(|_| Shard::new(capacity / count)).collect();
+        RecentValues(RwLock::new(RecentPairs { shards, generation: 0 }))
     }
 
     /// Returns `None` if only the engine knows the value of `key`.
@@ -98,15 +109,23 @@ impl RecentValues {
 }
 
 impl RecentPairs {
+    /// Returns the index of the key's shard, and the key's checksum.
+    fn locate(&self, key: &[u8]) -> (usize, u32) {
+        let checksum = crc32c::crc32c(key);
+        (checksum as usize % self.shards.len(), checksum)
+    }
+
     fn get(&self, key: &[u8]) -> Option<&Option<VersionedValue>> {
-        let (kept_key, found) = self.by_checksum.get(&crc32c::crc32c(key))?;
+        let (shard, checksum) = self.locate(key);
+        let (kept_key, found) = self.shards[shard].get(&checksum)?;
         (**kept_key == *key).then_some(found)
     }
 
     fn insert(&mut self, key: &[u8], found: Option<VersionedValue>) {
         let bytes = key.len() + found.as_ref().map_or(0, |found| found.value.len());
         if bytes <= PAIR_BYTES_MAX {
-            self.by_checksum.insert(crc32c::crc32c(key), (key.into(), found), PAIR_ALLOWANCE + bytes);
+            let (shard, checksum) = self.locate(key);
+            self.shards[shard].insert(checksum, (key.into(), found), PAIR_ALLOWANCE + bytes);
         }
     }
 
@@ -114,7 +133,8 @@ impl RecentPairs {
     fn remove(&mut self, key: &[u8]) -> bool {
         let was_kept = self.get(key).is_some();
         if was_kept {
-            self.by_checksum.remove(&crc32c::crc32c(key));
+            let (shard, checksum) = self.locate(key);
+            self.shards[shard].remove(&checksum);
         }
         was_kept
     }
@@ -194,6 +214,13 @@ mod tests {
         let recent = RecentValues::new(1 << 20);
         load(&recent, b"a", Some(VersionedValue { revision: 1, value: vec![0; PAIR_BYTES_MAX].into() }));
         assert_eq!(recent.get(b"a"), None);
+    }
+
+    #[test]
+    fn shards_share_the_capacity() {
+        let (recent, keys) = (RecentValues::new(8 * SHARD_BYTES), (0..10_000u32).map(u32::to_be_bytes));
+        keys.clone().for_each(|key| drop(load(&recent, &key, None)));
+        assert_eq!(keys.filter(|key| recent.get(key).is_some()).count(), 8 * (SHARD_BYTES / (PAIR_ALLOWANCE + 4)));
     }
 
     /// One thread commits two keys while another thread reads them. The reader calls `plant_bug` first.
