@@ -87,9 +87,10 @@ pub(crate) const WITH_VERSION: &[u8] = b"version";
 pub(crate) const FIRST_VERSION: &str = "1.19.0+hf.0.1.0";
 
 impl Node {
-    /// Asks a member for its data. Returns `None` if it does not answer within 200 ms.
+    /// Asks a member for its data. Returns `None` if it does not answer within 500 ms, which allows for a member on
+    /// another continent.
     pub async fn fetch_node_info(&self, member: Incarnation) -> Option<NodeInfo> {
-        self.fetch_node_info_within(member, Duration::from_millis(200)).await
+        self.fetch_node_info_within(member, Duration::from_millis(500)).await
     }
 
     pub(crate) async fn fetch_node_info_within(&self, member: Incarnation, deadline: Duration) -> Option<NodeInfo> {

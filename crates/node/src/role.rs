@@ -4,7 +4,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::Node;
@@ -26,6 +27,9 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// Pause between two attempts to become active.
 const ACTIVATION_PAUSE: Duration = Duration::from_millis(20);
+
+/// Time limit for the leader's answer with its API address. No request waits for it, so it can be long.
+const ADDRESS_DEADLINE: Duration = Duration::from_secs(1);
 
 /// One start of the leader. It may restart with another API address and lead again, with no other leader in between.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,10 +94,14 @@ impl Node {
     // The future is boxed so that this crate compiles it, and not the crate that awaits it.
     #[inline(never)]
     pub fn follow_role(self) -> BoxFuture<'static, ()> {
-        Box::pin(self.run_role_loop())
+        Box::pin(async move {
+            // The address has its own loop, so that a slow or dead leader never delays a change of the role.
+            let (sender, receiver) = watch::channel(None);
+            join(self.run_role_loop(sender), self.follow_leader_address(receiver)).await;
+        })
     }
 
-    async fn run_role_loop(self) {
+    async fn run_role_loop(&self, known_leader: watch::Sender<Option<LeaderProcess>>) {
         let mut changes = self.raft.watch_leadership();
         loop {
             // This call may wait, so it must come before the check of the seal. Otherwise, the node could miss a seal
@@ -101,7 +109,8 @@ impl Node {
             let audits = self.hooks.can_audit().await;
             self.raft.set_leader_eligibility(self.cached_secrets().is_some(), audits);
             self.raft.set_active_term(self.cached_secrets().map(|_| self.role.term()));
-            self.refresh_leader_address().await;
+            let leader = self.leader_process();
+            known_leader.send_if_modified(|known| std::mem::replace(known, leader) != leader);
             self.reload_removed_members().await;
             match (self.raft.leader_term(), self.cached_secrets().is_some()) {
                 (Some(term), true) if self.role.term() != term => self.activate(term).await,
@@ -213,20 +222,33 @@ impl Node {
         Some(LeaderProcess { incarnation, start_counter: if mutant("leader-address-stays") { 0 } else { counter } })
     }
 
-    /// Asks a new leader for its API address.
-    async fn refresh_leader_address(&self) {
-        let leader = self.leader_process().filter(|leader| leader.incarnation != self.raft.identity().incarnation());
-        if leader == self.role.leader_api().map(|(leader, _)| leader) {
-            return;
+    /// Asks each new leader for its API address.
+    async fn follow_leader_address(&self, mut known_leader: watch::Receiver<Option<LeaderProcess>>) {
+        let mut unanswered: Option<LeaderProcess> = None;
+        loop {
+            tokio::select! {
+                biased;
+                Ok(()) = known_leader.changed() => {
+                    let own = self.raft.identity().incarnation();
+                    unanswered = known_leader.borrow().filter(|leader| leader.incarnation != own);
+                    *self.role.leader_api.lock() = None;
+                }
+                Some(address) = async move { Some(self.fetch_api_address(unanswered?.incarnation).await) } => {
+                    *self.role.leader_api.lock() = unanswered.take().zip(Some(address));
+                }
+                else => return,
+            }
         }
-        let address = match leader {
-            None => None,
-            Some(leader) => match self.fetch_node_info(leader.incarnation).await {
-                Some(peer_info) => Some((leader, peer_info.api_address)),
-                None => return,
-            },
-        };
-        *self.role.leader_api.lock() = address;
+    }
+
+    /// Asks a member until it answers.
+    async fn fetch_api_address(&self, member: Incarnation) -> String {
+        loop {
+            match self.fetch_node_info_within(member, ADDRESS_DEADLINE).await {
+                Some(peer_info) => return peer_info.api_address,
+                None => tokio::time::sleep(LOOK).await,
+            }
+        }
     }
 
     /// Returns the API and cluster address of the active node, or empty texts if this node does not know them.

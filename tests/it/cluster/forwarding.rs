@@ -7,6 +7,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::json;
 
+use crate::support::relay::Relay;
 use crate::support::{Cluster, ExtraConfig, HttpResponse, Node, assert_contains_all, call, poll_until};
 
 #[test]
@@ -251,4 +252,29 @@ fn health_has_a_code_for_every_state() {
     let answer = cluster.nodes[standby].get("sys/mounts", &cluster.root);
     assert_eq!(answer.status, 503, "{}", answer.text());
     assert!(answer.header("retry-after").is_some(), "{answer:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn distant_nodes_know_each_others_addresses() {
+    let (mut cluster, mut relays) = (Cluster::prepare(2, &ExtraConfig::default()), Vec::new());
+    for node in &mut cluster.nodes {
+        let relay = Relay::start_with_latency(Duration::from_millis(110)).await;
+        relay.set_target(format!("127.0.0.1:{}", node.cluster));
+        let [direct, relayed] = [node.cluster, relay.port].map(|port| format!("\"https://127.0.0.1:{port}\""));
+        let config = std::fs::read_to_string(node.config_path()).expect("the configuration");
+        assert!(config.contains(&direct), "{config}");
+        std::fs::write(node.config_path(), config.replace(&direct, &relayed)).expect("the configuration");
+        node.start();
+        relays.push(relay);
+    }
+    cluster.init(1, 1);
+    cluster.unseal_all();
+    poll_until("both nodes name the active one", 60, || {
+        let address = cluster.active().address();
+        cluster.nodes.iter().all(|node| node.get("sys/leader", "").ok()["leader_address"] == address).then_some(())
+    });
+    poll_until("the active node lists both addresses", 60, || {
+        let status = cluster.active().get("sys/ha-status", &cluster.root).text();
+        cluster.nodes.iter().all(|node| status.contains(&node.address())).then_some(())
+    });
 }
