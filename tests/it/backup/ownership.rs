@@ -189,7 +189,13 @@ fn a_new_cluster_keeps_the_snapshots_of_the_lost_one_until_it_adopts_them() {
     // The restored state has the records of the lost cluster, which give this cluster no right to delete.
     site.restore("-force ", &latest);
     site.log_in();
-    assert_eq!(site.cluster.read(0, "app").as_deref(), Some("precious"));
+    for node in &site.cluster.nodes {
+        // Each node seals itself when it applies the other cluster's keys, and a standby may do that after the login.
+        let answer = poll_until("the node has unsealed itself", 30, || {
+            Some(node.get("secret/data/app", &site.cluster.root)).filter(|answer| answer.status != 503)
+        });
+        assert_eq!(answer.ok()["data"]["data"]["value"], "precious");
+    }
     site.set_upload_interval("1s");
     assert_eq!(site.adopt("bucket", true)[0], LATEST);
     assert_kept(&site);
