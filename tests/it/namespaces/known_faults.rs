@@ -425,16 +425,17 @@ async fn policies_of_one_name_and_revision_share_no_rules() {
     tree.check(&reader, "[a/x] GET kv/s => 403").await;
 }
 
-/// Gives the auth method `up/` of a namespace a chosen accessor, which the API cannot do.
-async fn set_accessor(tree: &Tree, prefix: &str, accessor: &str) {
+/// Changes the record of a namespace's mount in a way that the API cannot.
+pub(super) async fn change_mount(tree: &Tree, prefix: &str, path: &str, change: impl FnOnce(&mut Mount)) {
     let core = tree.node.core();
     let unsealed = core.node.require_unsealed().await.expect("the keys");
     let (namespace, _) = core.mounts.split_path(&unsealed, Namespace::ROOT, prefix).await.expect("a namespace");
     let router = core.mounts.table_of(&unsealed, namespace.id()).await.expect("the mounts");
-    let mount = Mount::clone(&router.by_path("auth/up/").expect("a mount").record);
+    let mut mount = Mount::clone(&router.by_path(path).expect("a mount").record);
+    change(&mut mount);
     let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
     let mut txn = state.begin_in(&unsealed, namespace.id());
-    Mount { accessor: accessor.into(), ..mount }.store(&mut txn).expect("a record");
+    mount.store(&mut txn).expect("a record");
     state.commit(txn).await.expect("a commit");
 }
 
@@ -445,7 +446,7 @@ async fn mounts_with_one_accessor_share_no_entity_lockout_or_enforcement() {
     let login = r#"auth/up/login/ann {"password":"p"}"#;
     for prefix in ["", "a/", "b/"] {
         tree.ok(&format!(r#"POST {prefix}sys/auth/up {{"type":"userpass"}}"#)).await;
-        set_accessor(&tree, prefix, ACCESSOR).await;
+        change_mount(&tree, prefix, "auth/up/", |mount| mount.accessor = ACCESSOR.into()).await;
         tree.ok(&format!(r#"POST {prefix}auth/up/users/ann {{"password":"p"}}"#)).await;
         let entity = text(&tree.ok(&format!("POST {prefix}{login}")).await["auth"]["entity_id"]);
         tree.check(&tree.root, &format!("GET {prefix}identity/entity/id/{entity} => 200 {ACCESSOR}")).await;

@@ -310,10 +310,19 @@ fn has_user_data(mount: Option<&Mount>, request: &Request) -> bool {
     }
 }
 
+/// Returns whether a mount's list of plain fields would put tokens of other namespaces into the log. Requests to a child's
+/// token mount can contain them, so its administrators must not choose these fields.
+pub(crate) fn reveals_foreign_tokens(mount: &Mount, plain_fields: &[String]) -> bool {
+    mount.kind == "token"
+        && !NamespaceId::new(mount.namespace).is_root()
+        && plain_fields.iter().any(|name| ["id", "token"].contains(&name.as_str()))
+}
+
 fn mount_info<'a>(mount: &'a Mount, path: &str) -> MountInfo<'a> {
     let names = |key: &str| match mount.tune.get(key) {
         _ if related_paths::is_transfer(path) => TRANSFER_PATHS.as_slice(),
-        Some(TuneValue::List(names)) => names.as_slice(),
+        // The tuning of a migrated mount was not checked.
+        Some(TuneValue::List(names)) if !reveals_foreign_tokens(mount, names) => names.as_slice(),
         _ => &[],
     };
     MountInfo {

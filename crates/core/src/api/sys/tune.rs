@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, read, serve, update};
 use crate::api::sys::mounts::full_path;
+use crate::request::audit::reveals_foreign_tokens;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
@@ -222,6 +223,12 @@ fn apply_tune_settings(mount: &mut Mount, config: &Map<String, Value>) -> Result
     let fields = wrap_in_request(config);
     for name in LISTS {
         if let Some(list) = fields.list(name)? {
+            if name.starts_with("audit_non_hmac_") && reveals_foreign_tokens(mount, &list) {
+                return Err(Error::field(
+                    name,
+                    "only the root namespace can log `id` or `token` of tokens in plaintext",
+                ));
+            }
             set_tuned_value(
                 mount,
                 name,
