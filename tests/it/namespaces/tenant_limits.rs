@@ -117,6 +117,23 @@ async fn a_misspelled_limit_or_permission_is_refused() {
 }
 
 #[tokio::test]
+async fn a_mistake_in_the_scope_of_a_quota_is_reported() {
+    let tree = jobs::start().await;
+    for (kind, limit) in [("rate-limit", r#""rate":1000"#), ("lease-count", r#""max_leases":1000"#)] {
+        let lines = format!(
+            r#"POST sys/quotas/{kind}/q {{{limit},"namespace":"a"}} => 400 beginning of `path`
+               GET sys/quotas/{kind}/q => 404
+               POST sys/quotas/{kind}/q {{{limit},"path":"a","inheritible":true}} => 200 set inheritable=true
+               POST sys/quotas/{kind}/q {{"inheritable":false}} => 204
+               POST sys/quotas/{kind}/q {{"path":"a/kv"}} => 204
+               POST sys/quotas/{kind}/q {{"path":"a/","inheritable":true}} => 204
+               POST sys/quotas/{kind}/q {{{limit}}} => 204"#
+        );
+        tree.check(&tree.root, &lines).await;
+    }
+}
+
+#[tokio::test]
 async fn unfinished_deletions_and_rollbacks_count_for_their_tenant() {
     let tree = jobs::start().await;
     let (node, admin) = (&tree.node, tree.admin("a").await);

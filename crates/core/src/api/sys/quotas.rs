@@ -36,9 +36,10 @@ const INHERITABLE: Field = Field::new(
     FieldKind::Flag,
     "Whether a rule for a namespace also applies below it. A rule without a path always does.",
 );
+const NAMESPACE: Field = Field::unsupported("namespace", "put the namespace at the beginning of `path`");
 const GROUP: Field = Field::new("group_by", FieldKind::Text, "Always `ip`: the requests of each address are counted.");
 const SECOND: Field = Field::new("secondary_rate", FieldKind::Any, "Always 0.");
-const RULE: &[Field] = &[NAME, PATH, RATE, INTERVAL, BLOCK, ROLE, INHERITABLE, GROUP, SECOND];
+const RULE: &[Field] = &[NAME, PATH, RATE, INTERVAL, BLOCK, ROLE, INHERITABLE, GROUP, SECOND, NAMESPACE];
 const SHOWN: &[Field] = &[
     NAME,
     PATH,
@@ -52,7 +53,7 @@ const SHOWN: &[Field] = &[
     Field::new("type", FieldKind::Text, "Always `rate-limit`."),
 ];
 const MOST: Field = Field::new("max_leases", FieldKind::Integer, "Maximum number of leases and tokens.");
-const LEASE_COUNT: &[Field] = &[NAME, PATH, MOST, ROLE, INHERITABLE];
+const LEASE_COUNT: &[Field] = &[NAME, PATH, MOST, ROLE, INHERITABLE, NAMESPACE];
 const LEASE_COUNT_SHOWN: &[Field] = &[
     NAME,
     PATH,
@@ -236,13 +237,20 @@ async fn write_rate_limit(core: &Core, context: &mut EndpointContext<'_>) -> Res
     if is_new && context.request.flag("inheritable")?.is_none() {
         rule.inheritable = rule.path.is_empty();
     }
-    check_path_and_role(core, context, &rule.path, &rule.role).await?;
+    let response = check_scope(core, context, &rule.path, &rule.role, rule.inheritable).await?;
     context.txn.put_record(rule_key(&rule.name), &rule);
-    Ok(Response::empty())
+    Ok(response)
 }
 
-/// Checks that requests to the path and logins with the role are possible.
-async fn check_path_and_role(core: &Core, context: &mut EndpointContext<'_>, path: &str, role: &str) -> Result<()> {
+/// Checks that requests to the path and logins with the role are possible. Returns the response to the write, which warns
+/// if a team can avoid the quota and the client has not chosen that.
+async fn check_scope(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    path: &str,
+    role: &str,
+    is_inheritable: bool,
+) -> Result<Response> {
     let folder = format!("{}/", path.trim_end_matches('/'));
     let (namespace, _) =
         core.mounts.namespaces.descend(context.unsealed, &context.authorized.namespace, &folder).await?;
@@ -258,7 +266,12 @@ async fn check_path_and_role(core: &Core, context: &mut EndpointContext<'_>, pat
     if !role.is_empty() && !has_roles {
         return Err(Error::field("role", "the path must be the mount of an auth method whose logins have roles"));
     }
-    Ok(())
+    let is_chosen = is_inheritable || context.request.flag(INHERITABLE.name)?.is_some();
+    if namespace.is_root() || !inner.is_empty() || is_chosen {
+        return Ok(Response::empty());
+    }
+    let path = namespace.path();
+    Ok(Response::empty().warn(format!("The quota does not count the namespaces below {path}: set inheritable=true.")))
 }
 
 async fn read_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -299,9 +312,9 @@ async fn write_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Re
     if rule.max_leases == 0 {
         return Err(Error::invalid("'max_leases' is invalid: it has to be greater than zero"));
     }
-    check_path_and_role(core, context, &rule.path, &rule.role).await?;
+    let response = check_scope(core, context, &rule.path, &rule.role, rule.inheritable).await?;
     settings::put(context.txn, &key, &rule);
-    Ok(Response::empty())
+    Ok(response)
 }
 
 fn requested_name(context: &EndpointContext<'_>) -> String {
