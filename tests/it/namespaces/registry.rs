@@ -5,7 +5,8 @@ use holdfast_backend::logical::Operation::Read;
 use holdfast_base::limits::Limits;
 use serde_json::json;
 
-use super::tree::{Tree, text};
+use super::groups::{create_group, log_in};
+use super::tree::{ALL, Tree, text};
 use crate::support::LocalNode;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,6 +117,35 @@ async fn a_lock_holds_below_and_against_its_own_administrators() {
     .await;
     tree.check(&tree.root, "POST sys/namespaces/api-lock/unlock/a => 200 sudo").await;
     tree.check(&wrapped, "POST sys/wrapping/unwrap => 200 <a>").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_removes_a_locked_tenant_from_above() {
+    let tree = Tree::start().await;
+    let (operator, entity) = log_in(&tree, "root").await;
+    create_group(&tree, "a", "entity", &entity, &[("*", "deny")]).await;
+    let admin = tree.admin("a").await;
+    tree.ok("POST a/x/sys/namespaces/y").await;
+    tree.check(&tree.root, "DELETE sys/namespaces/a/x/y => 400 cannot contain /").await;
+    tree.ok("POST sys/namespaces/api-lock/lock/a").await;
+    tree.check(&admin, "DELETE sys/namespaces/a/x/y => 403\n[a] DELETE sys/namespaces/x/y => 503").await;
+    let without_sudo = tree.token("root", &[("*", "delete")]).await;
+    tree.check(&without_sudo, "DELETE sys/namespaces/a/x/y => 403 needs sudo").await;
+    let excluded = tree.token("root", &[("*", ALL), ("a/*", "deny")]).await;
+    tree.check(&excluded, "DELETE sys/namespaces/a/x/y => 403").await;
+
+    create_group(&tree, "root", "entity", &entity, &[("*", ALL)]).await;
+    let lines = r#"SCAN sys/namespaces => 200 "keys":["a/","a/x/","a/x/y/","b/"]
+                   DELETE sys/namespaces/a => 400 as a/NAME
+                   DELETE sys/namespaces/a/x/ => 400 as a/x/NAME
+                   POST sys/namespaces/a/z => 400 cannot contain /
+                   DELETE sys/namespaces/a/z/y => 400 cannot contain /
+                   DELETE sys/namespaces/a/x/y => 200 in-progress
+                   DELETE sys/namespaces/a/x/y => 200 does not exist
+                   DELETE sys/namespaces/a/x => 200 in-progress
+                   DELETE sys/namespaces/a => 200 in-progress
+                   SCAN sys/namespaces => 200 "keys":["b/"]"#;
+    tree.check(&operator, lines).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,6 +14,7 @@ use crate::request::external::NextStep;
 use holdfast_backend::endpoint::{clear_null_collections, refuse_dropped_fields};
 use holdfast_backend::logical::endpoint::{self, OperationHandler};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
+use holdfast_backend::policy::aliases::find_denial;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::mounts::table::Mount;
@@ -129,6 +130,14 @@ impl<'a> EndpointContext<'a> {
     /// Returns the first parameter of the path; empty if there is none.
     pub fn param(&self) -> &'a str {
         self.params.first().copied().unwrap_or_default()
+    }
+
+    /// Refuses the request if a policy denies `path`, which is another path of the request's object.
+    pub fn check_path_not_denied(&self, path: &str, caseless: &[usize]) -> Result<()> {
+        match find_denial(&self.authorized.acl, self.request.operation, path, caseless, &self.request.path) {
+            Some(_) => Err(Error::denied()),
+            None => Ok(()),
+        }
     }
 
     pub fn namespace(&self) -> NamespaceId {

@@ -46,7 +46,7 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
         None => entity.alias_at(&accessor),
     });
     if let Some(alias) = old_alias {
-        super::check_path_not_denied(context, &format!("identity/entity-alias/id/{}", alias.id), &[])?;
+        context.check_path_not_denied(&format!("identity/entity-alias/id/{}", alias.id), &[])?;
     }
     if old_alias.is_none_or(|old| old.name != name || old.mount_accessor != accessor) {
         let renamed = before.as_ref().map_or("", |entity| entity.id.as_str());

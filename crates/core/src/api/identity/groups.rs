@@ -9,8 +9,8 @@ use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
 use crate::api::identity::upper_members::{self, MemberKind};
 use crate::api::identity::{
-    LookupBy, alias_response, alias_to_json, check_name_not_denied, check_not_denied, check_path_not_denied,
-    mount_of_accessor, optional_text, policies_to_store, required_text,
+    LookupBy, alias_response, alias_to_json, check_name_not_denied, check_not_denied, mount_of_accessor, optional_text,
+    policies_to_store, required_text,
 };
 use crate::jobs::usage::count_keys_with_prefix;
 use holdfast_backend::fields::check_write_path;
@@ -283,7 +283,7 @@ pub(super) async fn write_group_alias(core: &Core, context: &mut EndpointContext
     };
     let before = known.as_ref().and_then(|group| group.alias.clone());
     if let Some(alias) = &before {
-        check_path_not_denied(context, &format!("identity/group-alias/id/{}", alias.id), &[])?;
+        context.check_path_not_denied(&format!("identity/group-alias/id/{}", alias.id), &[])?;
     }
     let name = optional_text(context, "name")?.or_else(|| before.as_ref().map(|alias| alias.name.clone()));
     let name = name.ok_or_else(|| Error::invalid("missing alias name"))?;

@@ -48,7 +48,7 @@ pub(crate) fn find_endpoint(path: &str) -> Option<&'static Endpoint> {
 /// Refuses a request for an entity or group if a rule denies its path by id or its path by name. Only the stored object
 /// connects the two paths, so the check before the endpoint cannot do this.
 fn check_not_denied(context: &EndpointContext<'_>, kind: &str, id: &str, name: &str) -> Result<()> {
-    check_path_not_denied(context, &format!("identity/{kind}/id/{id}"), &[])?;
+    context.check_path_not_denied(&format!("identity/{kind}/id/{id}"), &[])?;
     check_name_not_denied(context, kind, name)
 }
 
@@ -71,15 +71,7 @@ fn check_owner_not_denied(context: &EndpointContext<'_>, kind: &str, id: &str, n
 fn check_name_not_denied(context: &EndpointContext<'_>, kind: &str, name: &str) -> Result<()> {
     let by_name = format!("identity/{kind}/name/{name}");
     let caseless: Vec<usize> = (3..=by_name.matches('/').count()).collect();
-    check_path_not_denied(context, &by_name, &caseless)
-}
-
-fn check_path_not_denied(context: &EndpointContext<'_>, path: &str, caseless: &[usize]) -> Result<()> {
-    let request = context.request;
-    match find_denial(&context.authorized.acl, request.operation, path, caseless, &request.path) {
-        Some(_) => Err(Error::denied()),
-        None => Ok(()),
-    }
+    context.check_path_not_denied(&by_name, &caseless)
 }
 
 /// Returns a required text of the body.

@@ -14,6 +14,7 @@ use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::namespace::check_name;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
+use holdfast_backend::policy::path::with_trailing_slash;
 use holdfast_backend::policy::{self, builtin};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
@@ -161,17 +162,43 @@ async fn patch_namespace(core: &Core, context: &mut EndpointContext<'_>) -> Resu
 
 /// One commit frees the name and ends the tokens. A job then revokes the leases and deletes the data.
 async fn delete_namespace(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let Some(record) = find_child(core, context).await? else {
+    let (parent, name) = locate_for_deletion(core, context).await?;
+    let Some(record) = find_child_of(core, context, &parent, name).await? else {
         return Ok(Response::empty().warn("requested namespace does not exist"));
     };
     let children = keys::children_prefix(record.id());
     // Terraform tries again only after status 400.
     if !context.txn.scan_keys(&children, &schema::prefix_end(&children), 1).await?.is_empty() {
-        return Err(Error::invalid("unable to delete namespace containing child namespaces"));
+        let remedy = match record.lock.is_some() || parent.locked_by().is_some() {
+            true => format!(
+                ": it is locked, so delete each child here, as {}NAME",
+                with_trailing_slash(context.param().into())
+            ),
+            false => String::new(),
+        };
+        return Err(Error::invalid(format!("unable to delete namespace containing child namespaces{remedy}")));
     }
     record.begin_deletion(context.txn);
     quotas::delete_of_namespace(core, context, &record.path).await?;
     Ok(Response::data(json!({ "status": "in-progress" })))
+}
+
+/// Returns the parent and the name of the namespace to delete. A locked namespace serves no request, so the path may lead
+/// through it. Otherwise an operator would have to unlock a tenant to remove it.
+async fn locate_for_deletion<'a>(core: &Core, context: &mut EndpointContext<'a>) -> Result<(Namespace, &'a str)> {
+    let (own, path) = (&context.authorized.namespace, context.param().strip_suffix('/').unwrap_or(context.param()));
+    let (parent, name) = core.mounts.namespaces.descend(context.unsealed, own, path).await?;
+    if parent.locked_by().is_none() {
+        return Ok((own.clone(), requested_name(context)?));
+    }
+    if !context.authorized.sudo {
+        return Err(Error::Forbidden("permission denied: a deletion in a locked namespace needs sudo".into()));
+    }
+    check_name(name)?;
+    let in_front = parent.path_from(own.id()).unwrap_or_default();
+    context.check_path_not_denied(&format!("{in_front}sys/namespaces/{name}"), &[])?;
+    parent.expect_unchanged(context.txn);
+    Ok((parent, name))
 }
 
 /// Walks the tree depth first, which is the order of the paths.
@@ -205,9 +232,19 @@ async fn list_namespaces(core: &Core, context: &mut EndpointContext<'_>) -> Resu
     page.finish(!levels.is_empty() && count < limit)
 }
 
-/// Returns the child that the path names. Its record, or its absence, joins the read set.
+/// Returns the child that the path names.
 async fn find_child(core: &Core, context: &mut EndpointContext<'_>) -> Result<Option<NamespaceRecord>> {
     let (parent, name) = (&context.authorized.namespace, requested_name(context)?);
+    find_child_of(core, context, parent, name).await
+}
+
+/// The child's record, or its absence, joins the read set.
+async fn find_child_of(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    parent: &Namespace,
+    name: &str,
+) -> Result<Option<NamespaceRecord>> {
     let child = core.mounts.namespaces.child(context.unsealed, parent, name).await?;
     match &child {
         Some(child) => child.expect_unchanged(context.txn),

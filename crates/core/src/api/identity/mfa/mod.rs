@@ -157,7 +157,7 @@ pub(super) async fn write_method(core: &Core, context: &mut EndpointContext<'_>)
 }
 
 pub(super) async fn read_method(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    super::check_path_not_denied(context, &format!("identity/mfa/method/totp/{}", context.param()), &[])?;
+    context.check_path_not_denied(&format!("identity/mfa/method/totp/{}", context.param()), &[])?;
     Ok(Response::data(
         find_method(context, context.param())
             .await?
