@@ -144,6 +144,9 @@ async fn a_revocation_in_an_ancestor_reports_no_false_success() {
            POST sys/leases/revoke-prefix/a/x/ssh => 400 namespace a/x/
            [a] POST sys/leases/revoke-force/x/auth/up => 400 namespace a/x/
            [a] POST sys/leases/revoke-prefix/{lease} => 400 namespace a/x/
+           POST sys/leases/revoke {{"lease_id":"a/x/{lease}"}} => 400 without a/x/ in front
+           [a] POST sys/revoke/x/{lease} => 400 without x/ in front
+           [a/x] POST sys/leases/revoke-force/a/x/{lease} => 400 without a/x/ in front
            DELETE sys/mounts/a/x/ssh => 400 namespace a/x/
            DELETE sys/auth/a/x/up => 400 namespace a/x/
            [a] DELETE sys/auth/x/auth/up => 400 namespace a/x/
@@ -465,4 +468,27 @@ async fn mounts_with_one_accessor_share_no_entity_lockout_or_enforcement() {
         tree.ok(&format!("POST {prefix}sys/locked-users/{ACCESSOR}/unlock/ann")).await;
     }
     tree.check("", &format!("POST b/{login} => 403")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_of_a_childs_user_in_an_ancestor_reports_no_false_success() {
+    let tree = Tree::start().await;
+    let (_, entity) = super::groups::log_in(&tree, "b").await;
+    let accessor = text(&tree.ok("GET b/sys/auth/up").await["data"]["accessor"]);
+    for _ in 0..5 {
+        tree.check("", r#"POST b/auth/up/login/ann {"password":"wrong"} => 400"#).await;
+    }
+    let method = text(&tree.ok(r#"POST identity/mfa/method/totp {"issuer":"top"}"#).await["data"]["method_id"]);
+    let ids = json!({ "method_id": method, "entity_id": entity });
+    let lines = format!(
+        r#"POST sys/locked-users/{accessor}/unlock/ann => 400 namespace b/
+           POST a/sys/locked-users/{accessor}/unlock/ann => 204
+           POST b/auth/up/login/ann {{"password":"p"}} => 403
+           POST b/sys/locked-users/{accessor}/unlock/ann => 204
+           POST b/auth/up/login/ann {{"password":"p"}} => 200
+           POST b/identity/mfa/method/totp/admin-generate {ids} => 200 otpauth
+           POST identity/mfa/method/totp/admin-destroy {ids} => 200 still works
+           POST b/identity/mfa/method/totp/admin-destroy {ids} => 204"#
+    );
+    tree.check(&tree.root, &lines).await;
 }

@@ -233,8 +233,30 @@ async fn revoke_by_id(core: &Core, context: &mut EndpointContext<'_>, id: String
     } else if let Some(lease) = lease::store::get(context.txn, &id).await? {
         let namespace = context.namespace();
         return revoke_engine_lease(core, context, namespace, &id, &lease, due).await;
+    } else {
+        check_no_namespace_in_front(core, context, &id).await?;
     }
     Ok(Response { accepted: !is_waited_for, ..Response::empty() })
+}
+
+async fn lease_exists(core: &Core, context: &mut EndpointContext<'_>, id: &str) -> Result<bool> {
+    Ok(lease::store::get(context.txn, id).await?.is_some()
+        || find_token_by_lease(core, context.unsealed, context.txn, id).await?.is_some())
+}
+
+/// Refuses the id of a lease with names of its namespace in front, as a path may have them. The revocation of an unknown
+/// id succeeds, so the caller would otherwise believe that the access has ended.
+async fn check_no_namespace_in_front(core: &Core, context: &mut EndpointContext<'_>, id: &str) -> Result<()> {
+    let mut names = context.authorized.namespace.path();
+    while let Some((_, lower_names)) = names.split_once('/') {
+        if let Some(inner) = id.strip_prefix(names)
+            && lease_exists(core, context, inner).await?
+        {
+            return Err(Error::invalid(format!("nothing was changed: send the lease id without {names} in front")));
+        }
+        names = lower_names;
+    }
+    Ok(())
 }
 
 async fn revoke_engine_lease(
@@ -353,15 +375,14 @@ async fn list_leases(core: &Core, context: &mut EndpointContext<'_>) -> Result<R
 async fn revoke_prefix(core: &Core, context: &mut EndpointContext<'_>, force: bool) -> Result<Response> {
     // As in Vault, the prefix may be a whole id. That is the only way to force the end of a single lease.
     let id = context.param().to_string();
-    if lease::store::get(context.txn, &id).await?.is_some()
-        || find_token_by_lease(core, context.unsealed, context.txn, &id).await?.is_some()
-    {
+    if lease_exists(core, context, &id).await? {
         return revoke_by_id(core, context, id, if force { DueTime::Forced } else { DueTime::Now }).await;
     }
     if force && let Some((namespace, lease)) = find_in_deleted_namespace(core, context, &id).await? {
         return revoke_engine_lease(core, context, namespace, &id, &lease, DueTime::Forced).await;
     }
     let prefix = format!("{}/", context.param().trim_end_matches('/'));
+    check_no_namespace_in_front(core, context, &id).await?;
     check_own_prefix(core, context, &prefix).await?;
     let until = prefix_cutoff(core, context.unsealed, context.namespace(), &prefix).await?;
     let mark = PrefixRevocation { prefix, until, behind: Vec::new(), force, namespace: context.namespace().number() };

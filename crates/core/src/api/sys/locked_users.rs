@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::request::lockout::split_scoped_accessor;
+use crate::request::namespaces::lower_namespace_error;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Response, Result};
 use holdfast_base::records::namespace::NamespaceId;
@@ -37,9 +38,25 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 
 async fn unlock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     if let [accessor, name] = context.params[..] {
+        check_not_locked_below(core, context, accessor).await?;
         core.limits.unlock(&context.authorized.namespace, accessor, name);
     }
     Ok(Response::empty())
+}
+
+/// Refuses an accessor that the list of locked users shows for a namespace below that of the request.
+async fn check_not_locked_below(core: &Core, context: &EndpointContext<'_>, accessor: &str) -> Result<()> {
+    let (unsealed, own) = (context.unsealed, context.namespace());
+    if core.mounts.mount_by_accessor_in(unsealed, own, accessor).await?.is_some() {
+        return Ok(());
+    }
+    let locked = core.limits.locked_users(&context.authorized.namespace);
+    let mut mounts = locked.iter().map(|(scoped, _)| split_scoped_accessor(scoped));
+    let Some((id, _)) = mounts.find(|(id, other)| *id != own && *other == accessor) else { return Ok(()) };
+    match core.mounts.namespaces.get(unsealed, id).await?.filter(|owner| owner.is_within(own)) {
+        Some(owner) => Err(lower_namespace_error("auth method", &owner)),
+        None => Ok(()),
+    }
 }
 
 async fn list_locked_users(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

@@ -55,9 +55,15 @@ pub(super) async fn generate_entity_secret(core: &Core, context: &mut EndpointCo
     generate_secret(core, context, &entity).await
 }
 
-pub(super) async fn destroy_secret(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let place = secret_key(&required_text(context, "method_id")?, &required_text(context, "entity_id")?);
-    context.mount_view().delete(&place);
+pub(super) async fn destroy_secret(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (method, entity) = (required_text(context, "method_id")?, required_text(context, "entity_id")?);
+    context.mount_view().delete(&secret_key(&method, &entity));
+    // The secret is in the entity's namespace, which need not be that of the method.
+    if !core.mounts.namespaces.is_empty().await? && store::entity(context.txn, &entity).await?.is_none() {
+        let text =
+            "This namespace has no such entity. If another one has it, its secret still works: send the request there.";
+        return Ok(Response::empty().warn(text));
+    }
     Ok(Response::empty())
 }
 
