@@ -338,7 +338,8 @@ impl Raft {
         }
     }
 
-    /// Returns the term in which this node leads, if a quorum has acknowledged that within an election timeout.
+    /// Returns the term in which this node leads, if a quorum has acknowledged that within an election timeout, and no
+    /// later leader has contacted this node.
     pub fn leader_term(&self) -> Option<u64> {
         if self.fault().is_some() {
             return None;
@@ -349,6 +350,11 @@ impl Raft {
     /// Like [`Raft::leader_term`], but computed from the given metrics.
     fn leader_term_from(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<u64> {
         if metrics.state != ServerState::Leader || metrics.current_leader != Some(metrics.id) {
+            return None;
+        }
+        if self.0.served.newest_leader_term() > metrics.current_term
+            && !holdfast_base::runtime::failpoint::mutant("deposed-leader-stays-active")
+        {
             return None;
         }
         let acked = metrics.last_quorum_acked.map(|acked| acked.elapsed());

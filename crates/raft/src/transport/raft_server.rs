@@ -25,14 +25,20 @@ use holdfast_base::sync::Mutex;
 
 /// Data about answered RPCs that openraft's metrics do not contain.
 #[derive(Clone, Debug, Default)]
-pub struct RpcActivity(Arc<AtomicU64>);
+pub struct RpcActivity(Arc<RpcCounters>);
+
+#[derive(Debug, Default)]
+struct RpcCounters {
+    last_append_nanos: AtomicU64,
+    newest_leader_term: AtomicU64,
+}
 
 impl RpcActivity {
     /// Returns the time of the last accepted AppendEntries from a leader, by the boot clock, or `None` if there was
     /// none in this process. From its age a follower knows whether there is a leader: openraft's `current_leader`
     /// also names a lost leader.
     pub fn last_append(&self) -> Option<Duration> {
-        match self.0.load(Ordering::Acquire) {
+        match self.0.last_append_nanos.load(Ordering::Acquire) {
             0 => None,
             nanos => Some(Duration::from_nanos(nanos)),
         }
@@ -40,7 +46,17 @@ impl RpcActivity {
 
     fn record_append(&self, clock: &Clock) {
         let nanos = u64::try_from(clock.boot().as_nanos()).unwrap_or(u64::MAX).max(1);
-        self.0.fetch_max(nanos, Ordering::AcqRel);
+        self.0.last_append_nanos.fetch_max(nanos, Ordering::AcqRel);
+    }
+
+    /// Returns the highest term of an AppendEntries that has arrived. openraft's metrics show a new term only after
+    /// the vote is saved, which a stuck disk may never do.
+    pub(crate) fn newest_leader_term(&self) -> u64 {
+        self.0.newest_leader_term.load(Ordering::Acquire)
+    }
+
+    fn record_leader(&self, vote: &Vote) {
+        self.0.newest_leader_term.fetch_max(vote.leader_id.term, Ordering::AcqRel);
     }
 }
 
@@ -64,6 +80,7 @@ where
                 let append: AppendEntriesRequest<TypeConfig> = decode_request(&body)?;
                 check_own_vote(&peer, &append.vote)?;
                 check_running(&raft)?;
+                served.record_leader(&append.vote);
                 let answer = match kind {
                     // A heartbeat without a commit index only asks whether this node follows the leader. openraft's own
                     // heartbeats contain a commit index. They also renew the leader's lease, so openraft must handle
