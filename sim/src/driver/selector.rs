@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Driver;
+use super::api::PAUSE;
 use super::replication::wait_or_time_out;
 use crate::base::outcome::Violation;
 use crate::base::sites::Site;
@@ -12,6 +13,9 @@ use crate::scenario::NodeSelector;
 
 /// Longest time until a site has a leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
+
+/// Longest time for which a leader without a quorum stays active, with the highest `performance_multiplier`.
+const DEPOSED_WITHIN: Duration = Duration::from_secs(6);
 
 impl Driver {
     /// Returns the nodes that `who` names now. Fails if there is no leader in time, or no node to choose from.
@@ -60,8 +64,7 @@ impl Driver {
     /// the active node of a secondary. At the site of the clients it must be unsealed.
     pub(super) async fn leader_at(&self, site: Site) -> Result<usize, Violation> {
         if !self.scenario.sites.is_multi_site() {
-            let found = self.wait_active(LEADER_WITHIN).await;
-            return found.map_err(|what| Violation::liveness("serves-again", what));
+            return self.newest_active_node(site).await;
         }
         let end = tokio::time::Instant::now() + LEADER_WITHIN;
         loop {
@@ -71,6 +74,20 @@ impl Driver {
                 return Ok(node);
             }
             wait_or_time_out(end, || format!("{site} had no leader within {LEADER_WITHIN:?}")).await?;
+        }
+    }
+
+    /// A node reports that it is active until it learns of its successor, but steps such as `recover` need the node with
+    /// all writes. If the node stays active, the higher term is that of another cluster.
+    async fn newest_active_node(&self, site: Site) -> Result<usize, Violation> {
+        let end = tokio::time::Instant::now() + DEPOSED_WITHIN;
+        loop {
+            let found = self.wait_active(LEADER_WITHIN).await;
+            let active = found.map_err(|what| Violation::liveness("serves-again", what))?;
+            if self.raft_leader(site).is_none_or(|newest| newest == active) || tokio::time::Instant::now() > end {
+                return Ok(active);
+            }
+            tokio::time::sleep(PAUSE).await;
         }
     }
 
