@@ -123,7 +123,9 @@ async fn list(context: &Context, none: NoArguments, operation: &str) -> Outcome 
 }
 
 async fn delete(context: &Context, name: Name) -> Outcome {
-    let name = take_name(name.args)?;
+    // Only the server knows whether the path may have several names.
+    let [given] = exact_args(name.args)?;
+    let name = check_path(&given)?;
     let answer = write(context, "deleting", ApiRequest::delete(format!("{PATH}/{name}"))).await?;
     let is_for_person = context.format == Format::Table && context.field().is_none();
     // The answer for a missing namespace has only a warning.

@@ -126,7 +126,7 @@ async fn an_operator_removes_a_locked_tenant_from_above() {
     create_group(&tree, "a", "entity", &entity, &[("*", "deny")]).await;
     let admin = tree.admin("a").await;
     tree.ok("POST a/x/sys/namespaces/y").await;
-    tree.check(&tree.root, "DELETE sys/namespaces/a/x/y => 400 cannot contain /").await;
+    tree.check(&tree.root, "DELETE sys/namespaces/a/x/y => 400 to the namespace a/x/").await;
     tree.ok("POST sys/namespaces/api-lock/lock/a").await;
     tree.check(&admin, "DELETE sys/namespaces/a/x/y => 403\n[a] DELETE sys/namespaces/x/y => 503").await;
     let without_sudo = tree.token("root", &[("*", "delete")]).await;

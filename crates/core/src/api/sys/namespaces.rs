@@ -188,13 +188,17 @@ async fn delete_namespace(core: &Core, context: &mut EndpointContext<'_>) -> Res
 async fn locate_for_deletion<'a>(core: &Core, context: &mut EndpointContext<'a>) -> Result<(Namespace, &'a str)> {
     let (own, path) = (&context.authorized.namespace, context.param().strip_suffix('/').unwrap_or(context.param()));
     let (parent, name) = core.mounts.namespaces.descend(context.unsealed, own, path).await?;
+    check_name(name)?;
+    if parent.id() == own.id() {
+        return Ok((parent, name));
+    }
     if parent.locked_by().is_none() {
-        return Ok((own.clone(), requested_name(context)?));
+        let text = format!("namespace name cannot contain /: send the request to the namespace {}", parent.path());
+        return Err(Error::invalid(text));
     }
     if !context.authorized.sudo {
         return Err(Error::Forbidden("permission denied: a deletion in a locked namespace needs sudo".into()));
     }
-    check_name(name)?;
     let in_front = parent.path_from(own.id()).unwrap_or_default();
     context.check_path_not_denied(&format!("{in_front}sys/namespaces/{name}"), &[])?;
     parent.expect_unchanged(context.txn);
