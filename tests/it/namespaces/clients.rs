@@ -61,10 +61,12 @@ fn our_commands_manage_namespaces() {
     client.run("namespace unlock -unlock-key=wrong a/x").expect_failure(2);
     printed(&format!("namespace unlock -unlock-key={key} -ns=a/x"));
 
-    for (command, name) in [("delete", "a/x"), ("delete", "../mounts/secret"), ("delete", ""), ("lock", "")] {
+    for (command, name) in [("create", "a/x"), ("delete", "../mounts/secret"), ("delete", ""), ("lock", "")] {
         client.run_args(&["namespace", command, "-ns=a", name], "").expect_failure(1);
     }
     client.run("namespace delete a").expect_failure(2);
+    client.run("namespace delete -ns=a a/x").expect_failure(2);
+    assert_contains_all(client.run("namespace delete a/x").expect_failure(2), &["to the namespace a/"]);
     assert_eq!(printed("namespace delete -ns=a x"), "Success! Namespace deleted at: x/\n");
     assert_eq!(printed("namespace delete -ns=a x"), "");
     assert_contains_all(client.run("namespace lookup -ns=a x").expect_failure(2), &["Namespace not found"]);
