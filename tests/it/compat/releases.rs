@@ -36,6 +36,22 @@ fn data_of_all_engines_of_0b31eeeb_is_served_whole() {
 }
 
 #[test]
+fn data_of_all_engines_of_c26d4490_is_served_whole() {
+    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "c26d4490-all.tar.xz"]);
+}
+
+#[test]
+fn the_log_archive_of_c26d4490_is_restored() {
+    run("log-archive", &[env!("CARGO_BIN_EXE_holdfast"), "c26d4490-log-archive.txz"]);
+}
+
+#[test]
+fn two_sites_of_c26d4490_follow_and_switch() {
+    let _ports = Ports::reserve_fixed();
+    run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "c26d4490-sites.txz"]);
+}
+
+#[test]
 fn two_sites_of_0b31eeeb_follow_and_switch() {
     let _ports = Ports::reserve_fixed();
     run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "0b31eeeb-sites.txz"]);
@@ -60,6 +76,12 @@ fn nodes_of_0b31eeeb_and_a_primary_of_this_version_replicate() {
     replicate_to_old_secondary("0b31eeeb-sites.txz");
 }
 
+#[test]
+#[ignore = "needs the program of release c26d4490: `ci/upgrade c26d4490` builds it"]
+fn nodes_of_c26d4490_and_a_primary_of_this_version_replicate() {
+    replicate_to_old_secondary("c26d4490-sites.txz");
+}
+
 fn replicate_to_old_secondary(archive: &str) {
     needs!("curl", "jq", "xz");
     let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of the release");
@@ -77,8 +99,8 @@ fn a_snapshot_of_d7c4f37_is_restored_whole() {
 }
 
 #[test]
-fn every_path_field_command_and_flag_of_0b31eeeb_is_there() {
-    run("surface", &["check", env!("CARGO_BIN_EXE_holdfast"), "0b31eeeb-surface.json"]);
+fn every_path_field_command_and_flag_of_c26d4490_is_there() {
+    run("surface", &["check", env!("CARGO_BIN_EXE_holdfast"), "c26d4490-surface.json"]);
 }
 
 fn run(program: &str, arguments: &[&str]) {

@@ -254,3 +254,11 @@ fn nodes_of_0b31eeeb_and_of_this_version_are_one_cluster() {
     let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release 0b31eeeb");
     Staging::of_release(&old).drill("mixed-versions", "4");
 }
+
+#[test]
+#[ignore = "needs the program of release c26d4490: `ci/upgrade c26d4490` builds it"]
+fn nodes_of_c26d4490_and_of_this_version_are_one_cluster() {
+    needs!("bao", "curl", "jq");
+    let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release c26d4490");
+    Staging::of_release(&old).drill("mixed-versions", "5");
+}
