@@ -449,16 +449,17 @@ async fn an_older_secondary_never_serves_a_newer_copy() {
     // A primary of version 4 admits no older secondary, so the sites connect before its upgrade.
     let (mut a, old, token) = sites_of_version(3).await;
     a.node = a.node.upgrade().await;
+    let reason = format!("needs version {KNOWN}");
     for _ in ["with its primary", "without it"] {
-        old.assert_not_promotable(&token, "needs version 5").await;
-        assert_refused(old.operate("promote", json!({ "force": true }), &token).await, "needs version 5");
-        assert_refused(old.operate("disable", json!({}), &token).await, "needs version 5");
+        old.assert_not_promotable(&token, &reason).await;
+        assert_refused(old.operate("promote", json!({ "force": true }), &token).await, &reason);
+        assert_refused(old.operate("disable", json!({}), &token).await, &reason);
         old.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
     }
     let (copy, other) = (old.node.save_snapshot(&token).await.expect("a snapshot"), Site::of_version(3).await);
     assert_refused(
         other.node.restore_snapshot(copy).await,
-        "this snapshot needs version 5 of the cluster, which has 3",
+        &format!("this snapshot {reason} of the cluster, which has 3"),
     );
     assert_refused(other.post("sys/rotate/batch-token-key", json!({})).await, "needs version 4");
 }
@@ -497,11 +498,11 @@ async fn a_secondary_serves_namespaces_only_after_its_upgrade() {
     a.node = a.node.upgrade().await;
     wait_until("the primary has namespaces", async || a.post("sys/namespaces/team", json!({})).await.is_ok()).await;
     a.post("team/sys/mounts/kv", json!({ "type": "kv" })).await.expect("a mount");
-    b.assert_not_promotable(&token, "needs version 5").await;
+    b.assert_not_promotable(&token, &format!("needs version {KNOWN}")).await;
     // A secondary opens with the shares of its primary.
     std::sync::Arc::get_mut(&mut b.node).expect("nobody else has the node").share.clone_from(&a.node.share);
     b.node = b.node.upgrade().await;
-    wait_until("the secondary has version 5", async || b.node.cluster_version() == KNOWN).await;
+    wait_until("the secondary has the newest version", async || b.node.cluster_version() == KNOWN).await;
     b.until_in_step_with(&a).await;
     a.dr("primary/demote", json!({})).await.expect("a demotion");
     b.operate("promote", json!({}), &token).await.expect("a promotion");
