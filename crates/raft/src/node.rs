@@ -468,9 +468,11 @@ impl Raft {
         self.0.log.bytes_on_disk()
     }
 
-    /// Returns the reason why this node's log, state or Raft has failed permanently, or `None` while they work.
+    /// Returns the reason why this node has diverged, or why its log, state or Raft has failed permanently. Returns
+    /// `None` while they work.
     pub fn fault(&self) -> Option<String> {
-        self.0.log.fault().or_else(|| self.0.state.fault()).or_else(|| self.fatal_error())
+        let storage = || self.0.log.fault().or_else(|| self.0.state.fault());
+        crate::divergence::reason(self).or_else(storage).or_else(|| self.fatal_error())
     }
 
     /// Returns the error that has stopped openraft, such as an unreadable entry or snapshot, or `None` if the node

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::read_index::{ReadIndexError, ReadIndexResult};
+use crate::read_index::ReadIndexError;
 use holdfast_base::sync::Mutex;
 
 /// Maximum number of times that other tasks may run before the shared work begins.
@@ -13,20 +13,20 @@ const TURNS_MAX: usize = 8;
 
 /// Collects callers that need a read index.
 #[derive(Clone, Default)]
-pub struct ReadBatcher(Arc<Mutex<WaiterQueue>>);
+pub struct ReadBatcher<T>(Arc<Mutex<WaiterQueue<T>>>);
 
 #[derive(Default)]
-struct WaiterQueue {
+struct WaiterQueue<T> {
     running: bool,
-    waiters: Vec<oneshot::Sender<ReadIndexResult>>,
+    waiters: Vec<oneshot::Sender<Result<T, ReadIndexError>>>,
 }
 
-impl ReadBatcher {
+impl<T: Clone + Send + 'static> ReadBatcher<T> {
     /// Returns a read index that `confirm` has obtained after this call began. One `confirm` serves many callers.
-    pub async fn get<F, Fut>(&self, confirm: F) -> ReadIndexResult
+    pub async fn get<F, Fut>(&self, confirm: F) -> Result<T, ReadIndexError>
     where
         F: Fn() -> Fut + Send + 'static,
-        Fut: Future<Output = ReadIndexResult> + Send,
+        Fut: Future<Output = Result<T, ReadIndexError>> + Send,
     {
         let (sender, receiver) = oneshot::channel();
         let start = {
@@ -44,7 +44,7 @@ impl ReadBatcher {
     async fn run<F, Fut>(self, confirm: F)
     where
         F: Fn() -> Fut + Send + 'static,
-        Fut: Future<Output = ReadIndexResult> + Send,
+        Fut: Future<Output = Result<T, ReadIndexError>> + Send,
     {
         // If this task is aborted, the waiting callers get an error, and the next caller starts a new task.
         let mut running = RunGuard(Some(self.clone()));
@@ -70,7 +70,7 @@ impl ReadBatcher {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, WaiterQueue> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, WaiterQueue<T>> {
         self.0.lock()
     }
 }
@@ -90,12 +90,12 @@ pub(crate) async fn gather_callers(count: impl Fn() -> usize) {
 }
 
 /// `None` once the task has ended normally.
-struct RunGuard(Option<ReadBatcher>);
+struct RunGuard<T>(Option<ReadBatcher<T>>);
 
-impl Drop for RunGuard {
+impl<T> Drop for RunGuard<T> {
     fn drop(&mut self) {
         if let Some(batcher) = &self.0 {
-            let mut waiting = batcher.lock();
+            let mut waiting = batcher.0.lock();
             waiting.running = false;
             waiting.waiters.clear();
         }
@@ -112,7 +112,7 @@ mod tests {
 
     #[tokio::test]
     async fn callers_share_a_confirmation_that_began_after_their_calls() {
-        let batcher = ReadBatcher::default();
+        let batcher = ReadBatcher::<u64>::default();
         let (rounds, gate) = (Arc::new(AtomicU64::new(0)), Arc::new(Semaphore::new(0)));
         let confirm = {
             let (rounds, gate) = (Arc::clone(&rounds), Arc::clone(&gate));
@@ -147,7 +147,7 @@ mod tests {
     /// A caller that arrives when the task ends must get an answer too.
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn a_task_that_ends_drops_no_caller() {
-        let batcher = ReadBatcher::default();
+        let batcher = ReadBatcher::<u64>::default();
         let ask = |_| {
             let batcher = batcher.clone();
             tokio::spawn(async move {
@@ -165,7 +165,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_task_that_has_ended_leaves_the_next_caller_in_the_queue() {
         for _ in 0..300 {
-            let batcher = ReadBatcher::default();
+            let batcher = ReadBatcher::<u64>::default();
             batcher.lock().running = true;
             let task = tokio::spawn(batcher.clone().run(|| std::future::ready(Ok(1))));
             loop {

@@ -1,13 +1,16 @@
 //! Takes read indexes. A read that begins at one sees everything that was acknowledged before.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::{RaftState, ReadPolicy};
 
 use crate::Raft;
+use crate::divergence::{self, ReadPoint};
 use crate::read_batcher::ReadBatcher;
 use crate::transport::MessageKind;
-use crate::types::TypeConfig;
+use crate::types::{Incarnation, TypeConfig};
 use holdfast_base::runtime::delay::{DelayPoint, delay};
 use holdfast_base::sync::Mutex;
 
@@ -21,34 +24,46 @@ pub type ReadIndexResult = Result<u64, ReadIndexError>;
 /// What a node remembers to take read indexes.
 #[derive(Default)]
 pub(crate) struct ReadIndexState {
-    batcher: ReadBatcher,
+    batcher: ReadBatcher<ReadPoint>,
     floor: Mutex<MinReadIndex>,
+    /// The highest index at which the state was equal to a leader's.
+    compared: AtomicU64,
 }
+
+impl ReadIndexState {
+    pub(crate) fn record_comparison(&self, index: u64) {
+        self.compared.fetch_max(index, Ordering::Relaxed);
+    }
+
+    pub(crate) fn compared_index(&self) -> u64 {
+        self.compared.load(Ordering::Relaxed)
+    }
+}
+
+/// Number of read indexes that one caller takes, if this node lacks the hashes to compare them.
+const ATTEMPTS: usize = 3;
 
 impl Raft {
     /// Waits until reads of this node's state include everything that any node acknowledged before this call. The
-    /// leader confirms its leadership with a quorum; any other node asks the leader.
+    /// leader confirms its leadership with a quorum; any other node asks the leader, and compares their states.
     ///
     /// # Errors
-    /// If no leader can confirm this before a deadline.
+    /// If no leader can confirm this before a deadline, or if this node has diverged.
     pub async fn read_index(&self) -> Result<u64, ReadIndexError> {
-        let raft = self.clone();
-        delay(DelayPoint::ReadIndex).await;
-        let index = self.inner().reads.batcher.get(move || raft.clone().confirm_read_index()).await?;
-        delay(DelayPoint::ReadIndex).await;
-        let wait = tokio::time::timeout(
-            self.inner().options.timing.max_leaderless_time(),
-            self.inner().state.wait_applied(index),
-        );
-        match wait.await {
-            Ok(Ok(())) => Ok(index),
-            Ok(Err(error)) => Err(ReadIndexError(error.to_string())),
-            Err(_) => Err(ReadIndexError(format!("index {index} was not applied in time"))),
+        for _ in 0..ATTEMPTS {
+            let raft = self.clone();
+            delay(DelayPoint::ReadIndex).await;
+            let point = self.inner().reads.batcher.get(move || raft.clone().confirm_read_point()).await?;
+            delay(DelayPoint::ReadIndex).await;
+            if let Some(index) = point.reach(self).await? {
+                return Ok(index);
+            }
         }
+        Err(ReadIndexError("this node's state changes too fast to be compared with the leader's".into()))
     }
 
-    async fn confirm_read_index(self) -> ReadIndexResult {
-        let deadline = self.inner().options.timing.max_leaderless_time();
+    async fn confirm_read_point(self) -> Result<ReadPoint, ReadIndexError> {
+        divergence::check_not_diverged(&self)?;
         match self.leader() {
             Some(leader) if leader == self.inner().identity.incarnation() => {
                 let confirmed = async {
@@ -57,20 +72,45 @@ impl Raft {
                         None => self.confirm_leadership().await,
                     }
                 };
-                match tokio::time::timeout(deadline, confirmed).await {
-                    Ok(answer) => answer,
+                match tokio::time::timeout(self.timing().max_leaderless_time(), confirmed).await {
+                    Ok(answer) => answer.map(ReadPoint::own),
                     Err(_) => Err(ReadIndexError("no quorum answered in time".into())),
                 }
             }
-            Some(leader) => {
-                let answer =
-                    self.inner().transport.call(leader, MessageKind::ReadIndex, bytes::Bytes::new(), deadline).await;
-                let answer = answer.map_err(|error| ReadIndexError(error.to_string()))?;
-                let index = answer.as_ref().try_into().map_err(|_| ReadIndexError("a malformed answer".into()))?;
-                Ok(u64::from_be_bytes(index))
-            }
+            Some(leader) => self.ask_for_read_point(leader).await,
             None => Err(ReadIndexError("there is no leader".into())),
         }
+    }
+
+    pub(crate) async fn ask_for_read_point(&self, leader: Incarnation) -> Result<ReadPoint, ReadIndexError> {
+        let (question, deadline) = (divergence::question(self), self.timing().max_leaderless_time());
+        let reply = self.transport().call(leader, MessageKind::ReadIndex, question.into(), deadline).await;
+        let reply = reply.map_err(|error| ReadIndexError(error.to_string()))?;
+        let point = reply
+            .split_first_chunk()
+            .and_then(|(index, answer)| ReadPoint::from_leader(leader, u64::from_be_bytes(*index), answer));
+        point.ok_or_else(|| ReadIndexError("a malformed answer".into()))
+    }
+
+    /// Answers [`Raft::ask_for_read_point`] of other nodes.
+    pub(crate) fn serve_read_index(&self) {
+        let raft = self.clone();
+        self.transport().register(
+            MessageKind::ReadIndex,
+            Arc::new(move |_, question| {
+                let raft = raft.clone();
+                Box::pin(async move {
+                    let reply = async {
+                        let index = raft.read_index_for_peer().await?;
+                        let answer = divergence::answer(&raft, &question, index).await?;
+                        Ok::<_, ReadIndexError>([&index.to_be_bytes()[..], &answer].concat().into())
+                    };
+                    // The asking node waits no longer than this.
+                    let reply = tokio::time::timeout(raft.timing().max_leaderless_time(), reply).await;
+                    reply.map_err(|_| "no quorum answered in time")?.map_err(|error| error.to_string())
+                })
+            }),
+        );
     }
 
     /// Returns an index that a quorum has confirmed after this call began; only for the leader. Returns `None` if

@@ -21,7 +21,7 @@ use crate::settings;
 use crate::state::{EngineKind, OpenError, State};
 use crate::state_machine::{self, LogSync, StateMachine};
 use crate::trace_events;
-use crate::transport::{MessageKind, Transport, TransportConfig};
+use crate::transport::{Transport, TransportConfig};
 use crate::types::LogEndDisplay;
 use crate::version;
 use holdfast_base::runtime::disk::FileLock;
@@ -166,25 +166,8 @@ impl Raft {
         let health = tokio::spawn(raft.clone().report_leader_health());
         let failover = tokio::spawn(raft.clone().replace_dead_leaders());
         raft.register_tasks([observe, leadership, failover, log, members, changes, version, health]);
+        raft.register_tasks([tokio::spawn(crate::divergence::watch_for_divergence(raft.clone()))]);
         Ok(raft)
-    }
-
-    fn serve_read_index(&self) {
-        let raft = self.clone();
-        self.transport().register(
-            MessageKind::ReadIndex,
-            Arc::new(move |_, _| {
-                let raft = raft.clone();
-                Box::pin(async move {
-                    // The asking node waits no longer than this.
-                    let deadline = raft.inner().options.timing.max_leaderless_time();
-                    let confirmed = tokio::time::timeout(deadline, raft.read_index_for_peer()).await;
-                    let index =
-                        confirmed.map_err(|_| "no quorum answered in time")?.map_err(|error| error.to_string())?;
-                    Ok(bytes::Bytes::copy_from_slice(&index.to_be_bytes()))
-                })
-            }),
-        );
     }
 
     /// Passes each new membership to the transport, until the node stops.

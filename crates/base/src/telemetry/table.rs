@@ -220,6 +220,8 @@ figures! {
     CopyRunning              Gauge     "vault.core.copy_running" "1 if a restored copy of this cluster answers at a retry_join target.";
     OriginalRunning          Gauge     "vault.core.original_running" "1 if this cluster is a restored copy, and an unsealed node of its original contacts it.";
     ReplicationSecondaryConnected Gauge "vault.replication.secondary_connected" "1 while this secondary asks for writes; only on the leader of its primary." ["secondary"];
+    RaftDiverged             Gauge     "vault.raft.diverged" "1 if this node has stopped because a leader contradicts its data.";
+    RaftComparedIndex        Gauge     "vault.raft.compared_index" "Last index at which this node has found its state equal to a leader's; 0 if there is none since its start.";
     ClusterInfo              Gauge     "vault.core.cluster_info" "1 while this node is unsealed; the label is the id of its cluster." ["cluster_id"];
     RecoveryKeysMissing      Gauge     "vault.core.recovery_keys_missing" "1 if this cluster has no recovery keys; only on unsealed nodes with auto-unseal.";
     SnapshotsForeign         Gauge     "vault.autosnapshots.foreign" "Snapshots that a schedule keeps, because another cluster or an earlier release stored them." ["snapshot_config_name"];

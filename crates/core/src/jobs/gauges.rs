@@ -2,6 +2,7 @@
 
 use crate::Core;
 use holdfast_base::telemetry::{Metric, MetricId};
+use holdfast_raft::divergence;
 
 pub fn update_gauges(core: &Core) {
     let (term, last, applied) = core.raft.term_and_indexes();
@@ -23,6 +24,8 @@ pub fn update_gauges(core: &Core) {
     metrics.set_flag(Metric::Initialized, core.node.is_initialized_now());
     metrics.set_flag(Metric::RaftIsLeader, core.raft.leader_term().is_some());
     metrics.set_flag(Metric::RaftFaulted, core.raft.fault().is_some());
+    metrics.by_id(MetricId::RaftDiverged).set_flag(divergence::reason(&core.raft).is_some());
+    metrics.by_id(MetricId::RaftComparedIndex).set(divergence::compared_index(&core.raft) as f64);
     metrics.set(Metric::RaftTerm, term as f64);
     metrics.set(Metric::RaftLastIndex, last as f64);
     metrics.set(Metric::RaftAppliedIndex, applied as f64);

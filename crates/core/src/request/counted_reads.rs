@@ -11,6 +11,7 @@ use crate::request::rate_limits::Allowance;
 use holdfast_backend::logical::{Client, Request};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::Raft;
+use holdfast_raft::divergence::{self, ReadPoint};
 use holdfast_raft::transport::MessageType;
 
 /// The cluster version from which every leader counts the reads of standbys.
@@ -28,7 +29,8 @@ const QUEUED_READS: usize = 16 * BATCH_READS;
 /// Number of counts that the active node remembers at least. It remembers at most twice as many.
 const REMEMBERED_COUNTS: usize = 1 << 16;
 
-/// A read, with all that decides about its rate limits. A message is a list of these.
+/// A read, with all that decides about its rate limits. A message is a list of these, followed by a
+/// [`divergence::question`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CountedRead {
     pub(crate) id: u128,
@@ -45,7 +47,7 @@ impl CountedRead {
     }
 }
 
-/// The active node's answer to a list of reads.
+/// The active node's answer to a list of reads. A [`divergence::answer`] follows it.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CountReply {
     pub(crate) read_index: u64,
@@ -59,6 +61,9 @@ pub(crate) struct ReadPermit {
     pub(crate) allowance: Option<Allowance>,
 }
 
+/// Gives a waiting read its read index and its allowance.
+type Waiter = oneshot::Sender<(ReadPoint, Option<Allowance>)>;
+
 /// The reads of a standby that wait for its next message. One message is under way at a time.
 #[derive(Clone, Default)]
 pub(crate) struct ReadQueue(Arc<Mutex<QueueState>>);
@@ -66,7 +71,7 @@ pub(crate) struct ReadQueue(Arc<Mutex<QueueState>>);
 #[derive(Default)]
 struct QueueState {
     is_sending: bool,
-    reads: VecDeque<(CountedRead, oneshot::Sender<ReadPermit>)>,
+    reads: VecDeque<(CountedRead, Waiter)>,
 }
 
 impl ReadQueue {
@@ -90,9 +95,8 @@ impl ReadQueue {
         if is_first {
             tokio::spawn(self.clone().send_until_empty(raft.clone()));
         }
-        let permit = receiver.await.ok()?;
-        raft.state().wait_applied(permit.read_index).await.ok()?;
-        Some(permit)
+        let (point, allowance) = receiver.await.ok()?;
+        Some(ReadPermit { read_index: point.reach(raft).await.ok()??, allowance })
     }
 
     async fn send_until_empty(self, raft: Raft) {
@@ -101,16 +105,16 @@ impl ReadQueue {
             tokio::task::yield_now().await;
             let Some((reads, waiters)) = self.take_batch() else { return };
             // A message is never repeated. Without a reply, the waiters are dropped and forward their reads.
-            if let Some(CountReply { read_index, allowances }) = ask_leader(&raft, &reads).await {
+            if let Some((point, allowances)) = ask_leader(&raft, &reads).await {
                 for (waiter, allowance) in waiters.into_iter().zip(allowances) {
-                    let _ = waiter.send(ReadPermit { read_index, allowance });
+                    let _ = waiter.send((point, allowance));
                 }
             }
         }
     }
 
     /// Returns `None` if no read waits. The next read then starts a new task.
-    fn take_batch(&self) -> Option<(Vec<CountedRead>, Vec<oneshot::Sender<ReadPermit>>)> {
+    fn take_batch(&self) -> Option<(Vec<CountedRead>, Vec<Waiter>)> {
         let mut queue = self.0.lock();
         // These reads were forwarded meanwhile, and counted there.
         queue.reads.retain(|(_, waiter)| !waiter.is_closed());
@@ -120,11 +124,13 @@ impl ReadQueue {
     }
 }
 
-async fn ask_leader(raft: &Raft, reads: &[CountedRead]) -> Option<CountReply> {
+async fn ask_leader(raft: &Raft, reads: &[CountedRead]) -> Option<(ReadPoint, Vec<Option<Allowance>>)> {
     let leader = raft.leader().filter(|leader| *leader != raft.identity().incarnation())?;
-    let (body, deadline) = (postcard::to_extend(reads, Vec::new()).ok()?, raft.timing().max_leaderless_time());
+    let (mut body, deadline) = (postcard::to_extend(reads, Vec::new()).ok()?, raft.timing().max_leaderless_time());
+    body.extend(divergence::question(raft));
     let reply = raft.transport().call_by_type(leader, MessageType::CountedReads, body.into(), deadline).await.ok()?;
-    postcard::from_bytes(&reply).ok()
+    let (CountReply { read_index, allowances }, answer) = postcard::take_from_bytes(&reply).ok()?;
+    Some((ReadPoint::from_leader(leader, read_index, answer)?, allowances))
 }
 
 /// The latest reads that the active node has allowed to standbys, by request id. A standby may still forward such a

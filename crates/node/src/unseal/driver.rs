@@ -17,6 +17,7 @@ use crate::unseal::state::{KeySource, SealAction, SealConditions, SealEvent, Sea
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::plain;
 use holdfast_base::records::schema::Kind;
+use holdfast_raft::divergence;
 
 /// Pause between two attempts, if only an attempt can show whether the cluster has a leader again.
 const RETRY: Duration = Duration::from_millis(100);
@@ -47,6 +48,15 @@ async fn follow_seal_state(node: Node) {
             tokio::time::sleep(REMOVED_CHECK).await;
             continue;
         }
+        if divergence::reason(&node.raft).is_some() {
+            // Even `sys/seal` must not accept a token from this state. Only this task could unseal the node again.
+            node.unsealing.drop_shares();
+            node.unsealing.drop_key();
+            if node.cached_secrets().is_some() {
+                node.seal_locally("this node has diverged");
+            }
+            return;
+        }
         let must_retry = run_actions(&node, &mut life, &mut asking).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "seal: could not read the records of the seal, will retry");
             true
@@ -66,6 +76,7 @@ async fn follow_seal_state(node: Node) {
             () = tokio::time::sleep_until(pause.unwrap_or_else(Instant::now)), if pause.is_some() => asking.end_pause(),
             () = tokio::time::sleep(RETRY), if must_retry => {}
             () = wait_until_removed(&node) => {}
+            () = divergence::wait(&node.raft) => {}
         }
     }
 }

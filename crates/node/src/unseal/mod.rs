@@ -162,6 +162,9 @@ pub async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Response> 
     if node.is_self_removed() {
         status["removed_from_cluster"] = json!(true);
         status["warnings"] = json!([node.removal_message()]);
+    } else if let Some(reason) = holdfast_raft::divergence::reason(&node.raft) {
+        status["diverged"] = json!(true);
+        status["warnings"] = json!([reason]);
     } else if !pending.is_empty() {
         status["warnings"] = json!(pending);
         status["pending"] = json!(true);

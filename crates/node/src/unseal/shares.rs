@@ -196,6 +196,9 @@ pub async fn unseal(node: &Node, request: &Request) -> Result<Response> {
     if node.is_self_removed() {
         return Err(Error::invalid(node.removal_message()));
     }
+    if let Some(reason) = holdfast_raft::divergence::reason(&node.raft) {
+        return Err(Error::invalid(reason));
+    }
     if request.flag("reset")?.unwrap_or(false) {
         if node.cached_secrets().is_some() {
             return Err(Error::invalid("vault is unsealed"));

@@ -1,6 +1,7 @@
 //! The log's data in memory: the position of each entry, the recent entries, and the queue of unwritten items. One
 //! lock protects the data, and is never held during I/O.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::time::Duration;
@@ -23,6 +24,8 @@ pub(super) struct LogMemory {
     /// Whether `committed` has changed since it was last put into a group.
     pub(super) committed_changed: bool,
     pub(super) purged: Option<LogId>,
+    /// The last entry in the state at the start. `committed` may be older, because nothing waits for its sync.
+    applied_at_start: Option<LogId>,
     /// All entries after `purged`.
     slots: VecDeque<EntryLocation>,
     /// Index of `slots[0]`.
@@ -277,11 +280,35 @@ impl LogMemory {
     /// Makes the log begin after `applied`, the last entry of a snapshot, unless the log contains the same entry.
     /// Otherwise its entries are older than the snapshot or contradict it.
     pub(super) fn start_after_snapshot(&mut self, applied: LogId) {
+        self.applied_at_start = Some(applied);
         let is_there = self.entry_location(applied.index).is_some_and(|slot| slot.term == applied.leader_id.term);
         if !is_there && self.first <= applied.index {
             self.truncate(self.purged);
             self.purge(applied);
         }
+    }
+
+    /// Returns the last entry that is known to be committed.
+    pub(super) fn last_committed(&self) -> Option<LogId> {
+        max_by_index(max_by_index(self.committed, self.purged), self.applied_at_start)
+    }
+
+    /// Returns a committed entry that cannot be in the same log as `id`. The terms in a log never fall.
+    pub(super) fn contradicted_entry(&self, id: LogId) -> Option<LogId> {
+        let last = self.last_committed()?;
+        let at = |index| self.entry_location(index).map(|slot| LogId { leader_id: slot.term.into(), index });
+        // Only a log that has the committed entry is sure to have the committed entries before it.
+        let nearest = match id.index < last.index && at(last.index) == Some(last) {
+            true => at(id.index).or(self.purged)?,
+            false => last,
+        };
+        let (term, nearest_term) = (id.leader_id.term, nearest.leader_id.term);
+        let fits = match id.index.cmp(&nearest.index) {
+            Ordering::Less => term <= nearest_term,
+            Ordering::Equal => term == nearest_term,
+            Ordering::Greater => term >= nearest_term,
+        };
+        (!fits).then_some(nearest)
     }
 
     /// Marks the log as faulted, parks the callbacks, and returns an error to all callers that wait.
@@ -359,3 +386,38 @@ pub(super) fn max_by_index(one: Option<LogId>, other: Option<LogId>) -> Option<L
 
 /// Position of an entry that is in no durable group.
 pub(super) const UNWRITTEN: u64 = u64::MAX;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden::log_id;
+
+    #[test]
+    fn only_committed_entries_can_be_contradicted() {
+        // Index 10 of term 2 is purged. The indexes 11 to 14 follow, and the last one is not committed.
+        let slots = [3, 3, 5, 6].map(|term| EntryLocation { term, position: 0, len: 0 });
+        let mut memory = LogMemory::from_recovered(Some(log_id(2, 10)), slots.into());
+        memory.committed = Some(log_id(3, 11));
+        memory.start_after_snapshot(log_id(5, 13));
+        for ((term, index), contradicted) in [
+            ((1, 9), None),
+            ((2, 9), None),
+            ((3, 9), Some(10)),
+            ((2, 10), None),
+            ((1, 10), Some(10)),
+            ((3, 12), None),
+            ((4, 12), Some(12)),
+            ((5, 13), None),
+            ((6, 13), Some(13)),
+            ((5, 14), None),
+            ((7, 14), None),
+            ((4, 99), Some(13)),
+        ] {
+            let found = memory.contradicted_entry(log_id(term, index));
+            assert_eq!(found.map(|id| id.index), contradicted, "index {index} of term {term}");
+        }
+        // While a snapshot is installed, the log may still have entries that were never committed.
+        memory.committed = Some(log_id(8, 50));
+        assert_eq!(memory.contradicted_entry(log_id(7, 14)), None);
+    }
+}

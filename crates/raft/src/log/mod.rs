@@ -318,6 +318,23 @@ impl Log {
         is_settled && memory.fault.is_none() && memory.voted.as_ref() == Some(vote)
     }
 
+    /// Describes how the leader with `vote`, whose log has the entries `ids`, contradicts a committed entry. A leader
+    /// has all entries that were committed up to its term, and this node learns of no commit in a term after its vote.
+    pub(crate) fn find_contradiction(&self, vote: &Vote, mut ids: impl Iterator<Item = LogId>) -> Option<String> {
+        let memory = self.shared.memory();
+        let (own, term) = (memory.voted?, vote.leader_id.term);
+        if term < own.leader_id.term {
+            return None;
+        }
+        let is_second_leader = own.committed && own.leader_id.term == term && own.leader_id != vote.leader_id;
+        if is_second_leader && memory.last_committed().is_some_and(|id| id.leader_id.term == term) {
+            return Some(format!("leads in term {term}, in which this node has committed entries of another leader"));
+        }
+        let (theirs, ours) = ids.find_map(|id| Some((id, memory.contradicted_entry(id)?)))?;
+        let describe = |id: LogId| format!("index {} of term {}", id.index, id.leader_id.term);
+        Some(format!("has {}, but this node has committed {}", describe(theirs), describe(ours)))
+    }
+
     /// Calls `observer`, which must not block, with the duration of each sync.
     pub fn observe_syncs(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
         self.shared.syncs.set_observer(observer);

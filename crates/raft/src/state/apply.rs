@@ -61,9 +61,10 @@ pub(crate) fn apply(
     let (limits, site, notes) = (shared.limits, shared.site(), Vec::new());
     let mut applier =
         Applier { engine, meta, site, notes, changes, grown, leases, incarnation, knows, limits, blocking };
-    let mut answers = Vec::with_capacity(entries.len());
+    let (mut answers, mut hashes) = (Vec::with_capacity(entries.len()), Vec::with_capacity(entries.len()));
     for entry in entries {
         let outcomes = applier.apply_entry(entry)?;
+        hashes.push((entry.log_id.index, applier.meta.hashes.revisions));
         answers.extend(outcomes.into_iter().map(|outcome| ApplyResult { index: entry.log_id.index, outcome }));
     }
     shared.observed_index.fetch_max(applier.meta.index(), Ordering::AcqRel);
@@ -71,6 +72,7 @@ pub(crate) fn apply(
     engine
         .commit(&applier.changes, &applier.meta, blocking)
         .inspect_err(|_| shared.leases.undo_changes(applier.leases))?;
+    shared.record_hashes(&hashes);
     let Applier { meta, mut site, changes, grown, notes, .. } = applier;
     site.set_applied(&meta);
     Ok(AppliedCommit { meta, site, changes, results: answers, grown, notes })

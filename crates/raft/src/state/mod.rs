@@ -13,6 +13,7 @@ mod lease_count;
 mod mem;
 mod pages;
 mod recent;
+mod recent_hashes;
 #[cfg_attr(not(feature = "rocksdb"), path = "rocks_disabled.rs")]
 mod rocks;
 pub(crate) mod shared;
@@ -189,6 +190,11 @@ impl State {
     /// Returns the set hash of all (key, revision, value). It is equal on all replicas at the same applied index.
     pub fn set_hash(&self) -> SetHash {
         self.shared.fingerprint().hashes.revisions
+    }
+
+    /// Returns the set hash after the entry at `index`. If that hash is not remembered, returns the next later one.
+    pub(crate) fn first_hash_from(&self, index: u64) -> Option<(u64, SetHash)> {
+        self.shared.first_hash_from(index)
     }
 
     /// Returns applied index, epoch and set hashes, all from the same moment.

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use tokio::sync::{oneshot, watch};
 
 use super::engine::{Engine, StateMeta};
-use super::hash::Hashes;
+use super::hash::{Hashes, SetHash};
 use super::lease_count::LeaseCounter;
+use super::recent_hashes::RecentHashes;
 use super::site::{CommandId, NoOpIndexes, Site};
 use crate::sites::Mode;
 use holdfast_base::limits::Limits;
@@ -45,6 +46,7 @@ pub(crate) struct StateInner {
     /// Log index of the last change of the replication mode.
     pub(super) turn: watch::Sender<u64>,
     no_ops: Mutex<NoOpIndexes>,
+    recent_hashes: Mutex<RecentHashes>,
     listeners: RwLock<Vec<ChangeListener>>,
     waiters: Mutex<Waiters>,
     fault: OnceLock<String>,
@@ -79,9 +81,12 @@ impl StateInner {
     ) -> StateInner {
         let mut voids = NoOpIndexes::default();
         voids.prune(meta.index());
+        let mut recent_hashes = RecentHashes::default();
+        recent_hashes.push(meta.index(), meta.hashes.revisions);
         StateInner {
             turn: watch::Sender::new(site.standing.turn),
             no_ops: Mutex::new(voids),
+            recent_hashes: Mutex::new(recent_hashes),
             offload,
             limits,
             engine: RwLock::new(engine),
@@ -127,6 +132,16 @@ impl StateInner {
         self.no_ops().add(command);
     }
 
+    /// Notes the set hash after each of these indexes. Call this before they are visible.
+    pub(super) fn record_hashes(&self, hashes: &[(u64, SetHash)]) {
+        let mut recent = self.recent_hashes.lock();
+        hashes.iter().for_each(|(index, hash)| recent.push(*index, *hash));
+    }
+
+    pub(super) fn first_hash_from(&self, index: u64) -> Option<(u64, SetHash)> {
+        self.recent_hashes.lock().first_from(index)
+    }
+
     pub(crate) fn add_listener(&self, listener: ChangeListener) {
         self.listeners.write().push(listener);
     }
@@ -145,6 +160,7 @@ impl StateInner {
     /// Replaces the generation and returns the previous one.
     pub(crate) fn switch_engine(&self, engine: Engine, meta: &StateMeta, site: Site) -> Engine {
         self.no_ops().prune(meta.index());
+        self.record_hashes(&[(meta.index(), meta.hashes.revisions)]);
         self.observed_index.fetch_max(meta.index(), Ordering::AcqRel);
         self.replaced.store(fingerprint(meta).epoch, Ordering::Release);
         let mut present = self.engine.write();

@@ -10,6 +10,7 @@
 //! | `accept` | the listener |
 //! | `sites` | connections to other clusters, for replication |
 //! | `copies` | contacts between a cluster and a restored copy of it |
+//! | `diverged` | the verdict that this node has diverged, and what it still answers |
 //! | `peers` | the current data about each peer |
 //! | `network`, `raft_server`, `messages`, `snapshot`, `checkpoints` | openraft's RPCs over these connections |
 
@@ -19,6 +20,7 @@ mod checkpoints;
 mod confirm_leadership;
 mod copies;
 mod dial;
+mod diverged;
 pub mod frame;
 mod handshake_slots;
 pub mod kind;
@@ -44,7 +46,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
 pub use admission::{Fitness, REMOVED, RemovalNotice};
@@ -202,6 +204,8 @@ struct TransportInner {
     snapshot_attempts: LogThrottle,
     /// Signals that a connection of a member has ended.
     disconnected: Notify,
+    /// The evidence that this node has diverged.
+    divergence: watch::Sender<Option<String>>,
     stopped: AtomicBool,
     /// One task for each listener.
     listening: Mutex<Vec<AbortHandle>>,
@@ -228,7 +232,7 @@ impl Transport {
     /// address book is in the identity's directory.
     ///
     /// # Errors
-    /// If the address book cannot be read.
+    /// If the address book or the file `diverged` cannot be read.
     pub async fn start(
         runtime: &Runtime,
         identity: Identity,
@@ -255,10 +259,12 @@ impl Transport {
             not_admitted: LogThrottle::default(),
             snapshot_attempts: LogThrottle::default(),
             disconnected: Notify::new(),
+            divergence: watch::Sender::new(None),
             stopped: AtomicBool::new(false),
             listening: Mutex::default(),
             stop: [Notify::new(), Notify::new()],
         }));
+        transport.load_divergence().await?;
         transport.register(MessageKind::Fitness, peers::fitness_handler(&transport));
         let listening =
             listeners.into_iter().map(|listener| tokio::spawn(transport.clone().listen(listener)).abort_handle());

@@ -20,7 +20,7 @@ use crate::types::{LogId, TypeConfig, Vote};
 use holdfast_base::runtime::Clock;
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::mark_if;
+use holdfast_base::runtime::failpoint::{mark_if, mutant};
 use holdfast_base::sync::Mutex;
 
 /// Data about answered RPCs that openraft's metrics do not contain.
@@ -71,15 +71,19 @@ where
     SM: RaftStateMachine<TypeConfig>,
 {
     let served = RpcActivity::default();
+    let guard = CommitGuard { transport: transport.clone(), log: log.clone() };
     for kind in [MessageType::Append, MessageType::Heartbeat] {
-        let (raft, log) = (raft.clone(), log.clone());
+        let (raft, log, guard) = (raft.clone(), log.clone(), guard.clone());
         let (served, clock) = (served.clone(), transport.0.runtime.clock.clone());
         register_handler(transport, kind, move |peer, body| {
             let (raft, log, served, clock) = (raft.clone(), log.clone(), served.clone(), clock.clone());
+            let guard = guard.clone();
             async move {
                 let append: AppendEntriesRequest<TypeConfig> = decode_request(&body)?;
                 check_own_vote(&peer, &append.vote)?;
                 check_running(&raft)?;
+                let entries = append.entries.iter().map(|entry| entry.log_id);
+                guard.check(&peer, &append.vote, entries.chain(append.prev_log_id).chain(append.leader_commit))?;
                 served.record_leader(&append.vote);
                 let answer = match kind {
                     // A heartbeat without a commit index only asks whether this node follows the leader. openraft's own
@@ -126,8 +130,27 @@ where
             Ok(encode(&raft.handle_transfer_leader(transfer).await.map_err(format_error)?))
         }
     });
-    serve_snapshots(transport, raft, sink);
+    serve_snapshots(transport, raft, sink, guard);
     served
+}
+
+/// Keeps a leader that contradicts a committed entry from openraft, which accepts any id at a committed index.
+#[derive(Clone)]
+struct CommitGuard {
+    transport: Transport,
+    log: Log,
+}
+
+impl CommitGuard {
+    /// Checks entries of the leader's log. If one contradicts a committed entry, this node has diverged.
+    fn check(&self, leader: &PeerInfo, vote: &Vote, ids: impl Iterator<Item = LogId>) -> Result<(), String> {
+        if mutant("contradiction-accepted") {
+            return Ok(());
+        }
+        let Some(finding) = self.log.find_contradiction(vote, ids) else { return Ok(()) };
+        self.transport.mark_diverged(format!("the leader {} {finding}", leader.label));
+        Err("this node has diverged".into())
+    }
 }
 
 /// Answers a heartbeat without waiting for the disk. openraft answers only when everything that it has accepted
@@ -174,6 +197,7 @@ fn serve_snapshots<SM>(
     transport: &Transport,
     raft: &Raft<TypeConfig, SM>,
     sink: Arc<dyn SnapshotSink<SM::SnapshotData>>,
+    guard: CommitGuard,
 ) where
     SM: RaftStateMachine<TypeConfig>,
 {
@@ -210,12 +234,13 @@ fn serve_snapshots<SM>(
     });
     let raft = raft.clone();
     register_handler(transport, MessageType::SnapshotFinish, move |peer, body| {
-        let (receiving, raft) = (Arc::clone(&receiving), raft.clone());
+        let (receiving, raft, guard) = (Arc::clone(&receiving), raft.clone(), guard.clone());
         async move {
             let finish: FinishRequest = decode_request(&body)?;
             check_own_vote(&peer, &finish.vote)?;
             receiving.check_transfer(finish.transfer)?;
             check_running(&raft)?;
+            guard.check(&peer, &finish.vote, finish.meta.last_log_id.into_iter())?;
             let _installing = receiving.installing.lock().await;
             let snapshot = receiving.sink.finish().await.map_err(format_error)?;
             receiving.set_transfer(None);

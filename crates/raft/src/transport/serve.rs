@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::frame::{CANCEL, DECLINED, FAILED, Frame, MORE, ONE_WAY};
 use super::kind::{LANES, MessageType};
 use super::mux::Mux;
-use super::{PeerInfo, TransportConfig};
+use super::{PeerInfo, TransportConfig, diverged};
 use holdfast_base::sync::{Mutex, RwLock};
 
 /// Handles requests of one kind. It gets the sender and the request. An error is sent back as text.
@@ -21,25 +21,36 @@ pub type Handler = Arc<dyn Fn(PeerInfo, Bytes) -> BoxFuture<'static, Result<Byte
 
 /// The handlers of a node, by kind. Cheap to clone; all clones share the handlers.
 #[derive(Clone, Default)]
-pub(super) struct HandlerTable(Arc<RwLock<BTreeMap<MessageType, Handler>>>);
+pub(super) struct HandlerTable {
+    handlers: Arc<RwLock<BTreeMap<MessageType, Handler>>>,
+    is_diverged: Arc<AtomicBool>,
+}
 
 impl HandlerTable {
     /// Registers or replaces a handler.
     pub(super) fn register(&self, kind: MessageType, handler: Handler) {
-        self.0.write().insert(kind, handler);
+        self.handlers.write().insert(kind, handler);
     }
 
     pub(super) fn clear(&self) {
-        let handlers = std::mem::take(&mut *self.0.write());
+        let handlers = std::mem::take(&mut *self.handlers.write());
         drop(handlers);
     }
 
     pub(super) fn unregister(&self, kind: MessageType) {
-        self.0.write().remove(&kind);
+        self.handlers.write().remove(&kind);
+    }
+
+    /// Hides the handlers of the kinds that a diverged node does not answer, including those that are registered later.
+    pub(super) fn restrict_to_diverged(&self) {
+        self.is_diverged.store(true, Ordering::Release);
     }
 
     fn get(&self, kind: MessageType) -> Option<Handler> {
-        self.0.read().get(&kind).cloned()
+        if self.is_diverged.load(Ordering::Acquire) && !diverged::is_answered(kind) {
+            return None;
+        }
+        self.handlers.read().get(&kind).cloned()
     }
 }
 

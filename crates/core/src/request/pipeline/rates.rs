@@ -16,6 +16,7 @@ use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::failpoint::mutant;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
+use holdfast_raft::divergence;
 use holdfast_raft::transport::MessageType;
 
 /// Counts the request for the rate limits, and refuses it if it exceeds one.
@@ -102,7 +103,7 @@ pub fn serve_counted_reads(core: &Core) {
 
 async fn count_reads(core: &Core, message: &[u8]) -> Result<Bytes> {
     let malformed = |error: postcard::Error| Error::Internal(format!("malformed list of reads: {error}"));
-    let reads: Vec<CountedRead> = postcard::from_bytes(message).map_err(malformed)?;
+    let (reads, question) = postcard::take_from_bytes::<Vec<CountedRead>>(message).map_err(malformed)?;
     let unsealed = core.node.require_unsealed().await?;
     let term = core.node.active_term().ok_or(Error::Standby)?;
     let all = core.limits.quota_rules(&unsealed).await?;
@@ -122,9 +123,11 @@ async fn count_reads(core: &Core, message: &[u8]) -> Result<Bytes> {
         allowances.push(allowance);
     }
     let read_index = core.raft.read_index_for_peer().await.map_err(|_| Error::Standby)?;
+    let answer = divergence::answer(&core.raft, question, read_index).await.map_err(|_| Error::Standby)?;
     // Another leader in between could have changed the rules.
     if !core.node.is_active_in(term) {
         return Err(Error::Standby);
     }
-    Ok(postcard::to_extend(&CountReply { read_index, allowances }, Vec::new()).map_err(malformed)?.into())
+    let reply = postcard::to_extend(&CountReply { read_index, allowances }, Vec::new()).map_err(malformed)?;
+    Ok([reply, answer].concat().into())
 }
