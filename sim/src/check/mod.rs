@@ -27,6 +27,7 @@
 //! | `raft-monotonic` | I6: term, commit and applied index never fall within a process | ibid., section 5.1 | [`raft::monotonic`] |
 //! | `replica-equality` | I7: nodes with the same applied index have the same state hash | TigerBeetle's state checker | [`equal_replicas`] |
 //! | `honest-recovery` | I8: a node that lost synced data does not vote | Alagappan et al. 2018 (protocol-aware recovery) | [`recovery`] |
+//! | `justified-stop` | I18: a node stops as diverged only after a rolled-back disk has split the history | `docs/protocol.md` | [`justified_stops`] |
 //! | `one-cluster` | nodes that initialise themselves found at most one cluster | ADR 23 | [`one_cluster`] |
 //! | `one-history` | both sites have the same content at the same position | TigerBeetle's state checker | [`one_history`] |
 //! | `one-primary` | one site acknowledges the writes of a reign; a secondary answers no client | Raft's election safety | [`one_primary`] |
@@ -47,6 +48,7 @@ pub mod durability;
 pub mod equal_replicas;
 pub mod internal_errors;
 pub mod isolation;
+pub mod justified_stops;
 pub mod leases;
 pub mod leftovers;
 pub mod linearizable;
@@ -142,6 +144,7 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "raft-monotonic", check: raft::monotonic::check },
     Property { name: "replica-equality", check: equal_replicas::check },
     Property { name: "honest-recovery", check: recovery::check },
+    Property { name: "justified-stop", check: justified_stops::check },
     Property { name: "answers-in-time", check: liveness::check },
 ];
 
@@ -178,7 +181,7 @@ pub fn check_all(evidence: &Evidence) -> Vec<Violation> {
 }
 
 /// Returns the events of each cluster, if there was more than one. Each site is a cluster. Without a second site, a node
-/// that is wiped belongs to the newest cluster.
+/// that is wiped belongs to the newest cluster. After the step `roll-back`, the nodes without the lost writes are a new one.
 fn split_by_cluster(evidence: &Evidence) -> Vec<Evidence> {
     if evidence.sites.is_multi_site() {
         let at = |site| evidence.events.iter().filter(move |event| evidence.sites.site_of_name(&event.node) == site);
@@ -189,23 +192,33 @@ fn split_by_cluster(evidence: &Evidence) -> Vec<Evidence> {
         let (before, after) = evidence.events.split_at(lost);
         return [before, after].map(|events| Evidence { events: events.to_vec(), ..Evidence::default() }).into();
     }
-    if !evidence.events.iter().any(|event| event.text.starts_with(NEW_CLUSTER)) {
+    let is_rollback = |event: &Event| event.kind == "world" && event.text.starts_with(support::restores::ROLLED_BACK);
+    if !evidence.events.iter().any(|event| event.text.starts_with(NEW_CLUSTER) || is_rollback(event)) {
         return Vec::new();
     }
     let mut clusters = vec![Evidence::default()];
     let mut existing: Vec<usize> = Vec::new();
+    // The cluster of the nodes that `of` does not name.
+    let mut usual = 0;
     let mut of: std::collections::BTreeMap<&str, usize> = Default::default();
     for event in &evidence.events {
         if let Some(node) = event.text.strip_prefix(NEW_CLUSTER) {
             clusters.push(Evidence::default());
             of.insert(node, clusters.len() - 1);
             existing.push(clusters.len() - 1);
+        } else if is_rollback(event) {
+            // Until a keeper notices the split, it may apply entries of both histories.
+            let keepers: Vec<&str> = raft::RaftEvent::from_event(event).text_field("keepers").split(',').collect();
+            let next = clusters.len();
+            clusters.resize(next + 1 + keepers.len(), Evidence::default());
+            existing.push(next);
+            (usual, of) = (next, keepers.into_iter().zip(next + 1..).collect());
         } else if event.text == CLUSTER_DISCARDED {
             existing.pop();
         } else if let Some(node) = event.text.strip_prefix("wipe ").filter(|_| event.kind == "world") {
             of.insert(node, existing.last().copied().unwrap_or(0));
         }
-        let its = of.get(event.node.as_str()).copied().unwrap_or(0);
+        let its = of.get(event.node.as_str()).copied().unwrap_or(usual);
         clusters[its].events.push(event.clone());
     }
     clusters

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::raft::RaftEvent;
+use super::raft::{RaftEvent, events_of_kind};
+use super::support::restores::ROLLED_BACK;
 use crate::base::outcome::Violation;
 
 /// Judges the events of each incarnation that started with less data than it had reported as durable.
@@ -15,7 +16,13 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut terms: BTreeMap<(&str, u64), u64> = BTreeMap::new();
     let mut forgetful: BTreeMap<(&str, u64), String> = BTreeMap::new();
     let mut violations = Vec::new();
+    // After the step `roll-back`, no witness of the node's promises is within reach.
+    let mut rollbacks = events_of_kind("world", &evidence.events).filter(|it| it.name == ROLLED_BACK).peekable();
     for event in super::raft::events(&evidence.events) {
+        while let Some(rollback) = rollbacks.next_if(|rollback| rollback.event.ns <= event.event.ns) {
+            durable.retain(|(node, _), _| *node != rollback.text_field("node"));
+            terms.retain(|(node, _), _| *node != rollback.text_field("node"));
+        }
         let who = event.node_incarnation();
         match event.name {
             "start" => {

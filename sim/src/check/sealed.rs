@@ -17,7 +17,7 @@ use crate::history::objects::Reply;
 pub const SEAL: &str = "seal";
 
 /// Steps that may remove a seal from a disk. Then a KMS unseals the node.
-const LOSSES: [&str; 3] = ["wipe", "restore-image", "recover"];
+const LOSSES: [&str; 4] = ["wipe", "restore-image", "roll-back", "recover"];
 
 /// A call that a node has served.
 struct ServedCall<'a> {

@@ -2,6 +2,7 @@
 
 mod advice;
 mod api;
+mod divergence;
 mod final_checks;
 mod free;
 mod loaded_snapshots;
@@ -98,8 +99,8 @@ pub struct Driver {
     probe: Option<WriteProbe>,
     clients: Vec<JoinHandle<()>>,
     bound: BTreeMap<String, Vec<usize>>,
-    /// The node of each copied disk.
-    images: BTreeMap<String, usize>,
+    /// The node of each copied disk, and the time of the copy.
+    images: BTreeMap<String, (usize, Duration)>,
     snapshots: BTreeMap<String, bytes::Bytes>,
     /// The keys at the time of each snapshot. They unseal a new cluster that starts from it.
     snapshot_keys: BTreeMap<String, InitKeys>,

@@ -215,14 +215,16 @@ impl Driver {
                 let name = bind.ok_or_else(|| Violation::harness("the step `image` needs the key `as`"))?;
                 let node = self.select_nodes(who, bind).await?[0];
                 self.cluster.apply_change(ClusterChange::Image(node, name.to_string())).await?;
-                self.images.insert(name.to_string(), node);
+                self.images.insert(name.to_string(), (node, self.cluster.trace().now()));
             }
             DiskAction::RestoreImage(name) => {
-                let Some(node) = self.images.get(name).copied() else {
-                    return Err(Violation::harness(format!("there is no image with the name `{name}`")));
-                };
+                let (node, _) = self.find_image(name)?;
                 self.record_damage(node)?;
                 self.cluster.apply_change(ClusterChange::RestoreImage(node, name.clone())).await?;
+            }
+            DiskAction::RollBack { image, keepers } => {
+                let keepers = self.select_nodes(keepers, bind).await?;
+                self.roll_back(image, &keepers).await?;
             }
             DiskAction::Readdress(who) => {
                 let nodes = self.select_nodes(who, bind).await?;
@@ -414,6 +416,11 @@ impl Driver {
                     self.removed.insert(node);
                 }
             }
+            ExpectAction::ExpectDiverged { who, within } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.expect_diverged(node, *within).await?;
+                }
+            }
             ExpectAction::Abandon(who) => {
                 let nodes = self.select_nodes(who, bind).await?;
                 self.abandoned.extend(nodes);
@@ -590,7 +597,7 @@ impl Driver {
     }
 
     /// Waits until the node is sealed, and checks that it answers no path that needs a token (first half of I16).
-    async fn expect_sealed(&self, node: usize, within: Duration) -> StepResult {
+    pub(super) async fn expect_sealed(&self, node: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         loop {
             let answer = self.call(node, Method::GET, "/v1/sys/seal-status", None).await;

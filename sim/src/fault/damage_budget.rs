@@ -14,6 +14,8 @@
 //!   may lose data in any implementation: a scenario that does this is wrong, and its run ends with the class *harness*, not
 //!   *safety*. The last group of a log is not damaged: no later group marks it as synced yet, so damage there cannot be told
 //!   from a write that the crash interrupted.
+//! - **Rolled-back disks whose witnesses are down or cut off** (`roll-back`): the writes since the copy are lost. A node that still
+//!   has them must stop as diverged before it serves.
 //! - **Clocks**: each wall clock is wrong by up to 200 ms. Safety must not depend on them.
 //! - **Never**: forged or changed messages (TLS is trusted to prevent them), damage inside RocksDB's own files (`chaos/`
 //!   tests this with real processes), two processes on one directory.

@@ -3,6 +3,7 @@
 mod auto_join;
 mod availability;
 mod data_directory;
+mod divergence;
 mod failover;
 mod forwarding;
 mod health;

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::support::{Cluster, Node, assert_contains_all, poll_until};
 
 /// Runs `operator raft recover` with the configuration of this node.
-fn recover(node: &Node) -> (Option<i32>, String) {
+pub(super) fn recover(node: &Node) -> (Option<i32>, String) {
     let done = std::process::Command::new(env!("CARGO_BIN_EXE_holdfast"))
         .args(["operator", "raft", "recover", &format!("-config={}", node.config_path().display())])
         .output()

@@ -13,6 +13,7 @@
 //! install  index= state=                   a snapshot replaced the state machine's state
 //! mark     last= committed= applied= flushed= snapshot= purged=   after a change of one of them
 //! refuse   reason=                         the node does not take part
+//! diverged                                 the node stops because a leader contradicts it
 //! ```
 
 pub mod election_safety;

@@ -1,6 +1,8 @@
 //! A restore splits the clients' history. One branch ends at the restore. The other has the calls before the snapshot and
 //! those after the restore. Each must look like one cluster, so a restore loses exactly the writes after its snapshot.
 
+use std::ops::Range;
+
 use super::failovers::{CallSurvival, surviving_calls};
 use crate::check::Evidence;
 use crate::check::raft::{RaftEvent, events_of_kind};
@@ -9,18 +11,15 @@ use crate::check::raft::{RaftEvent, events_of_kind};
 pub const SAVED: &str = "saved";
 /// The driver's event after it has restored a snapshot, with the same keys.
 pub const RESTORED: &str = "restored";
+/// The driver's event after the step `roll-back`, which is a restore for the clients. Its keys are `node`, `copied` in
+/// nanoseconds, and `keepers`: the nodes that have the lost writes.
+pub const ROLLED_BACK: &str = "rolled-back";
 
 /// Returns the branches of the clients' history, or nothing if no snapshot was restored.
 pub fn history_branches(evidence: &Evidence) -> Vec<Evidence> {
     let mut branches: Vec<Evidence> = Vec::new();
     let events: Vec<RaftEvent<'_>> = events_of_kind("world", &evidence.events).collect();
-    for (at, restore) in events.iter().enumerate().filter(|(_, event)| event.name == RESTORED) {
-        let name = restore.text_field("name");
-        let Some(save) = events[..at].iter().rfind(|event| event.name == SAVED && event.text_field("name") == name)
-        else {
-            continue;
-        };
-        let [saved, restored] = [save, restore].map(|event| event.number_field("began").unwrap_or(0)..event.event.ns);
+    for (saved, restored) in (0..events.len()).filter_map(|at| restore_times(&events[at], &events[..at])) {
         let last = branches.pop();
         let history = last.as_ref().unwrap_or(evidence);
         let mut before = surviving_calls(history, |_, _, end_ns| match end_ns <= restored.start {
@@ -41,6 +40,23 @@ pub fn history_branches(evidence: &Evidence) -> Vec<Evidence> {
         branches.extend([before, after]);
     }
     branches
+}
+
+/// If `event` ends a restore, returns the times during which its data was saved and restored.
+fn restore_times(event: &RaftEvent<'_>, earlier: &[RaftEvent<'_>]) -> Option<(Range<u64>, Range<u64>)> {
+    let span = |event: &RaftEvent<'_>| event.number_field("began").unwrap_or(0)..event.event.ns;
+    match event.name {
+        RESTORED => {
+            let name = event.text_field("name");
+            let save = earlier.iter().rfind(|save| save.name == SAVED && save.text_field("name") == name)?;
+            Some((span(save), span(event)))
+        }
+        ROLLED_BACK => {
+            let copied = event.number_field("copied")?;
+            Some((copied..copied, event.event.ns..event.event.ns))
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]

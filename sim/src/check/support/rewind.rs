@@ -13,7 +13,7 @@ pub struct Rewind {
     pub restored_ns: (u64, u64),
 }
 
-const RESTORES: [&str; 5] = ["restore-snapshot", "try-restore", "take-over", "rebuild", "recover-behind"];
+const RESTORES: [&str; 6] = ["roll-back", "restore-snapshot", "try-restore", "take-over", "rebuild", "recover-behind"];
 
 impl Rewind {
     /// Returns the rewind of a run, if it has one.

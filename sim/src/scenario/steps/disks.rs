@@ -81,6 +81,18 @@ pub(super) const KINDS: &[StepKind] = &[
     step("restore-image", &["image"], &[], "puts the copy of a disk back; node down", |fields| {
         Ok(Action::Disk(DiskAction::RestoreImage(fields.take_image_name()?)))
     }),
+    step(
+        "roll-back",
+        &["image", "who"],
+        &["as"],
+        "does the same and loses the writes since the copy, which only `who` keeps; other nodes down",
+        |fields| {
+            Ok(Action::Disk(DiskAction::RollBack {
+                image: fields.take_image_name()?,
+                keepers: fields.take_selector()?,
+            }))
+        },
+    ),
     step("readdress", &["who"], &["as"], "gives nodes new addresses at their next start", |fields| {
         Ok(Action::Disk(DiskAction::Readdress(fields.take_selector()?)))
     }),
@@ -117,6 +129,12 @@ pub enum DiskAction {
     Image(NodeSelector),
     /// Puts a copy back on the disk of its node, which must be down.
     RestoreImage(String),
+    /// Puts a copy back, so that the cluster loses the writes since the copy. Only the keepers may run.
+    RollBack {
+        image: String,
+        /// The nodes that have the lost writes.
+        keepers: NodeSelector,
+    },
     /// Gives nodes new addresses at their next start.
     Readdress(NodeSelector),
     /// Installs the present release on nodes that are down.

@@ -85,6 +85,18 @@ pub(super) const KINDS: &[StepKind] = &[
             }))
         },
     ),
+    step(
+        "expect-diverged",
+        &["who", "within"],
+        &["as"],
+        "waits until the node reports that it has diverged, and serves nothing",
+        |fields| {
+            Ok(Action::Expect(ExpectAction::ExpectDiverged {
+                who: fields.take_selector()?,
+                within: fields.take_timeout()?,
+            }))
+        },
+    ),
     step("abandon", &["who"], &["as"], "leaves nodes dead in the finale", |fields| {
         Ok(Action::Expect(ExpectAction::Abandon(fields.take_selector()?)))
     }),
@@ -144,6 +156,12 @@ pub enum ExpectAction {
         /// Longest time to wait.
         within: Duration,
     },
+    /// Waits until a node reports that it has diverged, and serves nothing.
+    ExpectDiverged {
+        who: NodeSelector,
+        /// Longest time to wait.
+        within: Duration,
+    },
     /// Leaves nodes dead in the finale.
     Abandon(NodeSelector),
 }
@@ -158,6 +176,7 @@ impl ExpectAction {
             | Self::ExpectSealed { within, .. }
             | Self::ExpectShares { within, .. }
             | Self::ExpectRefusal { within, .. }
+            | Self::ExpectDiverged { within, .. }
             | Self::ExpectRemoved { within, .. } => Some(within),
             _ => None,
         }
