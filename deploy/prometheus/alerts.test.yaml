@@ -59,6 +59,20 @@ tests:
               summary: "A node's storage has failed"
               description: "vault-1:8200 takes no part any more. `reason` in its sys/health says why."
 
+  - name: a diverged node, at once
+    interval: 1m
+    input_series:
+      - { series: 'vault_raft_diverged{instance="vault-1:8200", job="vault"}', values: "0 1" }
+    alert_rule_test:
+      - { eval_time: 0m, alertname: VaultReplicaDiverged }
+      - eval_time: 1m
+        alertname: VaultReplicaDiverged
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: "vault-1:8200", job: vault }
+            exp_annotations:
+              summary: "A node's data differs from the leader's"
+              description: "vault-1:8200 has stopped, and may have writes that the cluster has lost. See docs/operations/replace-a-node.md."
+
   - name: a leader that its quorum does not answer
     interval: 1m
     input_series:

@@ -37,6 +37,14 @@ groups:
           summary: "A node's storage has failed"
           description: "{{ $labels.instance }} takes no part any more. `reason` in its sys/health says why."
 
+      - alert: VaultReplicaDiverged
+        expr: vault_raft_diverged == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "A node's data differs from the leader's"
+          description: "{{ $labels.instance }} has stopped, and may have writes that the cluster has lost. See docs/operations/replace-a-node.md."
+
       - alert: VaultCopyRunning
         expr: vault_core_copy_running == 1
         labels:
