@@ -361,6 +361,7 @@ impl ProcessCluster {
             | ClusterChange::Rehearse(..)
             | ClusterChange::Restore(..)
             | ClusterChange::Reset { .. }
+            | ClusterChange::BlockPort(_)
             | ClusterChange::AddBucket
             | ClusterChange::Routes(_) => {
                 return Err("only the simulator supports this step".into());

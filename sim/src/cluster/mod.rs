@@ -55,7 +55,9 @@ pub enum ClusterChange {
     Cut { from: Vec<usize>, to: Vec<usize> },
     /// Breaks the connections between nodes. With `rejects`, new ones are refused. Only the simulator can do this.
     Reset { from: Vec<usize>, to: Vec<usize>, rejects: bool },
-    /// Ends cuts, rejections, loss and latency of all links.
+    /// Drops all packets to the cluster port of these nodes. Only the simulator can do this.
+    BlockPort(Vec<usize>),
+    /// Ends cuts, rejections, blocks, loss and latency of all links.
     HealLinks,
     /// Replaces the firewalls and balancers between sites. Only the simulator has them.
     Routes(Routes),
@@ -131,6 +133,7 @@ impl fmt::Display for ClusterChange {
                 let name = if *rejects { "reject" } else { "reset" };
                 write!(f, "{name} {} -> {}", format_node_names(from), format_node_names(to))
             }
+            ClusterChange::BlockPort(nodes) => write!(f, "block-port {}", format_node_names(nodes)),
             ClusterChange::HealLinks => f.write_str("heal links"),
             ClusterChange::Routes(routes) => write!(f, "routes {routes}"),
             ClusterChange::Degrade { nodes, loss_millionths, latency_max } => {

@@ -161,6 +161,10 @@ impl Driver {
                 let to = self.select_nodes(to, None).await?;
                 self.cluster.apply_change(ClusterChange::Reset { from, to, rejects: *rejects }).await?;
             }
+            LinkAction::BlockPort(who) => {
+                let nodes = self.select_nodes(who, bind).await?;
+                self.cluster.apply_change(ClusterChange::BlockPort(nodes)).await?;
+            }
             LinkAction::Degrade { who, loss_millionths, latency_max } => {
                 let nodes = self.select_nodes(who, bind).await?;
                 let (loss_millionths, latency_max) = (*loss_millionths, *latency_max);

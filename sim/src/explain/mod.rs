@@ -202,6 +202,7 @@ impl TimelineBuilder {
                     self.open_span(node, "link", "cut", line.at, &format!("{verb} {rest}"));
                 }
             }
+            "block-port" => nodes.iter().for_each(|node| self.open_span(node, "link", "cut", line.at, line.text)),
             "degrade" => nodes.iter().for_each(|node| self.open_span(node, "link", "lossy", line.at, line.text)),
             "heal" => {
                 let nodes = self.timeline.nodes.clone();

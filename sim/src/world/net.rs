@@ -37,6 +37,8 @@ struct AddressState {
     rejected: BTreeSet<(String, String)>,
     /// The reset signals of the open connections, by (from, to).
     resets: BTreeMap<(String, String), Vec<Weak<IoGate>>>,
+    /// The firewall of each port, by host and port. While its gate is closed, no packet reaches the port.
+    ports: BTreeMap<(String, u16), IoGate>,
     routes: Routes,
     /// Number of connections to each address.
     turns: BTreeMap<IpAddr, usize>,
@@ -84,8 +86,16 @@ impl AddressTable {
         }
     }
 
-    pub fn end_rejections(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).rejected.clear();
+    /// Returns the gate that all packets to this port must pass.
+    pub fn port_gate(&self, host: &str, port: u16) -> IoGate {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).ports.entry((host.to_string(), port)).or_default().clone()
+    }
+
+    /// Ends all rejections, and opens all blocked ports.
+    pub fn open_firewalls(&self) {
+        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        table.rejected.clear();
+        table.ports.values().for_each(IoGate::open);
     }
 
     /// Returns a gate that opens when a new connection on this link is reset.
@@ -183,6 +193,9 @@ impl NetworkSource for SimNetwork {
                 tokio::time::sleep(NOBODY_ANSWERS).await;
                 return Err(io::ErrorKind::HostUnreachable.into());
             };
+            // TCP repeats a dropped packet until it passes.
+            let port_gate = names.port_gate(&target, port);
+            port_gate.wait_until_open().await;
             // In turmoil a connect to a crashed host waits forever, but a real machine refuses it at once.
             if names.is_refused(&me, &target) {
                 return refuse_connection(&trace, &address).await;
@@ -195,7 +208,7 @@ impl NetworkSource for SimNetwork {
                 Err(error) => trace.event("net", format_args!("connect {address} {:?}", error.kind())),
             }
             let place = format!("the traffic from {me} to {address}");
-            Ok(Box::new(SimStream { inner: result?, gate, reset, wire, place }) as Stream)
+            Ok(Box::new(SimStream { inner: result?, gate, reset, port_gate: Some(port_gate), wire, place }) as Stream)
         })
     }
 
@@ -265,7 +278,8 @@ impl ListenerSource for SimListener {
             let ip = if peer == self.me { IpAddr::from([127, 0, 0, 1]) } else { self.names.address(&peer) };
             self.trace.event("net", format_args!("accept :{} from {ip}", self.local.port()));
             let place = format!("the traffic to {ip} from port {}", self.local.port());
-            let stream = SimStream { inner, gate: self.gate.clone(), reset: None, wire: Arc::clone(&self.wire), place };
+            let (gate, wire) = (self.gate.clone(), Arc::clone(&self.wire));
+            let stream = SimStream { inner, gate, reset: None, port_gate: None, wire, place };
             Ok((Box::new(stream) as Stream, Peer::Tcp(SocketAddr::new(ip, from.port()))))
         })
     }
@@ -281,6 +295,8 @@ struct SimStream {
     gate: IoGate,
     /// Opens at a reset. Only the connecting end has it: the other end sees that this one closes.
     reset: Option<Arc<IoGate>>,
+    /// The firewall of the port to which this end has connected.
+    port_gate: Option<IoGate>,
     wire: Arc<PlaintextScanner>,
     /// Description of the traffic, for messages about secrets in it.
     place: String,
@@ -299,6 +315,9 @@ impl AsyncRead for SimStream {
 impl AsyncWrite for SimStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         std::task::ready!(self.gate.poll_open(cx));
+        if let Some(port_gate) = &self.port_gate {
+            std::task::ready!(port_gate.poll_open(cx));
+        }
         self.wire.scan(&self.place, buf);
         Pin::new(&mut self.inner).poll_write(cx, buf)
     }

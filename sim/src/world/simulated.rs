@@ -26,7 +26,7 @@ use crate::base::trace::TraceLog;
 use crate::check::plaintext::{PlaintextScanner, secret_marker};
 use crate::cluster::http::HttpClient;
 use crate::cluster::{Cluster, ClusterChange, ProcessStatus, STOP_TIMEOUT};
-use crate::config::installation::{AUDIT, BACKUP, JOURNAL, RESTORE_FILE, all_addresses, node_address};
+use crate::config::installation::{AUDIT, BACKUP, CLUSTER_PORT, JOURNAL, RESTORE_FILE, all_addresses, node_address};
 use crate::config::limits;
 use crate::config::tls::Tls;
 use crate::fault::delays::{DelayLevel, Delays};
@@ -574,8 +574,11 @@ impl Cluster for SimCluster {
                         self.0.names.reset_connections(&nodes[a].name, &nodes[b].name, rejects);
                     }
                 }
+                ClusterChange::BlockPort(blocked) => {
+                    blocked.iter().for_each(|node| self.0.names.port_gate(&nodes[*node].name, CLUSTER_PORT).close())
+                }
                 ClusterChange::HealLinks => {
-                    self.0.names.end_rejections();
+                    self.0.names.open_firewalls();
                     self.change_links(|links| *links = LinkFaults::default()).await
                 }
                 ClusterChange::Routes(routes) => self.0.names.set_routes(routes),

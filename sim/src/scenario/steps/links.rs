@@ -30,6 +30,14 @@ pub(super) const KINDS: &[StepKind] = &[
     )
     .simulator_only(NO_RESETS),
     step(
+        "block-port",
+        &["who"],
+        &["as"],
+        "drops all packets to the cluster port of these nodes until `heal-links`; their own connections still work",
+        |fields| Ok(Action::Link(LinkAction::BlockPort(fields.take_selector()?))),
+    )
+    .simulator_only("only the simulator can block a single port"),
+    step(
         "degrade",
         &["who"],
         &["loss_percent", "latency_max", "as"],
@@ -53,6 +61,8 @@ pub enum LinkAction {
     Cut { from: NodeSelector, to: NodeSelector },
     /// Breaks the connections between nodes, in both directions. With `rejects`, new ones are refused.
     Reset { from: NodeSelector, to: NodeSelector, rejects: bool },
+    /// Drops all packets to the cluster port of these nodes.
+    BlockPort(NodeSelector),
     /// Sets message loss and latency on the links of nodes.
     Degrade {
         who: NodeSelector,
