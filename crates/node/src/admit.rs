@@ -237,6 +237,7 @@ pub(crate) fn parse_body<T: DeserializeOwned>(request: &Request) -> Result<T> {
 /// Registers the handlers for messages from other members and joining nodes.
 pub fn serve_cluster_port(node: &Node) {
     crate::unseal::broadcast::serve_seals(node);
+    crate::health::probe::serve_probes(node);
     let transport = node.raft.transport();
     let this = node.clone();
     transport.register(

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::Node;
+use crate::health::reachability::link_fault;
 use crate::state::UnsealedKeys;
 use crate::state::settings;
 use holdfast_backend::logical::Result;
@@ -61,7 +62,7 @@ pub struct MemberHealth {
     pub lag: Option<u64>,
     /// Whether it is connected and sealed.
     pub sealed: bool,
-    /// Reason why it cannot serve, according to its last report.
+    /// Reason why it cannot serve, according to its last report or its connections.
     pub unfit: Option<&'static str>,
     /// Whether it follows the log and can serve.
     pub healthy: bool,
@@ -118,7 +119,7 @@ pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Ve
         let follows = silence <= config.last_contact_threshold && is_near;
         let fitness =
             if id == own { Some(node.raft.transport().fitness()) } else { peer.and_then(|peer| peer.fitness) };
-        let unfit = fitness.and_then(unfit_reason);
+        let unfit = fitness.and_then(unfit_reason).or_else(|| link_fault(node, id).map(|fault| fault.summary()));
         let healthy = follows && unfit.is_none();
         let seen = watched.members.entry(id).or_insert(MemberObservation { healthy, since: now, follows_since: None });
         if seen.healthy != healthy {
@@ -129,6 +130,12 @@ pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Ve
         MemberHealth { member, silence, lag, sealed, unfit, healthy, since: seen.since }
     });
     looked.collect()
+}
+
+/// Returns the reason why a member cannot serve. For a fault of its connections, the reason names the address.
+pub fn explain_unfitness(node: &Node, server: &MemberHealth) -> Option<String> {
+    let summary = server.unfit?;
+    Some(link_fault(node, server.member.incarnation).map_or_else(|| summary.into(), |fault| fault.to_string()))
 }
 
 fn unfit_reason(fitness: Fitness) -> Option<&'static str> {

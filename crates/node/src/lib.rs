@@ -26,6 +26,7 @@ pub mod autopilot;
 mod compat;
 mod copies;
 pub mod discovery;
+mod health;
 pub mod identity;
 pub(crate) mod join;
 pub mod lease;
@@ -101,6 +102,8 @@ pub struct NodeInner {
     pub work_signal: Arc<Notify>,
     keys: keys::Keys,
     role: role::Role,
+    proof: health::probe::Proof,
+    links: health::reachability::MemberLinks,
     members: members::MemberTracker,
     copies: copies::CopyTracker,
     joining: join::JoinTracker,
@@ -163,6 +166,8 @@ impl Node {
             work_signal: work_came,
             keys: keys::Keys::default(),
             role: role::Role::default(),
+            proof: health::probe::Proof::default(),
+            links: health::reachability::MemberLinks::default(),
             members: members::MemberTracker::default(),
             copies: copies::CopyTracker::default(),
             joining: join::JoinTracker::default(),

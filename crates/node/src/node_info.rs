@@ -22,7 +22,7 @@ pub struct HealthStatus {
     pub performance_standby: bool,
     /// Whether this node has been removed from its cluster.
     pub removed: bool,
-    /// Whether this standby has no connection to the active node, or knows none.
+    /// Whether no recent probe of this standby has reached an active node.
     pub ha_unhealthy: bool,
     /// Whether this cluster is a DR secondary, or this node knows that it is about to become one.
     pub dr_secondary: bool,

@@ -4,12 +4,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, join4};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::Node;
-use crate::node_info::HealthStatus;
+use crate::health::{probe, reachability};
 use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
@@ -90,14 +90,15 @@ impl Role {
 }
 
 impl Node {
-    /// Changes the role with the leadership and the seal, until the node stops.
+    /// Changes the role with the leadership and the seal, and probes whether the node serves in it, until the node stops.
     // The future is boxed so that this crate compiles it, and not the crate that awaits it.
     #[inline(never)]
     pub fn follow_role(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             // The address has its own loop, so that a slow or dead leader never delays a change of the role.
             let (sender, receiver) = watch::channel(None);
-            join(self.run_role_loop(sender), self.follow_leader_address(receiver)).await;
+            let (role, address) = (self.run_role_loop(sender), self.follow_leader_address(receiver));
+            join4(role, address, probe::run(&self), reachability::watch_members(&self)).await;
         })
     }
 
@@ -140,6 +141,8 @@ impl Node {
             Ok(Ok(())) if self.raft.leader_term() == Some(term) => {
                 self.metrics.observe(Metric::PostUnseal, took);
                 self.metrics.add(Metric::RaftLeaderships, 1);
+                // The steps above are those of a probe.
+                probe::record_result(self, Ok(()));
                 self.role.set_active(term, self.runtime.clock.now());
                 self.raft.set_active_term(Some(term));
                 tracing::info!(term, "this node is active");
@@ -264,66 +267,6 @@ impl Node {
             }
             _ => (String::new(), String::new()),
         }
-    }
-
-    /// Returns the data for `sys/health`.
-    pub fn health(&self) -> HealthStatus {
-        let secrets = self.cached_secrets();
-        let fault = self.raft.fault();
-        let (active, site) = (self.is_active(), self.raft.state().site());
-        HealthStatus {
-            fault: fault.clone(),
-            unwritable: self.raft.write_obstacle(),
-            initialized: self.is_initialized_now() && !self.self_init.is_unfinished(),
-            sealed: secrets.is_none() || fault.is_some(),
-            standby: !active,
-            performance_standby: false,
-            removed: self.is_self_removed(),
-            ha_unhealthy: !active
-                && (!self.raft.has_leader() || self.is_leader_sealed() || self.raft.is_leader_inactive()),
-            dr_secondary: !self.hooks.serves_clients(),
-            last_wal: site.head().map(|head| head.position.index),
-            replication_performance_mode: if secrets.is_some() { "disabled" } else { "unknown" }.into(),
-            replication_dr_mode: if secrets.is_some() { site.standing.mode.name() } else { "unknown" }.into(),
-            version: holdfast_base::VERSION.into(),
-            cluster_name: secrets.as_ref().map_or_else(String::new, |secrets| secrets.cluster.cluster_name.clone()),
-            cluster_id: secrets.as_ref().map_or_else(String::new, |secrets| secrets.cluster.cluster_id.clone()),
-            reason: fault
-                .or_else(|| self.admission_refusal())
-                .or_else(|| self.quorum_loss_reason())
-                .or_else(|| self.seals.sealed_reason())
-                .or_else(|| self.self_init_obstacle())
-                .or_else(|| self.runtime.is_rehearsal().then(|| crate::REHEARSAL.into()))
-                .or_else(|| self.raft.read_obstacle().filter(|_| secrets.is_some()))
-                .unwrap_or_default(),
-        }
-    }
-
-    /// Returns whether another node leads and is sealed. It serves no forwarded request.
-    fn is_leader_sealed(&self) -> bool {
-        self.raft.leader().and_then(|leader| self.raft.transport().peer(leader)).is_some_and(|peer| peer.is_sealed())
-    }
-
-    /// Returns the refusal of another member, if this node has no leader because of it.
-    fn admission_refusal(&self) -> Option<String> {
-        if self.raft.has_leader() {
-            return None;
-        }
-        let refusals = self.raft.transport().refusals();
-        refusals.first().map(|(peer, reason)| format!("{peer} does not admit this node: {reason}"))
-    }
-
-    /// Returns the names of the missing voters, if there is no leader because the quorum is lost.
-    pub fn quorum_loss_reason(&self) -> Option<String> {
-        let missing = self.raft.missing_voters();
-        if self.raft.has_leader() || missing.is_empty() {
-            return None;
-        }
-        let voters = self.raft.members().iter().filter(|member| member.voter).count();
-        let named = missing.iter().map(|member| format!("{} at {}", member.label, member.address)).collect::<Vec<_>>();
-        (missing.len() * 2 >= voters).then(|| {
-            format!("the quorum is lost: {} of {voters} voters do not answer: {}", missing.len(), named.join(", "))
-        })
     }
 
     /// Returns whether there is a cluster, as far as this node knows without waiting for its disk. A `true` is

@@ -26,6 +26,7 @@ const PLANTED: &[&str] = &[
     "crates/node/src/non_voters.rs",
     "crates/node/src/role.rs",
     "crates/node/src/copies/",
+    "crates/node/src/health/",
     "crates/node/src/self_init/",
     "crates/node/src/unseal/",
     "crates/node/src/mounts/",

@@ -1,15 +1,17 @@
-//! Clients without retries notice neither a rolling restart nor, if they read, the death of the leader.
+//! Clients without retries notice neither a rolling restart nor, if they read, the death of the leader. A load
+//! balancer keeps them away from nodes that a firewall has cut off.
 
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::json;
 
 use crate::support::cluster::kv2_mount_body;
-use crate::support::{Cluster, ExtraConfig, call, poll_until, programs};
+use crate::support::network::BlockedPort;
+use crate::support::{Cluster, ExtraConfig, assert_contains_all, call, poll_until, programs};
 
 /// Port, method and path of the request that a client repeats.
 type ClientRequest = (u16, &'static str, &'static str);
@@ -165,6 +167,88 @@ fn a_rolling_restart_behind_haproxy_fails_no_request() {
             wait_for_answers();
         }
     });
+}
+
+/// Starts a cluster behind HAProxy, and drops all packets to the cluster port of its leader. Checks that ten seconds later
+/// at most, HAProxy sends requests only to the nodes that `is_up` accepts, and that all of them succeed.
+fn block_leader_port(size: usize, is_up: fn(bool) -> bool) -> (Cluster, usize, BlockedPort) {
+    let mut cluster = Cluster::start_ready(size);
+    let (leader, root) = (cluster.active_index(), cluster.root.clone());
+    assert!(cluster.put(leader, "app", "a secret"));
+    let balancer = LoadBalancer::start(&mut cluster);
+    for node in &cluster.nodes {
+        balancer.wait_for(&node.name, &[("status", "UP"), ("check_status", "L7OK")]);
+    }
+    let (block, began) = (BlockedPort::new(cluster.nodes[leader].cluster), Instant::now());
+    let (serving, failing): (Vec<_>, Vec<_>) = (0..size).partition(|index| is_up(*index == leader));
+    // A node counts as up before the fault is noticed, and may be down during the election.
+    for index in failing {
+        balancer.wait_for(&cluster.nodes[index].name, &[("status", "DOWN")]);
+    }
+    for index in serving {
+        poll_until("the node takes a write", 30, || cluster.put(index, "app", "a secret").then_some(()));
+        balancer.wait_for(&cluster.nodes[index].name, &[("status", "UP"), ("check_status", "L7OK")]);
+    }
+    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    let requests = [("GET", "secret/data/app"), ("GET", "sys/mounts"), ("POST", "secret/data/a")];
+    assert_no_request_fails(&root, &requests.map(|(method, path)| (balancer.port, method, path)), |_| {});
+    (cluster, leader, block)
+}
+
+/// Waits until autopilot shows a member as unhealthy, and returns the reason.
+fn wait_for_autopilot_reason(cluster: &Cluster, member: usize) -> String {
+    poll_until("autopilot gives a reason", 30, || {
+        let state = cluster.active().get("sys/storage/raft/autopilot/state", &cluster.root).json()["data"].take();
+        let reason = state["servers"][&cluster.nodes[member].name]["reason"].as_str()?;
+        assert_eq!((&state["healthy"], &state["failure_tolerance"]), (&json!(false), &json!(0)), "{state}");
+        Some(reason.to_string())
+    })
+}
+
+fn wait_until_healthy(cluster: &Cluster) {
+    poll_until("all nodes are ready, and autopilot agrees", 30, || {
+        let state = cluster.active().get("sys/storage/raft/autopilot/state", &cluster.root).json();
+        let are_ready = cluster.nodes.iter().all(|node| node.get("sys/health/write", "").status == 200);
+        (are_ready && state["data"]["healthy"] == true).then_some(())
+    });
+}
+
+#[test]
+fn a_leader_with_a_blocked_cluster_port_hands_over() {
+    needs!("haproxy", "nft");
+    in_own_network!();
+    let (cluster, blocked, block) = block_leader_port(3, |is_blocked| !is_blocked);
+    let address = format!("127.0.0.1:{}", cluster.nodes[blocked].cluster);
+    let log = cluster.nodes[blocked].log();
+    assert!(log.lines().any(|line| line.contains("no voter reaches") && line.contains(&address)), "{log}");
+    assert_eq!(wait_for_autopilot_reason(&cluster, blocked), format!("the active node cannot reach it at {address}"));
+    drop(block);
+    wait_until_healthy(&cluster);
+}
+
+/// One of two voters cannot be elected without the other, so the leader stays.
+#[test]
+fn a_standby_that_cannot_reach_the_leader_leaves_the_balancer() {
+    needs!("haproxy", "nft");
+    in_own_network!();
+    let (cluster, leader, block) = block_leader_port(2, |is_blocked| is_blocked);
+    let (standby, address) = (&cluster.nodes[1 - leader], format!("127.0.0.1:{}", cluster.nodes[leader].cluster));
+    let answers = ["?standbyok=true", "/ready", "/write"].map(|check| standby.get(&format!("sys/health{check}"), ""));
+    assert_eq!(answers.each_ref().map(|answer| answer.status), [474, 503, 503]);
+    assert_contains_all(&answers[0].text(), &["cannot reach the cluster port", r#""ha_connection_healthy":false"#]);
+    poll_until("the standby logs the address", 30, || {
+        standby
+            .log()
+            .lines()
+            .any(|line| line.contains("cannot reach the leader") && line.contains(&address))
+            .then_some(())
+    });
+    assert_eq!(
+        wait_for_autopilot_reason(&cluster, 1 - leader),
+        format!("it cannot reach the active node at {address}")
+    );
+    drop(block);
+    wait_until_healthy(&cluster);
 }
 
 #[test]

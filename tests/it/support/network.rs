@@ -61,6 +61,30 @@ impl Drop for SmallDisk {
     }
 }
 
+/// A firewall rule that drops all packets to a TCP port until it is dropped itself. Only the present test and its programs
+/// are affected.
+pub struct BlockedPort(u16);
+
+impl BlockedPort {
+    pub fn new(port: u16) -> BlockedPort {
+        assert!(is_isolated(), "the test must begin with in_own_network!()");
+        let chain = format!("chain input {{ type filter hook input priority 0; tcp dport {port} drop; }}");
+        let output = nft(&format!("table inet port{port} {{ {chain}; }}")).expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        BlockedPort(port)
+    }
+}
+
+impl Drop for BlockedPort {
+    fn drop(&mut self) {
+        let _ = nft(&format!("delete table inet port{}", self.0));
+    }
+}
+
+fn nft(command: &str) -> std::io::Result<std::process::Output> {
+    Command::new(super::programs::find("nft").expect("it is installed")).arg(command).output()
+}
+
 /// Runs the present test in another process with a new network, and fails if it fails there.
 pub fn repeat_test_in_isolation() {
     if !new_network().arg("true").output().is_ok_and(|output| output.status.success()) {

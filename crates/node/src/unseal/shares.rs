@@ -507,6 +507,7 @@ async fn unseal_with_root_key(node: &Node, root: &RootKey) -> Result<()> {
     if mark_if("sealed-during-unseal", pending_seal(node).await?.is_some()) {
         return Err(Error::Unavailable("an operator sealed this node while it was being unsealed".into()));
     }
+    crate::health::probe::record_unseal(node);
     node.install_keys(keyring, secrets);
     drop(opening);
     node.unsealing.drop_key();

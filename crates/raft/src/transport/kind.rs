@@ -97,6 +97,8 @@ messages! {
     Seal = 80,
     /// The leader reports why it cannot commit, or that it can again.
     LeaderHealth = 81,
+    /// Asks the active node whether it would serve a forwarded request now. Request and answer are empty.
+    Probe = 82,
     /// Asks for the receiver's wall clock.
     Clock = 90,
     /// Asks for the receiver's journal.
@@ -143,6 +145,8 @@ impl MessageType {
         !matches!(
             self,
             MessageType::Forward
+                // A probe must wait as long as the forwarded request for which it stands.
+                | MessageType::Probe
                 | MessageType::Propose
                 | MessageType::Transfer
                 | MessageType::JoinAnswer

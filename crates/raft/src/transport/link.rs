@@ -154,6 +154,12 @@ impl PeerLink {
     }
 }
 
+/// Returns whether this node can send requests to a peer. [`PeerStatus::connected`](super::PeerStatus::connected) also
+/// counts the connections that the peer has opened.
+pub fn has_outgoing_connection(transport: &Transport, peer: Incarnation) -> bool {
+    transport.links().get(&peer).is_some_and(|link| link.mux().is_some())
+}
+
 impl Transport {
     /// Returns the connection to a peer. Connects if there is none, and waits for at most `within`.
     pub(super) async fn connection(&self, peer: Incarnation, within: Duration) -> Result<Mux, CallError> {

@@ -54,6 +54,7 @@ pub(crate) use confirm_leadership::is_majority;
 pub use copies::CopyHook;
 pub use dial::{DialError, JoinReply};
 pub use kind::{MessageKind, MessageType};
+pub use link::has_outgoing_connection;
 pub use mux::CallError;
 pub use peers::PeerStatus;
 pub use raft_server::RpcActivity;
@@ -395,6 +396,10 @@ impl Transport {
     /// Declines requests of this kind from now on. Their senders learn that the requests were not carried out.
     pub fn decline(&self, kind: MessageKind) {
         self.0.dispatch.unregister(kind.into());
+        // An answer to a probe promises that forwarded requests are served.
+        if kind == MessageKind::Forward {
+            self.0.dispatch.unregister(MessageType::Probe);
+        }
     }
 
     /// Declines all requests from now on.

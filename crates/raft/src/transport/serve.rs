@@ -16,6 +16,9 @@ use super::mux::Mux;
 use super::{PeerInfo, TransportConfig, diverged};
 use holdfast_base::sync::{Mutex, RwLock};
 
+/// Number of probes that may run beyond `max_requests`, so that load alone fails no health check.
+const PROBE_RESERVE: usize = 16;
+
 /// Handles requests of one kind. It gets the sender and the request. An error is sent back as text.
 pub type Handler = Arc<dyn Fn(PeerInfo, Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
 
@@ -199,7 +202,8 @@ impl RequestServer {
         let Some(handler) = self.dispatch.get(kind) else {
             return self.decline_request(kind, id, flags, "not ready for this kind of request");
         };
-        if self.running.load(Ordering::Acquire) > self.config.max_requests {
+        let reserve = if kind == MessageType::Probe { PROBE_RESERVE } else { 0 };
+        if self.running.load(Ordering::Acquire) > self.config.max_requests.saturating_add(reserve) {
             return self.decline_request(kind, id, flags, "the peer is overloaded");
         }
         let mut future = handler(peer.clone(), body);

@@ -1,6 +1,7 @@
 use std::sync::atomic::{AtomicIsize, AtomicUsize};
 
-use futures_util::FutureExt;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use tokio::io::AsyncReadExt;
 
 use super::testing::{TestNet, TestNode, cluster, handler_from, join_test_cluster};
@@ -200,6 +201,23 @@ async fn arrivals_of_two_requests() -> usize {
     nodes[1].transport.shutdown().await;
     assert!(call.await.unwrap().is_err());
     seen.load(Ordering::SeqCst)
+}
+
+#[tokio::test(start_paused = true)]
+async fn probes_pass_an_overloaded_peer_but_not_a_stopping_one() {
+    let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+    let nodes = cluster(&net, directory.path(), 2).await;
+    let (standby, leader, peer) = (&nodes[0].transport, &nodes[1].transport, nodes[1].id());
+    leader.register(MessageKind::Forward, Arc::new(|_, _| Box::pin(std::future::pending())));
+    leader.register_by_type(MessageType::Probe, handler_from(|_, _| Ok(Vec::new())));
+    let probe = || standby.call_by_type(peer, MessageType::Probe, Bytes::new(), SECOND);
+    let mut forwarded: FuturesUnordered<_> = (0..=leader.config().max_requests)
+        .map(|_| standby.call(peer, MessageKind::Forward, Bytes::new(), 60 * SECOND))
+        .collect();
+    assert_eq!(forwarded.next().await, Some(Err(CallError::NotSent("the peer is overloaded".into()))));
+    assert_eq!(probe().await, Ok(Bytes::new()));
+    leader.decline(MessageKind::Forward);
+    assert!(matches!(probe().await, Err(CallError::NotSent(_))));
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use crate::request::operation_token;
 use holdfast_backend::logical::route::{Field, FieldKind, field_named};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::duration::format_like_go;
-use holdfast_node::autopilot::{Config, MemberHealth, NAME, check_members, failure_tolerance};
+use holdfast_node::autopilot::{Config, MemberHealth, NAME, check_members, explain_unfitness, failure_tolerance};
 use holdfast_node::state::settings;
 use holdfast_raft::types::Incarnation;
 
@@ -194,7 +194,7 @@ fn state_to_json(
         if server.sealed {
             entry["sealed"] = true.into();
         }
-        if let Some(reason) = server.unfit.filter(|_| node_status != "failed") {
+        if let Some(reason) = explain_unfitness(&core.node, server).filter(|_| node_status != "failed") {
             entry["reason"] = reason.into();
         }
         (member.label.clone(), entry)

@@ -1,0 +1,122 @@
+//! Health by proof: a node is ready only while its probes succeed. What it knows about the leader and the quorum only
+//! explains a missing proof.
+//!
+//! | file | purpose |
+//! |---|---|
+//! | this one | the data for `sys/health` |
+//! | `probe` | takes the path of a client's request, and keeps the proof |
+//! | `reachability` | on the active node: finds links that work in one direction only, and hands over if it is unreachable |
+
+pub(crate) mod probe;
+pub(crate) mod reachability;
+
+use crate::Node;
+use crate::node_info::HealthStatus;
+use holdfast_raft::transport::PeerStatus;
+use probe::ProbeError;
+
+/// The first cluster version whose programs send and answer probes. Older ones decline the message, so probes begin
+/// before the cluster has this version.
+const PROBE_VERSION: u32 = 6;
+
+const NO_AUDIT: &str = "no audit device of the active node accepts entries";
+
+impl Node {
+    /// Returns the data for `sys/health`.
+    pub fn health(&self) -> HealthStatus {
+        let secrets = self.cached_secrets();
+        let fault = self.raft.fault();
+        let (active, site) = (self.is_active(), self.raft.state().site());
+        let proof = secrets.as_ref().map(|_| probe::require_proof(self));
+        let is_proven = proof == Some(Ok(()));
+        HealthStatus {
+            fault: fault.clone(),
+            unwritable: self.raft.write_obstacle(),
+            initialized: self.is_initialized_now() && !self.self_init.is_unfinished(),
+            sealed: secrets.is_none() || fault.is_some(),
+            standby: !active,
+            performance_standby: false,
+            removed: self.is_self_removed(),
+            ha_unhealthy: !active && !is_proven,
+            dr_secondary: !self.hooks.serves_clients(),
+            last_wal: site.head().map(|head| head.position.index),
+            replication_performance_mode: if secrets.is_some() { "disabled" } else { "unknown" }.into(),
+            replication_dr_mode: if secrets.is_some() { site.standing.mode.name() } else { "unknown" }.into(),
+            version: holdfast_base::VERSION.into(),
+            cluster_name: secrets.as_ref().map_or_else(String::new, |secrets| secrets.cluster.cluster_name.clone()),
+            cluster_id: secrets.as_ref().map_or_else(String::new, |secrets| secrets.cluster.cluster_id.clone()),
+            reason: fault
+                .or_else(
+                    || if is_proven { None } else { self.admission_refusal().or_else(|| self.quorum_loss_reason()) },
+                )
+                .or_else(|| self.seals.sealed_reason())
+                .or_else(|| self.self_init_obstacle())
+                .or_else(|| self.runtime.is_rehearsal().then(|| crate::REHEARSAL.into()))
+                .or_else(|| match proof? {
+                    Ok(()) => self.is_leader_auditless().then(|| NO_AUDIT.into()),
+                    Err(error) => Some(self.explain_missing_proof(&error)),
+                })
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Returns the reason for clients without a token. Only the log has the address and the error.
+    fn explain_missing_proof(&self, error: &ProbeError) -> String {
+        self.leader_obstacle().unwrap_or_else(|| {
+            match error {
+                ProbeError::Local(_) => "this node cannot read its data: see its log",
+                ProbeError::Unreachable(_) => "this node cannot reach the cluster port of the leader: see its log",
+                ProbeError::Refused(_) => "there is no active node that answers reads",
+                ProbeError::NoLeader => "there is no active node, or it cannot reach the cluster port of this node",
+            }
+            .into()
+        })
+    }
+
+    /// Returns the leader's own report of why it serves no request.
+    fn leader_obstacle(&self) -> Option<String> {
+        match self.is_leader_sealed() {
+            true => Some("there is no active node: the leader is sealed".into()),
+            false => self.raft.read_obstacle(),
+        }
+    }
+
+    /// Returns the leader, if it is another node.
+    fn leader_peer(&self) -> Option<PeerStatus> {
+        self.raft.transport().peer(self.raft.leader()?)
+    }
+
+    fn is_leader_sealed(&self) -> bool {
+        self.leader_peer().is_some_and(|peer| peer.is_sealed())
+    }
+
+    /// A probe writes no audit entry, so the leader's fitness stands in for that step of a request.
+    fn is_leader_auditless(&self) -> bool {
+        match self.is_active() {
+            true => self.raft.transport().fitness().auditless,
+            false => self.leader_peer().and_then(|peer| peer.fitness).is_some_and(|fitness| fitness.auditless),
+        }
+    }
+
+    /// Returns the refusal of another member, if this node has no leader because of it.
+    fn admission_refusal(&self) -> Option<String> {
+        if self.raft.has_leader() {
+            return None;
+        }
+        let refusals = self.raft.transport().refusals();
+        refusals.first().map(|(peer, reason)| format!("{peer} does not admit this node: {reason}"))
+    }
+
+    /// Returns the names of the missing voters, if there is no leader because the quorum is lost.
+    pub fn quorum_loss_reason(&self) -> Option<String> {
+        let missing = self.raft.missing_voters();
+        if self.raft.has_leader() || missing.is_empty() {
+            return None;
+        }
+        let voters = self.raft.members().iter().filter(|member| member.voter).count();
+        let named = missing.iter().map(|member| format!("{} at {}", member.label, member.address)).collect::<Vec<_>>();
+        (missing.len() * 2 >= voters).then(|| {
+            format!("the quorum is lost: {} of {voters} voters do not answer: {}", missing.len(), named.join(", "))
+        })
+    }
+}
