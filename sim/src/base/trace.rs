@@ -253,8 +253,20 @@ const STAGING: &str = "/staging/";
 /// Start of the names of the nodes' real directories.
 pub const REAL_DIR_PREFIX: &str = "holdfast-sim-";
 /// Kinds of events that checkers read.
-const KEPT: &[&str] =
-    &["raft", "world", "node", "outside", "replication", "operator", "seal", "wait", "founding", "bucket", "keyring"];
+const KEPT: &[&str] = &[
+    "raft",
+    "world",
+    "node",
+    "outside",
+    "replication",
+    "operator",
+    "seal",
+    "wait",
+    "founding",
+    "bucket",
+    "keyring",
+    "health",
+];
 
 #[cfg(test)]
 mod tests {

@@ -37,6 +37,7 @@
 //! | `honest-status` | the status promises no more than a promotion delivers | `docs/protocol.md` | [`operator::honest_status`] |
 //! | `one-site-serves` | of two sites that know each other at most one serves, on all its nodes; a rehearsal stops none | `docs/protocol.md` | [`operator::one_site_serves`] |
 //! | `honest-readiness` | a node that refuses clients is not ready | `docs/protocol.md` | [`operator::honest_readiness`] |
+//! | `true-health` | L4: no node stays ready while all calls to it fail, or unready while all succeed | `docs/protocol.md` | [`true_health`] |
 //! | `serves-again` | L1, L2: after all faults end, the cluster converges and accepts new writes | TigerBeetle's liveness mode, openraft's `liveness.rs` | [`liveness`] |
 //! | `answers-in-time` | L3: each call on a healthy cluster gets an answer within its deadline | `docs/protocol.md` | [`liveness`] |
 
@@ -68,6 +69,7 @@ pub mod sealed;
 pub mod single_use;
 pub mod support;
 pub mod token_lifetime;
+pub mod true_health;
 
 use crate::base::outcome::Violation;
 use crate::base::sites::SiteLayout;
@@ -145,6 +147,7 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "replica-equality", check: equal_replicas::check },
     Property { name: "honest-recovery", check: recovery::check },
     Property { name: "justified-stop", check: justified_stops::check },
+    Property { name: "true-health", check: true_health::check },
     Property { name: "answers-in-time", check: liveness::check },
 ];
 

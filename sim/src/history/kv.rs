@@ -17,6 +17,12 @@ pub enum KvCall {
     Get,
 }
 
+/// The reason of an unknown outcome if the client's deadline has passed.
+pub const TIMED_OUT: &str = "deadline";
+
+/// The start of the reason after a 5xx status.
+pub const SERVER_ERROR: &str = "status 5";
+
 /// Result of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KvOutcome {

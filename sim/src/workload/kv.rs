@@ -13,7 +13,7 @@ use crate::base::rng::SeededRng;
 use crate::check::plaintext::secret_marker;
 use crate::cluster::ClusterHandle;
 use crate::cluster::http::{HttpClient, HttpError, HttpResponse, SECONDARY};
-use crate::history::kv::{KvCall, KvHistory, KvOp, KvOutcome, Phase};
+use crate::history::kv::{KvCall, KvHistory, KvOp, KvOutcome, Phase, TIMED_OUT};
 
 /// Settings of the load.
 #[derive(Clone, Debug)]
@@ -181,7 +181,7 @@ fn classify_response(
         // The request was certainly not sent. But a load balancer could not know this, so the outcome counts as
         // unknown.
         Ok(Err(error)) => return unknown(error.to_string()),
-        Err(_) => return unknown("deadline".to_string()),
+        Err(_) => return unknown(TIMED_OUT.to_string()),
     };
     let data = &answer.body["data"];
     let number = |value: &Value| value.as_u64();

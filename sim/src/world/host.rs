@@ -4,19 +4,23 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::services::providers;
 use bytes::Bytes;
 use holdfast::server::{Environment, Node, Tuning};
 use holdfast_base::runtime::{Disk, Runtime};
+use holdfast_http::health::reply_for_path;
 use holdfast_raft::state::EngineKind;
 use tokio::sync::Notify;
 
 use super::node::SharedSealConfig;
 use super::toy_server;
+use crate::check::true_health::{self, Verdict};
 use crate::config::installation::{CONFIG_FILE, ETC, NodeInstallation};
 use crate::config::self_init;
 use crate::config::tls::Tls;
+use crate::fault::gate::IoGate;
 
 /// Settings of a node's process.
 #[derive(Clone)]
@@ -33,6 +37,8 @@ pub struct ProcessSpec {
     /// The seals in the configuration.
     pub seals: SharedSealConfig,
     pub sigterm: Arc<Notify>,
+    /// Closed while the process is suspended.
+    pub gate: IoGate,
     /// `bootstrap_expect`, if the configuration has `initialize` stanzas.
     pub self_init: Option<usize>,
     /// Directory on the real file system for RocksDB's state. Without it, the state is in memory and is written to the
@@ -75,13 +81,39 @@ pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
             biased;
             () = spec.sigterm.notified() => break,
             () = spec.seals.wait_for_sighup() => {}
+            () = trace_health(&node, &spec.gate, &runtime) => {}
         }
         let config = load_config(&spec, &tls, &runtime).await?;
         node.set_seals(&config).await.map_err(|error| error.to_string())?;
     }
+    runtime.trace.event(true_health::EVENT, format_args!("{}", Verdict::Absent.name()));
     node.shutdown().await;
     Ok(())
 }
+
+/// Traces each change of the answers to the health checks, forever. It sends no message, so it does not change the run.
+async fn trace_health(node: &Node, gate: &IoGate, runtime: &Runtime) {
+    let mut traced = None;
+    loop {
+        let health = node.core().node.health();
+        let passes = |path| reply_for_path(path, &health, &[], runtime.clock.now()).status == 200;
+        let verdict = if gate.is_closed() {
+            Verdict::Absent
+        } else if passes("sys/health/write") {
+            Verdict::Writable
+        } else if passes("sys/health/ready") {
+            Verdict::ReadOnly
+        } else {
+            Verdict::Unready
+        };
+        if traced.replace(verdict) != Some(verdict) {
+            runtime.trace.event(true_health::EVENT, format_args!("{}", verdict.name()));
+        }
+        tokio::time::sleep(HEALTH_INTERVAL).await;
+    }
+}
+
+const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Writes the configuration, and reads it with the server's parser.
 async fn load_config(spec: &ProcessSpec, tls: &Tls, runtime: &Runtime) -> Result<holdfast_config::Config, String> {

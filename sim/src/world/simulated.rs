@@ -24,6 +24,7 @@ use crate::base::server_log;
 use crate::base::sites::{Site, SiteLayout};
 use crate::base::trace::TraceLog;
 use crate::check::plaintext::{PlaintextScanner, secret_marker};
+use crate::check::true_health::{self, Verdict};
 use crate::cluster::http::HttpClient;
 use crate::cluster::{Cluster, ClusterChange, ProcessStatus, STOP_TIMEOUT};
 use crate::config::installation::{AUDIT, BACKUP, CLUSTER_PORT, JOURNAL, RESTORE_FILE, all_addresses, node_address};
@@ -320,6 +321,7 @@ impl World {
         self.sim.crash(node.name.as_str());
         node.gate.open();
         node.set_status(ProcessStatus::Down);
+        self.cluster.0.trace.event(&node.name, true_health::EVENT, format_args!("{}", Verdict::Absent.name()));
         node.skip_events(&self.cluster.0.trace);
     }
 
@@ -675,6 +677,7 @@ async fn run_process(hands: SimCluster, node: Arc<Node>) {
         performance_multiplier: hands.0.settings.performance_multiplier,
         seals: node.seals.clone(),
         sigterm: Arc::clone(&node.sigterm),
+        gate: node.gate.clone(),
         self_init: hands.0.settings.self_init,
         restore: node.disk.paths().into_iter().find(|path| path.as_os_str() == RESTORE_FILE),
         rocks: uses_rocksdb(seed).then(|| node.real_dir()),

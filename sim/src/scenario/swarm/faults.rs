@@ -20,6 +20,7 @@ pub(super) enum Fault {
     Isolate,
     Cut,
     Reset,
+    BlockPort,
     CutSites,
     Degrade,
     SlowDisk,
@@ -51,6 +52,7 @@ pub(super) const FAULTS: &[Fault] = &[
     Fault::Isolate,
     Fault::Cut,
     Fault::Reset,
+    Fault::BlockPort,
     Fault::CutSites,
     Fault::Degrade,
     Fault::SlowDisk,
@@ -162,7 +164,7 @@ impl ScenarioGenerator {
             Fault::PowerCut => !features.audit.contains(&"file"),
             Fault::FullAudit => features.audit.iter().any(|kind| kind.ends_with("file")),
             Fault::DeafCollector => features.audit.contains(&"socket"),
-            Fault::Isolate | Fault::Cut | Fault::Reset | Fault::Degrade => self.node_count() > 1,
+            Fault::Isolate | Fault::Cut | Fault::Reset | Fault::BlockPort | Fault::Degrade => self.node_count() > 1,
             Fault::CutSites => features.has_second_site(),
             // A former primary with new addresses never learns of its successor. The free operator has its own routes.
             Fault::Readdress if outage.spares_secondary || features.has_second_site() && !self.is_replicated() => false,
@@ -213,6 +215,11 @@ impl ScenarioGenerator {
             Fault::Reset => {
                 let to = format!("{}:{name}", draw.choose(&["other", "others"]));
                 self.add_step(draw.choose(&["reset", "reject"]), &[("from", &name), ("to", &to)]);
+            }
+            Fault::BlockPort => {
+                self.add_step("block-port", &[who]);
+                // `true-health` judges only faults that last.
+                self.add_step("wait", &[("for", draw.choose(&["0ms..3s", "12s..15s"]))]);
             }
             Fault::CutSites => self.add_step("cut-sites", &[]),
             Fault::Degrade => {
