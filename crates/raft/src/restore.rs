@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::Raft;
 use crate::command::{ApplyResult, CommandBody, Outcome};
 use crate::node::ProposeError;
+use crate::snapshot::is_hex_name;
 use crate::transport::{CallError, MessageKind, Transport};
 use crate::types::Incarnation;
 use crate::version::RESTORES;
@@ -95,7 +96,7 @@ impl PinnedFiles {
         let is_complete = listed.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::NotFound);
         let mut counts = BTreeMap::new();
         for entry in listed.unwrap_or_default() {
-            if entry.name.ends_with(UNFINISHED) {
+            if is_unfinished_name(&entry.name) {
                 // The next start tries again.
                 let _ = disk.remove(&directory.join(&entry.name)).await;
             } else {
@@ -195,12 +196,18 @@ impl IncomingFile {
     }
 }
 
-/// Removes all files, which is allowed once no log entry can refer to them.
+fn is_unfinished_name(name: &str) -> bool {
+    name.strip_suffix(UNFINISHED).is_some_and(|stem| is_hex_name(stem, size_of::<u64>()))
+}
+
+/// Removes all staged files, which is allowed once no log entry can refer to them.
 pub(crate) async fn remove_staged_files(disk: &Disk, data_dir: &Path) {
     let directory = data_dir.join(DIRECTORY);
     for entry in disk.list(&directory).await.unwrap_or_default() {
-        // The next start tries again.
-        let _ = disk.remove(&directory.join(&entry.name)).await;
+        if is_hex_name(&entry.name, blake3::OUT_LEN) || is_unfinished_name(&entry.name) {
+            // The next start tries again.
+            let _ = disk.remove(&directory.join(&entry.name)).await;
+        }
     }
 }
 

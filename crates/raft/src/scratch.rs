@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::Raft;
 use crate::sites::ReplicatedStep;
-use crate::snapshot::remove_directory;
+use crate::snapshot::{is_hex_name, remove_directory};
 use crate::start::Setup;
 use crate::state::apply::{self, AppliedCommit};
 use crate::state::engine::{Engine, StateMeta};
@@ -56,7 +56,14 @@ impl ScratchFolder {
         let parent = setup.engine_dir.as_ref().unwrap_or(&setup.options.data_dir);
         let home = StateDirs::new(runtime, setup.engine, parent, setup.background_flush);
         let path = parent.join("scratch");
-        remove_directory(&home.disk, &path).await;
+        // After a failure, the next start tries again.
+        for entry in home.disk.list(&path).await.unwrap_or_default() {
+            if entry.is_dir && is_hex_name(&entry.name, size_of::<u64>()) {
+                remove_directory(&home.disk, &path.join(&entry.name)).await;
+            }
+        }
+        // The folder stays if it has other files.
+        let _ = home.disk.remove(&path).await;
         ScratchFolder { home, path, data_dir: setup.options.data_dir.clone(), disk: runtime.disk.clone() }
     }
 

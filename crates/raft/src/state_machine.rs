@@ -485,7 +485,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             tracing::warn!(%error, "no disk space to install a snapshot, will retry");
             tokio::time::sleep(SPACE_PAUSE).await;
-            again = self.home.disk.list(&self.home.generation_dir(self.generation + 1)).await.is_ok();
+            // A new attempt would empty the directory, which may have the only copy of the moved files.
+            let listed = self.home.disk.list(&self.home.generation_dir(self.generation + 1)).await;
+            again = !listed.is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         }
         trace_stored_hash(&self.trace, "install", &self.engine, &self.meta)
     }

@@ -112,6 +112,18 @@ impl Driver {
             "aws_s3_endpoint": format!("http://{}:80", std::net::IpAddr::from(bucket::ADDRESS)),
             "aws_s3_force_path_style": true, "aws_access_key_id": "simulated", "aws_secret_access_key": "simulated"
         });
+        self.write_archive_schedule(schedule).await
+    }
+
+    pub(super) async fn archive_log_locally(&self) -> StepResult {
+        let schedule = json!({
+            "interval": INTERVAL_SECONDS, "retain": RETAIN, "archive_interval": 1, "storage_type": "local",
+            "path_prefix": format!("{}/log", self.cluster.snapshot_folder()), "local_max_space": 0
+        });
+        self.write_archive_schedule(schedule).await
+    }
+
+    async fn write_archive_schedule(&self, schedule: Value) -> StepResult {
         let (path, end) = (format!("{SCHEDULES}/config/log"), Instant::now() + WITHIN);
         loop {
             match self.call_archive_api(Method::POST, &path, Some(schedule.clone())).await {

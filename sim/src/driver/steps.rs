@@ -369,6 +369,7 @@ impl Driver {
             SnapshotAction::ScheduleSnapshots(interval) => self.schedule_snapshots(*interval).await?,
             SnapshotAction::ScheduleUploads(interval) => self.schedule_uploads(*interval).await?,
             SnapshotAction::ArchiveLog => self.archive_log().await?,
+            SnapshotAction::ArchiveLogLocally => self.archive_log_locally().await?,
             SnapshotAction::ExpectRestorePoints(within) => self.expect_restore_points(*within).await?,
             SnapshotAction::ExpectSnapshots { count, within } => self.expect_snapshots(*count, *within).await?,
             SnapshotAction::ExpectFull { who, within } => {

@@ -4,6 +4,7 @@
 //! A failed call has one of two effects, which is drawn: it did nothing, or it did everything and only the result is an
 //! error. After EIO on a real disk, a program cannot know either.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,7 @@ use crate::fault::gate::IoGate;
 pub struct ActiveFaults {
     /// Duration of a read or a write.
     pub latency: Range<Duration>,
-    /// Duration of a sync.
+    /// Duration of a sync, and of the listing of a directory.
     pub sync_latency: Range<Duration>,
     /// Syncs fail with EIO.
     pub fail_sync: bool,
@@ -175,11 +176,7 @@ impl FaultLayer {
         self.wait_for_process().await;
         let faults = self.faults.current();
         let latency = if call == IoKind::Sync { &faults.sync_latency } else { &faults.latency };
-        let latency = self.draw.duration(latency);
-        // Timers have a resolution of one millisecond: for a shorter latency, either none or one is drawn.
-        if latency.as_micros() >= 1000 || self.draw.number_below(1000) < latency.as_micros() as u64 {
-            tokio::time::sleep(latency).await;
-        }
+        self.sleep_for(latency).await;
         if call == IoKind::Sync {
             self.faults.stuck.wait_until_open().await;
         }
@@ -195,6 +192,34 @@ impl FaultLayer {
         };
         self.wait_for_process().await;
         result
+    }
+
+    async fn sleep_for(&self, latency: &Range<Duration>) {
+        let latency = self.draw.duration(latency);
+        // Timers have a resolution of one millisecond: for a shorter latency, either none or one is drawn.
+        if latency.as_micros() >= 1000 || self.draw.number_below(1000) < latency.as_micros() as u64 {
+            tokio::time::sleep(latency).await;
+        }
+    }
+
+    /// Lists a directory within the time of a sync. As in POSIX, an entry that appears or vanishes meanwhile may be
+    /// listed or not. A vanished entry may also fail the list, because its size is read after its name.
+    async fn list_slowly(&self, disk: &Disk, path: &Path) -> io::Result<Vec<DirEntry>> {
+        let before = disk.list(path).await?;
+        self.sleep_for(&self.faults.current().sync_latency).await;
+        let mut after: BTreeMap<String, DirEntry> =
+            disk.list(path).await?.into_iter().map(|entry| (entry.name.clone(), entry)).collect();
+        let mut listed = Vec::new();
+        for entry in before {
+            match after.remove(&entry.name) {
+                Some(present) => listed.push(present),
+                None if self.draw.one_in(2) => return Err(io::ErrorKind::NotFound.into()),
+                None => listed.extend(self.draw.one_in(2).then_some(entry)),
+            }
+        }
+        listed.extend(after.into_values().filter(|_| self.draw.one_in(2)));
+        listed.sort();
+        Ok(listed)
     }
 
     async fn wait_for_process(&self) {
@@ -260,7 +285,7 @@ impl DiskSource for FaultDisk {
 
     fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
         let (inner, layer) = self.disk_for(&path);
-        Box::pin(async move { layer.run_with_faults(IoKind::Read, "list", inner.list(&path)).await })
+        Box::pin(async move { layer.run_with_faults(IoKind::Read, "list", layer.list_slowly(&inner, &path)).await })
     }
 
     fn sync_dir(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
@@ -364,6 +389,28 @@ mod tests {
             faults.heal();
             file.write_at(0, Bytes::from_static(b"x")).await.unwrap();
             file.sync().await.unwrap();
+        });
+    }
+
+    #[test]
+    fn a_list_may_show_a_renamed_file_in_any_way() {
+        run(async {
+            let (faults, second) = (DiskFaults::default(), Duration::from_secs(1));
+            let (disk, [old, new]) = (faulty_disk(&faults), ["/old", "/new"].map(Path::new));
+            faults.change(|faults| faults.sync_latency = 2 * second..3 * second);
+            disk.open(old, FileOptions::NEW).await.unwrap();
+            let mut results = std::collections::BTreeSet::new();
+            for _ in 0..100 {
+                let (listed, ()) = tokio::join!(disk.list(Path::new("/")), async {
+                    tokio::time::sleep(second).await;
+                    disk.rename(old, new).await.unwrap();
+                });
+                results.insert(
+                    listed.map_or("error".into(), |all| all.into_iter().map(|one| one.name).collect::<String>()),
+                );
+                disk.rename(new, old).await.unwrap();
+            }
+            assert_eq!(Vec::from_iter(results), ["", "error", "new", "newold", "old"]);
         });
     }
 

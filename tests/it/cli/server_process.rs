@@ -437,6 +437,8 @@ fn pid_file_log_file_and_rotation() {
     let text = std::fs::read_to_string(node.config_path()).expect("a file");
     std::fs::write(node.config_path(), format!("{text}\n{top}")).expect("a file");
     std::fs::create_dir(folder.join("logs")).expect("a folder");
+    let other_log = log.with_file_name(format!("{}-0.log", log.file_stem().expect("a name").display()));
+    std::fs::write(&other_log, "").expect("a file");
     node.start();
     let written =
         poll_until("a pid file", 10, || std::fs::read_to_string(&pid).ok().filter(|text| text.ends_with('\n')));
@@ -445,7 +447,10 @@ fn pid_file_log_file_and_rotation() {
     cluster.unseal(&cluster.nodes[0]);
     let rotated = || {
         let entries = std::fs::read_dir(folder.join("logs")).expect("a folder");
-        entries.map(|entry| entry.expect("an entry").path()).filter(|path| *path != log).collect::<Vec<_>>()
+        entries
+            .map(|entry| entry.expect("an entry").path())
+            .filter(|path| ![&log, &other_log].contains(&path))
+            .collect::<Vec<_>>()
     };
     poll_until("the log has rotated twice", 30, || {
         for _ in 0..20 {
@@ -462,6 +467,7 @@ fn pid_file_log_file_and_rotation() {
         }
     }
     poll_until("only two old log files are kept", 10, || (rotated().len() <= 2).then_some(()));
+    assert!(other_log.exists(), "the log of another server was deleted");
     // Another program moves the file away, as logrotate does.
     // During a rotation there is no file for a moment.
     poll_until("a file to move away", 10, || std::fs::rename(&log, folder.join("moved.log")).ok());

@@ -58,6 +58,27 @@ fn a_damaged_directory_is_reported_and_does_not_affect_other_nodes() {
 }
 
 #[test]
+fn a_start_keeps_the_files_of_an_operator() {
+    let mut cluster = Cluster::start_ready(1);
+    cluster.nodes[0].terminate();
+    let files = [
+        "snapshots/vault-snapshot-1774260930123000000.snap",
+        "snapshots/20260101/vault.snap",
+        "state/1.saved/CURRENT",
+        "scratch/notes",
+        "restore/vault.snap.new",
+    ]
+    .map(|name| cluster.nodes[0].data_dir().join(name));
+    for file in &files {
+        std::fs::create_dir_all(file.parent().expect("a parent")).expect("a folder");
+        std::fs::write(file, "kept").expect("a file");
+    }
+    cluster.nodes[0].start();
+    cluster.unseal_all();
+    assert_eq!(files.iter().filter(|file| !file.exists()).collect::<Vec<_>>(), Vec::<&PathBuf>::new());
+}
+
+#[test]
 fn a_node_whose_log_ends_in_zeros_does_not_vote() {
     let mut cluster = Cluster::start_ready(3);
     for number in 0..30 {

@@ -83,12 +83,13 @@ pub trait DiskSource: Send + Sync + 'static {
     fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>>;
     /// Renames a file or directory. An existing file is replaced.
     fn rename(&self, from: PathBuf, to: PathBuf) -> BoxFuture<'static, io::Result<()>>;
+    /// Removes a file, or a directory that is empty.
     fn remove(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>>;
     /// Removes a directory and everything below it. The directory may be missing.
     fn remove_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>>;
     /// Creates a directory and its missing parents, with mode 0700.
     fn create_dir_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>>;
-    /// Returns the entries of a directory, sorted by name.
+    /// Returns the entries of a directory, sorted by name. An entry that appears or vanishes meanwhile may be missing.
     fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>>;
     /// Makes the names in a directory durable.
     fn sync_dir(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>>;
@@ -340,6 +341,7 @@ impl Disk {
         self.0.lock(path.to_path_buf()).await
     }
 
+    /// Removes a file, or a directory that is empty.
     pub async fn remove(&self, path: &Path) -> io::Result<()> {
         self.0.remove(path.to_path_buf()).await
     }
@@ -354,7 +356,8 @@ impl Disk {
         self.0.create_dir_all(path.to_path_buf()).await
     }
 
-    /// Returns the entries of a directory, sorted by name.
+    /// Returns the entries of a directory, sorted by name. An entry that appears or vanishes meanwhile may be missing, so
+    /// a renamed file may have neither name. An empty result therefore never justifies [`Disk::remove_all`].
     pub async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         self.0.list(path.to_path_buf()).await
     }

@@ -161,7 +161,7 @@ impl DiskSource for MemDisk {
     }
 
     fn remove(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.run_now(|world| world.tree.remove_file(&path))
+        self.run_now(|world| world.tree.remove(&path))
     }
 
     fn remove_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {

@@ -17,6 +17,9 @@ use super::metrics::Metrics;
 use super::table::Metric;
 use crate::telemetry::log_settings::Log;
 
+/// Digits of the time in the name of a rotated file.
+const STAMP_DIGITS: usize = 19;
+
 /// The queue of a writer.
 #[derive(Clone)]
 pub(super) struct LogSink {
@@ -212,7 +215,7 @@ impl LogFile {
     async fn rotate(&mut self) -> io::Result<File> {
         let (stem, extension) = self.stem_and_extension();
         let stamp = self.clock.now().0.max(0);
-        let archive = self.path.with_file_name(format!("{stem}-{stamp:019}{extension}"));
+        let archive = self.path.with_file_name(format!("{stem}-{stamp:0STAMP_DIGITS$}{extension}"));
         self.disk.rename(&self.path, &archive).await?;
         let file = self.open().await?;
         // If old files cannot be removed, logging continues.
@@ -226,7 +229,9 @@ impl LogFile {
         let directory = self.path.parent().filter(|d| !d.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let is_archive = |name: &str| {
             let middle = name.strip_prefix(&format!("{stem}-")).and_then(|rest| rest.strip_suffix(&extension));
-            middle.is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
+            // A shorter number, as in `holdfast-2.log`, is not from a rotation.
+            middle
+                .is_some_and(|digits| digits.len() == STAMP_DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit()))
         };
         let entries = self.disk.list(directory).await?;
         let mut archives: Vec<String> = entries

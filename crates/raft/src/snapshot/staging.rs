@@ -91,11 +91,9 @@ impl IncomingSnapshot {
         self.disk.create_dir_all(&self.directory).await?;
         for entry in self.disk.list(root).await? {
             let path = root.join(&entry.name);
-            if entry.name != name {
-                if entry.is_dir {
-                    self.reuse_files(&path).await?;
-                }
-                remove(&self.disk, &path, entry.is_dir).await?;
+            if entry.is_dir && entry.name != name && super::is_hex_name(&entry.name, blake3::OUT_LEN) {
+                self.reuse_files(&path).await?;
+                self.disk.remove_all(&path).await?;
             }
         }
         for entry in self.disk.list(&self.directory).await? {

@@ -39,25 +39,22 @@ pub(crate) struct PendingCheckpoint {
 }
 
 impl CheckpointStore {
-    /// Finds the newest complete checkpoint and removes everything else. `generation` is the current generation, and
+    /// Finds the newest complete checkpoint and removes the others. `generation` is the current generation, and
     /// `applied` its applied index.
     pub(crate) async fn open(home: StateDirs, generation: u64, applied: u64) -> io::Result<CheckpointStore> {
-        let root = home.snapshots_dir();
         let mut newest: Option<Checkpoint> = None;
-        let entries = home.disk.list(&root).await?;
-        let mut indexes: Vec<u64> = entries.iter().filter_map(|entry| entry.name.parse().ok()).collect();
-        indexes.sort_unstable();
-        for index in indexes.into_iter().rev() {
+        let mut surplus = Vec::new();
+        for index in list_checkpoints(&home).await?.into_iter().rev() {
+            let directory = home.snapshots_dir().join(index.to_string());
             if newest.is_none() {
-                newest = load(&home, &root.join(index.to_string())).await?;
+                newest = load(&home, &directory).await?;
+            }
+            if newest.as_ref().is_none_or(|newest| newest.manifest().meta.index() != index) {
+                surplus.push(directory);
             }
         }
-        let keep = newest.as_ref().map(|checkpoint| checkpoint.manifest().meta.index().to_string());
-        for entry in entries.iter().filter(|entry| Some(&entry.name) != keep.as_ref()) {
-            match entry.is_dir {
-                true => home.disk.remove_all(&root.join(&entry.name)).await?,
-                false => home.disk.remove(&root.join(&entry.name)).await?,
-            }
+        for directory in surplus {
+            home.disk.remove_all(&directory).await?;
         }
         let mut hashes = BTreeMap::new();
         // A checkpoint that is newer than the state comes from an interrupted installation, not from this generation.
@@ -165,6 +162,23 @@ impl CheckpointStore {
     }
 }
 
+/// Returns the indexes of all complete and incomplete checkpoints, in order. An operator may keep backups in the same
+/// folder, also in folders that are named after a date.
+async fn list_checkpoints(home: &StateDirs) -> io::Result<Vec<u64>> {
+    let (root, mut indexes) = (home.snapshots_dir(), Vec::new());
+    for entry in home.disk.list(&root).await?.into_iter().filter(|entry| entry.is_dir) {
+        let Some(index) = entry.name.parse::<u64>().ok().filter(|index| index.to_string() == entry.name) else {
+            continue;
+        };
+        let parts = home.disk.list(&root.join(&entry.name)).await?;
+        if parts.iter().all(|part| PARTS.contains(&part.name.as_str())) {
+            indexes.push(index);
+        }
+    }
+    indexes.sort_unstable();
+    Ok(indexes)
+}
+
 /// Returns the checkpoint in `directory`, or `None` if it is incomplete, damaged or of another engine. A new one can
 /// always be made from the state.
 async fn load(home: &StateDirs, directory: &Path) -> io::Result<Option<Checkpoint>> {
@@ -199,3 +213,6 @@ async fn load(home: &StateDirs, directory: &Path) -> io::Result<Option<Checkpoin
 
 const FILES: &str = "files";
 const MANIFEST: &str = "manifest";
+
+/// The entries of a checkpoint's directory, with the temporary names that RocksDB and `Disk::replace` give them.
+const PARTS: [&str; 4] = [FILES, "files.tmp", MANIFEST, "manifest.new"];

@@ -82,7 +82,7 @@ impl StateDirs {
             None => (FIRST, self.create(FIRST).await.map_err(io)?),
         };
         for entry in self.disk.list(&self.state_dir()).await.map_err(io)? {
-            if entry.is_dir && entry.name != opened.0.to_string() {
+            if entry.is_dir && entry.name.parse::<u64>().is_ok_and(|generation| generation != opened.0) {
                 self.disk.remove_all(&self.state_dir().join(&entry.name)).await.map_err(io)?;
             }
         }

@@ -97,6 +97,10 @@ pub(super) const KINDS: &[StepKind] = &[
         |_| Ok(Action::Snapshot(SnapshotAction::ArchiveLog)),
     )
     .simulator_only("only the simulator has a bucket"),
+    step("archive-log-locally", &[], &[], "archives the log to a directory of the active node", |_| {
+        Ok(Action::Snapshot(SnapshotAction::ArchiveLogLocally))
+    })
+    .simulator_only("only a simulated disk lists slowly"),
     step(
         "expect-restore-points",
         &["within"],
@@ -166,6 +170,8 @@ pub enum SnapshotAction {
     ScheduleUploads(Duration),
     /// Adds a second schedule, which archives the log to the simulated bucket.
     ArchiveLog,
+    /// Does the same with a directory on each node.
+    ArchiveLogLocally,
     /// Loads some times from the archive. The duration is the longest wait for each.
     ExpectRestorePoints(Duration),
     /// Waits until this number of further automatic snapshots were taken.

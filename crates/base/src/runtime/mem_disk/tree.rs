@@ -94,9 +94,12 @@ impl FileTree {
         Ok(())
     }
 
-    pub(super) fn remove_file(&mut self, path: &Path) -> io::Result<()> {
-        self.find_file(path)?.ok_or(io::ErrorKind::NotFound)?;
+    pub(super) fn remove(&mut self, path: &Path) -> io::Result<()> {
         let (dir, name) = self.find_parent(path)?;
+        let node = self.dirs[&dir].live.get(&name).ok_or(io::ErrorKind::NotFound)?;
+        if self.dirs.get(node).is_some_and(|removed| !removed.live.is_empty()) {
+            return Err(io::ErrorKind::DirectoryNotEmpty.into());
+        }
         self.change_dir_entry(dir, DirChange::Unlink(name));
         Ok(())
     }

@@ -62,7 +62,10 @@ impl DiskSource for RealDisk {
     }
 
     fn remove(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.run_on_pool(move || fs::remove_file(path))
+        self.run_on_pool(move || match fs::remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::IsADirectory => fs::remove_dir(path),
+            result => result,
+        })
     }
 
     fn remove_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
@@ -87,7 +90,12 @@ impl DiskSource for RealDisk {
             let mut entries = Vec::new();
             for entry in fs::read_dir(path)? {
                 let entry = entry?;
-                let metadata = entry.metadata()?;
+                let metadata = match entry.metadata() {
+                    // The entry was removed or renamed after its name was read. Callers take `NotFound` for a missing
+                    // directory.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                    metadata => metadata?,
+                };
                 let name = entry.file_name().into_string().map_err(|_| io::Error::other("a file name is not UTF-8"))?;
                 entries.push(DirEntry { name, is_dir: metadata.is_dir(), len: metadata.len() });
             }
@@ -293,4 +301,41 @@ fn append_whole(mut file: &fs::File, end: &Mutex<u64>, bytes: &[u8], cut_to: Opt
     file.write_all(bytes).map_err(|error| AppendError { error, cut_to: cut(before).is_err().then_some(before) })?;
     *last_end = before + bytes.len() as u64;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::Runtime;
+    use crate::runtime::mem_disk::MemDisk;
+
+    #[tokio::test]
+    async fn a_directory_is_listed_while_its_files_are_renamed() {
+        let (folder, disk) = (tempfile::tempdir().unwrap(), Runtime::real().disk);
+        let [kept, one, other] = ["kept", "one", "other"].map(|name| folder.path().join(name));
+        [&kept, &one].into_iter().for_each(|path| fs::write(path, "").unwrap());
+        let renames = std::thread::spawn(move || {
+            for _ in 0..5000 {
+                fs::rename(&one, &other).and_then(|()| fs::rename(&other, &one)).unwrap();
+            }
+        });
+        while !renames.is_finished() {
+            assert_eq!(disk.list(folder.path()).await.unwrap()[0].name, "kept");
+        }
+        renames.join().unwrap();
+    }
+
+    #[tokio::test]
+    async fn only_an_empty_directory_is_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let (directory, file) = (folder.path().join("directory"), folder.path().join("directory/file"));
+        for disk in [Runtime::real().disk, MemDisk::new().disk()] {
+            disk.create_dir_all(&directory).await.unwrap();
+            disk.replace(&file, "kept".into()).await.unwrap();
+            assert_eq!(disk.remove(&directory).await.unwrap_err().kind(), io::ErrorKind::DirectoryNotEmpty);
+            disk.remove(&file).await.unwrap();
+            disk.remove(&directory).await.unwrap();
+            assert_eq!(disk.list(folder.path()).await.unwrap(), []);
+        }
+    }
 }

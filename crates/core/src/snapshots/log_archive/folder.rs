@@ -14,7 +14,7 @@ use crate::snapshots::records::Schedule;
 use crate::snapshots::retention::object_store_error;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits::DISK_RESERVE;
-use holdfast_base::runtime::disk::{Disk, FileOptions};
+use holdfast_base::runtime::disk::{DirEntry, Disk, FileOptions};
 use holdfast_base::runtime::failpoint::mutant;
 use holdfast_node::object_store::{Store, find_object};
 
@@ -83,10 +83,10 @@ impl BackupFolder {
         };
         match self {
             BackupFolder::Directory(disk, root) => {
-                for entry in self.unless_missing("", disk.list(root).await)? {
+                for entry in self.list_directory(disk, root, "").await? {
                     add(&entry.name, entry.len)?;
                     if entry.is_dir && is_timeline(&entry.name) {
-                        for file in self.unless_missing(&entry.name, disk.list(&root.join(&entry.name)).await)? {
+                        for file in self.list_directory(disk, root, &entry.name).await? {
                             add(&format!("{}/{}", entry.name, file.name), file.len)?;
                         }
                     }
@@ -108,6 +108,20 @@ impl BackupFolder {
                 Err(too_long())
             }
         }
+    }
+
+    /// Returns no entries only if the directory is empty, or does not exist.
+    async fn list_directory(&self, disk: &Disk, root: &Path, path: &str) -> Result<Vec<DirEntry>> {
+        let (directory, is_missing) = (root.join(path), |error: &io::Error| error.kind() == io::ErrorKind::NotFound);
+        let error = match disk.list(&directory).await {
+            Ok(entries) => return Ok(entries),
+            Err(error) => error,
+        };
+        // The error of a list may also be about one of its entries.
+        if is_missing(&error) && disk.open(&directory, FileOptions::READ).await.is_err_and(|error| is_missing(&error)) {
+            return Ok(Vec::new());
+        }
+        Err(self.disk_error(path, &error))
     }
 
     /// Returns the content of a file in parts. `size` saves a request if the caller has listed the file.
@@ -174,13 +188,14 @@ impl BackupFolder {
         }
     }
 
-    pub(super) async fn remove_timeline_if_empty(&self, timeline: &str) -> Result<()> {
-        let BackupFolder::Directory(disk, root) = self else { return Ok(()) };
+    pub(super) async fn remove_timeline_if_empty(&self, timeline: &str) {
+        let BackupFolder::Directory(disk, root) = self else { return };
         let directory = root.join(timeline);
-        if self.unless_missing(timeline, disk.list(&directory).await)?.is_empty() {
-            self.unless_missing(timeline, disk.remove_all(&directory).await)?;
+        if mutant("archive-takes-error-for-empty") && disk.list(&directory).await.unwrap_or_default().is_empty() {
+            let _ = disk.remove_all(&directory).await;
         }
-        Ok(())
+        // The disk refuses if the directory has a file. After another error, an empty directory does no harm.
+        let _ = disk.remove(&directory).await;
     }
 
     /// Treats a missing file or directory as an empty result.

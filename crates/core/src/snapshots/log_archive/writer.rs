@@ -152,11 +152,16 @@ impl ArchiveWriter {
                 }
             }
         }
-        // The job notices a changed schedule only after a second.
-        if find_schedule(core).await?.is_none_or(|(name, schedule)| name != self.name || schedule != self.schedule) {
-            return Err(Error::Unavailable("the schedule has changed".into()));
-        }
+        self.require_same_schedule(core).await?;
         Ok(cursor.insert(self.begin_timeline(core)?).timeline.clone())
+    }
+
+    /// The job notices a changed schedule only after a second.
+    async fn require_same_schedule(&self, core: &Core) -> Result<()> {
+        match find_schedule(core).await? {
+            Some((name, schedule)) if name == self.name && schedule == self.schedule => Ok(()),
+            _ => Err(Error::Unavailable("the schedule has changed".into())),
+        }
     }
 
     fn begin_timeline(&self, core: &Core) -> Result<LogCursor> {
@@ -228,6 +233,7 @@ impl ArchiveWriter {
         self.needs_listing.store(false, Ordering::Relaxed);
         self.files.lock().recent.clear();
         let mut inventory = self.folder.list(core).await?;
+        self.require_same_schedule(core).await?;
         let mut expired = Vec::new();
         self.update_files(|files| {
             files.recent.drain(..).for_each(|(timeline, name, size)| inventory.insert(&timeline, name, size));
@@ -241,7 +247,7 @@ impl ArchiveWriter {
         for (number, (timeline, name)) in expired.iter().enumerate() {
             self.folder.delete(&name.path(timeline)).await?;
             if expired.get(number + 1).is_none_or(|(next, _)| next != timeline) {
-                self.folder.remove_timeline_if_empty(timeline).await?;
+                self.folder.remove_timeline_if_empty(timeline).await;
             }
         }
         Ok(())
