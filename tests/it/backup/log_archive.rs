@@ -53,11 +53,11 @@ fn now() -> UnixTime {
     RUNTIME.clock.now()
 }
 
-fn post(cluster: &Cluster, path: &str, body: &Value) -> HttpResponse {
+pub(super) fn post(cluster: &Cluster, path: &str, body: &Value) -> HttpResponse {
     cluster.active().http("POST", path, &cluster.root, body)
 }
 
-fn status(cluster: &Cluster) -> Value {
+pub(super) fn status(cluster: &Cluster) -> Value {
     cluster.active().get(&format!("{API}/status/log"), &cluster.root).json()["data"].clone()
 }
 
@@ -69,7 +69,7 @@ fn local_schedule(cluster: &Cluster, archive_interval: &str) -> Value {
 }
 
 /// Turns the archive on, and waits for its snapshot. Returns its folder, if that is local.
-fn start_archive(cluster: &Cluster, schedule: &Value) -> PathBuf {
+pub(super) fn start_archive(cluster: &Cluster, schedule: &Value) -> PathBuf {
     poll_until("the schedule", 30, || {
         (post(cluster, &format!("{API}/config/log"), schedule).status < 300).then_some(())
     });
@@ -83,7 +83,7 @@ fn period_ends(cluster: &Cluster) -> Vec<UnixTime> {
 }
 
 /// Writes `secret/app`, and returns the time of an archived restore point that has this value.
-fn write_and_archive(cluster: &Cluster, value: &str) -> UnixTime {
+pub(super) fn write_and_archive(cluster: &Cluster, value: &str) -> UnixTime {
     poll_until("a write", 30, || cluster.put(cluster.active_index(), "app", value).then_some(()));
     // A point reads the state before the clock, so only the second point after the write certainly has it.
     (0..2).fold(now(), |after, _| {
@@ -107,7 +107,7 @@ fn read_past(cluster: &Cluster, source: &Value) -> Result<String, String> {
     secret["data"]["data"]["value"].as_str().map(String::from).ok_or_else(|| loaded["error"].to_string())
 }
 
-fn read_at(cluster: &Cluster, time: UnixTime) -> Result<String, String> {
+pub(super) fn read_at(cluster: &Cluster, time: UnixTime) -> Result<String, String> {
     read_past(cluster, &json!({ "time": time.rfc3339() }))
 }
 

@@ -1,5 +1,6 @@
 //! Snapshots: how they are saved, where they are stored, and how they are restored.
 
+mod bucket_faults;
 pub(crate) mod copies;
 mod log_archive;
 mod object_store;

@@ -262,6 +262,12 @@ pub fn serve(port: u16, answer: impl Fn(&MockRequest) -> (u16, Value) + Send + S
 }
 
 pub(super) fn read_request(stream: &TcpStream) -> Option<MockRequest> {
+    let (request, body) = read_binary_request(stream)?;
+    Some(MockRequest { body: String::from_utf8(body).ok()?, ..request })
+}
+
+/// Returns a request without its body, and the body.
+pub(super) fn read_binary_request(stream: &TcpStream) -> Option<(MockRequest, Vec<u8>)> {
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
     reader.read_line(&mut line).ok()?;
@@ -278,7 +284,7 @@ pub(super) fn read_request(stream: &TcpStream) -> Option<MockRequest> {
     let length = headers.iter().find(|(name, _)| name == "content-length").and_then(|(_, value)| value.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     reader.read_exact(&mut body).ok()?;
-    Some(MockRequest { line, headers, body: String::from_utf8(body).ok()? })
+    Some((MockRequest { line, headers, body: String::new() }, body))
 }
 
 /// Data that a test shares with its simulated service: a failure to return next, and the errors that the service found

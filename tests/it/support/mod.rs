@@ -8,6 +8,7 @@ pub mod network;
 pub mod agent;
 pub mod audit;
 pub mod bao;
+pub mod bucket;
 pub mod cloud;
 pub mod cluster;
 pub mod discovery;

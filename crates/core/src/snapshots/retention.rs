@@ -2,9 +2,11 @@
 //! those in its [`Ledger`], and local files with its id inside. It keeps and reports all others, the *foreign* ones.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use crate::Core;
 use crate::snapshots::ledger::Ledger;
+use crate::snapshots::log_archive::folder::BackupFolder;
 use crate::snapshots::records::{Schedule, Status, UnrecordedUpload};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::{ArchivePart, Meta, Reader};
@@ -39,7 +41,7 @@ pub(crate) struct Destination<'a> {
     unsealed: &'a UnsealedKeys,
     schedule: &'a Schedule,
     /// `None` for a local directory.
-    store: Option<Store>,
+    store: Option<Arc<Store>>,
 }
 
 /// A complete snapshot that still has its temporary name.
@@ -105,7 +107,7 @@ impl<'a> Destination<'a> {
         schedule: &'a Schedule,
     ) -> Result<Destination<'a>> {
         let store = match schedule.object_store_options()? {
-            Some(options) => Some(Store::new(&core.runtime, options, core.mounts.environment()).await),
+            Some(options) => Some(Store::new(&core.runtime, options, core.mounts.environment()).await.map(Arc::new)),
             None => None,
         };
         Ok(Destination { core, unsealed, schedule, store: store.transpose().map_err(object_store_error)? })
@@ -150,12 +152,7 @@ impl<'a> Destination<'a> {
         let path = directory.join(schedule.file_name(new.taken_at));
         disk.rename(new.path, &path).await?;
         disk.sync_dir(directory).await?;
-        let mut warnings = Vec::new();
-        for old in schedule.surplus_snapshots(&own, max - size, new.taken_at) {
-            if let Err(error) = disk.remove(&directory.join(&old.name)).await {
-                warnings = vec![format!("{} could not be removed: {error}", old.name)];
-            }
-        }
+        let warnings = Vec::from_iter(self.delete_surplus(&own, max - size, new.taken_at).await);
         let url = format!("file://{}", path.display());
         Ok(StoreReport { url, warnings, foreign: Some(foreign), ..StoreReport::default() })
     }
@@ -205,13 +202,22 @@ impl<'a> Destination<'a> {
             }
         }
         let (own, foreign) = self.split_by_owner(&inventory, &ledger).await;
-        for old in self.schedule.surplus_snapshots(&own, u64::MAX, new.taken_at) {
-            if let Err(error) = store.delete(&format!("{folder}{}", old.name)).await {
-                warnings.push(format!("old snapshots could not be removed: {error}"));
-                break;
-            }
-        }
+        warnings.extend(self.delete_surplus(&own, u64::MAX, new.taken_at).await);
         Ok(StoreReport { url, warnings, foreign: Some(foreign), is_latest_stale, unrecorded: Vec::new() })
+    }
+
+    /// Returns a warning if a deletion fails.
+    async fn delete_surplus(&self, own: &[StoredSnapshot], room: u64, now: UnixTime) -> Option<String> {
+        let folder = match &self.store {
+            Some(store) => BackupFolder::Bucket(Arc::clone(store), self.schedule.folder()),
+            None => BackupFolder::Directory(self.core.raft.disk().clone(), self.schedule.path_prefix.clone().into()),
+        };
+        let mut names: Vec<String> =
+            self.schedule.surplus_snapshots(own, room, now).map(|old| old.name.clone()).collect();
+        // The names differ only in their times.
+        names.sort();
+        let error = folder.delete_files(names.into_iter()).await.err()?;
+        Some(format!("old snapshots could not be removed: {error}"))
     }
 
     /// Returns this cluster's uploads that wait for their record.
@@ -384,7 +390,6 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::sync::Arc;
     use std::time::Duration;
 
     use super::*;
@@ -439,7 +444,7 @@ mod tests {
             let path = core.raft.data_dir().join("new");
             core.raft.disk().replace(&path, vec![b'x'; usize::from(number)].into()).await.unwrap();
             let new = NewSnapshot { path: &path, size: number.into(), taken_at: UnixTime(number.into()) };
-            let destination = Destination { core, unsealed, schedule: &schedule, store: Some(store) };
+            let destination = Destination { core, unsealed, schedule: &schedule, store: Some(Arc::new(store)) };
             let report = destination.put(&new, term, Some(&*status)).await.unwrap();
             (status.is_latest_stale, status.unrecorded) = (report.is_latest_stale, report.unrecorded);
         }

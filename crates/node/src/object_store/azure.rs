@@ -11,7 +11,7 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use super::{ListPage, StoreError, StoredObject, escape_path, format_query, parse_response};
+use super::{ListPage, StoreError, StoredObject, escape_path, format_query, incomplete_list, parse_response};
 use crate::seal::kms::{AzureKeyVault, AzureOptions as TokenOptions, SecretSetting};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::secret::Secret;
@@ -127,12 +127,17 @@ impl AzureClient {
         let doing = format!("listing {}", self.url(prefix));
         let answer = self.send(&doing, Method::GET, "", parameters, Bytes::new(), &[]).await?;
         let body = parse_response(&doing, &answer)?;
-        let blobs = body.find_all("Blob").into_iter();
-        let blobs = blobs.filter_map(|blob| {
+        if body.name != "EnumerationResults" {
+            return Err(incomplete_list(&doing, "the response is another document"));
+        }
+        let blobs = body.find_all("Blob").into_iter().map(|blob| {
             let size = blob.text_of("Content-Length")?.parse().ok()?;
-            Some(StoredObject { name: blob.text_of("Name")?, size, etag: blob.text_of("Etag") })
+            let is_cold = blob.text_of("AccessTier").as_deref() == Some("Archive");
+            Some(StoredObject { name: blob.text_of("Name")?, size, etag: blob.text_of("Etag"), is_cold })
         });
-        Ok((blobs.collect(), body.text_of("NextMarker")))
+        let blobs =
+            blobs.collect::<Option<_>>().ok_or_else(|| incomplete_list(&doing, "a blob has no name or size"))?;
+        Ok((blobs, body.text_of("NextMarker")))
     }
 
     pub(super) async fn get(&self, name: &str, range: HeaderValue) -> Result<Bytes, StoreError> {

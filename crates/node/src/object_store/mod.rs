@@ -60,6 +60,8 @@ pub struct StoredObject {
     pub size: u64,
     /// Changes with the content; `None` if the store lists none.
     pub etag: Option<String>,
+    /// Whether the object is in a storage class from which an operator must fetch it before it can be read.
+    pub is_cold: bool,
 }
 
 /// A page of objects, and the position of the next page.
@@ -74,8 +76,22 @@ const DOWNLOAD_BYTES: u64 = 6 << 20;
 /// Maximum number of parts on S3.
 const PARTS_MAX: u64 = 10_000;
 
-/// Timeout of a part, which allows uploads at 70 kB/s.
+/// Longest timeout of a request, which allows a part at [`BYTES_PER_SECOND_MIN`].
 const DEADLINE: Duration = Duration::from_secs(120);
+
+/// Timeout of the first try of a request without a body. AWS advises to repeat a small request after this time.
+const FIRST_DEADLINE: Duration = Duration::from_secs(2);
+
+/// The slowest transfer for which the first try waits.
+const BYTES_PER_SECOND_MIN: u64 = 70_000;
+
+/// Usual size of a list of a thousand names.
+const PAGE_BYTES: u64 = 400_000;
+
+/// Error codes of Google and Azure for an object that a retention policy or a hold protects. S3 has none: with Object
+/// Lock, it keeps the version and hides it.
+const HELD_CODES: [&str; 4] =
+    ["RetentionPolicyNotMet", "ObjectUnderActiveHold", "BlobImmutableDueToPolicy", "BlobImmutableDueToLegalHold"];
 
 /// Number of tries before a temporary error is reported.
 const ATTEMPTS: u32 = 5;
@@ -94,7 +110,6 @@ impl Store {
         env: &Arc<BTreeMap<String, String>>,
     ) -> Result<Store, StoreError> {
         let proxies = Proxies::from_env(|name| env.get(name).cloned());
-        // A list of a thousand names has about 400 kB.
         let own = HttpOptions { proxies, deadline: DEADLINE, answer_bytes_max: 8 << 20, ..HttpOptions::default() };
         let http = Http::new(runtime.clone(), own);
         let direct = holdfast_outbound::cloud::metadata_client(runtime);
@@ -145,7 +160,7 @@ impl Store {
     /// # Errors
     /// If the object may be missing.
     pub async fn put_bytes(&self, name: &str, body: Bytes) -> Result<(), StoreError> {
-        self.send_with_retries(|| match &self.api {
+        self.send_with_retries(body.len() as u64, || match &self.api {
             StoreClient::S3(s3) => Box::pin(s3.put(name, body.clone())),
             StoreClient::Azure(azure) => Box::pin(azure.put(name, body.clone())),
         })
@@ -163,7 +178,7 @@ impl Store {
         }
         let header = http::HeaderValue::from_str(&format!("bytes={}-{}", range.start, range.start + len - 1));
         let header = header.map_err(|_| StoreError::permanent("a range that cannot be a header"))?;
-        let part = self.send_with_retries(|| match &self.api {
+        let part = self.send_with_retries(len, || match &self.api {
             StoreClient::S3(s3) => Box::pin(s3.get(name, header.clone())),
             StoreClient::Azure(azure) => Box::pin(azure.get(name, header.clone())),
         });
@@ -177,7 +192,7 @@ impl Store {
 
     async fn put_in_parts(&self, name: &str, file: &File, len: u64, part: u64) -> Result<(), StoreError> {
         let upload = self
-            .send_with_retries(|| match &self.api {
+            .send_with_retries(0, || match &self.api {
                 StoreClient::S3(s3) => Box::pin(s3.begin_upload(name)),
                 StoreClient::Azure(_) => Box::pin(std::future::ready(Ok(String::new()))),
             })
@@ -190,14 +205,15 @@ impl Store {
                 let body = read_exact(file, offset, part.min(len - offset)).await?;
                 offset += body.len() as u64;
                 let number = parts.len() as u32 + 1;
-                let put = self.send_with_retries(|| match &self.api {
+                let put = self.send_with_retries(body.len() as u64, || match &self.api {
                     StoreClient::S3(s3) => Box::pin(s3.put_part(name, upload, number, body.clone())),
                     StoreClient::Azure(azure) => Box::pin(azure.put_part(name, number, body.clone())),
                 });
                 parts.push(put.await?);
             }
             let parts = parts.as_slice();
-            self.send_with_retries(|| match &self.api {
+            // The store joins the parts, which takes longer for a larger object.
+            self.send_with_retries(len, || match &self.api {
                 StoreClient::S3(s3) => Box::pin(s3.complete_upload(name, upload, parts)),
                 StoreClient::Azure(azure) => Box::pin(azure.complete_upload(name, parts)),
             })
@@ -224,7 +240,7 @@ impl Store {
     /// # Errors
     /// If the store returns an error.
     pub async fn list_page(&self, prefix: &str, from: Option<&str>) -> Result<ListPage, StoreError> {
-        self.send_with_retries(|| match &self.api {
+        self.send_with_retries(PAGE_BYTES, || match &self.api {
             StoreClient::S3(s3) => Box::pin(s3.list(prefix, from)),
             StoreClient::Azure(azure) => Box::pin(azure.list(prefix, from)),
         })
@@ -251,21 +267,24 @@ impl Store {
     /// # Errors
     /// If the store returns an error.
     pub async fn delete(&self, name: &str) -> Result<(), StoreError> {
-        self.send_with_retries(|| match &self.api {
+        self.send_with_retries(0, || match &self.api {
             StoreClient::S3(s3) => Box::pin(s3.delete(name)),
             StoreClient::Azure(azure) => Box::pin(azure.delete(name)),
         })
         .await
     }
 
-    /// Sends a request, and retries after temporary errors. All requests to a store may be repeated.
+    /// Sends a request that transfers `bytes`, and retries after temporary errors. All requests to a store may be
+    /// repeated. The timeout doubles with each try, so a silent connection is replaced soon and a slow store still works.
     async fn send_with_retries<'a, T>(
         &self,
+        bytes: u64,
         work: impl Fn() -> BoxFuture<'a, Result<T, StoreError>> + Send + Sync,
     ) -> Result<T, StoreError> {
         let mut pause = PAUSE;
+        let mut deadline = FIRST_DEADLINE + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
         for _ in 1..ATTEMPTS {
-            match work().await {
+            match self.send_within(deadline, work()).await {
                 Err(error) if error.is_transient => tracing::debug!(%error, "an object store request failed, retrying"),
                 done => return done,
             }
@@ -273,9 +292,24 @@ impl Store {
             let more = self.runtime.entropy.random_below(u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
             tokio::time::sleep(pause + Duration::from_millis(more)).await;
             pause *= 2;
+            deadline *= 2;
         }
-        work().await
+        self.send_within(deadline, work()).await
     }
+
+    async fn send_within<T>(
+        &self,
+        deadline: Duration,
+        request: BoxFuture<'_, Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
+        let late = |_| StoreError::transient(format!("{}: no answer within {deadline:?}", self.url("")));
+        tokio::time::timeout(deadline, request).await.map_err(late)?
+    }
+}
+
+/// Returns whether the store refuses to delete or replace an object because a retention policy or a hold protects it.
+pub fn is_held(error: &StoreError) -> bool {
+    error.code.as_deref().is_some_and(|code| HELD_CODES.contains(&code))
 }
 
 /// Looks up one object in the store's list.
@@ -309,6 +343,10 @@ impl StoreError {
 
     fn permanent(text: impl Into<String>) -> StoreError {
         StoreError { text: text.into(), is_transient: false, code: None }
+    }
+
+    fn transient(text: String) -> StoreError {
+        StoreError { text, is_transient: true, code: None }
     }
 
     /// Returns the error of a store's response. All stores send XML with a code and a message.
@@ -357,11 +395,13 @@ impl From<holdfast_outbound::aws::Error> for StoreError {
 
 /// Reads the XML of a successful response.
 fn parse_response(doing: &str, answer: &BufferedResponse) -> Result<xml::Element, StoreError> {
-    xml::Element::parse(&answer.body).ok_or_else(|| StoreError {
-        text: format!("{doing}: the store's response is not XML"),
-        is_transient: true,
-        code: None,
-    })
+    xml::Element::parse(&answer.body)
+        .ok_or_else(|| StoreError::transient(format!("{doing}: the store's response is not XML")))
+}
+
+/// Returns the error for a response that must not pass for a complete list.
+fn incomplete_list(doing: &str, reason: &str) -> StoreError {
+    StoreError::permanent(format!("{doing}: the store's list is incomplete: {reason}"))
 }
 
 /// Escapes a name for a URL, except for the slashes between its parts.

@@ -12,7 +12,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use super::{ListPage, StoreError, StoredObject, escape_path, format_query, parse_response};
+use super::{ListPage, StoreError, StoredObject, escape_path, format_query, incomplete_list, parse_response};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::secret::Secret;
 use holdfast_outbound::address::Target;
@@ -179,17 +179,15 @@ impl S3Client {
     }
 
     pub(super) async fn list(&self, prefix: &str, from: Option<&str>) -> Result<ListPage, StoreError> {
-        let mut parameters = list_params(prefix);
-        parameters.extend(from.map(|from| ("continuation-token", from.to_string())));
+        let marker = from.and_then(|from| from.strip_prefix(MARKER));
+        let parameters = match (marker, from) {
+            (Some(marker), _) => vec![("prefix", prefix.to_string()), ("marker", marker.to_string())],
+            (None, Some(token)) => [list_params(prefix), vec![("continuation-token", token.to_string())]].concat(),
+            (None, None) => list_params(prefix),
+        };
         let doing = format!("listing {}", self.url(prefix));
         let answer = self.send(&doing, Method::GET, "", parameters, Bytes::new(), &[]).await?;
-        let body = parse_response(&doing, &answer)?;
-        let objects = body.find_all("Contents").into_iter();
-        let objects = objects.filter_map(|object| {
-            let size = object.text_of("Size")?.parse().ok()?;
-            Some(StoredObject { name: object.text_of("Key")?, size, etag: object.text_of("ETag") })
-        });
-        Ok((objects.collect(), body.text_of("NextContinuationToken")))
+        parse_page(&parse_response(&doing, &answer)?, marker).map_err(|reason| incomplete_list(&doing, reason))
     }
 
     pub(super) async fn get(&self, name: &str, range: HeaderValue) -> Result<Bytes, StoreError> {
@@ -200,7 +198,11 @@ impl S3Client {
 
     pub(super) async fn delete(&self, name: &str) -> Result<(), StoreError> {
         let doing = format!("deleting {}", self.url(name));
-        self.send(&doing, Method::DELETE, name, Vec::new(), Bytes::new(), &[]).await.map(drop)
+        match self.send(&doing, Method::DELETE, name, Vec::new(), Bytes::new(), &[]).await {
+            // Google reports a missing object, unlike S3.
+            Err(error) if error.code.as_deref() == Some("NoSuchKey") => Ok(()),
+            deleted => deleted.map(drop),
+        }
     }
 
     async fn send(
@@ -295,6 +297,33 @@ impl S3Client {
     }
 }
 
+/// Reads a page of a list. Some stores truncate a list without a token. Such a list continues after its last name, with
+/// the first version of the API. `marker` is that name if this page continues such a list.
+fn parse_page(body: &xml::Element, marker: Option<&str>) -> Result<ListPage, &'static str> {
+    let truncated = body.child("IsTruncated");
+    if body.name != "ListBucketResult" && truncated.is_none() {
+        return Err("the response is another document");
+    }
+    let parse_object = |object: &xml::Element| {
+        let size = object.text_of("Size")?.parse().ok()?;
+        let is_cold = matches!(object.text_of("StorageClass").as_deref(), Some("GLACIER" | "DEEP_ARCHIVE"));
+        Some(StoredObject { name: object.text_of("Key")?, size, etag: object.text_of("ETag"), is_cold })
+    };
+    let objects: Option<Vec<StoredObject>> = body.find_all("Contents").into_iter().map(parse_object).collect();
+    let objects = objects.ok_or("an object has no name or size")?;
+    if objects.iter().any(|object| Some(object.name.as_str()) == marker) {
+        return Err("the store repeats a page");
+    }
+    let next = match body.text_of("NextContinuationToken") {
+        None if truncated.is_some_and(|truncated| truncated.text().trim().eq_ignore_ascii_case("true")) => {
+            let last = body.text_of("NextMarker").or_else(|| Some(objects.last()?.name.clone()));
+            Some(format!("{MARKER}{}", last.ok_or("it is truncated, but names no next page")?))
+        }
+        token => token,
+    };
+    Ok((objects, next))
+}
+
 fn list_params(prefix: &str) -> Vec<(&'static str, String)> {
     vec![("list-type", "2".to_string()), ("prefix", prefix.to_string())]
 }
@@ -322,6 +351,9 @@ pub(super) fn object_url(base: &str, name: &str) -> String {
         name => format!("{base}/{}", escape_path(name)),
     }
 }
+
+/// Begins a position in a list that is a name and not a token. XML cannot contain this character.
+const MARKER: char = '\0';
 
 const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
 const ENCRYPTION: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");

@@ -1,7 +1,13 @@
+use std::io;
+use std::path::Path;
+
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::json;
 
 use super::*;
+use holdfast_base::runtime::net::{NetworkSource, SocketFile};
+use holdfast_base::runtime::{Listener, Network, Stream};
+use holdfast_base::sync::Mutex;
 use holdfast_outbound::Request;
 use holdfast_outbound::testing::{FakeWebServer, make_response};
 
@@ -98,7 +104,8 @@ fn s3_store(access: S3Access) -> Options {
 /// Lists a store. Returns its bearer token, which is the address of the service that issued it.
 async fn bearer_token_for(options: Options, variables: &[(&str, &str)]) -> String {
     let web = FakeWebServer::new(|asked| match asked.authority.as_str() {
-        "store.test:80" => make_response(200, "<List/>"),
+        "store.test:80" if asked.line.contains("comp=list") => make_response(200, "<EnumerationResults/>"),
+        "store.test:80" => make_response(200, "<ListBucketResult/>"),
         issuer => make_response(200, json!({ "access_token": issuer, "expires_in": 3600 })),
     });
     let machine = [("GCE_METADATA_HOST", "127.0.0.1:1"), ("AZURE_POD_IDENTITY_AUTHORITY_HOST", "http://127.0.0.1:1")];
@@ -201,5 +208,147 @@ async fn all_stores_return_ranges_of_any_content() {
         assert_eq!((request.line.as_str(), request.header(header)), ("GET /backups/folder/file", "bytes=5-2004"));
         let error = store.get("folder/file", 0..u64::MAX).await.unwrap_err();
         assert!(error.text.ends_with("2000 bytes instead of 6291456"), "{error}");
+    }
+}
+
+fn azure_store() -> Options {
+    Options::Azure(AzureOptions {
+        container: "backups".into(),
+        account: "account".into(),
+        endpoint: Some("http://store.test".into()),
+        environment: None,
+        access: AzureAccess::Shared("a2V5".into()),
+    })
+}
+
+/// Opens S3, Google and Azure, whose requests all get their answer from this function of the request's line.
+async fn open_stores(answer: impl Fn(&str) -> (u16, String) + Send + Sync + 'static) -> [Store; 3] {
+    let web = FakeWebServer::new(move |request| match request.authority.as_str() {
+        "store.test:80" => {
+            let (status, body) = answer(&request.line);
+            make_response(status, body)
+        }
+        _ => make_response(200, json!({ "access_token": "token", "expires_in": 3600 })),
+    });
+    let keys = Some(holdfast_outbound::aws::Keys { id: "a".into(), secret: "b".into(), session_token: None });
+    let env = Arc::new(BTreeMap::from([("GCE_METADATA_HOST".to_string(), "tokens.test".to_string())]));
+    let open = async |options| Store::new(&web.runtime(), options, &env).await.unwrap();
+    [
+        open(s3_store(S3Access::Aws { region: "eu-west-1".into(), keys })).await,
+        open(s3_store(S3Access::Google(None))).await,
+        open(azure_store()).await,
+    ]
+}
+
+fn s3_page(name: &str, is_truncated: bool) -> String {
+    let object = format!("<Contents><Key>{name}</Key><Size>1</Size></Contents>");
+    format!("<ListBucketResult><IsTruncated>{is_truncated}</IsTruncated>{object}</ListBucketResult>")
+}
+
+#[tokio::test]
+async fn a_list_without_a_token_continues_after_its_last_name() {
+    let [s3, google, _] = open_stores(|line| match line.split_once('?').unwrap().1 {
+        "list-type=2&prefix=" => (200, s3_page("a", true)),
+        "marker=a&prefix=" => (200, s3_page("b", true)),
+        "marker=b&prefix=" => (200, s3_page("c", false)),
+        _ => (400, String::new()),
+    })
+    .await;
+    for store in [s3, google] {
+        assert_eq!(store.list("").await.unwrap(), ["a", "b", "c"].map(|name| (name.to_string(), 1)));
+    }
+}
+
+#[tokio::test]
+async fn an_incomplete_list_is_an_error() {
+    for body in [
+        s3_page("the same page", true),
+        "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>".into(),
+        "<ListBucketResult><Contents><Key>a</Key></Contents></ListBucketResult>".into(),
+        "<EnumerationResults><Blobs><Blob><Name>a</Name></Blob></Blobs></EnumerationResults>".into(),
+        "<Error><Code>InternalError</Code></Error>".into(),
+        "<html>Log in to the proxy</html>".into(),
+    ] {
+        let served = body.clone();
+        for store in open_stores(move |_| (200, served.clone())).await {
+            assert!(store.list("").await.is_err_and(|error| error.text.contains("list is incomplete")), "{body}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn lists_name_the_objects_in_cold_storage() {
+    let stores = open_stores(|line| {
+        let object =
+            |class| format!("<Contents><Key>a</Key><Size>1</Size><StorageClass>{class}</StorageClass></Contents>");
+        let blob = |tier| {
+            format!("<Blob><Name>a</Name><Content-Length>1</Content-Length><AccessTier>{tier}</AccessTier></Blob>")
+        };
+        let (root, entries) = match line.contains("comp=list") {
+            true => ("EnumerationResults", ["Hot", "Cold", "Archive", "Archive"].map(blob)),
+            false => ("ListBucketResult", ["GLACIER_IR", "ARCHIVE", "GLACIER", "DEEP_ARCHIVE"].map(object)),
+        };
+        (200, format!("<{root}>{}</{root}>", entries.concat()))
+    });
+    for store in stores.await {
+        let (objects, _) = store.list_page("", None).await.unwrap();
+        assert_eq!(objects.iter().map(|object| object.is_cold).collect::<Vec<_>>(), [false, false, true, true]);
+    }
+}
+
+#[tokio::test]
+async fn a_deletion_distinguishes_missing_held_and_refused_objects() {
+    let [_, google, azure] = open_stores(|line| {
+        let code = line.rsplit('/').next().unwrap();
+        (if code.starts_with("NoSuch") { 404 } else { 403 }, format!("<Error><Code>{code}</Code></Error>"))
+    })
+    .await;
+    assert_eq!(google.delete("NoSuchKey").await, Ok(()));
+    for (store, code, held) in [
+        (&google, "RetentionPolicyNotMet", true),
+        (&azure, "BlobImmutableDueToPolicy", true),
+        (&google, "NoSuchBucket", false),
+        (&azure, "AuthorizationFailure", false),
+    ] {
+        assert_eq!(is_held(&store.delete(code).await.unwrap_err()), held, "{code}");
+    }
+}
+
+/// A network whose first connection never answers.
+struct SilentOnce(FakeWebServer, Mutex<Option<tokio::io::DuplexStream>>);
+
+impl NetworkSource for SilentOnce {
+    fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
+        let mut silent = self.1.lock();
+        if silent.is_some() {
+            return self.0.connect(address);
+        }
+        let (client, server) = tokio::io::duplex(1024);
+        *silent = Some(server);
+        Box::pin(std::future::ready(Ok(Box::new(client) as Stream)))
+    }
+
+    fn listen(&self, address: String) -> BoxFuture<'static, io::Result<Listener>> {
+        self.0.listen(address)
+    }
+
+    fn listen_unix(&self, file: &SocketFile) -> io::Result<Listener> {
+        self.0.listen_unix(file)
+    }
+
+    fn connect_unix(&self, path: &Path) -> BoxFuture<'static, io::Result<Stream>> {
+        self.0.connect_unix(path)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_timeout_of_an_upload_depends_on_its_size() {
+    for (bytes, seconds) in [(1000, 2..4), (1_400_000, 22..24)] {
+        let web = FakeWebServer::new(|_| make_response(201, ""));
+        let runtime = Runtime { net: Network::new(SilentOnce(web.clone(), Mutex::default())), ..web.runtime() };
+        let store = Store::new(&runtime, azure_store(), &Arc::default()).await.unwrap();
+        let start = tokio::time::Instant::now();
+        store.put_bytes("a", vec![0; bytes].into()).await.unwrap();
+        assert!(seconds.contains(&start.elapsed().as_secs()), "{bytes} bytes: {:?}", start.elapsed());
     }
 }

@@ -155,6 +155,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                     FieldKind::Any,
                     "Times whose key this cluster has lost. Only `server -restore` opens them.",
                 ),
+                Field::new(
+                    "archive_periods_in_cold_storage",
+                    FieldKind::Any,
+                    "Times whose files must first be fetched from a storage class such as Glacier.",
+                ),
                 Field::new("archive_gaps", FieldKind::Any, "Times between the periods, each with `from` and `to`."),
                 Field::new("archive_lag", FieldKind::Integer, "Seconds of the newest writes that the archive lacks."),
                 Field::new("archive_error", FieldKind::Text, "Why the log archive fails; empty if it works."),

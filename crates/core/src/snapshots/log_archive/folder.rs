@@ -16,13 +16,17 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::runtime::disk::{DirEntry, Disk, FileOptions};
 use holdfast_base::runtime::failpoint::mutant;
-use holdfast_node::object_store::{Store, find_object};
+use holdfast_node::object_store::{Store, find_object, is_held};
 
 /// Maximum number of files in the archive of one cluster. The active node keeps their names in memory.
 pub(crate) const FILES_MAX: usize = 2_000_000;
 
 /// Maximum number of pages of one list, so that a list of empty pages ends too.
 const PAGES_MAX: usize = 20_000;
+
+/// A pass of deletions ends after this number of refusals. The remaining files are younger, so a retention policy holds
+/// them too.
+const REFUSALS_MAX: usize = 1000;
 
 #[derive(Clone)]
 pub(crate) enum BackupFolder {
@@ -74,9 +78,12 @@ impl BackupFolder {
     pub(super) async fn list_without_keys(&self) -> Result<Inventory> {
         let too_long = || Error::invalid(format!("{} has more than {FILES_MAX} files: move some aside", self.url("")));
         let (mut inventory, mut count) = (Inventory::default(), 0);
-        let mut add = |path: &str, size: u64| {
+        let mut add = |path: &str, size: u64, is_cold: bool| {
             if let Some((timeline, name)) = FileName::parse(path) {
                 inventory.insert(timeline, name, size);
+                if is_cold {
+                    inventory.mark_cold(timeline, name);
+                }
             }
             count += 1;
             if count > FILES_MAX { Err(too_long()) } else { Ok(()) }
@@ -84,10 +91,10 @@ impl BackupFolder {
         match self {
             BackupFolder::Directory(disk, root) => {
                 for entry in self.list_directory(disk, root, "").await? {
-                    add(&entry.name, entry.len)?;
+                    add(&entry.name, entry.len, false)?;
                     if entry.is_dir && is_timeline(&entry.name) {
                         for file in self.list_directory(disk, root, &entry.name).await? {
-                            add(&format!("{}/{}", entry.name, file.name), file.len)?;
+                            add(&format!("{}/{}", entry.name, file.name), file.len, false)?;
                         }
                     }
                 }
@@ -98,7 +105,11 @@ impl BackupFolder {
                 for _ in 0..PAGES_MAX {
                     let (objects, next) = store.list_page(prefix, from.as_deref()).await.map_err(object_store_error)?;
                     for object in objects {
-                        add(object.name.strip_prefix(prefix.as_str()).unwrap_or_default(), object.size)?;
+                        add(
+                            object.name.strip_prefix(prefix.as_str()).unwrap_or_default(),
+                            object.size,
+                            object.is_cold,
+                        )?;
                     }
                     if next.is_none() {
                         return Ok(inventory);
@@ -154,9 +165,11 @@ impl BackupFolder {
             BackupFolder::Directory(disk, root) => {
                 put_locally(disk, &root.join(path), bytes).await.map_err(|error| self.disk_error(path, &error))
             }
-            BackupFolder::Bucket(store, prefix) => {
-                store.put_bytes(&format!("{prefix}{path}"), bytes).await.map_err(object_store_error)
-            }
+            BackupFolder::Bucket(store, prefix) => match store.put_bytes(&format!("{prefix}{path}"), bytes).await {
+                // An earlier try has stored the segment. Equal names mean equal entries.
+                Err(error) if is_held(&error) => Ok(()),
+                stored => stored.map_err(object_store_error),
+            },
         }
     }
 
@@ -179,13 +192,38 @@ impl BackupFolder {
         }
     }
 
-    pub(super) async fn delete(&self, path: &str) -> Result<()> {
-        match self {
-            BackupFolder::Directory(disk, root) => self.unless_missing(path, disk.remove(&root.join(path)).await),
-            BackupFolder::Bucket(store, prefix) => {
-                store.delete(&format!("{prefix}{path}")).await.map_err(object_store_error)
+    /// Deletes files in the given order, which must begin with the oldest. It continues after a refusal, but not in an
+    /// outage. A file that a retention policy or a hold of the bucket protects is no failure: a later pass deletes it.
+    ///
+    /// # Errors
+    /// The first failure.
+    pub(crate) async fn delete_files(&self, paths: impl Iterator<Item = String>) -> Result<()> {
+        let (mut result, mut refused, mut held) = (Ok(()), 0, 0);
+        for path in paths {
+            let deleted = match self {
+                BackupFolder::Directory(disk, root) => self.unless_missing(&path, disk.remove(&root.join(&path)).await),
+                BackupFolder::Bucket(store, prefix) => match store.delete(&format!("{prefix}{path}")).await {
+                    Err(error) if error.is_transient() => return result.and(Err(object_store_error(error))),
+                    Err(error) if is_held(&error) => {
+                        held += 1;
+                        Ok(())
+                    }
+                    deleted => deleted.map_err(object_store_error),
+                },
+            };
+            refused += usize::from(deleted.is_err());
+            result = result.and(deleted);
+            if refused + held == REFUSALS_MAX {
+                break;
             }
         }
+        if held > 0 {
+            tracing::info!(
+                folder = self.url(""),
+                "at least {held} expired files are held by the bucket, will retry later"
+            );
+        }
+        result
     }
 
     pub(super) async fn remove_timeline_if_empty(&self, timeline: &str) {

@@ -54,6 +54,8 @@ pub(super) enum FileName {
 struct Timeline {
     snapshots: BTreeMap<SnapshotName, u64>,
     segments: BTreeMap<SegmentName, u64>,
+    /// A replay that begins at this index or later needs no file in cold storage.
+    warm_from: u64,
 }
 
 #[derive(Default)]
@@ -182,6 +184,15 @@ impl Inventory {
         };
     }
 
+    /// Notes that a file is in cold storage.
+    pub(super) fn mark_cold(&mut self, timeline: &str, name: FileName) {
+        let Some(timeline) = self.timelines.get_mut(timeline) else { return };
+        timeline.warm_from = timeline.warm_from.max(match name {
+            FileName::Snapshot(name) => name.index.saturating_add(1),
+            FileName::Segment(name) => name.last,
+        });
+    }
+
     pub(super) fn remove(&mut self, timeline: &str, name: FileName) {
         let Some(timeline) = self.timelines.get_mut(timeline) else { return };
         match name {
@@ -234,6 +245,17 @@ impl Inventory {
         }
         parts.retain(|part| part.from <= part.to);
         parts
+    }
+
+    /// Returns the parts of `periods` that may need files in cold storage. Lifecycle rules move the oldest files first.
+    pub(super) fn periods_in_cold_storage(&self, periods: &[Period]) -> Vec<Period> {
+        let cold_part = |period: &Period| {
+            let files = self.timelines.get(&period.timeline)?;
+            let warm = files.snapshots_in(period.log, &self.lost_keys).find(|(name, _)| name.index >= files.warm_from);
+            let to = warm.map_or(period.to, |(name, _)| UnixTime(name.time.0 - 1));
+            (period.from <= to).then(|| Period { to, ..period.clone() })
+        };
+        periods.iter().filter_map(cold_part).collect()
     }
 
     fn find_periods(&self, lost: &LostKeys) -> Vec<Period> {
@@ -311,7 +333,7 @@ impl Inventory {
         Some(ReplayPlan { timeline: period.timeline.clone(), time, snapshot, segments })
     }
 
-    /// Returns the files that no time in the schedule's window needs, in the order of their deletion. Nothing expires
+    /// Returns the files that no time in the schedule's window needs, the oldest first. Nothing expires
     /// while the end of the timeline `current` cannot be restored.
     pub(super) fn expired_files(&self, schedule: &Schedule, current: &str, now: UnixTime) -> Vec<(String, FileName)> {
         let mut expired = Vec::new();
@@ -332,6 +354,10 @@ impl Inventory {
             let segments = files.segments.keys().filter(|one| one.last <= kept_from).copied().map(FileName::Segment);
             expired.extend(snapshots.chain(segments).map(|name| (timeline.clone(), name)));
         }
+        expired.sort_by_key(|(_, name)| match name {
+            FileName::Snapshot(name) => name.time,
+            FileName::Segment(name) => name.until,
+        });
         expired
     }
 
@@ -472,6 +498,20 @@ mod tests {
     }
 
     #[test]
+    fn times_that_need_cold_files_are_listed() {
+        let mut inventory = sample();
+        for (timeline, name, expected) in [
+            (OLD, snapshot(5), vec![(5, 24)]),
+            (OLD, segment(15, 30), vec![(5, 30)]),
+            (NEW, segment(40, 50), vec![(5, 30), (45, 70)]),
+        ] {
+            inventory.mark_cold(timeline, name);
+            let cold = inventory.periods_in_cold_storage(&inventory.periods());
+            assert_eq!(cold.iter().map(|one| (one.from.0, one.to.0)).collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
     fn a_clock_far_ahead_does_not_expire_the_history() {
         const HOUR: u64 = 3600 * 1_000_000_000;
         let schedule = Schedule { retain: 0, retain_days: 1, ..Schedule::sample() };
@@ -497,7 +537,8 @@ mod tests {
         let mut inventory = sample();
         assert_eq!(expired(&inventory, 1, 74), []);
         assert_eq!(expired(&inventory, 1, 75), [snapshot(5), segment(0, 10), segment(10, 15), segment(10, 20)]);
-        assert_eq!(expired(&inventory, 1, 9000).len(), 6, "the old timeline");
+        let old = [snapshot(5), segment(0, 10), segment(10, 15), segment(10, 20), snapshot(25), segment(15, 30)];
+        assert_eq!(expired(&inventory, 1, 9000), old, "the old timeline, in the order of age");
         assert_eq!(expired(&inventory, 3, 9000), [], "three snapshots stay after an outage");
         inventory.remove(NEW, segment(50, 60));
         assert_eq!(expired(&inventory, 1, 9000), [], "the present cannot be restored");

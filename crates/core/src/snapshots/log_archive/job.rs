@@ -32,6 +32,11 @@ const LISTING_INTERVAL: Duration = Duration::from_secs(3600);
 /// Maximum pause after a failed snapshot or deletion.
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
+/// First pause after a snapshot that has replaced a lost one.
+const REPLACEMENT_PAUSE: Duration = Duration::from_secs(10);
+
+const STORING_SNAPSHOT: &str = "storing a snapshot";
+
 /// Maximum time that a request waits until the rest of the log is stored.
 pub(super) const FLUSH_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -145,10 +150,11 @@ pub(crate) async fn archive_status(core: &Core, name: &str) -> Map<String, Value
     let gaps =
         gaps(&summary.periods).into_iter().map(|(from, to)| json!({ "from": from.rfc3339(), "to": to.rfc3339() }));
     let lag = if is_complete { 0 } else { health.lag.as_secs().max(1) };
-    let fields: [(&str, Value); 6] = [
+    let fields: [(&str, Value); 7] = [
         ("archive_url", writer.map(|writer| writer.folder.url("")).unwrap_or_default().into()),
         ("archive_periods", summary.periods.iter().map(to_json).collect()),
         ("archive_periods_without_key", summary.periods_without_key.iter().map(to_json).collect()),
+        ("archive_periods_in_cold_storage", summary.periods_in_cold_storage.iter().map(to_json).collect()),
         ("archive_gaps", gaps.collect()),
         ("archive_lag", lag.into()),
         ("archive_error", errors.join("; ").into()),
@@ -254,18 +260,50 @@ async fn run_segments(core: &Core, writer: &ArchiveWriter, term: u64) {
     }
 }
 
+/// The last snapshot that this job has stored.
+struct LastSnapshot {
+    timeline: String,
+    index: u64,
+    stored_at: Instant,
+    /// Time until it may be replaced because it was lost. It doubles while the replacements are lost too.
+    replacement_pause: Duration,
+}
+
 async fn run_snapshots(core: &Core, writer: &ArchiveWriter) {
     let (interval, mut pause, mut list_at) = (writer.schedule.interval, SECOND, Instant::now() + LISTING_INTERVAL);
+    let mut last = None::<LastSnapshot>;
     loop {
         sleep(pause).await;
         let summary = writer.summary();
         if summary.timeline.is_empty() {
             continue;
         }
-        // Not `abs_diff`: points may be a minute ahead of the clock, and a larger step back begins a new timeline.
-        let is_due = summary.last_snapshot.is_none_or(|last| core.runtime.clock.now().since(last.time) >= interval);
-        let stored = if is_due { writer.store_snapshot(core).await } else { Ok(()) };
-        let has_failed = record_result(core, "storing a snapshot", stored).is_none();
+        let lost = last.as_ref().filter(|last| {
+            last.timeline == summary.timeline && summary.last_snapshot.is_none_or(|usable| usable.index < last.index)
+        });
+        let listed = match lost.is_some_and(|lost| !lost.replacement_pause.is_zero()) {
+            true => Err(Error::Unavailable("the folder has lost new files again, or does not list them".into())),
+            false => Ok(()),
+        };
+        record_result(core, "keeping a snapshot", listed);
+        let is_due = match lost {
+            Some(lost) => lost.stored_at.elapsed() >= lost.replacement_pause,
+            // Not `abs_diff`: points may be a minute ahead of the clock, and a larger step back begins a new timeline.
+            None => summary.last_snapshot.is_none_or(|last| core.runtime.clock.now().since(last.time) >= interval),
+        };
+        let replacement_pause =
+            lost.map_or(Duration::ZERO, |lost| (2 * lost.replacement_pause).max(REPLACEMENT_PAUSE).min(interval));
+        let mut has_failed = false;
+        if is_due {
+            match record_result(core, STORING_SNAPSHOT, writer.store_snapshot(core).await) {
+                Some((timeline, index)) => {
+                    last = Some(LastSnapshot { timeline, index, stored_at: Instant::now(), replacement_pause });
+                }
+                None => has_failed = true,
+            }
+        } else {
+            record_result(core, STORING_SNAPSHOT, Ok(()));
+        }
         // Also after a failed snapshot, which may need the space.
         if is_due || Instant::now() >= list_at || writer.needs_listing.load(Ordering::Relaxed) {
             let is_done = record_result(core, "deleting expired files", writer.apply_retention(core).await).is_some();

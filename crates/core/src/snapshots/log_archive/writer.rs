@@ -1,6 +1,7 @@
 //! Stores the segments and snapshots of a schedule's archive, and deletes expired ones. It reads only applied entries,
 //! so no write waits for it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -71,6 +72,7 @@ pub(super) struct ArchiveSummary {
     pub(super) last_snapshot: Option<SnapshotName>,
     pub(super) periods: Vec<Period>,
     pub(super) periods_without_key: Vec<Period>,
+    pub(super) periods_in_cold_storage: Vec<Period>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -193,8 +195,9 @@ impl ArchiveWriter {
         Ok(())
     }
 
-    /// Adds a snapshot to the present timeline. Segments are stored meanwhile.
-    pub(super) async fn store_snapshot(&self, core: &Core) -> Result<()> {
+    /// Adds a snapshot to the present timeline. Segments are stored meanwhile. Returns the timeline, and the snapshot's
+    /// index.
+    pub(super) async fn store_snapshot(&self, core: &Core) -> Result<(String, u64)> {
         // This fails before the expensive part if the folder accepts no files.
         let (timeline, _) = self.flush(core).await?;
         let (unsealed, disk) = (core.node.require_unsealed().await?, core.raft.disk());
@@ -220,12 +223,12 @@ impl ArchiveWriter {
             let name = FileName::Snapshot(SnapshotName { index, time: point.time, key });
             self.folder.put_snapshot(core, &name.path(&timeline), &unfinished, size).await?;
             self.update_files(|files| files.insert(&timeline, name, size));
-            Ok(())
+            Ok(index)
         };
         let stored = stored.await;
         // After a success the file was renamed or uploaded; after a failure it is useless.
         let _ = disk.remove(&unfinished).await;
-        stored
+        Ok((timeline, stored?))
     }
 
     /// Lists the folder again, so that the status notices lost files, and deletes the expired ones.
@@ -244,13 +247,11 @@ impl ArchiveWriter {
             expired.iter().for_each(|(timeline, name)| inventory.remove(timeline, *name));
             files.inventory = Some(inventory);
         });
-        for (number, (timeline, name)) in expired.iter().enumerate() {
-            self.folder.delete(&name.path(timeline)).await?;
-            if expired.get(number + 1).is_none_or(|(next, _)| next != timeline) {
-                self.folder.remove_timeline_if_empty(timeline).await;
-            }
+        let deleted = self.folder.delete_files(expired.iter().map(|(timeline, name)| name.path(timeline))).await;
+        for timeline in expired.iter().map(|(timeline, _)| timeline).collect::<BTreeSet<_>>() {
+            self.folder.remove_timeline_if_empty(timeline).await;
         }
-        Ok(())
+        deleted
     }
 
     fn update_files(&self, change: impl FnOnce(&mut KnownFiles)) {
@@ -259,6 +260,7 @@ impl ArchiveWriter {
         if let KnownFiles { inventory: Some(inventory), summary, .. } = &mut *files {
             summary.periods = inventory.periods();
             summary.periods_without_key = inventory.periods_without_key();
+            summary.periods_in_cold_storage = inventory.periods_in_cold_storage(&summary.periods);
             summary.last_snapshot = inventory.last_snapshot(&summary.timeline);
         }
     }

@@ -1,0 +1,119 @@
+//! An S3 bucket on loopback whose lists and deletions a test can disturb.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::cloud::{MockRequest, read_binary_request};
+use super::listener::connections;
+
+#[derive(Clone)]
+pub struct MockBucket {
+    port: u16,
+    state: Arc<Mutex<BucketState>>,
+}
+
+#[derive(Default)]
+pub struct BucketState {
+    pub objects: BTreeMap<String, Vec<u8>>,
+    /// Error codes for the deletion of these objects.
+    pub refusals: BTreeMap<String, &'static str>,
+    /// Number of names in a page; by default 1,000.
+    pub page_size: Option<usize>,
+    pub page_time: Duration,
+    /// Whether truncated pages lack their token.
+    pub omits_token: bool,
+    /// Whether lists leave out the segments of a log archive.
+    pub hides_segments: bool,
+    /// Whether all snapshots are in Glacier.
+    pub has_cold_snapshots: bool,
+}
+
+impl MockBucket {
+    pub fn start(port: u16) -> MockBucket {
+        let bucket = MockBucket { port, state: Arc::default() };
+        let (served, streams) = (bucket.clone(), connections(TcpListener::bind(("127.0.0.1", port)).expect("a port")));
+        std::thread::spawn(move || {
+            for mut stream in streams {
+                let bucket = served.clone();
+                std::thread::spawn(move || {
+                    let Some((request, body)) = read_binary_request(&stream) else { return };
+                    let (status, body) = bucket.answer(&request, body);
+                    let length = body.len();
+                    let head = format!("HTTP/1.1 {status} x\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n");
+                    let _ = stream.write_all(&[head.as_bytes(), &body].concat());
+                });
+            }
+        });
+        bucket
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, BucketState> {
+        self.state.lock().expect("no panic")
+    }
+
+    /// Returns a schedule that writes to this bucket.
+    pub fn schedule(&self, interval: &str, archive_interval: &str) -> Value {
+        json!({
+            "interval": interval, "archive_interval": archive_interval, "storage_type": "aws-s3",
+            "aws_s3_bucket": "backups", "aws_s3_region": "us-east-1", "aws_access_key_id": "test",
+            "aws_secret_access_key": "test-secret", "aws_s3_endpoint": format!("http://127.0.0.1:{}", self.port),
+        })
+    }
+
+    /// Returns the names that begin and end with these texts, in order.
+    pub fn names(&self, start: &str, end: &str) -> Vec<String> {
+        self.state().objects.keys().filter(|name| name.starts_with(start) && name.ends_with(end)).cloned().collect()
+    }
+
+    fn answer(&self, request: &MockRequest, body: Vec<u8>) -> (u16, Vec<u8>) {
+        let (method, target) = request.line.split_once(" /backups").expect("the bucket's name");
+        if let Some(query) = target.strip_prefix('?') {
+            let page = self.state().list(query);
+            let time = self.state().page_time;
+            // The latency of the store is tested.
+            std::thread::sleep(time);
+            return (200, page.into());
+        }
+        let (name, mut state) = (&target[1..], self.state());
+        let error = |status, code: &str| (status, format!("<Error><Code>{code}</Code></Error>").into_bytes());
+        match (method, state.refusals.get(name).copied()) {
+            ("PUT", _) => drop(state.objects.insert(name.to_string(), body)),
+            ("DELETE", Some(code)) => return error(403, code),
+            ("DELETE", None) => drop(state.objects.remove(name)),
+            // All objects of the tests fit into one range.
+            _ => return state.objects.get(name).map_or_else(|| error(404, "NoSuchKey"), |body| (206, body.clone())),
+        }
+        (200, Vec::new())
+    }
+}
+
+impl BucketState {
+    fn list(&self, query: &str) -> String {
+        let parameters = BTreeMap::from_iter(holdfast_http::fields::decode_pairs(query).expect("a query"));
+        let prefix = &parameters["prefix"];
+        let after = parameters.get("continuation-token").or(parameters.get("marker"));
+        let range = self.objects.range(after.unwrap_or(prefix).clone()..);
+        let mut found = range
+            .take_while(|(name, _)| name.starts_with(prefix))
+            .filter(|(name, _)| Some(*name) != after && !(self.hides_segments && name.ends_with(".seg")));
+        let (mut text, mut last) = (String::new(), "");
+        for (name, content) in found.by_ref().take(self.page_size.unwrap_or(1000)) {
+            let class = if self.has_cold_snapshots && name.ends_with(".snap") { "GLACIER" } else { "STANDARD" };
+            let size = content.len();
+            text += &format!(
+                "<Contents><Key>{name}</Key><Size>{size}</Size><StorageClass>{class}</StorageClass></Contents>"
+            );
+            last = name;
+        }
+        let is_truncated = found.next().is_some();
+        if is_truncated && !self.omits_token {
+            text += &format!("<NextContinuationToken>{last}</NextContinuationToken>");
+        }
+        format!("<ListBucketResult><IsTruncated>{is_truncated}</IsTruncated>{text}</ListBucketResult>")
+    }
+}
