@@ -38,7 +38,7 @@ use holdfast_core::journal::JournalTasks;
 use holdfast_core::journal::counters::AnswerCounters;
 use holdfast_core::request::cors::Cors;
 use holdfast_core::request::pipeline::{self, ElectionWait};
-use holdfast_core::snapshots::log_archive::job::flush_before_stop;
+use holdfast_core::snapshots::log_archive::flush::{FormerWriter, flush_before_exit, flush_before_handover};
 use holdfast_core::snapshots::startup_restore::restore_at_startup;
 use holdfast_http::{ForwardedReply, ForwardedRequest, Handler, HealthStatus};
 use holdfast_node::admit;
@@ -308,25 +308,24 @@ impl Node {
         tokio::join!(self.hand_over(), delay);
     }
 
-    async fn hand_over(&self) {
+    async fn hand_over(&self) -> FormerWriter {
+        let writer = flush_before_handover(&self.core).await;
         if self.raft.leader_term().is_some()
             && let Err(error) = self.raft.step_down().await
         {
             tracing::info!(error, "stopping, but could not hand leadership over: the other nodes elect a leader");
         }
+        writer
     }
 
     /// Transfers the leadership, completes running requests, and stops Raft.
     pub async fn shutdown(self) {
         self.journal.record_stopping();
-        // The next leader may be stopping too.
-        flush_before_stop(&self.core).await;
-        self.hand_over().await;
+        let writer = self.hand_over().await;
         // Other members then look for the new leader.
         self.raft.transport().decline(MessageKind::Forward);
         tokio::join!(self.http.shutdown(DRAIN), self.forwards.drain(DRAIN));
-        // A node without a successor has accepted writes until now.
-        tokio::join!(self.core.drain_audit(AUDIT_DRAIN), flush_before_stop(&self.core));
+        tokio::join!(self.core.drain_audit(AUDIT_DRAIN), flush_before_exit(&self.core, writer));
         self.journal.stop().await;
         for task in &self.tasks {
             task.abort();

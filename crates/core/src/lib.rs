@@ -199,7 +199,7 @@ impl CoreInner {
         // The job for leases must find its work when the next call wakes it.
         self.job_signals.on_write(key);
         self.leases.on_write(key);
-        self.log_archive.on_write(key);
+        self.log_archive.on_write(key, self.raft.state().observed_index());
         self.node.on_write(key);
     }
 }

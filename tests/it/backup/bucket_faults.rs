@@ -2,11 +2,18 @@
 
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::json;
 
-use super::log_archive::{post, read_at, start_archive, status, write_and_archive};
+use super::copies::save_snapshot;
+use super::log_archive::{
+    BackgroundWriter, now, open_restored, post, read_at, spawn_restore, start_archive, status, write_and_archive,
+};
 use crate::support::bucket::MockBucket;
-use crate::support::{Cluster, poll_until};
+use crate::support::{Cluster, ExtraConfig, Node, poll_until};
+
+/// A timeline whose segments only make the archive large.
+const OLD_TIMELINE: &str = "0000000000000000";
 
 const CONFIG: &str = "sys/storage/raft/snapshot-auto/config/log";
 
@@ -14,6 +21,86 @@ fn start_with_bucket() -> (Cluster, MockBucket) {
     let mut cluster = Cluster::start_ready(1);
     let bucket = MockBucket::start(cluster.ports.next());
     (cluster, bucket)
+}
+
+/// Starts three nodes whose archive has 60,000 files, in a bucket that takes 200 ms for a page. The only regular upload
+/// during a test is the first one of each leader.
+fn start_with_large_archive(config: &str) -> (Cluster, MockBucket) {
+    let mut cluster = Cluster::start_ready_with(3, &ExtraConfig { top: config.into(), ..ExtraConfig::default() });
+    let bucket = MockBucket::start(cluster.ports.next());
+    let url = start_archive(&cluster, &bucket.schedule("1h", "5m")).display().to_string();
+    let (folder, time) = (url.strip_prefix("s3://backups/").expect("a URL"), now().0);
+    let name = |index: u64| format!("{folder}/{OLD_TIMELINE}/{index:016}-{:016}-0-{}.seg", index + 1, time);
+    bucket.state().objects.extend((0..60_000).map(|index| (name(index), Vec::new())));
+    bucket.state().page_time = Duration::from_millis(200);
+    (cluster, bucket)
+}
+
+/// Starts a new cluster from the end of the timeline that has this snapshot.
+fn restore_timeline(cluster: &mut Cluster, bucket: &MockBucket, snapshot: &str) -> Node {
+    let (timeline, copy) = (snapshot.rsplit_once('/').expect("a folder").0, cluster.folder.path().join("timeline"));
+    std::fs::create_dir(&copy).expect("a folder");
+    for name in bucket.names(timeline, "") {
+        std::fs::write(copy.join(&name[timeline.len() + 1..]), &bucket.state().objects[&name]).expect("a file");
+    }
+    let mut node = cluster.prepare_extra_node("restored", "");
+    spawn_restore(&mut node, &copy, "latest", &["-rehearsal"]);
+    node
+}
+
+fn stop_together(cluster: &mut Cluster) {
+    let mut running: Vec<&mut Node> =
+        cluster.nodes.iter_mut().filter_map(|node| node.is_running().then_some(node)).collect();
+    running.iter().for_each(|node| node.signal(Signal::TERM));
+    running.iter_mut().for_each(|node| assert!(node.wait_for_exit(60).success()));
+}
+
+#[test]
+fn a_large_archive_has_all_writes_after_a_stop_of_all_nodes() {
+    let (mut cluster, bucket) = start_with_large_archive("shutdown_delay = \"2s\"");
+    let snapshot = bucket.names("archive/", ".snap").remove(0);
+    assert!(cluster.put(0, "app", "last"));
+    let writer = BackgroundWriter::start(&cluster);
+    stop_together(&mut cluster);
+    let mut restored = restore_timeline(&mut cluster, &bucket, &snapshot);
+    assert_eq!(open_restored(&cluster, &mut restored), "last");
+    let writes = writer.finish();
+    assert!(!writes.is_empty());
+    for (path, _) in writes {
+        assert_eq!(restored.get(&format!("secret/data/{path}"), &cluster.root).status, 200, "{path}");
+    }
+}
+
+#[test]
+fn a_large_archive_continues_at_once_after_a_failover() {
+    let (mut cluster, bucket) = start_with_large_archive("");
+    // So no upload can wait for a full list, however slow the machine is.
+    bucket.state().fails_last_page = true;
+    let (snapshot, leader) = (bucket.names("archive/", ".snap").remove(0), cluster.active_index());
+    let (timeline, _) = snapshot.rsplit_once('/').expect("a folder");
+    assert!(cluster.put(leader, "app", "last"));
+    let count = bucket.names(timeline, ".seg").len();
+    cluster.nodes[leader].kill();
+    poll_until("the first segment", 60, || (bucket.names(timeline, ".seg").len() > count).then_some(()));
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let mut restored = restore_timeline(&mut cluster, &bucket, &snapshot);
+    assert_eq!(open_restored(&cluster, &mut restored), "last");
+}
+
+#[test]
+fn a_large_archive_has_the_writes_that_a_restore_on_a_standby_discards() {
+    let (mut cluster, bucket) = start_with_large_archive("");
+    // So no upload can wait for a full list, however slow the machine is.
+    bucket.state().fails_last_page = true;
+    let snapshot = bucket.names("archive/", ".snap").remove(0);
+    let restore = format!("operator raft snapshot restore {}", save_snapshot(&cluster).display());
+    assert!(cluster.put(0, "app", "discarded"));
+    let (code, output) = cluster.run_own_cli(cluster.standby_index(), &restore);
+    assert_eq!(code, Some(0), "{output}");
+    poll_until("the next timeline's snapshot", 60, || (bucket.names("archive/", ".snap").len() > 1).then_some(()));
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let mut restored = restore_timeline(&mut cluster, &bucket, &snapshot);
+    assert_eq!(open_restored(&cluster, &mut restored), "discarded");
 }
 
 #[test]

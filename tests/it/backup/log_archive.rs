@@ -20,13 +20,13 @@ const API: &str = "sys/storage/raft/snapshot-auto";
 const LOADED: &str = "sys/storage/raft/snapshot-load";
 
 /// A client that writes new secrets until it is stopped or dropped.
-struct BackgroundWriter {
+pub(super) struct BackgroundWriter {
     stop: mpsc::Sender<()>,
     thread: JoinHandle<Vec<(String, UnixTime)>>,
 }
 
 impl BackgroundWriter {
-    fn start(cluster: &Cluster) -> BackgroundWriter {
+    pub(super) fn start(cluster: &Cluster) -> BackgroundWriter {
         let (port, token, (stop, stopped)) = (cluster.active().api, cluster.root.clone(), mpsc::channel());
         let thread = std::thread::spawn(move || {
             let write = |number: u64| {
@@ -42,13 +42,13 @@ impl BackgroundWriter {
     }
 
     /// Returns the paths of the acknowledged writes, with the times of their acknowledgements.
-    fn finish(self) -> Vec<(String, UnixTime)> {
+    pub(super) fn finish(self) -> Vec<(String, UnixTime)> {
         drop(self.stop);
         self.thread.join().expect("the writer ends")
     }
 }
 
-fn now() -> UnixTime {
+pub(super) fn now() -> UnixTime {
     static RUNTIME: std::sync::LazyLock<Runtime> = std::sync::LazyLock::new(Runtime::real);
     RUNTIME.clock.now()
 }
@@ -111,7 +111,7 @@ pub(super) fn read_at(cluster: &Cluster, time: UnixTime) -> Result<String, Strin
     read_past(cluster, &json!({ "time": time.rfc3339() }))
 }
 
-fn spawn_restore(node: &mut Node, folder: &Path, time: &str, more: &[&str]) {
+pub(super) fn spawn_restore(node: &mut Node, folder: &Path, time: &str, more: &[&str]) {
     let (config, restore) =
         (format!("-config={}", node.config_path().display()), format!("-restore={}@{time}", folder.display()));
     node.spawn(&[&[config.as_str(), restore.as_str()][..], more].concat());
@@ -126,7 +126,7 @@ fn assert_restore_fails(node: &mut Node, folder: &Path, time: &str, words: &str)
 }
 
 /// Unseals a restored node with the shares of its original, and returns its `secret/app`.
-fn open_restored(original: &Cluster, node: &mut Node) -> Value {
+pub(super) fn open_restored(original: &Cluster, node: &mut Node) -> Value {
     node.wait_for_api();
     original.unseal(node);
     poll_until("the restored node serves", 30, || (node.health() == 200).then_some(()));

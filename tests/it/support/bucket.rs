@@ -27,6 +27,8 @@ pub struct BucketState {
     pub page_time: Duration,
     /// Whether truncated pages lack their token.
     pub omits_token: bool,
+    /// Whether the last page of a list with several pages fails.
+    pub fails_last_page: bool,
     /// Whether lists leave out the segments of a log archive.
     pub hides_segments: bool,
     /// Whether all snapshots are in Glacier.
@@ -77,7 +79,8 @@ impl MockBucket {
             let time = self.state().page_time;
             // The latency of the store is tested.
             std::thread::sleep(time);
-            return (200, page.into());
+            let is_last = query.contains("continuation-token") && !page.contains("NextContinuationToken");
+            return (if is_last && self.state().fails_last_page { 503 } else { 200 }, page.into());
         }
         let (name, mut state) = (&target[1..], self.state());
         let error = |status, code: &str| (status, format!("<Error><Code>{code}</Code></Error>").into_bytes());

@@ -3,7 +3,7 @@
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::snapshots::changes::count_changes;
-use crate::snapshots::log_archive::job::flush_before_restore;
+use crate::snapshots::log_archive::flush::flush_before_restore;
 use crate::snapshots::restore::{receive_archive, restore_archive};
 use crate::snapshots::save::save_archive;
 use holdfast_backend::logical::route::{Field, FieldKind};

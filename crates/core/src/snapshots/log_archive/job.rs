@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value, json};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::inventory::{Period, gaps};
 use super::point::RestorePoint;
@@ -36,18 +36,6 @@ const RETRY_MAX: Duration = Duration::from_secs(300);
 const REPLACEMENT_PAUSE: Duration = Duration::from_secs(10);
 
 const STORING_SNAPSHOT: &str = "storing a snapshot";
-
-/// Maximum time that a request waits until the rest of the log is stored.
-pub(super) const FLUSH_DEADLINE: Duration = Duration::from_secs(10);
-
-/// Maximum time that a stopping node waits until the rest of the log is stored.
-const STOP_DEADLINE: Duration = Duration::from_secs(4);
-
-/// A flush waits this long for a restore point, and then stores the earlier ones.
-const POINT_WAIT: Duration = Duration::from_secs(2);
-
-/// Time between two checks for that point.
-const POINT_POLL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 pub(super) struct ArchiveHealth {
@@ -84,7 +72,7 @@ pub(crate) async fn run_archive(core: &Core, term: u64) {
         let _guard = StatusGuard(core);
         let monitor: BoxFuture<'_, ()> = Box::pin(monitor_until_changed(core, &name, &schedule, epoch));
         // The previous active node may have stopped before the point for its last writes.
-        core.log_archive.on_write(None);
+        core.log_archive.has_new_writes.store(true, Ordering::Release);
         // Points do not wait for the writer: a later writer would take a time without points for one without writes.
         let points: BoxFuture<'_, ()> = Box::pin(run_points(core, term));
         let writer: BoxFuture<'_, ()> = Box::pin(run_writer(core, &name, &schedule, term));
@@ -95,38 +83,6 @@ pub(crate) async fn run_archive(core: &Core, term: u64) {
             () = writer => {}
         }
     }
-}
-
-/// Stores the rest of the log, so that the restore can be undone. A broken bucket must not prevent a restore, so a
-/// failure is only logged.
-pub(crate) async fn flush_before_restore(core: &Core) {
-    let flush: BoxFuture<'_, Result<()>> = Box::pin(flush_on_any_node(core));
-    if let Err(error) = timeout(FLUSH_DEADLINE, flush).await.unwrap_or_else(|_| Err(flush_timeout())) {
-        tracing::warn!(%error, "could not archive the last writes before a restore, which will discard them");
-    }
-}
-
-/// Stores the rest of the log if this node archives it, because the disks of a stopped cluster may be discarded.
-// An `async fn` would be compiled again by the crate that calls it.
-#[inline(never)]
-pub fn flush_before_stop(core: &Core) -> BoxFuture<'_, ()> {
-    Box::pin(async move {
-        let writer = core.log_archive.writer.lock().upgrade();
-        let Some(writer) = writer.filter(|_| core.node.is_active()) else { return };
-        let late = |what: &str| Error::Unavailable(format!("{what} took too long"));
-        let end = Instant::now() + STOP_DEADLINE;
-        // The other nodes may have stopped already.
-        let point = timeout(POINT_WAIT, writer.commit_point(core)).await.unwrap_or_else(|_| Err(late("the commit")));
-        let rest = end.saturating_duration_since(Instant::now());
-        let stored = timeout(rest, writer.store_segments(core)).await.unwrap_or_else(|_| Err(late("the upload")));
-        if let Err(error) = stored.and(point) {
-            tracing::warn!(%error, "stopping, but could not archive the last writes: they remain on the nodes' disks");
-        }
-    })
-}
-
-pub(super) fn flush_timeout() -> Error {
-    Error::Unavailable(format!("the newest writes were not archived within {FLUSH_DEADLINE:?}"))
 }
 
 /// Returns the archive's fields in the status of a schedule. Only the active node knows them.
@@ -140,6 +96,8 @@ pub(crate) async fn archive_status(core: &Core, name: &str) -> Map<String, Value
         health.errors.iter().map(|(activity, error)| format!("{activity}: {error}")).collect();
     if errors.is_empty() && core.runtime.is_rehearsal() {
         errors.push("a rehearsal archives nothing".into());
+    } else if errors.is_empty() && !summary.is_listed {
+        errors.push("the archive is starting: it lists its files".into());
     } else if errors.is_empty() && summary.last_snapshot.is_none() {
         errors.push("the archive is starting: new writes cannot be restored yet".into());
     }
@@ -160,25 +118,6 @@ pub(crate) async fn archive_status(core: &Core, name: &str) -> Map<String, Value
         ("archive_error", errors.join("; ").into()),
     ];
     fields.into_iter().map(|(name, value)| (name.to_string(), value)).collect()
-}
-
-async fn flush_on_any_node(core: &Core) -> Result<()> {
-    let Some((name, schedule)) = find_schedule(core).await? else { return Ok(()) };
-    if !core.replication.is_serving() {
-        return Ok(());
-    }
-    if let Some(writer) = core.log_archive.writer(&name) {
-        // The earlier points are worth storing, even if a full disk refuses this one.
-        let point = writer.commit_point(core).await;
-        return writer.store_segments(core).await.and(point).map(drop);
-    }
-    // A standby cannot commit a point, but it has the same log.
-    core.state.linearize().await?;
-    let (index, end) = (core.raft.state().applied(), Instant::now() + POINT_WAIT);
-    while RestorePoint::newest(core).await?.is_none_or(|point| point.index < index) && Instant::now() < end {
-        sleep(POINT_POLL).await;
-    }
-    ArchiveWriter::new(core, &name, &schedule, None).await?.store_segments(core).await.map(drop)
 }
 
 /// Updates the lag and the metrics, until the schedule changes or a snapshot is restored.
@@ -230,10 +169,13 @@ async fn run_writer(core: &Core, name: &str, schedule: &Schedule, term: u64) {
     *core.log_archive.writer.lock() = Arc::downgrade(&writer);
     let segments: BoxFuture<'_, ()> = Box::pin(run_segments(core, &writer, term));
     let snapshots: BoxFuture<'_, ()> = Box::pin(run_snapshots(core, &writer));
-    tokio::select! {
-        biased;
-        () = segments => {}
-        () = snapshots => {}
+    let listing: BoxFuture<'_, ()> = Box::pin(run_first_listing(core, &writer));
+    futures_util::future::join3(segments, snapshots, listing).await;
+}
+
+async fn run_first_listing(core: &Core, writer: &ArchiveWriter) {
+    while record_result(core, "listing the files", writer.list_once(core).await).is_none() {
+        sleep(writer.schedule.archive_interval).await;
     }
 }
 
@@ -275,7 +217,8 @@ async fn run_snapshots(core: &Core, writer: &ArchiveWriter) {
     loop {
         sleep(pause).await;
         let summary = writer.summary();
-        if summary.timeline.is_empty() {
+        // Only the list shows the snapshots of a timeline that another writer began.
+        if summary.timeline.is_empty() || !summary.is_listed && !summary.has_begun_timeline {
             continue;
         }
         let lost = last.as_ref().filter(|last| {
@@ -305,7 +248,8 @@ async fn run_snapshots(core: &Core, writer: &ArchiveWriter) {
             record_result(core, STORING_SNAPSHOT, Ok(()));
         }
         // Also after a failed snapshot, which may need the space.
-        if is_due || Instant::now() >= list_at || writer.needs_listing.load(Ordering::Relaxed) {
+        let needs_listing = is_due || Instant::now() >= list_at || writer.needs_listing.load(Ordering::Relaxed);
+        if needs_listing && writer.summary().is_listed {
             let is_done = record_result(core, "deleting expired files", writer.apply_retention(core).await).is_some();
             list_at = Instant::now() + if is_done { LISTING_INTERVAL } else { RETRY_MAX };
         }

@@ -7,25 +7,30 @@
 //! | `segment` | the file format of a part of the log |
 //! | `inventory` | the names of the files; from them, the restorable periods and the expired files |
 //! | `folder` | a directory, or a folder in a bucket |
+//! | `end_hint` | finds the last segment in a bucket without a full list |
 //! | `writer` | stores segments and snapshots, and begins timelines |
 //! | `job` | runs the writer on the active node, and reports its status |
+//! | `flush` | stores the rest of the log before a restore or a stop |
 //! | `replay` | builds the state of a time |
 //! | `startup` | `server -restore=FOLDER@TIME` |
 
+mod end_hint;
+pub mod flush;
 pub(crate) mod folder;
 pub(crate) mod inventory;
-pub mod job;
+pub(crate) mod job;
 pub mod point;
 pub(crate) mod replay;
 pub mod segment;
 pub mod startup;
 pub(crate) mod writer;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use crate::Core;
 use crate::snapshots::records::{Schedule, load_schedules};
+use end_hint::EndHint;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::TaskLock;
@@ -40,6 +45,8 @@ pub(crate) const CLUSTER_VERSION: u32 = 5;
 pub(crate) struct ArchiveState {
     /// Whether this node has applied a write that no restore point includes.
     has_new_writes: AtomicBool,
+    /// A restore point with this index includes all writes that this node has applied.
+    last_write: AtomicU64,
     /// Held during the commit of a restore point, since two of them would conflict.
     point_lock: TaskLock<()>,
     /// Held by the job that owns `writer` and `health`.
@@ -51,11 +58,19 @@ pub(crate) struct ArchiveState {
 }
 
 impl ArchiveState {
-    pub(crate) fn on_write(&self, key: Option<&[u8]>) {
-        // A restore point changes these two records itself.
-        if !key.is_some_and(|key| key == point::KEY || key.first() == Some(&(Kind::SealedCount as u8))) {
+    /// `index` is not below that of the write's entry.
+    pub(crate) fn on_write(&self, key: Option<&[u8]>, index: u64) {
+        // A restore point changes these records itself.
+        let is_of_point =
+            |key: &[u8]| key == point::KEY || key.first() == Some(&(Kind::SealedCount as u8)) || EndHint::has_key(key);
+        if !key.is_some_and(is_of_point) {
             self.has_new_writes.store(true, Ordering::Release);
+            self.last_write.fetch_max(index, Ordering::AcqRel);
         }
+    }
+
+    fn last_write(&self) -> u64 {
+        self.last_write.load(Ordering::Acquire)
     }
 
     fn has_new_writes(&self) -> bool {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::end_hint::EndHint;
 use crate::Core;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::{self, Record};
@@ -71,6 +72,7 @@ impl RestorePoint {
         let unsealed = core.node.require_unsealed().await?;
         let mut txn = core.state.begin_job(&unsealed, NamespaceId::ROOT, term);
         let previous = RestorePoint::read(&mut txn).await?.map(|point| point.time);
+        EndHint::update(core, &mut txn).await?;
         let mut guard = RetryGuard(Some(&core.log_archive.has_new_writes));
         core.log_archive.has_new_writes.swap(false, Ordering::AcqRel);
         // `apply` reports a write before readers see it.

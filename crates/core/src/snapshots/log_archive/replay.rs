@@ -10,9 +10,9 @@ use futures_util::stream::FuturesOrdered;
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::time::timeout;
 
+use super::flush::{FLUSH_DEADLINE, flush_timeout};
 use super::folder::BackupFolder;
 use super::inventory::{FileName, ReplayPlan, RestoreTarget, SegmentName};
-use super::job::{FLUSH_DEADLINE, flush_timeout};
 use super::point::RestorePoint;
 use super::segment::{FILE_BYTES_MAX, FULL_BYTES, Segment, SegmentError, UNKNOWN_KEY};
 use super::writer::{ArchiveWriter, entry_bytes};

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::end_hint::EndHint;
 use super::find_schedule;
 use super::folder::BackupFolder;
 use super::inventory::{
@@ -42,8 +43,10 @@ pub(crate) struct ArchiveWriter {
     pub(super) has_failed_replay: AtomicBool,
     /// `None` on a standby, which only continues a timeline.
     term: Option<u64>,
-    /// Held during an upload. `None` until the folder is listed, and between two timelines.
+    /// Held during an upload. `None` until the end of the archive is found, and between two timelines.
     cursor: TaskLock<Option<LogCursor>>,
+    /// Held during the first listing.
+    first_listing: TaskLock<()>,
     files: Mutex<KnownFiles>,
 }
 
@@ -56,8 +59,10 @@ struct LogCursor {
 
 #[derive(Default)]
 struct KnownFiles {
-    /// `None` until the folder is listed.
-    inventory: Option<Inventory>,
+    /// Until the folder is listed, it has only the files in `recent`.
+    inventory: Inventory,
+    has_found_end: bool,
+    last_segment: Option<EndHint>,
     /// Files that were stored since the last listing began.
     recent: Vec<(String, FileName, u64)>,
     summary: ArchiveSummary,
@@ -66,6 +71,10 @@ struct KnownFiles {
 /// Results from the inventory that the job needs each second.
 #[derive(Clone, Default)]
 pub(super) struct ArchiveSummary {
+    /// The periods are empty until the folder is listed.
+    pub(super) is_listed: bool,
+    /// Whether this writer began the timeline, and so knows all its files.
+    pub(super) has_begun_timeline: bool,
     /// The timeline of the last stored segment; empty before the first one.
     pub(super) timeline: String,
     /// The snapshot from which the end of that timeline can be restored.
@@ -94,6 +103,7 @@ impl ArchiveWriter {
             has_failed_replay: AtomicBool::new(false),
             term,
             cursor: TaskLock::new(None),
+            first_listing: TaskLock::new(()),
             files: Mutex::default(),
         })
     }
@@ -104,7 +114,24 @@ impl ArchiveWriter {
 
     /// Chooses the files for a time; `None` until the folder is listed.
     pub(super) fn plan(&self, target: RestoreTarget, timeline: Option<&str>) -> Option<Result<ReplayPlan>> {
-        self.files.lock().inventory.as_ref().map(|inventory| inventory.plan(target, timeline))
+        let files = self.files.lock();
+        files.summary.is_listed.then(|| files.inventory.plan(target, timeline))
+    }
+
+    /// Returns the segment that this writer has stored last.
+    pub(super) fn end_hint(&self) -> Option<EndHint> {
+        self.files.lock().last_segment.clone()
+    }
+
+    /// Lists the folder, unless it was listed before. Segments are stored meanwhile.
+    pub(super) async fn list_once(&self, core: &Core) -> Result<()> {
+        let _only_listing = self.first_listing.lock().await;
+        let is_listed = self.files.lock().summary.is_listed;
+        if !is_listed {
+            let inventory = self.folder.list(core).await?;
+            self.update_files(|files| files.set_listed(inventory));
+        }
+        Ok(())
     }
 
     pub(super) async fn commit_point(&self, core: &Core) -> Result<RestorePoint> {
@@ -121,13 +148,11 @@ impl ArchiveWriter {
     /// timeline, a new one begins at the applied entry.
     pub(super) async fn store_segments(&self, core: &Core) -> Result<String> {
         let mut cursor = self.cursor.lock().await;
-        let is_listed = self.files.lock().inventory.is_some();
-        if !is_listed {
+        let has_found_end = self.files.lock().has_found_end;
+        if !has_found_end {
             core.raft.keep_log_for(LOG_READER, 0);
-            let inventory = self.folder.list(core).await?;
-            let last = inventory.last_segment().filter(|(timeline, _)| !timeline.is_empty());
-            *cursor = last.map(|(timeline, end)| LogCursor { timeline: timeline.to_string(), end });
-            self.update_files(|files| files.inventory = Some(inventory));
+            *cursor = self.find_end(core).await?;
+            self.files.lock().has_found_end = true;
         }
         let head = core.raft.state().applied();
         while let Some(present) = cursor.clone() {
@@ -158,6 +183,24 @@ impl ArchiveWriter {
         Ok(cursor.insert(self.begin_timeline(core)?).timeline.clone())
     }
 
+    /// Returns the segment with the newest entry; `None` if the archive is empty.
+    async fn find_end(&self, core: &Core) -> Result<Option<LogCursor>> {
+        let Some((timeline, segments)) = EndHint::follow(core, &self.folder).await? else {
+            self.list_once(core).await?;
+            let files = self.files.lock();
+            let last = files.inventory.last_segment().filter(|(timeline, _)| !timeline.is_empty());
+            return Ok(last.map(|(timeline, end)| LogCursor { timeline: timeline.to_string(), end }));
+        };
+        // Another node may have stored entries that this one has not applied yet.
+        core.state.linearize().await?;
+        // The listing may have missed the last upload of the previous leader.
+        self.update_files(|files| {
+            segments.iter().for_each(|(name, size)| files.insert(&timeline, FileName::Segment(*name), *size));
+        });
+        let end = segments.into_iter().map(|(name, _)| name).max_by_key(|name| (name.term, name.last));
+        Ok(end.map(|end| LogCursor { timeline, end }))
+    }
+
     /// The job notices a changed schedule only after a second.
     async fn require_same_schedule(&self, core: &Core) -> Result<()> {
         match find_schedule(core).await? {
@@ -172,7 +215,9 @@ impl ArchiveWriter {
         let timeline = hex::encode(core.runtime.entropy.bytes::<TIMELINE_BYTES>());
         tracing::info!(schedule = self.name, timeline, "the log archive begins a timeline, and will take a snapshot");
         core.raft.keep_log_for(LOG_READER, applied.index);
-        self.update_files(|files| files.summary.timeline.clone_from(&timeline));
+        self.update_files(|files| {
+            (files.summary.timeline, files.summary.has_begun_timeline) = (timeline.clone(), true)
+        });
         let (last, term) = (applied.index, applied.leader_id.term);
         Ok(LogCursor { timeline, end: SegmentName { after: last, last, term, until: UnixTime(0), key: None } })
     }
@@ -180,7 +225,7 @@ impl ArchiveWriter {
     async fn store_segment(&self, core: &Core, segment: Segment) -> Result<()> {
         let keyring = Arc::clone(&core.node.require_unsealed().await?.keyring);
         let name = FileName::Segment(SegmentName { key: Some(keyring.active_fingerprint()), ..segment.name });
-        let timeline = segment.timeline.clone();
+        let (timeline, after) = (segment.timeline.clone(), segment.name.after);
         let (bytes, entropy) = (segment.entries.iter().map(entry_bytes).sum(), core.runtime.entropy.clone());
         let file = core.runtime.offload.compute(bytes, move || segment.encode(&keyring, &entropy)).await;
         let size = file.len() as u64;
@@ -190,6 +235,7 @@ impl ArchiveWriter {
         }
         self.update_files(|files| {
             files.insert(&timeline, name, size);
+            files.last_segment = Some(EndHint { timeline: timeline.clone(), after });
             files.summary.timeline = timeline;
         });
         Ok(())
@@ -235,17 +281,17 @@ impl ArchiveWriter {
     pub(super) async fn apply_retention(&self, core: &Core) -> Result<()> {
         self.needs_listing.store(false, Ordering::Relaxed);
         self.files.lock().recent.clear();
-        let mut inventory = self.folder.list(core).await?;
+        let inventory = self.folder.list(core).await?;
         self.require_same_schedule(core).await?;
         let mut expired = Vec::new();
         self.update_files(|files| {
-            files.recent.drain(..).for_each(|(timeline, name, size)| inventory.insert(&timeline, name, size));
+            files.set_listed(inventory);
+            let KnownFiles { inventory, summary, .. } = files;
             if Arc::strong_count(&core.log_archive.replays) == 1 {
-                expired = inventory.expired_files(&self.schedule, &files.summary.timeline, core.runtime.clock.now());
+                expired = inventory.expired_files(&self.schedule, &summary.timeline, core.runtime.clock.now());
             }
             // The status stops advertising a time before its files are deleted.
             expired.iter().for_each(|(timeline, name)| inventory.remove(timeline, *name));
-            files.inventory = Some(inventory);
         });
         let deleted = self.folder.delete_files(expired.iter().map(|(timeline, name)| name.path(timeline))).await;
         for timeline in expired.iter().map(|(timeline, _)| timeline).collect::<BTreeSet<_>>() {
@@ -257,18 +303,24 @@ impl ArchiveWriter {
     fn update_files(&self, change: impl FnOnce(&mut KnownFiles)) {
         let mut files = self.files.lock();
         change(&mut files);
-        if let KnownFiles { inventory: Some(inventory), summary, .. } = &mut *files {
+        let KnownFiles { inventory, summary, .. } = &mut *files;
+        summary.last_snapshot = inventory.last_snapshot(&summary.timeline);
+        if summary.is_listed {
             summary.periods = inventory.periods();
             summary.periods_without_key = inventory.periods_without_key();
             summary.periods_in_cold_storage = inventory.periods_in_cold_storage(&summary.periods);
-            summary.last_snapshot = inventory.last_snapshot(&summary.timeline);
         }
     }
 }
 
 impl KnownFiles {
+    fn set_listed(&mut self, mut inventory: Inventory) {
+        self.recent.drain(..).for_each(|(timeline, name, size)| inventory.insert(&timeline, name, size));
+        (self.inventory, self.summary.is_listed) = (inventory, true);
+    }
+
     fn insert(&mut self, timeline: &str, name: FileName, size: u64) {
-        self.inventory.get_or_insert_default().insert(timeline, name, size);
+        self.inventory.insert(timeline, name, size);
         self.recent.push((timeline.to_string(), name, size));
     }
 }
