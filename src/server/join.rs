@@ -123,7 +123,7 @@ fn all_targets(node: &Node, configured: &JoinTargets) -> Vec<RetryJoin> {
 
 /// Connects to the target's cluster port, whichever member is there, and learns the addresses in its address book.
 async fn discover_members(node: &Node, target: &RetryJoin) {
-    for address in cluster_addresses(node, target).into_iter().rev() {
+    for address in cluster_addresses(&node.raft.transport().advertised_address(), target).into_iter().rev() {
         if node.discover_member(&address).await {
             return;
         }
@@ -276,7 +276,9 @@ async fn call_api<A: DeserializeOwned>(
     let api = JoinClient::connect(runtime, target).await.map_err(|error| match error {
         // A target that stops closes its API before its cluster port.
         ConnectError::Unreachable(reason) if node.has_tls_failure(&name) => without_fallback(reason),
-        ConnectError::Unreachable(reason) => ApiFailure { reason, fallback: cluster_addresses(node, target) },
+        ConnectError::Unreachable(reason) => {
+            ApiFailure { reason, fallback: cluster_addresses(&node.raft.transport().advertised_address(), target) }
+        }
         ConnectError::Settings(reason) => without_fallback(reason),
         ConnectError::Handshake(reason) => broken(reason),
         ConnectError::Certificate(reason) => {
@@ -301,9 +303,9 @@ fn target_address(target: &RetryJoin) -> String {
 
 /// Returns the possible addresses of a target's cluster port, the most probable one last: the target itself, the port
 /// that this node uses, and the port after the API's, which is the default.
-fn cluster_addresses(node: &Node, target: &RetryJoin) -> Vec<String> {
+pub(super) fn cluster_addresses(own_address: &str, target: &RetryJoin) -> Vec<String> {
     let at = &target.leader_api_addr.at;
-    let own = HostPort::parse(&node.raft.transport().advertised_address(), None);
+    let own = HostPort::parse(own_address, None);
     let ports = [Some(at.port), own.ok().map(|own| own.port), at.port.checked_add(1)];
     let mut addresses: Vec<String> =
         ports.into_iter().flatten().map(|port| HostPort { port, ..at.clone() }.to_string()).collect();

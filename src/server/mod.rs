@@ -17,6 +17,7 @@ mod registration;
 mod rehearsal;
 pub(crate) mod sanitized;
 mod self_init;
+mod waiting;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,6 +48,7 @@ use holdfast_node::unseal::auto_unseal::checks::watch_seals;
 use holdfast_node::unseal::driver::run_seal_driver;
 use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
+use holdfast_raft::recover::PEERS;
 use holdfast_raft::start::StartError;
 use holdfast_raft::transport::{CallError, MessageKind};
 use holdfast_raft::types::Incarnation;
@@ -109,7 +111,7 @@ impl Node {
         tuning: Tuning,
         metrics: Metrics,
     ) -> std::result::Result<Node, ServerError> {
-        Node::start_boxed(config, runtime, tuning, metrics, holdfast_http::Server::accept).await
+        Node::start_boxed(config, runtime, tuning, metrics, holdfast_http::Server::accept, || {}).await
     }
 
     /// Starts a node whose listeners are bound but accept no client before [`Node::accept_clients`].
@@ -119,9 +121,11 @@ impl Node {
         tuning: Tuning,
         metrics: Metrics,
     ) -> std::result::Result<Node, ServerError> {
-        Node::start_boxed(config, runtime, tuning, metrics, |_| {}).await
+        Node::start_boxed(config, runtime, tuning, metrics, |_| {}, || {}).await
     }
 
+    /// Calls `on_wait` if the API opens early, because the node waits for the members in `peers.json`.
+    ///
     /// The future is boxed so that this crate compiles it. Otherwise the simulator and each test program would compile
     /// most of the server again.
     #[inline(never)]
@@ -131,8 +135,9 @@ impl Node {
         tuning: Tuning,
         metrics: Metrics,
         open: fn(&holdfast_http::Server),
+        on_wait: fn(),
     ) -> BoxFuture<'static, std::result::Result<Node, ServerError>> {
-        Box::pin(Node::assemble(config, runtime, tuning, metrics, open))
+        Box::pin(Node::assemble(config, runtime, tuning, metrics, open, on_wait))
     }
 
     async fn assemble(
@@ -141,6 +146,7 @@ impl Node {
         tuning: Tuning,
         metrics: Metrics,
         open: fn(&holdfast_http::Server),
+        on_wait: fn(),
     ) -> std::result::Result<Node, ServerError> {
         let unreadable = |error| ServerError::State(Error::Unavailable(error));
         if let Some(directory) = rehearsal::find_directory(&config, &runtime).await.map_err(unreadable)? {
@@ -157,7 +163,24 @@ impl Node {
         };
         let (environment, archive) = (tuning.environment.clone(), tuning.restore.clone());
         let reserve_bytes = tuning.reserve_bytes;
-        let raft = Raft::start(&data, build::raft_setup(&config, &runtime, tuning)).await?;
+        let setup = build::raft_setup(&config, &runtime, tuning);
+        let targets = JoinTargets::new(&config.storage, &runtime, &environment.0)?;
+        let bind = |handler: Arc<dyn Handler>| {
+            let listeners = config.listeners.iter().map(|listener| build::listener_options(listener, config.ui));
+            holdfast_http::Server::bind(&runtime, listeners.collect(), handler, metrics.clone())
+        };
+        // The recovery reads the file again, and reports an error then.
+        let early_api = match data.disk.read_if_exists(&setup.options.data_dir.join(PEERS)).await {
+            Ok(None) => None,
+            _ => {
+                let handler = Arc::new(waiting::WaitingHandler::default());
+                let api = recover::EarlyApi { http: bind(handler.clone()).await?, handler };
+                recover::start_with_peers_file(&data, &setup, &targets, &api, on_wait).await?;
+                api.handler.set_reason("the recovery has ended, and this node is starting");
+                Some(api)
+            }
+        };
+        let raft = Raft::start(&data, setup).await?;
         if runtime.is_rehearsal() {
             raft.identity().require_cluster_version(rehearsal::VERSION).await.map_err(StartError::from)?;
         }
@@ -173,7 +196,6 @@ impl Node {
         core.node.set_challenge_fetcher(join::request_challenge);
         core.mounts.set_environment(Arc::clone(&environment.0));
         core.node.set_seals(build::build_seals(&config, &runtime, &environment).await?);
-        let targets = JoinTargets::new(&config.storage, &runtime, &environment.0)?;
         if config.storage.has_join_targets() {
             core.node.expect_to_join();
         }
@@ -212,9 +234,14 @@ impl Node {
         core.node.set_searching_successor(core.node.is_in_cluster() && config.storage.has_join_targets());
         let forwards = ForwardCounter::default();
         serve_cluster_port(&core, &raft, &handler, &metrics, &forwards);
-        let listeners = config.listeners.iter().map(|listener| build::listener_options(listener, config.ui)).collect();
         let mut tasks = metrics_export::start(&config.telemetry, &runtime, &metrics, &core, &environment.0);
-        let http = holdfast_http::Server::bind(&runtime, listeners, handler, metrics).await?;
+        let http = match early_api {
+            Some(api) => {
+                api.handler.pass_requests_to(handler);
+                api.http
+            }
+            None => bind(handler).await?,
+        };
         let journal = JournalTasks::start(&core, config.storage.performance_multiplier, reserve_bytes);
         if has_restored {
             journal.record_startup_restore();

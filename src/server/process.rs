@@ -166,7 +166,10 @@ async fn serve(args: ServerArgs, mut settings: ServerConfig, rehearses: bool) ->
     let config = node_headers::add(settings);
     let (pid_file, directory) = (config.pid_file.clone(), config.storage.path.clone());
     let tuning = Tuning { environment: environment(), restore: args.restore.clone(), ..Tuning::default() };
-    let node = Node::start_with(config, runtime.clone(), tuning, metrics).await;
+    // `systemctl start` must return while the node waits for the nodes that a script starts next.
+    let on_wait = || holdfast_base::runtime::real::notify_systemd(sd_notify::NotifyState::Ready);
+    let node =
+        Node::start_boxed(config, runtime.clone(), tuning, metrics, holdfast_http::Server::accept, on_wait).await;
     let node = node.map_err(|error| error.to_string())?;
     let signals = StopSignals::listen()?;
     if let Some(directory) = &directory {

@@ -1,15 +1,25 @@
-//! `operator raft recover`: makes one node of a cluster that has lost its quorum continue without the others.
+//! `operator raft recover`: makes one node of a cluster that has lost its quorum continue without the others. A node
+//! that starts with `peers.json` does the same.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::{Arc, Once};
+use std::time::Duration;
 
-use super::{Tuning, build, process};
+use super::waiting::WaitingHandler;
+use super::{ServerError, Tuning, build, join, process};
+use holdfast_base::records::plain::SealConfig;
 use holdfast_base::runtime::{Pool, Runtime};
 use holdfast_config::storage::StorageKind;
-use holdfast_raft::Raft;
+use holdfast_node::discovery::JoinTargets;
 pub use holdfast_raft::recover::RecoveryOutcome;
+use holdfast_raft::recover::{RecoveryHost, apply_peers_file, recover_stopped_node};
+use holdfast_raft::start::Setup;
 
 pub use crate::compat::program::server_recover::*;
+
+/// Time for the answers of the API after a refused recovery.
+const DRAIN: Duration = Duration::from_secs(1);
 
 /// Recovers the node of a server with these configuration files and this environment.
 ///
@@ -50,5 +60,84 @@ pub async fn recover(
     }
     process::ensure_node_id(&mut config, runtime).await?;
     let setup = build::raft_setup(&config, runtime, Tuning::default());
-    Raft::recover(runtime, &setup).await.map_err(|error| error.to_string())
+    let targets = JoinTargets::new(&config.storage, runtime, &Arc::new(environment.clone()));
+    let targets = targets.map_err(|error| error.to_string())?;
+    let host = Host { targets: &targets, own_address: &setup.advertise, api: None };
+    host.search_during(recover_stopped_node(runtime, &setup, &host)).await.map_err(|error| error.to_string())
+}
+
+/// The listeners of a node that has started with `peers.json`.
+pub(super) struct EarlyApi {
+    pub(super) http: holdfast_http::Server,
+    pub(super) handler: Arc<WaitingHandler>,
+}
+
+/// Carries out `peers.json`. If the node has to wait for members, this opens the API and calls `on_wait` once.
+pub(super) async fn start_with_peers_file(
+    runtime: &Runtime,
+    setup: &Setup,
+    targets: &JoinTargets,
+    api: &EarlyApi,
+    on_wait: fn(),
+) -> Result<(), ServerError> {
+    let opened = Once::new();
+    let open = || {
+        opened.call_once(|| {
+            api.http.accept();
+            on_wait();
+        })
+    };
+    let host = Host { targets, own_address: &setup.advertise, api: Some((&api.handler, &open)) };
+    let applied = host.search_during(apply_peers_file(runtime, setup, &host)).await;
+    if applied.is_err() {
+        api.http.shutdown(DRAIN).await;
+    }
+    Ok(applied?)
+}
+
+/// Gives a recovery the join targets, and shows its progress in the API.
+struct Host<'a> {
+    targets: &'a JoinTargets,
+    own_address: &'a str,
+    /// The handler, and the function that opens its listeners.
+    api: Option<(&'a WaitingHandler, &'a (dyn Fn() + Sync))>,
+}
+
+impl Host<'_> {
+    /// Runs the searches of `auto_join` until the recovery ends.
+    async fn search_during<T>(&self, recovery: impl Future<Output = T>) -> T {
+        let searches = async {
+            self.targets.clone().run().await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            result = recovery => result,
+            never = searches => never,
+        }
+    }
+}
+
+impl RecoveryHost for Host<'_> {
+    fn target_addresses(&self) -> Vec<String> {
+        let targets = self.targets.current().targets;
+        targets.iter().flat_map(|target| join::cluster_addresses(self.own_address, target)).collect()
+    }
+
+    fn is_searching(&self) -> bool {
+        !self.targets.has_searched()
+    }
+
+    fn set_seal_config(&self, config: Option<&SealConfig>) {
+        if let Some((handler, _)) = self.api {
+            handler.set_seal_config(config);
+        }
+    }
+
+    fn report_wait(&self, reason: &str) {
+        if let Some((handler, open)) = self.api {
+            handler.set_reason(reason);
+            open();
+        }
+    }
 }

@@ -8,12 +8,15 @@
 //! another process, means that the data directory was copied or rolled back (protocol.md, section 1). The file also
 //! keeps the last entry that each incarnation has acknowledged to this node as leader: an incarnation that starts
 //! with a shorter log has lost acknowledged entries, even if its files look undamaged.
+//!
+//! The file `listed-addresses` keeps the addresses of the last `peers.json`. They replace the hints of the membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, MutexGuard};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::grant::{Grant, PublicKey, SignatureBytes};
@@ -123,6 +126,8 @@ struct BookEntries {
     by_incarnation: BTreeMap<Incarnation, BookEntry>,
     /// Removed incarnations. Members that have not learnt of the removal still pass their cards on.
     removed: BTreeSet<Incarnation>,
+    /// Addresses from an operator, without a signature.
+    listed: BTreeMap<Incarnation, String>,
     /// Whether the file must be written soon.
     dirty: bool,
     /// Whether new acknowledgements are only in memory; they are written from time to time.
@@ -143,14 +148,9 @@ impl AddressBook {
     /// everything again.
     pub async fn open(runtime: &Runtime, directory: &Path) -> io::Result<AddressBook> {
         let path = directory.join(PEERS_FILE);
-        let of = match runtime.disk.read_if_exists(&path).await? {
-            None => BTreeMap::new(),
-            Some(bytes) => node_file::decode(MAGIC, &bytes).unwrap_or_else(|error| {
-                tracing::warn!(path = %path.display(), %error, "the address book is damaged: starting with an empty one");
-                BTreeMap::new()
-            }),
-        };
-        let entries = Mutex::new(BookEntries { by_incarnation: of, ..BookEntries::default() });
+        let by_incarnation = read_map(runtime, &path, MAGIC).await?;
+        let listed = read_map(runtime, &directory.join(LISTED_FILE), LISTED_MAGIC).await?;
+        let entries = Mutex::new(BookEntries { by_incarnation, listed, ..BookEntries::default() });
         let changed = tokio::sync::Notify::new();
         Ok(AddressBook(Arc::new(BookInner { runtime: runtime.clone(), path, entries, changed })))
     }
@@ -161,6 +161,20 @@ impl AddressBook {
 
     pub fn signed_peer(&self, incarnation: Incarnation) -> Option<SignedPeer> {
         self.entries().by_incarnation.get(&incarnation).and_then(|entry| entry.card.clone())
+    }
+
+    pub(crate) fn listed_address(&self, incarnation: Incarnation) -> Option<String> {
+        self.entries().listed.get(&incarnation).cloned()
+    }
+
+    /// Durably replaces the addresses of an earlier `peers.json`, unless `listed` is empty.
+    pub(crate) async fn store_listed_addresses(&self, listed: BTreeMap<Incarnation, String>) -> io::Result<()> {
+        if !listed.is_empty() {
+            let path = self.0.path.with_file_name(LISTED_FILE);
+            self.0.runtime.disk.replace(&path, node_file::encode(LISTED_MAGIC, &listed)).await?;
+            self.entries().listed = listed;
+        }
+        Ok(())
     }
 
     /// Returns (counter, sequence) of the newest record of `incarnation`, or zeros if there is none.
@@ -300,6 +314,18 @@ impl AddressBook {
     }
 }
 
+async fn read_map<T: DeserializeOwned>(
+    runtime: &Runtime,
+    path: &Path,
+    magic: &[u8; 4],
+) -> io::Result<BTreeMap<Incarnation, T>> {
+    let Some(bytes) = runtime.disk.read_if_exists(path).await? else { return Ok(BTreeMap::new()) };
+    Ok(node_file::decode(magic, &bytes).unwrap_or_else(|error| {
+        tracing::warn!(path = %path.display(), %error, "the address book is damaged: starting with an empty one");
+        BTreeMap::new()
+    }))
+}
+
 fn signed_bytes(incarnation: Incarnation, counter: u64, sequence: u64, address: &str) -> Vec<u8> {
     postcard::to_extend(&(incarnation, counter, sequence, address), CONTEXT.to_vec())
         .expect("an address record always encodes")
@@ -314,6 +340,8 @@ const MAX_ENTRIES: usize = 1024;
 /// Maximum length of a `host:port` in bytes (a DNS name has at most 253).
 const MAX_ADDRESS: usize = 300;
 const MAGIC: &[u8; 4] = b"HFPE";
+const LISTED_FILE: &str = "listed-addresses";
+const LISTED_MAGIC: &[u8; 4] = b"HFLA";
 const CONTEXT: &[u8] = b"holdfast address\0";
 
 #[cfg(test)]

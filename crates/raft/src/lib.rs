@@ -31,6 +31,7 @@ mod log_retention;
 mod membership;
 pub mod node;
 mod node_file;
+mod peers_file;
 mod read_batcher;
 pub mod read_index;
 pub mod recover;
@@ -42,6 +43,7 @@ pub mod snapshot;
 pub mod start;
 pub mod state;
 pub mod state_machine;
+mod survivors;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod trace_events;

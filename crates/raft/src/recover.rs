@@ -6,12 +6,12 @@
 //!
 //! After the recovery every entry in this node's log counts as committed. So the recovery must run on the node with
 //! the longest log. It is refused if another reachable member has a longer log or was recovered already, or if the
-//! reachable members are a quorum.
+//! reachable members are a quorum. In that case `peers.json` only gives the members' new addresses.
+//!
+//! An operator may follow a message on all nodes at once. So no message advises anything that lets a node recover alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -20,36 +20,28 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::vote::RaftVote;
 use openraft::{EntryPayload, Membership, RaftLogReader};
-use serde::{Deserialize, Serialize};
 
 use crate::Raft;
-use crate::address_book::SignedPeer;
 use crate::command::{Batch, Command, CommandBody, Write};
-use crate::log::Log;
+use crate::peers_file::{self, ListedPeer};
 use crate::start::{self, DataDir, Setup, StartError};
-use crate::transport::{MessageKind, REMOVED, Transport};
+use crate::survivors::{self, PeerReply, Search};
+use crate::transport::{REMOVED, Transport};
 use crate::types::{Entry, Incarnation, LogEndDisplay, LogId, Member, Vote};
 use holdfast_base::records::schema::{self, Kind as Record};
 use holdfast_base::records::{codec, plain};
 use holdfast_base::runtime::failpoint::mutant;
 use holdfast_base::runtime::{Pool, Runtime};
 
-/// The file in which operators list the remaining nodes, as with Vault and OpenBao: `{"id": NODE_ID}` for each node.
-/// The same file is on each of these nodes.
+pub use crate::survivors::RecoveryHost;
+
+/// The file in which operators list the remaining nodes, as with Vault and OpenBao: `{"id": NODE_ID, "address": ADDRESS}`
+/// for each node. The same file is on each of these nodes.
 pub const PEERS: &str = "raft/peers.json";
 
-/// Time after which members that have not answered count as lost.
-const PATIENCE: Duration = Duration::from_secs(5);
-
-/// Time after which listed members that have not answered count as lost. It is longer because operators start the nodes
-/// one after another.
-const PATIENCE_LISTED: Duration = Duration::from_secs(120);
-
-/// Deadline for one member's answer.
-const DEADLINE: Duration = Duration::from_secs(1);
-
-/// Pause between two attempts to ask the members.
-const PAUSE: Duration = Duration::from_millis(250);
+/// The end of each message that asks for another `peers.json`.
+const SAME_FILE: &str =
+    "All remaining nodes need the same file: nodes that list only themselves become separate clusters";
 
 /// The result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,18 +61,15 @@ pub enum RecoveryOutcome {
     Elsewhere { label: String },
 }
 
-/// An entry of the file `peers.json`.
-#[derive(Debug, Deserialize)]
-struct PeersFileEntry {
-    id: String,
-}
+/// A program without join targets and without an API.
+pub(crate) struct NoHost;
 
-/// The answer of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct PeerReply {
-    end: Option<LogId>,
-    /// Whether the member is being recovered too.
-    recovers: bool,
+impl RecoveryHost for NoHost {}
+
+/// The result of asking the other members.
+enum Answers {
+    Quorum,
+    Minority(BTreeMap<Incarnation, PeerReply>),
 }
 
 /// The cluster's membership and epoch, from the whole log, including entries that may not be committed.
@@ -91,34 +80,71 @@ struct LatestMembership {
     /// The epoch before, if the last command that raises it is a secondary's copy: only `apply` knows whether its checks
     /// hold.
     or_epoch: Option<u64>,
+    /// The record of the seal. It is only shown, so it may come from a batch whose checks fail.
+    seal: Option<Bytes>,
 }
 
-/// Reports the end of this node's log to members that ask for it.
-pub(crate) fn serve_log_end(transport: &Transport, log: &Log, recovers: bool) {
-    let log = log.clone();
-    transport.register(
-        MessageKind::LogEnd,
-        Arc::new(move |_, _| {
-            let peer_reply = PeerReply { end: log.last(), recovers };
-            Box::pin(async move {
-                postcard::to_allocvec(&peer_reply).map(Bytes::from).map_err(|error| format!("the log's end: {error}"))
-            })
-        }),
-    );
+/// Runs the recovery of `peers.json` before [`Raft::start`], which otherwise runs it without a host.
+///
+/// # Errors
+/// If the file is unusable, the recovery is refused, or the data directory cannot be used.
+#[inline(never)]
+pub fn apply_peers_file<'a>(
+    runtime: &'a Runtime,
+    setup: &'a Setup,
+    host: &'a dyn RecoveryHost,
+) -> BoxFuture<'a, Result<(), StartError>> {
+    Box::pin(async move {
+        let _lock = start::lock_data_dir(runtime, &setup.options.data_dir).await?;
+        recover_if_requested(runtime, setup, host).await
+    })
+}
+
+/// Like [`Raft::recover`], but also looks for members at the targets of `host`.
+///
+/// # Errors
+/// Like [`Raft::recover`].
+// The future is boxed so that this crate compiles it, and not the crate that awaits it.
+#[inline(never)]
+pub fn recover_stopped_node<'a>(
+    runtime: &'a Runtime,
+    setup: &'a Setup,
+    host: &'a dyn RecoveryHost,
+) -> BoxFuture<'a, Result<RecoveryOutcome, StartError>> {
+    Box::pin(async move {
+        let _lock = start::lock_data_dir(runtime, &setup.options.data_dir).await?;
+        recover(runtime, setup, None, host).await
+    })
 }
 
 /// Runs the recovery if the data directory contains `peers.json`.
-pub(crate) async fn recover_if_requested(runtime: &Runtime, setup: &Setup) -> Result<(), StartError> {
+pub(crate) async fn recover_if_requested(
+    runtime: &Runtime,
+    setup: &Setup,
+    host: &dyn RecoveryHost,
+) -> Result<(), StartError> {
     let path = setup.options.data_dir.join(PEERS);
     let failed = |error: &dyn std::fmt::Display| StartError::Recover(format!("{}: {error}", path.display()));
     let Some(file) = runtime.disk.read_if_exists(&path).await.map_err(|error| failed(&error))? else { return Ok(()) };
-    let listed: Vec<PeersFileEntry> = serde_json::from_slice(&file).map_err(|error| failed(&error))?;
-    let (own, others): (Vec<_>, Vec<_>) = listed.into_iter().map(|one| one.id).partition(|id| *id == setup.label);
-    if own.is_empty() {
-        return Err(failed(&format!("it does not list this node, whose node_id is {:?}", setup.label)));
+    let listed = peers_file::parse(&file, &setup.advertise).map_err(|error| failed(&error))?;
+    if !listed.iter().any(|peer| peer.label == setup.label) {
+        let label = &setup.label;
+        return Err(failed(&format!(
+            "it does not list this node, whose node_id is {label:?}. Correct the file, or delete it here. {SAME_FILE}"
+        )));
     }
-    let recovered = recover(runtime, setup, &others).await?;
-    tracing::warn!(?recovered, "recovery without a quorum has finished, removing {}", path.display());
+    let recovered = recover(runtime, setup, Some(&listed), host).await?;
+    match recovered {
+        RecoveryOutcome::Quorum => tracing::warn!(
+            "a quorum answers, so all members stay: stored their addresses, removing {}. Remove lost members with \
+             `operator raft remove-peer`",
+            path.display()
+        ),
+        _ => tracing::warn!(?recovered, "recovery without a quorum has finished, removing {}", path.display()),
+    }
+    for ListedPeer { label, .. } in listed.iter().filter(|peer| peer.non_voter) {
+        tracing::warn!("{PEERS}: non_voter has no effect: if {label:?} votes, use `operator raft demote`");
+    }
     remove_peers_file(runtime, setup).await.map(drop)
 }
 
@@ -148,21 +174,20 @@ impl Raft {
     ///
     /// # Errors
     /// If the node is running, if there is a quorum or a longer log elsewhere, or if the data directory cannot be used.
-    // The future is boxed so that this crate compiles it, and not the crate that awaits it.
-    #[inline(never)]
     pub fn recover<'a>(runtime: &'a Runtime, setup: &'a Setup) -> BoxFuture<'a, Result<RecoveryOutcome, StartError>> {
-        Box::pin(Raft::lock_and_recover(runtime, setup))
-    }
-
-    async fn lock_and_recover(runtime: &Runtime, setup: &Setup) -> Result<RecoveryOutcome, StartError> {
-        let _lock = start::lock_data_dir(runtime, &setup.options.data_dir).await?;
-        recover(runtime, setup, &[]).await
+        recover_stopped_node(runtime, setup, &NoHost)
     }
 }
 
-async fn recover(runtime: &Runtime, setup: &Setup, listed: &[String]) -> Result<RecoveryOutcome, StartError> {
+/// `file` has the entries of `peers.json`, if that file has started the recovery.
+async fn recover(
+    runtime: &Runtime,
+    setup: &Setup,
+    file: Option<&[ListedPeer]>,
+    host: &dyn RecoveryHost,
+) -> Result<RecoveryOutcome, StartError> {
     let mut stored = DataDir::open(runtime, setup).await?;
-    let recovered = recover_data_dir(runtime, setup, &mut stored, listed).await;
+    let recovered = recover_data_dir(runtime, setup, &mut stored, file, host).await;
     stored.log.shutdown().await;
     // Closing a database waits for its threads, so it runs on another thread.
     runtime.offload.run(Pool::State, move || drop(stored)).await;
@@ -173,14 +198,17 @@ async fn recover_data_dir(
     runtime: &Runtime,
     setup: &Setup,
     stored: &mut DataDir,
-    listed: &[String],
+    file: Option<&[ListedPeer]>,
+    host: &dyn RecoveryHost,
 ) -> Result<RecoveryOutcome, StartError> {
     let refused = |text: String| Err(StartError::Recover(text));
     let latest = stored.latest_membership().await.map_err(unreadable_error)?;
     let own = stored.identity.incarnation();
     let voters: BTreeSet<Incarnation> = latest.membership.voter_ids().collect();
     if voters.is_empty() {
-        return refused("this node belongs to no cluster, so there is nothing to recover".into());
+        let advice = file.map(|_| format!(": delete {PEERS} here, and let it join the recovered cluster"));
+        let advice = advice.unwrap_or_default();
+        return refused(format!("this node belongs to no cluster, so there is nothing to recover{advice}"));
     }
     if voters.iter().eq([&own]) {
         return Ok(RecoveryOutcome::Alone);
@@ -189,21 +217,13 @@ async fn recover_data_dir(
         latest.membership.nodes().filter(|(id, _)| **id != own).map(|(id, member)| (*id, member.clone())).collect();
     // A node without a grant continues an interrupted attempt. It does not ask the other members again, because they
     // would no longer answer it.
-    let (here, silent) = match stored.identity.cluster() {
-        Some(_) => query_members(runtime, setup, stored, &others, listed).await?,
-        None => (BTreeMap::new(), None),
+    let here = match stored.identity.cluster() {
+        None => BTreeMap::new(),
+        Some(_) => match query_members(runtime, setup, stored, &latest, &others, file, host).await? {
+            Answers::Quorum => return Ok(RecoveryOutcome::Quorum),
+            Answers::Minority(replies) => replies,
+        },
     };
-    let answering = voters.iter().filter(|id| **id == own || here.contains_key(*id)).count();
-    if answering * 2 > voters.len() {
-        return Ok(RecoveryOutcome::Quorum);
-    }
-    if let Some(label) = silent {
-        let reason = format!(
-            "{label} is running but does not report the end of its log: start this release on it, or stop it if it is \
-             lost permanently. If it has only just started, repeat the recovery"
-        );
-        return Err(refuse_and_remove_peers_file(runtime, setup, &reason).await);
-    }
     let end = stored.log.last();
     let ahead = here
         .iter()
@@ -239,103 +259,112 @@ async fn recover_data_dir(
     Ok(recovered)
 }
 
-/// Asks the other members for the ends of their logs. Only the member itself can answer that. Also returns a member
-/// that is running but does not answer, such as one that runs release 9ed32c6.
+/// Asks the other members for the ends of their logs. Only the member itself can answer that.
 async fn query_members(
     runtime: &Runtime,
     setup: &Setup,
     stored: &DataDir,
+    latest: &LatestMembership,
     others: &BTreeMap<Incarnation, Member>,
-    listed: &[String],
-) -> Result<(BTreeMap<Incarnation, PeerReply>, Option<String>), StartError> {
-    let refused = |text: String| Err(StartError::Recover(text));
-    if let Some(unknown) = listed.iter().find(|id| !others.values().any(|member| member.label == **id)) {
-        return refused(format!("{PEERS} lists {unknown:?}, which is not a member"));
-    }
+    file: Option<&[ListedPeer]>,
+    host: &dyn RecoveryHost,
+) -> Result<Answers, StartError> {
+    let listed = find_listed_members(file.unwrap_or_default(), &setup.label, others)?;
     let listeners = start::bind_cluster_port(runtime, setup.listen.clone()).await?;
     let identity = stored.identity.clone();
     let transport = Transport::start(runtime, identity, listeners, &setup.advertise, setup.transport.clone()).await;
     let transport = transport.map_err(StartError::Transport)?;
     transport.set_log_position(stored.log.recovered_position().1, stored.log.last());
     transport.set_members(others.clone());
-    serve_log_end(&transport, &stored.log, true);
-    let began = runtime.clock.boot();
-    let mut here: BTreeMap<Incarnation, PeerReply> = BTreeMap::new();
-    let missing = loop {
-        let absent = others.keys().filter(|id| !here.contains_key(*id));
-        let asked = futures_util::future::join_all(absent.map(|id| query_log_end(&transport, *id))).await;
-        here.extend(asked.into_iter().flatten());
-        let is_missing =
-            |(id, member): &(&Incarnation, &Member)| !here.contains_key(*id) && listed.contains(&member.label);
-        let missing = others.iter().find(is_missing).map(|(_, member)| member.clone());
-        let waited = runtime.clock.boot().saturating_sub(began);
-        let patience = if missing.is_some() { PATIENCE_LISTED } else { PATIENCE };
-        if here.len() == others.len() || waited > patience || transport.is_removed() {
-            break missing;
-        }
-        tokio::time::sleep(PAUSE).await;
-    };
-    // A member that refuses the connection is running too.
-    let refusal = transport.refusals().into_iter().next();
-    // This comes after `refusal`, because a node of another cluster at such an address must not prevent the recovery.
-    let absent = others.iter().filter(|(id, _)| !here.contains_key(*id));
-    let probes: Vec<_> = absent.map(|(id, member)| probe_address(&transport, *id, member)).collect();
-    let greeted = futures_util::future::join_all(probes).await;
-    let newer = greeted.into_iter().flatten().find(|peer| !others.contains_key(&peer.grant.incarnation));
-    let is_removed = transport.is_removed();
-    transport.shutdown().await;
-    // This comes after the shutdown, because a member that connects at the last moment may be recovering too.
-    let met = transport.peers().into_iter().filter(|peer| peer.knows.is_some()).map(|peer| peer.incarnation);
-    let silent = met.filter(|id| !here.contains_key(id)).find_map(|id| others.get(&id));
-    let silent = silent.map(|member| member.label.clone());
-    if is_removed {
-        return Err(refuse_and_remove_peers_file(runtime, setup, REMOVED).await);
+    survivors::serve_log_end(&transport, &stored.log, true);
+    // The addresses are stored, because the file is deleted before a member that starts later has answered.
+    let addresses = listed.iter().filter_map(|(id, peer)| Some((*id, peer.address.clone()?))).collect();
+    if let Err(error) = transport.address_book().store_listed_addresses(addresses).await {
+        transport.shutdown().await;
+        return Err(StartError::Transport(error));
     }
-    if let Some(address) = transport.recovered_peer().filter(|_| !mutant("recovers-beside-sealed")) {
+    let seal = latest.seal.as_ref().and_then(|value| codec::decode(&seal_key(), value).ok());
+    host.set_seal_config(seal.as_ref());
+    let (membership, listed) = (&latest.membership, &listed.into_keys().collect());
+    let search = Search { transport: &transport, host, membership, others, listed, end: stored.log.last() };
+    let survivors = search.run(&runtime.clock).await;
+    transport.shutdown().await;
+
+    let refuse_once = async |reason: &str| Err(refuse_and_remove_peers_file(runtime, setup, reason).await);
+    if transport.is_removed() {
+        return refuse_once(REMOVED).await;
+    }
+    if let Some(address) = search.recovered_peer() {
+        // Removed nodes that start together may be a quorum of the old members.
         let reason = format!(
             "the node at {address} has already been recovered, and is still sealed: unseal it, or stop it if it belongs \
-             to another cluster. Start this node without a recovery"
+             to another cluster. If `operator raft list-peers` there shows this node, start this node without a \
+             recovery. If not, move its data directory aside first"
         );
-        return Err(refuse_and_remove_peers_file(runtime, setup, &reason).await);
+        return refuse_once(&reason).await;
     }
-    if let Some(peer) = newer {
+    if search.has_quorum(&survivors) {
+        return Ok(Answers::Quorum);
+    }
+    if let Some(label) = &survivors.newer {
         let reason = format!(
-            "{} has joined the cluster after this node's last entry. Start this node without a recovery. If the cluster \
-             then has no quorum, run the recovery there",
-            peer.grant.label
+            "{label} has joined the cluster after this node's last entry. Start this node without a recovery. If the \
+             cluster then has no quorum, run the recovery there"
         );
-        return Err(refuse_and_remove_peers_file(runtime, setup, &reason).await);
+        return refuse_once(&reason).await;
     }
-    match (missing, refusal) {
-        (Some(member), _) => refused(format!(
-            "{PEERS} lists {:?}, which does not answer at {}: start it too, or remove it from the file",
-            member.label, member.address
-        )),
-        (None, Some((address, reason))) => refused(format!("the member at {address} answers: {reason}")),
-        (None, None) => Ok((here, silent)),
+    if let Some((address, reason)) = search.refusal(&survivors) {
+        return Err(StartError::Recover(format!("the member at {address} answers: {reason}")));
     }
+    let missing = search.missing(&survivors);
+    if !missing.is_empty() {
+        return Err(StartError::Recover(format!(
+            "{PEERS} lists members that do not answer: {}. Start them too, or correct their addresses. Leave a member \
+             out only if its data is lost. {SAME_FILE}",
+            search.describe(&missing)
+        )));
+    }
+    // This comes after the shutdown, because a member that connects at the last moment may be recovering too. A member
+    // that runs release 9ed32c6 connects, but does not answer.
+    let met = transport.peers().into_iter().filter(|peer| peer.knows.is_some()).map(|peer| peer.incarnation);
+    if let Some(member) = met.filter(|id| !survivors.replies.contains_key(id)).find_map(|id| others.get(&id)) {
+        let reason = format!(
+            "{} is running but does not report the end of its log: start this release on it, or stop it if it is lost \
+             permanently. If it has only just started, repeat the recovery",
+            member.label
+        );
+        return refuse_once(&reason).await;
+    }
+    Ok(Answers::Minority(survivors.replies))
 }
 
-/// Greets whichever node has a silent member's address. A member that was recovered or replaced has a new key, so that
-/// calls do not reach it, but it can prove that this node was removed. Returns the member if it admits this node.
-async fn probe_address(transport: &Transport, id: Incarnation, member: &Member) -> Option<SignedPeer> {
-    if mutant("recovers-beside-recovered") {
-        return None;
+/// Returns the entry of each other member that `peers.json` lists. During a replacement, two members have one label.
+fn find_listed_members<'a>(
+    file: &'a [ListedPeer],
+    own_label: &str,
+    others: &BTreeMap<Incarnation, Member>,
+) -> Result<BTreeMap<Incarnation, &'a ListedPeer>, StartError> {
+    let labels: BTreeSet<&str> = others.values().map(|member| member.label.as_str()).chain([own_label]).collect();
+    if let Some(ListedPeer { label, .. }) = file.iter().find(|peer| !labels.contains(peer.label.as_str())) {
+        return Err(StartError::Recover(format!(
+            "{PEERS} lists {label:?}, which is not a member: this node knows {labels:?}. Correct the id; a new node is \
+             not listed, but joins later. If it has joined while this node was down, delete the file here. {SAME_FILE}"
+        )));
     }
-    let address = transport.address_book().address(id).unwrap_or_else(|| member.address.clone());
-    tokio::time::timeout(DEADLINE, transport.discover_peer(&address)).await.ok()?.ok()
+    let entry_of = |member: &Member| file.iter().find(|peer| peer.label == member.label && peer.label != own_label);
+    Ok(others.iter().filter_map(|(id, member)| Some((*id, entry_of(member)?))).collect())
 }
 
-async fn query_log_end(transport: &Transport, member: Incarnation) -> Option<(Incarnation, PeerReply)> {
-    let answer = transport.call(member, MessageKind::LogEnd, Bytes::new(), DEADLINE).await.ok()?;
-    Some((member, postcard::from_bytes(&answer).ok()?))
+fn seal_key() -> Bytes {
+    schema::key(Record::SealConfig, b"")
 }
 
 impl DataDir {
     async fn latest_membership(&mut self) -> io::Result<LatestMembership> {
         let (applied, membership) = self.machine.applied_state().await?;
-        let mut latest =
-            LatestMembership { membership: membership.membership().clone(), epoch: self.state.epoch(), or_epoch: None };
+        let seal = self.state.get(&seal_key()).await?.map(|stored| stored.value);
+        let membership = membership.membership().clone();
+        let mut latest = LatestMembership { membership, epoch: self.state.epoch(), or_epoch: None, seal };
         let end = self.log.last().map_or(0, |id| id.index + 1);
         let mut next = applied.map_or(0, |id| id.index + 1);
         while next < end {
@@ -392,7 +421,23 @@ impl LatestMembership {
                     self.epoch += 1;
                 }
             }
-            _ => {}
+            // The state on disk is as old as its last flush, which may be before the initialization.
+            EntryPayload::Normal(command) => {
+                let batches = match command.decode() {
+                    Ok(CommandBody::Batch(batch)) => vec![batch],
+                    Ok(CommandBody::Group(batches)) => batches,
+                    _ => return,
+                };
+                let wanted = seal_key();
+                for write in batches.into_iter().flat_map(|batch| batch.writes) {
+                    if let Write::Put { key, value } = write
+                        && key == wanted
+                    {
+                        self.seal = Some(value);
+                    }
+                }
+            }
+            EntryPayload::Blank => {}
         }
     }
 }
@@ -407,7 +452,7 @@ mod tests {
     use crate::restore::StagedFile;
     use crate::sites::{InstallCopy, Position, SiteWrites};
     use crate::state::SetHash;
-    use crate::testing::{cluster, wait_until};
+    use crate::testing::{Voter, cluster, setup_at, wait_until};
     use holdfast_base::runtime::UnixTime;
     use holdfast_base::runtime::mem_disk::MemDisk;
 
@@ -465,6 +510,108 @@ mod tests {
         assert_eq!(a.memory.bytes(&path), None);
     }
 
+    struct Targets(&'static [&'static str]);
+
+    impl RecoveryHost for Targets {
+        fn target_addresses(&self) -> Vec<String> {
+            self.0.iter().map(ToString::to_string).collect()
+        }
+    }
+
+    /// Stops a node, and returns its settings for the address `new-LABEL:8201`.
+    async fn stop_and_move(voter: &Voter) -> Setup {
+        voter.raft.stop().await;
+        setup_at(&voter.setup.label, &format!("new-{}", voter.setup.label))
+    }
+
+    /// Writes a `peers.json` with the new addresses of these nodes.
+    async fn write_file(voter: &Voter, labels: &[&str]) {
+        let entry = |label: &&str| serde_json::json!({ "id": label, "address": format!("new-{label}:8201") });
+        let text = labels.iter().map(entry).collect::<serde_json::Value>().to_string();
+        voter.runtime.disk.replace(&voter.setup.options.data_dir.join(PEERS), text.into()).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn listed_addresses_outlast_the_file() {
+        let [a, b, c] = cluster().await;
+        let moved = [stop_and_move(&a).await, stop_and_move(&b).await, stop_and_move(&c).await];
+        write_file(&a, &["a", "b", "c"]).await;
+        let _b = Raft::start(&b.runtime, moved[1].clone()).await.unwrap();
+        Raft::start(&a.runtime, moved[0].clone()).await.unwrap().stop().await;
+        assert_eq!(a.memory.bytes(&a.setup.options.data_dir.join(PEERS)), None);
+
+        let restarted = Raft::start(&a.runtime, moved[0].clone()).await.unwrap();
+        let _c = Raft::start(&c.runtime, moved[2].clone()).await.unwrap();
+        wait_until("a finds c", || restarted.transport().peer(c.id()).is_some_and(|peer| peer.connected)).await;
+        assert_eq!((restarted.identity().incarnation(), restarted.member_map().len()), (a.id(), 3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn survivors_that_start_a_minute_apart_choose_one_node() {
+        let [a, b, c, d, e] = cluster().await;
+        let moved = [stop_and_move(&a).await, stop_and_move(&b).await];
+        for lost in [&c, &d, &e] {
+            lost.raft.stop().await;
+        }
+        let start_after = async |seconds, voter: &Voter, setup: &Setup| {
+            write_file(voter, &["a", "b"]).await;
+            tokio::time::sleep(std::time::Duration::from_secs(seconds)).await;
+            apply_peers_file(&voter.runtime, setup, &Targets(&["new-a:8201", "new-b:8201"])).await.unwrap();
+            Raft::start(&voter.runtime, setup.clone()).await.unwrap()
+        };
+        let (first, second) = tokio::join!(start_after(0, &a, &moved[0]), start_after(60, &b, &moved[1]));
+        let mut members = [first.member_map().len(), second.member_map().len()];
+        members.sort_unstable();
+        assert_eq!(members, [2, 5], "one node has recovered, and keeps the other");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_at_a_target_is_not_lost() {
+        let [a, b, c] = cluster().await;
+        a.raft.stop().await;
+        c.raft.stop().await;
+        let _b = Raft::start(&b.runtime, stop_and_move(&b).await).await.unwrap();
+        let recovered = recover_stopped_node(&a.runtime, &a.setup, &Targets(&["new-b:8201"])).await;
+        assert_eq!(recovered.unwrap(), RecoveryOutcome::Quorum);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_refuses_at_a_target_is_not_lost() {
+        let [a, b, c] = cluster().await;
+        a.raft.stop().await;
+        c.raft.stop().await;
+        let moved = Raft::start(&b.runtime, stop_and_move(&b).await).await.unwrap();
+        let later_start = crate::address_book::StartInfo { counter: 100, nonce: 1, term: 1 };
+        moved
+            .transport()
+            .address_book()
+            .check_start(a.id(), later_start, Some(LogId { leader_id: 9_u64.into(), index: 99 }))
+            .unwrap();
+        let refused = recover_stopped_node(&a.runtime, &a.setup, &Targets(&["new-b:8201"])).await.unwrap_err();
+        assert!(
+            refused.to_string().contains("the member at new-b:8201 answers: this directory is a copy"),
+            "{refused}"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_file_stays_and_changes_nothing() {
+        let [a, b] = cluster().await;
+        a.raft.stop().await;
+        b.raft.stop().await;
+        for (labels, expected) in [
+            (&["b"][..], r#"it does not list this node, whose node_id is "a""#),
+            (&["a", "x"], r#"lists "x", which is not a member: this node knows {"a", "b"}"#),
+            (&["a", "b"], r#"do not answer: "b" at b:8201 or new-b:8201"#),
+        ] {
+            write_file(&a, labels).await;
+            let refused = Raft::start(&a.runtime, a.setup.clone()).await.err().expect(expected).to_string();
+            assert!(refused.contains(expected) && refused.ends_with(SAME_FILE), "{refused}");
+            assert!(remove_peers_file(&a.runtime, &a.setup).await.unwrap());
+        }
+        assert_eq!(Raft::start(&a.runtime, a.setup.clone()).await.unwrap().member_map().len(), 2);
+    }
+
     #[test]
     fn only_a_copy_of_the_primary_leaves_the_epoch_in_doubt() {
         let file = StagedFile { hash: [7; 32], len: 9 };
@@ -474,7 +621,7 @@ mod tests {
             let site = SiteWrites { before: SetHash::default(), writes: Vec::new() };
             CommandBody::Adopt(Box::new(InstallCopy { epoch, turn: 0, file, at, current_at: UnixTime(1), site }))
         };
-        let mut latest = LatestMembership { membership: Membership::default(), epoch: 4, or_epoch: None };
+        let mut latest = LatestMembership { membership: Membership::default(), epoch: 4, or_epoch: None, seal: None };
         let mut epochs_after = |body: CommandBody| {
             let id = LogId { leader_id: 1_u64.into(), index: 1 };
             latest.apply_entry(Entry::new(id, EntryPayload::Normal(Command::encode(&body))));

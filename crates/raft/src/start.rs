@@ -121,7 +121,7 @@ impl Raft {
         // another running process.
         let lock = lock_data_dir(runtime, &setup.options.data_dir).await?;
         let scratch = ScratchFolder::open(runtime, &setup).await;
-        recover::recover_if_requested(runtime, &setup).await?;
+        recover::recover_if_requested(runtime, &setup, &recover::NoHost).await?;
         let DataDir { identity, log, mut machine, state, version } = DataDir::open(runtime, &setup).await?;
         let Setup { options, label, listen, advertise, engine, transport, .. } = setup;
         let incarnation = identity.incarnation();
@@ -153,7 +153,7 @@ impl Raft {
         raft.serve_failover_polls();
         raft.serve_restores();
         raft.serve_version_raises();
-        recover::serve_log_end(raft.transport(), &raft.inner().log, false);
+        crate::survivors::serve_log_end(raft.transport(), &raft.inner().log, false);
         let mut metrics = raft.inner().openraft.metrics();
         raft_rt::with_seed(seed ^ 1, async { raft.inner().openraft.run() }).await;
         // Until openraft's first report, the node seems to have no members, term or log. The report needs no I/O.

@@ -96,10 +96,7 @@ fn two_of_five_continue_with_a_peers_file() {
         node.spawn(&[&format!("-config={}", node.config_path().display())]);
     }
     for node in &mut cluster.nodes[..2] {
-        poll_until("it answers", 60, || {
-            crate::support::call(node.api, "GET", "sys/seal-status", &[], b"").ok().map(drop)
-        });
-        assert!(!node.data_dir().join("raft/peers.json").exists());
+        node.wait_for_api();
     }
     // The node with the shorter log waits for the other one.
     for node in &cluster.nodes[..2] {
@@ -107,11 +104,109 @@ fn two_of_five_continue_with_a_peers_file() {
     }
     for node in &cluster.nodes[..2] {
         cluster.wait_unsealed(node);
+        assert!(!node.data_dir().join("raft/peers.json").exists());
     }
     poll_until("both vote", 60, || (voters(&cluster, 0) == 2 || voters(&cluster, 1) == 2).then_some(()));
     for node in 0..2 {
         poll_until("it serves", 30, || (cluster.read(node, "app").as_deref() == Some("kept")).then_some(()));
     }
+}
+
+/// Returns a stopped cluster of three with one secret, whose nodes have new ports. Their `retry_join` blocks are gone,
+/// or have the new addresses.
+fn moved_cluster(has_targets: bool) -> Cluster {
+    let mut cluster = Cluster::start_ready(3);
+    assert!(cluster.put(0, "app", "kept"));
+    let mut moves = Vec::new();
+    for node in &mut cluster.nodes {
+        node.kill();
+        // The cluster port is the one after the API's, as by default.
+        let ports = [cluster.ports.next(), cluster.ports.next()];
+        assert_eq!(ports[0] + 1, ports[1]);
+        moves.extend([(node.api, ports[0]), (node.cluster, ports[1])]);
+        [node.api, node.cluster] = ports;
+    }
+    for node in &cluster.nodes {
+        let text = std::fs::read_to_string(node.config_path()).expect("a file");
+        let lines = text.lines().filter(|line| has_targets || !line.contains("retry_join"));
+        let text = lines.collect::<Vec<_>>().join("\n");
+        let text = moves.iter().fold(text, |text, (old, new)| text.replace(&format!(":{old}\""), &format!(":{new}\"")));
+        std::fs::write(node.config_path(), text).expect("a file");
+    }
+    cluster
+}
+
+fn peers_text(nodes: &[Node]) -> String {
+    let entry =
+        |node: &Node| json!({ "id": node.name, "address": format!("127.0.0.1:{}", node.cluster), "non_voter": false });
+    format!("{:#}\n", nodes.iter().map(entry).collect::<serde_json::Value>())
+}
+
+fn spawn_with_peers_file(node: &mut Node, content: impl AsRef<[u8]>) {
+    std::fs::write(node.data_dir().join("raft/peers.json"), content).expect("a file");
+    node.spawn(&[&format!("-config={}", node.config_path().display())]);
+}
+
+/// Unseals the nodes of [`moved_cluster`], and checks that they are one cluster with its data.
+fn assert_one_cluster(cluster: &mut Cluster) {
+    cluster.nodes.iter_mut().for_each(Node::wait_for_api);
+    for node in &cluster.nodes {
+        cluster.enter_shares(node);
+    }
+    for (number, node) in cluster.nodes.iter().enumerate() {
+        cluster.wait_unsealed(node);
+        poll_until("it serves", 30, || (cluster.read(number, "app").as_deref() == Some("kept")).then_some(()));
+        assert_eq!(voters(cluster, number), 3);
+        assert!(!node.data_dir().join("raft/peers.json").exists());
+    }
+    assert!(cluster.put(0, "app", "new"));
+    assert_eq!(cluster.read(2, "app").as_deref(), Some("new"));
+}
+
+#[test]
+fn a_peers_file_gives_the_members_new_addresses() {
+    let mut cluster = moved_cluster(false);
+    let text = peers_text(&cluster.nodes);
+    spawn_with_peers_file(&mut cluster.nodes[0], &text);
+    spawn_with_peers_file(&mut cluster.nodes[1], text.replace("127.0.0.1", "https://127.0.0.1"));
+    // Windows PowerShell saves a file like this.
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    spawn_with_peers_file(&mut cluster.nodes[2], windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
+    assert_one_cluster(&mut cluster);
+}
+
+#[test]
+fn nodes_whose_peers_files_list_only_themselves_meet_at_their_targets() {
+    let mut cluster = moved_cluster(true);
+    for node in &mut cluster.nodes {
+        let text = peers_text(std::slice::from_ref(node));
+        spawn_with_peers_file(node, text);
+    }
+    assert_one_cluster(&mut cluster);
+}
+
+#[test]
+fn a_node_with_a_peers_file_answers_while_it_waits() {
+    let mut cluster = moved_cluster(false);
+    let text = peers_text(&cluster.nodes);
+    spawn_with_peers_file(&mut cluster.nodes[0], &text);
+    cluster.nodes[0].wait_for_api();
+    let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let status = first.get("sys/seal-status", "").ok();
+    assert_eq!(json!([status["initialized"], status["sealed"], status["t"], status["n"]]), json!([true, true, 2, 3]));
+    let awaited = ["waiting for", "vault-2", &format!("127.0.0.1:{}", second.cluster), "vault-3"];
+    assert_contains_all(&status["warnings"].to_string(), &awaited);
+    poll_until("it logs the wait", 20, || awaited.iter().all(|part| first.log().contains(part)).then_some(()));
+    assert_eq!((first.health(), first.get("sys/health/live", "").status), (503, 200));
+    assert_eq!(first.get("sys/init", "").ok()["initialized"], true);
+    let init = first.http("PUT", "sys/init", "", &json!({ "secret_shares": 1, "secret_threshold": 1 }));
+    assert_eq!((init.status, &init.json()["errors"][0]), (400, &json!("Vault is already initialized")));
+    assert_eq!(first.get("secret/data/app", &cluster.root).status, 503);
+    for node in &mut cluster.nodes[1..] {
+        spawn_with_peers_file(node, &text);
+        node.wait_for_api();
+    }
+    assert_one_cluster(&mut cluster);
 }
 
 #[test]

@@ -26,7 +26,9 @@ use self::pending::{SealId, accept_seal, pending_seal};
 use crate::Node;
 use crate::admit::propose_at_leader;
 use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
+use holdfast_base::records::plain::SealConfig;
 use holdfast_base::runtime::failpoint::mutant;
+use holdfast_config::SealKind;
 use holdfast_raft::command::CommandBody;
 
 /// Time that `sys/seal` waits for a quorum, and then again for the confirmations of the other nodes.
@@ -135,28 +137,15 @@ pub async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Response> 
     let config = node.seal_config().await?;
     let unsealed = node.cached_secrets();
     let (progress, nonce) = node.unsealing.progress();
-    let (kind, recovers, migrates) = node.seal_status_fields(config.as_ref())?;
-    let mut status = json!({
-        "type": kind,
-        "initialized": config.is_some(),
-        "sealed": unsealed.is_none(),
-        "t": config.as_ref().map_or(0, |config| config.threshold),
-        "n": config.as_ref().map_or(0, |config| config.shares),
-        "progress": progress,
-        "nonce": nonce,
-        "recovery_seal": recovers,
-        "version": holdfast_base::VERSION,
-        "build_date": holdfast_base::BUILD_DATE,
-        "commit_date": holdfast_base::BUILD_DATE,
-        "migration": migrates,
-        "storage_type": node.settings.storage_type,
-    });
+    let (kind, migrates) = node.seal_status_fields(config.as_ref())?;
+    let mut status = stored_seal_status(config.as_ref(), &kind, &node.settings.storage_type);
+    status["progress"] = json!(progress);
+    status["nonce"] = json!(nonce);
+    status["migration"] = json!(migrates);
     if let Some(secrets) = unsealed {
+        status["sealed"] = json!(false);
         status["cluster_name"] = Value::String(secrets.cluster.cluster_name.clone());
         status["cluster_id"] = Value::String(secrets.cluster.cluster_id.clone());
-    }
-    if recovers {
-        status["recovery_seal_type"] = json!("shamir");
     }
     node.add_sealed_reason(&mut status);
     if node.is_self_removed() {
@@ -176,6 +165,30 @@ pub async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Response> 
         add_warning(&mut status, local_access::NO_RECOVERY_KEYS);
     }
     Ok(response_without_envelope(status))
+}
+
+/// Returns the status of a sealed node that has no shares yet. `kind` is the type of its seal.
+pub fn stored_seal_status(config: Option<&SealConfig>, kind: &str, storage_type: &str) -> Value {
+    let recovers = kind != SealKind::Shamir.name();
+    let mut status = json!({
+        "type": kind,
+        "initialized": config.is_some(),
+        "sealed": true,
+        "t": config.map_or(0, |config| config.threshold),
+        "n": config.map_or(0, |config| config.shares),
+        "progress": 0,
+        "nonce": "",
+        "recovery_seal": recovers,
+        "version": holdfast_base::VERSION,
+        "build_date": holdfast_base::BUILD_DATE,
+        "commit_date": holdfast_base::BUILD_DATE,
+        "migration": false,
+        "storage_type": storage_type,
+    });
+    if recovers {
+        status["recovery_seal_type"] = json!("shamir");
+    }
+    status
 }
 
 fn add_warning(status: &mut Value, warning: &str) {

@@ -100,6 +100,15 @@ impl Transport {
         result.map(|body| JoinReply { body, public_key })
     }
 
+    /// Returns the known addresses of a member: the one that it has signed, and a hint.
+    pub(crate) fn member_addresses(&self, peer: Incarnation) -> Vec<String> {
+        let in_membership = self.peer_table().members.get(&peer).map(|member| member.address.clone());
+        let hint = self.0.book.listed_address(peer).or(in_membership);
+        let mut addresses: Vec<String> = self.0.book.address(peer).into_iter().chain(hint).collect();
+        addresses.dedup();
+        addresses
+    }
+
     /// Connects to a member. Each attempt uses the next of its known addresses.
     pub(super) async fn dial(&self, peer: Incarnation, attempt: u32) -> Result<Mux, DialError> {
         if self.removal_index(peer).is_some() {
@@ -109,8 +118,7 @@ impl Transport {
         let member = self.peer_table().members.get(&peer).cloned();
         let key = member.as_ref().map(|member| member.public_key);
         let key = key.or_else(|| card.as_ref().map(|card| card.grant.public_key)).ok_or(DialError::Unknown)?;
-        let mut addresses: Vec<String> = card.map(|card| card.record.address).into_iter().collect();
-        addresses.extend(member.map(|member| member.address).filter(|hint| !addresses.contains(hint)));
+        let addresses = self.member_addresses(peer);
         let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
         let address = addresses.get((attempt % count.max(1)) as usize).ok_or(DialError::Unknown)?;
         let admitted = self.send_hello(address, ConnectionPurpose::Member, Some((peer, key))).await?;
@@ -160,6 +168,9 @@ impl Transport {
         let (answer, knows) = admission::decode_versioned(&encoded).map_err(|error| unreachable(error.to_string()))?;
         if RefusalCode::decode(&encoded) == RefusalCode::OutdatedDirectory {
             self.mark_outdated(key).await;
+        }
+        if let HelloReply::Refused(reason) | HelloReply::LogLost(reason) = &answer {
+            self.peer_table().store_member_refusal(key, address, reason);
         }
         let theirs = self.check_hello_reply(address, answer, &encoded, purpose, key, expected.map(|(peer, _)| peer))?;
         let version = self.peer_table().cluster_version;

@@ -10,7 +10,7 @@ use super::mux::Mux;
 use super::serve::Handler;
 use super::{PeerInfo, Transport};
 use crate::address_book::StartInfo;
-use crate::grant::Grant;
+use crate::grant::{Grant, PublicKey};
 use crate::types::{Incarnation, LogId, Member};
 use holdfast_base::runtime::{Clock, UnixTime};
 
@@ -68,6 +68,8 @@ pub(super) struct PeerTable {
     pub(super) unsealed_originals: BTreeMap<Incarnation, Duration>,
     /// Reasons why peers do not admit this node, by the address that it connected to.
     pub(super) refusals: BTreeMap<String, String>,
+    /// The address and the reason of the last refusal by each member.
+    member_refusals: BTreeMap<Incarnation, (String, String)>,
     /// Addresses at which this node has reached itself.
     pub(super) own_addresses: BTreeSet<String>,
     /// This node's grants of older clusters that its cluster has replaced, by the ids of these clusters.
@@ -103,6 +105,7 @@ impl PeerTable {
             is_superseded: false,
             unsealed_originals: BTreeMap::new(),
             refusals: BTreeMap::new(),
+            member_refusals: BTreeMap::new(),
             own_addresses: BTreeSet::new(),
             old_grants: BTreeMap::new(),
             cluster_version: crate::version::FIRST,
@@ -122,6 +125,13 @@ impl PeerTable {
     /// Returns whether this node has reached itself at this address.
     pub(super) fn is_own_address(&self, address: &str) -> bool {
         self.advertise == address || self.own_addresses.contains(address)
+    }
+
+    /// Stores a refusal if the node with `key` is a member. A node of another cluster may have the same address.
+    pub(super) fn store_member_refusal(&mut self, key: PublicKey, address: &str, reason: &str) {
+        if let Some((id, _)) = self.members.iter().find(|(_, member)| member.public_key == key) {
+            self.member_refusals.insert(*id, (address.to_string(), reason.to_string()));
+        }
     }
 
     /// Stores a report if it is newer than the stored one.
@@ -199,6 +209,11 @@ impl Transport {
     /// connect.
     pub fn refusals(&self) -> Vec<(String, String)> {
         self.peer_table().refusals.iter().map(|(address, reason)| (address.clone(), reason.clone())).collect()
+    }
+
+    /// Returns the address and the reason of a member's last refusal to admit this node.
+    pub(crate) fn refusal_by(&self, member: Incarnation) -> Option<(String, String)> {
+        self.peer_table().member_refusals.get(&member).cloned()
     }
 
     /// Sets the cluster's version. Nodes that do not support it are no longer admitted.

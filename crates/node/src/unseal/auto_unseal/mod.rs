@@ -335,9 +335,8 @@ impl Node {
         }
     }
 
-    /// Returns fields of `sys/seal-status`: the type of the seal, whether shares are recovery shares, and whether a
-    /// migration is running.
-    pub(crate) fn seal_status_fields(&self, config: Option<&SealConfig>) -> Result<(String, bool, bool)> {
+    /// Returns fields of `sys/seal-status`: the type of the seal, and whether a migration is running.
+    pub(crate) fn seal_status_fields(&self, config: Option<&SealConfig>) -> Result<(String, bool)> {
         let migration = config.map(|config| self.seals.migration(config)).transpose()?.flatten();
         let first = self.seals.enabled().first().map(|seal| seal.kind.name().to_string());
         let kind = match (migration, config) {
@@ -345,8 +344,7 @@ impl Node {
             (None | Some(Migration::ToShares), Some(config)) => config.kind.clone(),
             _ => first.unwrap_or_else(|| SealKind::Shamir.name().to_string()),
         };
-        let recovers = kind != SealKind::Shamir.name();
-        Ok((kind, recovers, migration.is_some()))
+        Ok((kind, migration.is_some()))
     }
 
     /// Adds to `sys/seal-status` why a node with a KMS is sealed.
