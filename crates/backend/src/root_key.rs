@@ -3,13 +3,12 @@
 //! The cloud chooses the new key and reveals its secret only once. So a rotation has two steps, and the stored key is valid at
 //! every moment:
 //!
-//! 1. The request creates the new key and stores it. If it is interrupted, the rollback notes the key whose secret was
-//!    lost, and step 2 deletes that key instead of the old one.
+//! 1. The request creates the new key and stores it. If it is interrupted, the rollback reports the keys that have
+//!    appeared meanwhile. It deletes none: the cloud does not say who made a key, and a key whose secret was lost is harmless.
 //! 2. The periodic work deletes the old key, once each DR secondary has the new one. The new key signs this request, so the
 //!    old key stays until the new one works.
 //!
-//! Only keys that a committed record names are deleted. A deposed leader cannot commit, so it cannot mistake the key of its
-//! successor for a lost one.
+//! So the server deletes only keys that were its configured key, and that a committed rotation has replaced.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::logical::{Error, Result};
+use crate::logical::{Error, Response, Result};
 use crate::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
@@ -34,8 +33,14 @@ const NEW_KEY: &str = "rotation/new-key";
 /// Key of [`UnusedKeys`].
 const UNUSED_KEYS: &str = "rotation/unused-keys";
 
-/// Key of the id of the [`Attempt`] that is under way. There is only one at a time, so that the cleanup of one attempt
-/// cannot delete the key of another.
+/// Key of the ids of the keys that an interrupted rotation may have created, the newest last. Older nodes ignore it.
+const UNKNOWN_KEYS: &str = "rotation/unknown-keys";
+
+/// Maximum number of these ids. A further one replaces the oldest.
+const UNKNOWN_KEYS_MAX: usize = 64;
+
+/// Key of the id of the [`Attempt`] that is under way. There is only one at a time, so that the rollback of one attempt
+/// cannot report the key of another.
 const ATTEMPT: &str = "rotation/attempt";
 
 /// Key of the ids that [`load_history`] returns.
@@ -85,7 +90,7 @@ struct NewKey {
     secret_key: String,
 }
 
-/// Replaced or lost keys that still exist in the cloud.
+/// Replaced keys that still exist in the cloud. Releases up to 0.3.0 also noted unknown keys here.
 #[derive(Clone, Serialize, Deserialize)]
 struct UnusedKeys {
     ids: Vec<String>,
@@ -140,6 +145,23 @@ pub fn clear_new_key(txn: &mut dyn MountTxn) {
     txn.delete(NEW_KEY);
 }
 
+/// Adds a warning about the keys of interrupted rotations to a read of the settings.
+pub async fn warn_of_unknown_keys(txn: &mut dyn MountTxn, response: Response) -> Result<Response> {
+    let ids = load_unknown_keys(txn).await?;
+    if ids.is_empty() {
+        return Ok(response);
+    }
+    Ok(response.warn(format!(
+        "an interrupted rotate-root may have created the keys {ids:?}, which this server does not use: delete them in the \
+         cloud, unless they are yours. Then rotate again, or write these settings, to end this warning"
+    )))
+}
+
+/// Ends the warning of [`warn_of_unknown_keys`]. A client's write or deletion of the settings must call this.
+pub fn forget_unknown_keys(txn: &mut dyn MountTxn) {
+    txn.delete(UNKNOWN_KEYS);
+}
+
 /// Serves the request. The caller must store the settings in the same transaction, so that they contain the key of the
 /// last rotation.
 pub async fn begin(call: Call<'_>, config: &dyn RootKey) -> Result<Effect> {
@@ -160,7 +182,11 @@ pub async fn begin(call: Call<'_>, config: &dyn RootKey) -> Result<Effect> {
         )));
     }
     if let Some(other) = others.first().filter(|_| !config.allows_other_keys()) {
-        let text = format!("AWS allows two keys for a user, and this user also has {other:?}: delete it first");
+        let origin = match load_unknown_keys(call.txn).await?.contains(other) {
+            true => ", which an interrupted rotation may have created",
+            false => "",
+        };
+        let text = format!("AWS allows two keys for a user, and this user also has {other:?}{origin}: delete it first");
         return Err(Error::invalid(text));
     }
     let attempt = Attempt { id: call.entropy.uuid(), access_key: own.to_string(), others, began: call.now };
@@ -224,7 +250,7 @@ pub async fn is_idle(call: Call<'_>) -> Result<bool> {
     Ok(call.txn.get(UNUSED_KEYS).await?.is_none())
 }
 
-/// Deletes the unused keys, or notes the new key of an interrupted rotation as unused.
+/// Deletes the replaced key, or reports the new key of an interrupted rotation.
 pub async fn delete_unused_key(
     intent: &Value,
     config: &dyn RootKey,
@@ -236,6 +262,7 @@ pub async fn delete_unused_key(
             if record::get::<UnusedKeys>(outside.data, UNUSED_KEYS).await?.is_none_or(|now| now.ids != unused.ids) {
                 return Ok(Vec::new());
             }
+            let mut writes = vec![RecordWrite { key: UNUSED_KEYS.into(), value: None }];
             if config.id() != Some(unused.successor.as_str()) {
                 tracing::warn!(
                     mount = outside.mount,
@@ -243,16 +270,21 @@ pub async fn delete_unused_key(
                     "{} got another key: the rotated key is not deleted",
                     config.path()
                 );
-            } else if let Err(error) = delete_keys(&unused.ids, config, &mut outside).await {
-                tracing::warn!(mount = outside.mount, %error, "cannot delete the rotated access key, will retry");
-                return Ok(Vec::new());
+                return Ok(writes);
             }
-            Ok(vec![RecordWrite { key: UNUSED_KEYS.into(), value: None }])
+            match delete_replaced_keys(&unused, config, &mut outside).await {
+                Ok(report) => writes.extend(report),
+                Err(error) => {
+                    tracing::warn!(mount = outside.mount, %error, "cannot delete the rotated access key, will retry");
+                    return Ok(Vec::new());
+                }
+            }
+            Ok(writes)
         }
     }
 }
 
-/// Ends an attempt, and notes its key as unused. This runs again later, because the cloud may create the key afterwards.
+/// Ends an attempt, and reports its key. This runs again later, because the cloud may create the key afterwards.
 async fn roll_back(
     attempt: &Attempt,
     config: &dyn RootKey,
@@ -264,18 +296,16 @@ async fn roll_back(
         Some(_) => return Err(Error::Unavailable("a later rotation has not ended yet".into())),
         None => Vec::new(),
     };
-    let noted = record::get::<UnusedKeys>(outside.data, UNUSED_KEYS).await?;
-    match find_lost_keys(attempt, config, outside).await {
+    match find_unknown_keys(attempt, config, outside).await {
         Ok(ids) if ids.is_empty() => {}
-        Ok(mut ids) => {
-            // The key of a rotation that has begun meanwhile would look lost too.
+        Ok(ids) => {
+            // The key of a rotation that has begun meanwhile would look unknown too.
             outside.data.confirm_reads().await?;
-            let successor = config.id().unwrap_or_default().to_string();
-            ids.extend(noted.filter(|noted| noted.successor == successor).into_iter().flat_map(|noted| noted.ids));
-            ids.sort();
-            ids.dedup();
-            let lost = UnusedKeys { ids, successor, next_attempt: UnixTime(0) };
-            writes.push(RecordWrite { key: UNUSED_KEYS.into(), value: Some(record::encode(&lost)) });
+            if mutant("unknown-root-key-deleted") {
+                config.delete(&ids[0], outside).await?;
+            }
+            let reported = load_unknown_keys(outside.data).await?;
+            writes.push(report_unknown_keys(reported, ids, outside.mount));
         }
         Err(error @ Error::Invalid(_)) => tracing::warn!(
             mount = outside.mount,
@@ -293,8 +323,28 @@ async fn load_history(txn: &mut dyn MountTxn, id: &str) -> Result<Vec<String>> {
     Ok(stored.filter(|ids| ids.first().is_some_and(|newest| newest == id)).unwrap_or_else(|| vec![id.to_string()]))
 }
 
-/// Returns the keys that an attempt may have created. Other keys may belong to an operator.
-async fn find_lost_keys(
+async fn load_unknown_keys(txn: &mut dyn MountTxn) -> Result<Vec<String>> {
+    Ok(record::get(txn, UNKNOWN_KEYS).await?.unwrap_or_default())
+}
+
+/// Logs the `found` keys that are not `reported` yet, and returns the record with both.
+fn report_unknown_keys(mut reported: Vec<String>, mut found: Vec<String>, mount: &str) -> RecordWrite {
+    found.retain(|id| !reported.contains(id));
+    for key in &found {
+        tracing::warn!(
+            mount,
+            key,
+            "an interrupted rotate-root may have created this key. The server neither uses nor deletes it: delete it in the \
+             cloud, unless it is yours"
+        );
+    }
+    reported.extend(found);
+    reported.drain(..reported.len().saturating_sub(UNKNOWN_KEYS_MAX));
+    RecordWrite { key: UNKNOWN_KEYS.into(), value: (!reported.is_empty()).then(|| record::encode(&reported)) }
+}
+
+/// Returns the keys that an attempt may have created. An operator may have created them too.
+async fn find_unknown_keys(
     attempt: &Attempt,
     config: &dyn RootKey,
     outside: &mut ExternalContext<'_>,
@@ -305,10 +355,10 @@ async fn find_lost_keys(
         return Ok(Vec::new());
     }
     let latest = attempt.began.plus(limits::OUTSIDE_EFFECT);
-    let is_lost = |(id, created): &ListedKey| {
+    let is_unknown = |(id, created): &ListedKey| {
         !history.contains(id) && !attempt.others.contains(id) && created.is_some_and(|created| created <= latest)
     };
-    Ok(list_keys(config, outside).await?.into_iter().filter(is_lost).map(|(id, _)| id).collect())
+    Ok(list_keys(config, outside).await?.into_iter().filter(is_unknown).map(|(id, _)| id).collect())
 }
 
 async fn list_keys(config: &dyn RootKey, outside: &mut ExternalContext<'_>) -> Result<Vec<ListedKey>> {
@@ -319,12 +369,23 @@ async fn list_keys(config: &dyn RootKey, outside: &mut ExternalContext<'_>) -> R
     }
 }
 
-/// Succeeds also if a key does not exist any more.
-async fn delete_keys(ids: &[String], config: &dyn RootKey, outside: &mut ExternalContext<'_>) -> Result<()> {
-    for (id, _) in list_keys(config, outside).await? {
-        if ids.contains(&id) {
-            config.delete(&id, outside).await?;
-        }
+/// Succeeds also if a key does not exist any more. Returns the new record of the unknown keys, if it has changed.
+async fn delete_replaced_keys(
+    unused: &UnusedKeys,
+    config: &dyn RootKey,
+    outside: &mut ExternalContext<'_>,
+) -> Result<Option<RecordWrite>> {
+    let mut own = load_history(outside.data, &unused.successor).await?;
+    // Release 0.2.0 kept no history.
+    own.extend(record::get::<NewKey>(outside.data, NEW_KEY).await?.map(|new| new.replaces));
+    let reported = load_unknown_keys(outside.data).await?;
+    let listed: Vec<String> = list_keys(config, outside).await?.into_iter().map(|(id, _)| id).collect();
+    let (replaced, unknown): (Vec<_>, Vec<_>) =
+        unused.ids.iter().filter(|id| listed.contains(id)).cloned().partition(|id| own.contains(id));
+    for id in &replaced {
+        config.delete(id, outside).await?;
     }
-    Ok(())
+    let remaining: Vec<String> = reported.iter().filter(|id| listed.contains(id)).cloned().collect();
+    let has_changed = remaining != reported || !unknown.is_empty();
+    Ok(has_changed.then(|| report_unknown_keys(remaining, unknown, outside.mount)))
 }

@@ -310,10 +310,15 @@ fn the_next_leader_cleans_up_after_a_killed_one() {
         poll_until("IAM has created three keys", 60, || (created.load(Ordering::SeqCst) == 3).then_some(()));
         setup.cluster.nodes[leader].kill();
     });
-    poll_until("all that no client got is deleted", 60, || {
-        let keys = [setup.moto.access_keys("app"), setup.moto.access_keys("engine")];
-        (setup.moto.iam_users().len() == 3 && keys == [Vec::new(), root_keys.clone()]).then_some(())
+    poll_until("the user and the key that no client got are deleted", 60, || {
+        (setup.moto.iam_users().len() == 3 && setup.moto.access_keys("app").is_empty()).then_some(())
     });
+    let warning = poll_until("the lost root key is reported", 60, || {
+        setup.cluster.active().get("aws/config/root", &root).json()["warnings"][0].as_str().map(String::from)
+    });
+    let (own, lost): (Vec<_>, Vec<_>) =
+        setup.moto.access_keys("engine").into_iter().partition(|key| root_keys.contains(key));
+    assert!(own == root_keys && lost.len() == 1 && warning.contains(&lost[0]), "{lost:?}: {warning}");
     assert_eq!(setup.on_lease("renew", &issued[0]), 200);
     for answer in &issued {
         assert_eq!([setup.on_lease("lookup", answer), setup.on_lease("revoke", answer)], [200, 204]);

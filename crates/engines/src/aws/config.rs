@@ -117,7 +117,7 @@ pub(super) fn root_exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
 pub(super) async fn read_root(call: Call<'_>) -> Result<Response> {
     call.txn.get(ROOT).await?.ok_or(Error::Absent)?;
     let config = load(call.txn).await?;
-    Ok(Response::data(json!({
+    let response = Response::data(json!({
         "access_key": config.access_key,
         "disable_automated_rotation": config.disable_automated_rotation,
         "iam_endpoint": config.iam_endpoint,
@@ -135,7 +135,8 @@ pub(super) async fn read_root(call: Call<'_>) -> Result<Response> {
         "sts_fallback_regions": config.sts_fallback_regions,
         "sts_region": config.sts_region,
         "username_template": config.username_template(),
-    })))
+    }));
+    root_key::warn_of_unknown_keys(call.txn, response).await
 }
 
 pub(super) async fn write_root(call: Call<'_>) -> Result<Response> {
@@ -158,6 +159,7 @@ pub(super) async fn write_root(call: Call<'_>) -> Result<Response> {
     };
     config.check(&call)?;
     store(call.txn, &config);
+    root_key::forget_unknown_keys(call.txn);
     Ok(Response::empty())
 }
 

@@ -159,12 +159,22 @@ impl Connection {
 
     /// Returns the texts at this path in all pages of a list.
     pub async fn list(&self, action: &'static str, parameter: (&str, &str), path: &[&str]) -> CallResult<Vec<String>> {
+        self.list_with(action, parameter, |answer| xml::texts(answer, path)).await
+    }
+
+    /// `read_page` returns the entries of one answer, or `None` if it is malformed.
+    async fn list_with(
+        &self,
+        action: &'static str,
+        parameter: (&str, &str),
+        read_page: impl Fn(&str) -> Option<Vec<String>>,
+    ) -> CallResult<Vec<String>> {
         let (mut all, mut marker, mut budget) = (Vec::new(), None::<String>, ListBudget::default());
         for _ in 0..PAGES_MAX {
             let mut parameters = vec![parameter];
             parameters.extend(marker.as_deref().map(|marker| ("Marker", marker)));
             let answer = self.call(action, &parameters).await?;
-            let Some(texts) = xml::texts(&answer, path).filter(|texts| budget.spend_page(texts).is_ok()) else { break };
+            let Some(texts) = read_page(&answer).filter(|texts| budget.spend_page(texts).is_ok()) else { break };
             all.extend(texts);
             match xml::only_text(&answer, &["IsTruncated"]).as_deref() {
                 Some("true") => marker = xml::only_text(&answer, &["Marker"]),
@@ -180,10 +190,12 @@ impl Connection {
     }
 
     pub async fn list_inactive_keys(&self, user: &str) -> CallResult<Vec<String>> {
-        let answer = self.call("ListAccessKeys", &[("UserName", user)]).await?;
-        let texts = |name: &str| xml::texts(&answer, &["AccessKeyMetadata", "member", name]).unwrap_or_default();
-        let keys = texts("AccessKeyId").into_iter().zip(texts("Status"));
-        Ok(keys.filter(|(_, status)| status == "Inactive").map(|(id, _)| id).collect())
+        let read_page = |answer: &str| {
+            let texts = |name: &str| xml::texts(answer, &["AccessKeyMetadata", "member", name]);
+            let keys = texts("AccessKeyId")?.into_iter().zip(texts("Status")?);
+            Some(keys.filter(|(_, status)| status == "Inactive").map(|(id, _)| id).collect())
+        };
+        self.list_with("ListAccessKeys", ("UserName", user), read_page).await
     }
 
     /// Returns the id and the secret of a new key.

@@ -110,10 +110,14 @@ impl FakeAws {
             "ListAccessKeys" => {
                 let member = |id: &String| {
                     let created = format!("2020-01-01T00:00:{:0>2}Z", &id[1..]);
-                    format!("<member><AccessKeyId>{id}</AccessKeyId><CreateDate>{created}</CreateDate></member>")
+                    let status = if parts.contains(&("Inactive", id.clone())) { "Inactive" } else { "Active" };
+                    let details = format!("<CreateDate>{created}</CreateDate><Status>{status}</Status>");
+                    format!("<member><AccessKeyId>{id}</AccessKeyId>{details}</member>")
                 };
-                let members: String = values("AccessKeyId").iter().map(member).collect();
-                format!("<AccessKeyMetadata>{members}</AccessKeyMetadata>")
+                let (all, at) = (values("AccessKeyId"), form.get("Marker").map_or(0, |marker| marker.parse().unwrap()));
+                let (entry, next) = (all.get(at).map(member).unwrap_or_default(), at + 1);
+                let more = format!("<IsTruncated>{}</IsTruncated><Marker>{next}</Marker>", next < all.len());
+                format!("<AccessKeyMetadata>{entry}</AccessKeyMetadata>{more}")
             }
             "CreateAccessKey" if values("AccessKeyId").len() == 2 => return Err((409, "LimitExceeded")),
             "CreateAccessKey" => {
@@ -433,6 +437,24 @@ async fn a_name_that_is_taken_keeps_its_user_only_if_the_user_has_a_key() {
 }
 
 #[tokio::test]
+async fn a_failed_list_does_not_give_up_the_user_of_a_taken_name() {
+    for keys in [vec![("AccessKeyId", "K9".to_string())], Vec::new()] {
+        let mut setup = Setup::new();
+        let Ok(Effect::Act(intent)) = setup.mount.run_for_effect(Read, "creds/user", json!({})) else { panic!() };
+        let name = intent.0["CreateUser"]["name"].as_str().unwrap();
+        setup.aws().users.insert(name.into(), keys.iter().cloned().collect());
+        setup.aws().failures = vec![("ListAccessKeys", 500, "ServiceFailure"); 2];
+        setup.mount.act(&intent, &setup.runtime).await.unwrap_err();
+        setup.mount.undo(&intent, &setup.runtime).await.unwrap_err();
+        setup.mount.now = setup.mount.now.plus(PROPAGATION);
+        for _ in 0..2 {
+            setup.mount.undo(&intent, &setup.runtime).await.unwrap();
+            assert_eq!(setup.aws().users.contains_key(name), !keys.is_empty());
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_session_is_limited_by_its_role_and_its_groups() {
     let mut setup = Setup::new();
     let role = json!({
@@ -606,6 +628,15 @@ async fn a_new_static_role_replaces_the_older_of_two_keys() {
 }
 
 #[tokio::test]
+async fn a_new_static_role_replaces_an_inactive_key_on_a_later_page() {
+    let mut setup = Setup::new();
+    let parts = [("AccessKeyId", "K8"), ("AccessKeyId", "K9"), ("Inactive", "K9")];
+    setup.aws().users.insert("app".into(), parts.map(|(kind, id)| (kind, id.to_string())).into());
+    setup.create_static_role().await.unwrap();
+    assert_eq!(setup.keys_of("app"), ["K1", "K8"]);
+}
+
+#[tokio::test]
 async fn a_deposed_leaders_rotation_keeps_the_key_of_its_successor() {
     let mut setup = Setup::new();
     setup.create_static_role().await.unwrap();
@@ -658,6 +689,24 @@ async fn only_the_periodic_work_deletes_the_old_root_key() {
         assert_eq!(setup.keys_of("root"), [new]);
     }
     assert!(AwsEngine.waits_for_secondaries());
+}
+
+#[tokio::test]
+async fn the_key_of_an_interrupted_root_rotation_is_named_until_it_is_gone() {
+    let mut setup = Setup::new();
+    let warnings = |setup: &mut Setup| setup.mount.read("config/root", json!({})).unwrap().warnings.concat();
+    setup.aws().failures.push(("CreateAccessKey", 502, ""));
+    setup.send(Update, "config/rotate-root", json!({})).await.unwrap_err();
+    setup.advance(HOUR).await;
+    assert_eq!(setup.keys_of("root"), ["K0", "K1"]);
+    assert!(warnings(&mut setup).contains(r#"may have created the keys ["K1"]"#));
+    let error = setup.send(Update, "config/rotate-root", json!({})).await.unwrap_err().to_string();
+    assert!(error.contains(r#""K1", which an interrupted rotation may have created: delete it first"#), "{error}");
+
+    setup.aws().users.get_mut("root").unwrap().remove(&("AccessKeyId", "K1".to_string()));
+    setup.send(Update, "config/rotate-root", json!({})).await.unwrap();
+    setup.advance(Duration::ZERO).await;
+    assert_eq!((setup.keys_of("root"), warnings(&mut setup)), (vec!["K2".to_string()], String::new()));
 }
 
 fn example() -> Example {

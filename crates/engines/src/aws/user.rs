@@ -24,6 +24,9 @@ pub(super) const ORPHANS: &str = "orphan/";
 /// Name of the users that IAM has refused to create, in the mount's memory. Their rollback follows at once.
 const REFUSED: &str = "refused-users";
 
+/// Name of the users whose name was taken, and whose keys IAM did not list, in the mount's memory.
+const TAKEN: &str = "taken-users";
+
 /// A kind of thing that IAM must remove before it deletes a user: the list, the path of its entries, the removal, and its
 /// parameter.
 type Attachment = (&'static str, &'static [&'static str], &'static str, &'static str);
@@ -98,7 +101,19 @@ impl NewUser {
 
     /// Deletes the user, if IAM may have created it. With wrong settings, a deletion would fail forever.
     pub async fn roll_back(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
-        if self.swap_refused(false, outside) { Ok(()) } else { delete(&self.name, self.began, outside).await }
+        if self.swap_refused(false, outside) {
+            return Ok(());
+        }
+        let taken = outside.kept.get_or_default::<Mutex<BTreeSet<String>>>(TAKEN);
+        if taken.lock().contains(&self.name) {
+            match Connection::open(outside).await?.list_keys(Some(&self.name)).await {
+                // The note stays for the second rollback.
+                Ok(keys) if !keys.is_empty() => return Ok(()),
+                listed => confirm_deletion(listed.map(drop), &self.name, outside.now.since(self.began))?,
+            }
+            taken.lock().remove(&self.name);
+        }
+        delete(&self.name, self.began, outside).await
     }
 
     /// Notes whether the creation was refused, and returns the earlier note.
@@ -121,8 +136,12 @@ impl NewUser {
             Err(failure) if failure.is("EntityAlreadyExists") => {
                 let text = format!("AWS IAM reports that the new user {:?} exists", self.name);
                 // This request has made no key. After `Unavailable`, the core drops the intent without a rollback.
-                if aws.list_keys(Some(&self.name)).await.is_ok_and(|keys| !keys.is_empty()) {
-                    return Err(Error::Unavailable(text));
+                match aws.list_keys(Some(&self.name)).await {
+                    Ok(keys) if keys.is_empty() => {}
+                    Ok(_) => return Err(Error::Unavailable(text)),
+                    Err(_) => {
+                        outside.kept.get_or_default::<Mutex<BTreeSet<String>>>(TAKEN).lock().insert(self.name.clone());
+                    }
                 }
                 mark("aws-user-created-twice");
                 Err(Error::Unknown(text))

@@ -136,7 +136,7 @@ pub(super) fn client_config_exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>
 
 pub(super) async fn read_client_config(call: Call<'_>) -> Result<Response> {
     let config = load(call.txn).await?;
-    Ok(Response::data(json!({
+    let response = Response::data(json!({
         "access_key": config.access_key,
         "allowed_sts_header_values": config.allowed_sts_header_values,
         "endpoint": config.endpoint,
@@ -146,7 +146,8 @@ pub(super) async fn read_client_config(call: Call<'_>) -> Result<Response> {
         "sts_endpoint": config.sts_endpoint,
         "sts_region": config.sts_region,
         "use_sts_region_from_client": config.use_sts_region_from_client,
-    })))
+    }));
+    root_key::warn_of_unknown_keys(call.txn, response).await
 }
 
 pub(super) async fn write_client_config(call: Call<'_>) -> Result<Response> {
@@ -182,12 +183,14 @@ pub(super) async fn write_client_config(call: Call<'_>) -> Result<Response> {
         Address::parse(&config.iam_endpoint).map_err(|reason| Error::field("iam_endpoint", &reason))?;
     }
     store(call.txn, &config);
+    root_key::forget_unknown_keys(call.txn);
     Ok(Response::empty())
 }
 
 pub(super) async fn delete_client_config(call: Call<'_>) -> Result<Response> {
     let config = load(call.txn).await?.with_default_client_settings();
     store(call.txn, &config);
+    root_key::forget_unknown_keys(call.txn);
     Ok(Response::empty())
 }
 

@@ -292,10 +292,20 @@ fn iam_with_keys(keys: &'static [(&str, &str)]) -> FakeWebServer {
     })
 }
 
+/// Returns the keys that a read of the settings warns of.
+fn reported_keys(mount: &mut TestMount<Aws>) -> Vec<String> {
+    let warnings = mount.read("config/client", json!({})).unwrap().warnings.concat();
+    warnings.split('"').skip(1).step_by(2).map(String::from).collect()
+}
+
+fn deletes_a_key(iam: &FakeWebServer) -> bool {
+    iam.take_requests().iter().any(|request| request.body.contains("DeleteAccessKey"))
+}
+
 #[tokio::test]
 async fn the_second_rollback_finds_a_late_key_unless_an_operator_has_set_another() {
     const KEYS: &[(&str, &str)] = &[("AKIAOLD", "2020-01-01"), ("AKIALATE", "2023-11-14")];
-    for (configured, expected) in [("AKIAOLD", vec![json!(["AKIALATE"])]), ("AKIALATE", vec![])] {
+    for (configured, expected) in [("AKIAOLD", vec!["AKIALATE"]), ("AKIALATE", vec![])] {
         let mut mount = TestMount::new(Aws);
         let client = |id| json!({"access_key": id, "secret_key": "secret", "iam_endpoint": "http://iam.test"});
         mount.update("config/client", client("AKIAOLD")).unwrap();
@@ -308,15 +318,30 @@ async fn the_second_rollback_finds_a_late_key_unless_an_operator_has_set_another
         mount.restart();
         mount.update("config/client", client(configured)).unwrap();
         mount.undo(&intent, &after.runtime()).await.unwrap();
-        let due: Vec<_> = mount.due_intents().unwrap().iter().map(|due| due.0["Delete"]["ids"].clone()).collect();
-        assert_eq!(due, expected);
+        assert_eq!(reported_keys(&mut mount), expected);
+        mount.update("config/client", json!({})).unwrap();
+        assert!(reported_keys(&mut mount).is_empty(), "a write of the settings ends the warning");
     }
 }
 
 #[tokio::test]
-async fn an_interrupted_rotation_deletes_only_its_own_key() {
+async fn a_lost_key_that_an_older_release_has_noted_is_not_deleted() {
+    let mut mount = TestMount::new(Aws);
+    let client = json!({"access_key": "AKIAOLD", "secret_key": "old", "iam_endpoint": "http://iam.test"});
+    mount.update("config/client", client).unwrap();
+    let noted = json!({ "ids": ["AKIALOST"], "successor": "AKIAOLD", "next_attempt": 0 });
+    mount.store("rotation/unused-keys", &holdfast_backend::json::encode(&noted));
+    let iam = iam_with_keys(&[("AKIAOLD", "2020-01-01"), ("AKIALOST", "2023-11-14")]);
+    let deletion = mount.due_intents().unwrap().remove(0);
+    mount.undo(&deletion, &iam.runtime()).await.unwrap();
+    assert!(!deletes_a_key(&iam));
+    assert_eq!(reported_keys(&mut mount), ["AKIALOST"]);
+}
+
+#[tokio::test]
+async fn an_interrupted_rotation_reports_its_key_and_deletes_none() {
     const OLD: (&str, &str) = ("AKIAOLD", "2020-01-01");
-    for (keys, deleted) in [
+    for (keys, reported) in [
         (&[OLD, ("AKIALOST", "2023-11-14")][..], &["AKIALOST"][..]),
         (&[OLD, ("AKIALATER", "2023-11-15")][..], &[][..]),
         (&[OLD][..], &[][..]),
@@ -339,11 +364,8 @@ async fn an_interrupted_rotation_deletes_only_its_own_key() {
         assert!(matches!(rotate(&mut mount), Ok(Effect::Act(_))));
         assert!(matches!(mount.undo(&intent, &iam.runtime()).await, Err(Error::Unavailable(_))));
         assert!(mount.due_intents().unwrap().is_empty());
-        let bodies: Vec<String> = iam.take_requests().into_iter().map(|request| request.body).collect();
-        let ids = bodies
-            .iter()
-            .filter_map(|body| body.strip_prefix("Action=DeleteAccessKey&AccessKeyId=")?.split('&').next());
-        assert_eq!(ids.collect::<Vec<_>>(), deleted);
+        assert!(!deletes_a_key(&iam));
+        assert_eq!(reported_keys(&mut mount), reported);
         assert_eq!(mount.read("config/client", json!({})).unwrap().data.unwrap()["access_key"], "AKIAOLD");
     }
 }

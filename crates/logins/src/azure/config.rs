@@ -146,7 +146,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
     if let Some(end) = config.secret.expires {
         data["root_password_expiration_date"] = end.into();
     }
-    Ok(Response::data(data))
+    root_key::warn_of_unknown_keys(call.txn, Response::data(data)).await
 }
 
 pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
@@ -188,11 +188,13 @@ pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
         }
     }
     store(call.txn, &config);
+    root_key::forget_unknown_keys(call.txn);
     Ok(Response::empty().into())
 }
 
 pub(super) async fn delete(call: Call<'_>) -> Result<Response> {
     call.txn.delete(KEY);
     root_key::clear_new_key(call.txn);
+    root_key::forget_unknown_keys(call.txn);
     Ok(Response::empty())
 }

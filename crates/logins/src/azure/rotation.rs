@@ -13,7 +13,7 @@ use holdfast_backend::root_key::{self, ListedKey, RootKey};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn};
 use holdfast_base::runtime::UnixTime;
 
-/// The display name of the secrets that this server creates. It deletes no other secret but the configured one.
+/// The display name of the secrets that this server creates.
 const DISPLAY_NAME: &str = "holdfast-rotate-root";
 
 const APPLICATION: &str = "the application of client_id";

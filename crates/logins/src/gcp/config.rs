@@ -133,7 +133,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
     if !config.custom_endpoint.is_empty() {
         data["custom_endpoint"] = json!(config.custom_endpoint);
     }
-    Ok(Response::data(data))
+    root_key::warn_of_unknown_keys(call.txn, Response::data(data)).await
 }
 
 pub(super) async fn write(call: Call<'_>) -> Result<Response> {
@@ -180,5 +180,6 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
         config.service_account_email = email;
     }
     store(call.txn, &config);
+    root_key::forget_unknown_keys(call.txn);
     Ok(Response::empty())
 }

@@ -6,6 +6,9 @@ use holdfast_base::runtime::UnixTime;
 
 const API_VERSION: &str = "2010-05-08";
 
+/// Maximum number of pages of a user's keys. IAM may end a page early, although a user has only two keys.
+const KEY_PAGES_MAX: usize = 10;
+
 /// A client together with its endpoint of IAM.
 pub struct Iam {
     client: Client,
@@ -42,12 +45,22 @@ impl Iam {
     /// # Errors
     /// As [`Client::query`].
     pub async fn list_access_keys(&self, user: Option<&str>) -> Result<Vec<AccessKeyInfo>, Error> {
-        let answer = self.call("ListAccessKeys", &user_parameter(user)).await?;
-        let texts = |name: &str| xml::texts(&answer, &["AccessKeyMetadata", "member", name]);
-        let found = texts("AccessKeyId").zip(texts("CreateDate")).filter(|(ids, times)| ids.len() == times.len());
-        let (ids, times) = found.ok_or_else(|| missing_element_error("list of keys"))?;
-        let keys = ids.into_iter().zip(times);
-        Ok(keys.map(|(id, time)| AccessKeyInfo { id, created: UnixTime::parse_rfc3339(&time) }).collect())
+        let (mut keys, mut marker) = (Vec::new(), None::<String>);
+        for _ in 0..KEY_PAGES_MAX {
+            let mut parameters = user_parameter(user);
+            parameters.extend(marker.as_deref().map(|marker| ("Marker", marker)));
+            let answer = self.call("ListAccessKeys", &parameters).await?;
+            let texts = |name: &str| xml::texts(&answer, &["AccessKeyMetadata", "member", name]);
+            let found = texts("AccessKeyId").zip(texts("CreateDate")).filter(|(ids, times)| ids.len() == times.len());
+            let (ids, times) = found.ok_or_else(|| missing_element_error("list of keys"))?;
+            let page = ids.into_iter().zip(times);
+            keys.extend(page.map(|(id, time)| AccessKeyInfo { id, created: UnixTime::parse_rfc3339(&time) }));
+            if xml::only_text(&answer, &["IsTruncated"]).as_deref() != Some("true") {
+                return Ok(keys);
+            }
+            marker = Some(xml::only_text(&answer, &["Marker"]).ok_or_else(|| missing_element_error("Marker"))?);
+        }
+        Err(missing_element_error("last page"))
     }
 
     /// Creates a key. IAM never shows its secret again.

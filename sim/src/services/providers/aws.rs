@@ -25,11 +25,14 @@ struct AccessKey {
     created: UnixTime,
     /// Simulated time of the deletion.
     deleted_ns: Option<u64>,
+    /// Whether a call was signed with this key, which proves that the server has got its secret.
+    has_signed: bool,
 }
 
 impl AccessKeys {
     fn of_user(&mut self, user: &str) -> &mut Vec<AccessKey> {
-        let first = || vec![AccessKey { id: format!("{user}.0"), created: UnixTime(0), deleted_ns: None }];
+        let first =
+            || vec![AccessKey { id: format!("{user}.0"), created: UnixTime(0), deleted_ns: None, has_signed: false }];
         self.0.entry(user.to_string()).or_insert_with(first)
     }
 
@@ -42,7 +45,7 @@ impl AccessKeys {
     pub(super) fn create(&mut self, user: &str, now: UnixTime) -> String {
         let keys = self.of_user(user);
         let id = format!("{user}.{}", keys.len());
-        keys.push(AccessKey { id: id.clone(), created: now, deleted_ns: None });
+        keys.push(AccessKey { id: id.clone(), created: now, deleted_ns: None, has_signed: false });
         id
     }
 
@@ -57,12 +60,18 @@ impl AccessKeys {
         let valid = self.of_user(user).iter().filter(|key| key.deleted_ns.is_none_or(|deleted| deleted >= ns));
         valid.map(|key| key.id.clone()).collect()
     }
+
+    /// Returns the ids of the user's keys that have signed no call, including deleted keys.
+    pub fn never_used(&mut self, user: &str) -> Vec<String> {
+        self.of_user(user).iter().filter(|key| !key.has_signed).map(|key| key.id.clone()).collect()
+    }
 }
 
 pub(super) fn accepts_key(accounts: &Accounts, id: &str, now: UnixTime) -> bool {
     let owner = owner_of_key(id).unwrap_or(FORGED);
     let lag = if accounts.fault_mode() == ServiceFaultMode::Shaky { LAG } else { Duration::ZERO };
     let mut state = accounts.providers();
+    state.access_keys.of_user(owner).iter_mut().for_each(|key| key.has_signed |= key.id == id);
     let keys = state.access_keys.list(owner);
     state.has_user(owner) && keys.into_iter().any(|(key, created)| key == id && now.since(created) >= lag)
 }

@@ -170,7 +170,24 @@ fn count_keys_beside(key: &str, user: &str, answer: &Observation<'_>) -> u64 {
     keys.filter(|keys| keys.iter().any(|valid| valid == key)).map_or(0, |keys| keys.len() as u64)
 }
 
-/// The own key of the engine or the auth method `aws`. IAM always accepts it, and has no other key in the end.
+/// Judges a read of a mount's settings that shows `key`: 0 if the cloud refuses the key, 1 if each other key is a lost one
+/// that the answer warns of, and else 2. The result is 3 if the server has deleted a key whose secret it never had.
+fn judge_root_keys(key: &str, user: &str, answer: &Observation<'_>) -> u64 {
+    let Some(accounts) = answer.accounts else { return 0 };
+    let keys = &mut accounts.providers().access_keys;
+    let (valid, lost) = (keys.valid_since(user, answer.start_ns), keys.never_used(user));
+    let is_reported = |id: &String| lost.contains(id) && answer.text("/warnings/0").contains(&format!("{id:?}"));
+    if !valid.iter().any(|id| id == key) {
+        0
+    } else if lost.iter().any(|id| !valid.contains(id)) {
+        3
+    } else {
+        1 + u64::from(valid.iter().any(|id| id != key && !is_reported(id)))
+    }
+}
+
+/// The own key of the engine or the auth method `aws`. IAM always accepts it. In the end, replaced keys are deleted, and lost
+/// ones are reported.
 pub(super) fn plan_aws_root_key(params: &PlanParams) -> RequestPlan {
     let name = params.name.clone();
     let (enable, folder, settings) = match params.variant {
@@ -179,7 +196,7 @@ pub(super) fn plan_aws_root_key(params: &PlanParams) -> RequestPlan {
     };
     let set_up = vec![enable, configure_aws(&format!("{folder}/{settings}"), &name)];
     let read = get(format!("{folder}/{settings}"))
-        .check_with(move |answer| count_keys_beside(answer.text("/data/access_key"), &name, answer).min(2));
+        .check_with(move |answer| judge_root_keys(answer.text("/data/access_key"), &name, answer));
     build_rotation_plan(set_up, &folder, read)
 }
 
@@ -196,14 +213,14 @@ pub(super) fn plan_cloud_root_key(params: &PlanParams) -> RequestPlan {
     };
     let set_up = vec![enable_auth(&name, method), post(&config, settings)];
     let read = get(config).check_with(move |answer| {
-        count_keys_beside(&format!("{name}.{}", last_number_in(&answer.body["data"][field])), &name, answer).min(2)
+        judge_root_keys(&format!("{name}.{}", last_number_in(&answer.body["data"][field])), &name, answer)
     });
     build_rotation_plan(set_up, &folder, read)
 }
 
-/// `read` shows 0 if the cloud refuses the stored key, 1 if it is the only key, and else 2.
+/// `read` shows the result of [`judge_root_keys`].
 fn build_rotation_plan(set_up: Vec<Request>, folder: &str, read: Request) -> RequestPlan {
-    // The server refuses a rotation while the key before the last one exists.
+    // The server refuses a rotation while the key before the last one exists, and at AWS also beside a lost key.
     let rotate =
         post(format!("{folder}/rotate-root"), json!({})).with_model(|cells| require(cells.branch_both_ways(), 400));
     let read = read.with_model(|cells| {

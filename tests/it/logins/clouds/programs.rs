@@ -142,11 +142,19 @@ fn each_login_takes_only_the_right_proof() {
 }
 
 #[test]
-fn the_key_of_an_interrupted_rotation_is_deleted() {
+fn the_key_of_an_interrupted_rotation_is_reported() {
     let Server { mut cluster, google, azure } = Server::start();
     let rotate = |cluster: &Cluster, path: &str| {
         let is_done = || cluster.active().http("POST", path, &cluster.root, &json!({})).status < 300;
         poll_until("the next rotation works", 60, || is_done().then_some(()));
+    };
+
+    let wait_for_report = |cluster: &Cluster, path: &str, id: &str| {
+        let warning = || cluster.active().get(path, &cluster.root).json()["warnings"][0].as_str().map(String::from);
+        let warning = poll_until("the key is reported", 60, warning);
+        assert!(warning.contains(&format!("may have created the keys [{id:?}]")), "{warning}");
+        let is_report = |line: &str| line.contains("interrupted rotate-root") && line.contains(id);
+        poll_until("the key is logged", 20, || cluster.nodes[0].log().lines().any(is_report).then_some(()));
     };
 
     let keys = || -> Vec<String> { google.lock().state.vault_keys.keys().cloned().collect() };
@@ -155,7 +163,7 @@ fn the_key_of_an_interrupted_rotation_is_deleted() {
     interrupt_rotation(&mut cluster, "auth/gcp/config/rotate-root", &google, create);
     assert_eq!(keys(), ["a-persons", "k1", "k11"]);
     cluster.unseal_all();
-    poll_until("the lost key is deleted", 60, || (keys() == ["a-persons", "k1"]).then_some(()));
+    wait_for_report(&cluster, "auth/gcp/config", "k11");
     rotate(&cluster, "auth/gcp/config/rotate-root");
 
     let secrets = || -> Vec<String> { azure.lock().state.secrets.iter().map(|(id, _)| id.clone()).collect() };
@@ -163,10 +171,10 @@ fn the_key_of_an_interrupted_rotation_is_deleted() {
     azure.lock().state.secrets.push(("id-2".into(), "added-meanwhile".into()));
     assert_eq!(secrets(), ["id-0", "id-1", "id-11", "id-2"]);
     cluster.unseal_all();
-    poll_until("the lost secret is deleted", 60, || (secrets() == ["id-0", "id-1", "id-2"]).then_some(()));
+    wait_for_report(&cluster, "auth/azure/config", "id-11");
     rotate(&cluster, "auth/azure/rotate-root");
-    poll_until("the old key and secret are deleted", 90, || {
-        (keys() == ["a-persons", "k11"] && secrets() == ["id-0", "id-2", "id-21"]).then_some(())
+    poll_until("only the old key and secret are deleted", 90, || {
+        (keys() == ["a-persons", "k11", "k111"] && secrets() == ["id-0", "id-11", "id-2", "id-21"]).then_some(())
     });
 }
 
