@@ -66,6 +66,41 @@ pub(super) struct RootPassword {
     pub next: Option<String>,
     /// Password before the last rotation.
     pub former: Option<String>,
+    /// Passwords of rotations whose statement had an unknown outcome, the newest first. Such a statement may reach the
+    /// database after later rotations.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed: Vec<String>,
+}
+
+/// The cluster version that introduces [`RootPassword::unconfirmed`].
+pub(super) const UNCONFIRMED_VERSION: u32 = 6;
+
+/// Maximum number of unconfirmed passwords. Each one costs a failed login, and failed logins may lock the user.
+pub(super) const UNCONFIRMED_MAX: usize = 8;
+
+impl RootPassword {
+    /// Returns the record after the database has accepted `password`.
+    pub fn rotated_to(self, password: String) -> RootPassword {
+        RootPassword { password, next: None, former: Some(self.password), ..self }
+    }
+
+    pub fn add_unconfirmed(&mut self, password: &str) {
+        if !self.unconfirmed.iter().any(|known| known == password) {
+            self.unconfirmed.insert(0, password.to_string());
+            self.unconfirmed.truncate(UNCONFIRMED_MAX);
+        }
+    }
+
+    /// Returns the passwords that the database may have instead of the current one, each once.
+    pub fn alternatives(&self) -> Vec<&String> {
+        let mut others = Vec::new();
+        for other in self.next.iter().chain(&self.former).chain(&self.unconfirmed) {
+            if *other != self.password && !others.contains(&other) {
+                others.push(other);
+            }
+        }
+        others
+    }
 }
 
 /// A connection with its password, as needed to log in.
@@ -297,7 +332,11 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     passwords::generate_offloaded(call.txn, &connection.password_policy, call.entropy, call.offload).await?;
     if let Some(password) = request.text("password")? {
         // During a rotation, the database may have the next password already.
-        root = RootPassword { password, next: None, former: root.next };
+        root = RootPassword { password, next: None, former: root.next, ..root };
+        // Another server must not get the passwords of this one.
+        if connection.url != before.url {
+            root.unconfirmed.clear();
+        }
     }
     let opening = ConnectionLogin { name: name.to_string(), connection, root };
     if !opening.connection.is_unverified && call.told.is_none() {

@@ -39,7 +39,12 @@ pub(super) enum DatabaseTask {
         until: UnixTime,
     },
     /// Changes the password of a connection's user. The new password is stored already.
-    RotateRoot { database: String },
+    RotateRoot {
+        database: String,
+        /// Releases up to 0.3.0 do not store it, and ignore it.
+        #[serde(default)]
+        rotation: Option<RootRotation>,
+    },
     /// Changes the password of a static role. The new password is stored already.
     RotateStatic {
         role: String,
@@ -50,6 +55,15 @@ pub(super) enum DatabaseTask {
         #[serde(default)]
         password: Option<String>,
     },
+}
+
+/// The only password that a [`DatabaseTask::RotateRoot`] may send. So each statement with an unknown outcome is followed by
+/// a rollback that knows its password.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct RootRotation {
+    password: String,
+    /// The connection string when the rotation began.
+    url: String,
 }
 
 /// A leased user, with all that is needed to renew and to remove it, even if the role was changed or deleted.
@@ -116,7 +130,7 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
 
 /// `rotate-root/{name}`: stores the new password with the intent, before the database receives it.
 pub(super) async fn rotate_root(call: Call<'_>, name: &str) -> Result<Effect> {
-    let config::ConnectionLogin { connection, root, .. } = config::load(call.txn, name).await?;
+    let config::ConnectionLogin { connection, mut root, .. } = config::load(call.txn, name).await?;
     if connection.username.is_empty() {
         return Err(Error::invalid("unable to rotate root credentials: no username in configuration"));
     }
@@ -127,12 +141,13 @@ pub(super) async fn rotate_root(call: Call<'_>, name: &str) -> Result<Effect> {
     }
     // Finish a rotation that is under way: the database may have its password already.
     if root.next.is_none() {
-        let next = Some(
+        root.next = Some(
             passwords::generate_offloaded(call.txn, &connection.password_policy, call.entropy, call.offload).await?,
         );
-        json::put(call.txn, &config::root_password_key(name), &RootPassword { next, ..root });
+        json::put(call.txn, &config::root_password_key(name), &root);
     }
-    Ok(Effect::Act(ExternalIntent(to_json(&DatabaseTask::RotateRoot { database: name.to_string() })?)))
+    let rotation = root.next.map(|password| RootRotation { password, url: connection.url });
+    Ok(Effect::Act(ExternalIntent(to_json(&DatabaseTask::RotateRoot { database: name.to_string(), rotation })?)))
 }
 
 /// `rotate-role/{name}`: changes the password of a static role.
@@ -249,7 +264,13 @@ impl DatabaseTask {
                 let lease = NewLease { secret: to_json(&user)?, ttl, max_ttl, renewable: true };
                 Ok(ExternalResult { data, lease: Some(lease), ..ExternalResult::default() })
             }
-            DatabaseTask::RotateRoot { database } => finish_rotation(set_root_password(outside, &database).await),
+            DatabaseTask::RotateRoot { database, rotation } => {
+                let changed = set_root_password(outside, &database, rotation.as_ref()).await;
+                if let (Err(Error::Invalid(_)), Some(rotation)) = (&changed, rotation) {
+                    outside.kept.put(&refused_note(&database), Arc::new(rotation.password));
+                }
+                finish_rotation(changed.map(|root| root_writes(&database, root)))
+            }
             DatabaseTask::RotateStatic { role, is_new, password } => {
                 outside.kept.forget(&unsent_note(&role));
                 let changed = set_static_password(outside, &role, password.as_deref(), false).await;
@@ -275,19 +296,9 @@ impl DatabaseTask {
     pub async fn undo(self, outside: &mut ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
         match self {
             DatabaseTask::Create { user, .. } => user.revoke(outside).await.map(|()| Vec::new()),
-            DatabaseTask::RotateRoot { database } => match set_root_password(outside, &database).await {
-                Err(error @ Error::Invalid(_)) => {
-                    // A deleted connection has no stored password to correct.
-                    if outside.data.get(&config::connection_key(&database)).await?.is_none() {
-                        return Ok(Vec::new());
-                    }
-                    tracing::warn!(database, %error, "could not rotate the root password, keeping the one that works");
-                    let opening = config::load(outside.data, &database).await?;
-                    let root = sessions::find_working_password(outside.runtime, opening).await?;
-                    Ok(vec![build_record_write(config::root_password_key(&database), &root)])
-                }
-                done => done,
-            },
+            DatabaseTask::RotateRoot { database, rotation } => {
+                resume_root_rotation(outside, &database, rotation.as_ref()).await
+            }
             DatabaseTask::RotateStatic { role, password, .. } => {
                 match resume_static_rotation(outside, &role, password.as_deref()).await {
                     Err(error) if matches!(error, Error::Invalid(_)) || mutant("static-password-given-up") => {
@@ -304,6 +315,51 @@ impl DatabaseTask {
             }
         }
     }
+}
+
+/// Completes the rotation of a connection's password, and keeps that password for a statement that arrives late.
+async fn resume_root_rotation(
+    outside: &mut ExternalContext<'_>,
+    database: &str,
+    rotation: Option<&RootRotation>,
+) -> Result<Vec<RecordWrite>> {
+    // A deleted connection has no stored password to correct.
+    if outside.data.get(&config::connection_key(database)).await?.is_none() {
+        return Ok(Vec::new());
+    }
+    // The note holds for one attempt, because this one may have an unknown outcome too.
+    let refused = outside.kept.get::<String>(&refused_note(database));
+    outside.kept.forget(&refused_note(database));
+    let changed = match set_root_password(outside, database, rotation).await {
+        Err(error @ Error::Invalid(_)) => {
+            tracing::warn!(database, %error, "could not rotate the root password, keeping the one that works");
+            let opening = config::load(outside.data, database).await?;
+            Some(sessions::find_working_password(outside.runtime, opening).await?)
+        }
+        changed => changed?,
+    };
+    if mutant("unconfirmed-password-forgotten") {
+        return Ok(root_writes(database, changed));
+    }
+    let stored = config::load(outside.data, database).await?;
+    let mut root = changed.unwrap_or_else(|| stored.root.clone());
+    if let Some(RootRotation { password, url }) = rotation
+        && refused.as_deref() != Some(password)
+        && *url == stored.connection.url
+        && outside.data.has_version(config::UNCONFIRMED_VERSION)
+    {
+        root.add_unconfirmed(password);
+    }
+    Ok(root_writes(database, (root != stored.root).then_some(root)))
+}
+
+fn root_writes(database: &str, changed: Option<RootPassword>) -> Vec<RecordWrite> {
+    changed.iter().map(|root| build_record_write(config::root_password_key(database), root)).collect()
+}
+
+/// Returns the name, in the mount's memory, of the root password that the database has just refused.
+fn refused_note(database: &str) -> String {
+    format!("refused/{database}")
 }
 
 /// Returns the name, in the mount's memory, of a new role's first password if it has not reached the database.
@@ -361,7 +417,7 @@ async fn accepts_login(outside: &mut ExternalContext<'_>, role: &StaticRole, pas
     let found = found.filter(|found| found.has_password_placeholder() && found.url.contains("{{username}}"));
     let Some(mut connection) = found else { return Ok(false) };
     connection.username.clone_from(&role.username);
-    let root = RootPassword { password: password.to_string(), next: None, former: None };
+    let root = RootPassword { password: password.to_string(), ..RootPassword::default() };
     let login = config::ConnectionLogin { name: role.database.clone(), connection, root };
     Ok(sessions::verify_connection(outside.runtime, &login).await.is_ok())
 }
@@ -424,19 +480,23 @@ fn password_literal(kind: &DatabaseKind, connection: &Connection, password: &str
     }
 }
 
-/// Changes the password of a connection's user to the stored next password.
-async fn set_root_password(outside: &mut ExternalContext<'_>, database: &str) -> Result<Vec<RecordWrite>> {
+/// Changes the password of a connection's user to the stored next password. Returns the new record, or `None` if
+/// `rotation` has ended.
+async fn set_root_password(
+    outside: &mut ExternalContext<'_>,
+    database: &str,
+    rotation: Option<&RootRotation>,
+) -> Result<Option<RootPassword>> {
     // One change at a time, so that the database and the record end with the same password.
     let line: Arc<TaskLock> = outside.kept.get_or_default(&format!("line/{database}"));
     let _turn = line.lock().await;
     let config::ConnectionLogin { connection, root, .. } = config::load(outside.data, database).await?;
-    let Some(next) = root.next else { return Ok(Vec::new()) };
+    // A later rotation has its own intent.
+    let next = root.next.clone().filter(|next| rotation.is_none_or(|own| own.password == *next));
+    let Some(next) = next else { return Ok(None) };
     set_password(outside, database, &connection, &connection.username, &connection.root_rotation, &next).await?;
     outside.kept.forget(database);
-    Ok(vec![build_record_write(
-        config::root_password_key(database),
-        &RootPassword { password: next, next: None, former: Some(root.password) },
-    )])
+    Ok(Some(root.rotated_to(next)))
 }
 
 /// Changes the password of a static role to the stored next password. Without one, sets the current password again,

@@ -333,21 +333,20 @@ pub(super) fn tls_files(connection: &Connection) -> TlsFiles {
 
 /// After a refused rotation, finds out which password works. An earlier try may have changed it.
 pub(super) async fn find_working_password(runtime: &Runtime, opening: ConnectionLogin) -> Result<RootPassword> {
-    let RootPassword { password, next, former } = opening.root;
-    let Some(next) = next else { return Ok(RootPassword { password, next, former }) };
+    let mut root = opening.root;
+    let Some(next) = root.next.take() else { return Ok(root) };
     match Session::open(runtime, &opening.connection, &next).await {
-        Ok(_) => Ok(RootPassword { password: next, next: None, former: Some(password) }),
-        Err(DatabaseError::Login(_)) => Ok(RootPassword { password, next: None, former }),
+        Ok(_) => Ok(root.rotated_to(next)),
+        Err(DatabaseError::Login(_)) => Ok(root),
         Err(failure) => Err(failure.into()),
     }
 }
 
-/// Opens a session. Tries the next and the former password too: during a rotation the database may have the next one,
-/// and a late statement may have restored the former one.
+/// Opens a session. After a refused login, tries the other passwords too: during a rotation the database may have the
+/// next one, and a late statement may have restored an earlier one.
 async fn open_session(runtime: &Runtime, opening: &ConnectionLogin) -> Result<Session, DatabaseError> {
-    let RootPassword { password, next, former } = &opening.root;
-    let mut opened = Session::open(runtime, &opening.connection, password).await;
-    for other in [next, former].into_iter().flatten() {
+    let mut opened = Session::open(runtime, &opening.connection, &opening.root.password).await;
+    for other in opening.root.alternatives() {
         if !matches!(opened, Err(DatabaseError::Login(_))) {
             break;
         }

@@ -95,6 +95,43 @@ fn a_new_password_is_stored_before_the_database_receives_it() {
     );
 }
 
+fn root_password(mount: &TestMount<Database>) -> config::RootPassword {
+    json::decode("root/main", &mount.stored_value("root/main").unwrap()).unwrap()
+}
+
+/// Begins a rotation, and lets a second request finish it. Returns the intent of the first request, and its password.
+fn overtaken_rotation(mount: &mut TestMount<Database>) -> (ExternalIntent, String) {
+    let Ok(Effect::Act(intent)) = mount.run_for_effect(Operation::Update, "rotate-root/main", json!({})) else {
+        panic!("no intent");
+    };
+    let password = root_password(mount).next.unwrap();
+    mount.store("root/main", &json::encode(&root_password(mount).rotated_to(password.clone())));
+    (intent, password)
+}
+
+#[tokio::test]
+async fn the_newest_passwords_of_failed_rotations_are_kept() {
+    let (mut mount, runtime) = (mount(), holdfast_base::runtime::Runtime::real());
+    let (intent, _) = overtaken_rotation(&mut mount);
+    mount.undo(&intent, &runtime).await.unwrap();
+    assert!(root_password(&mount).unconfirmed.is_empty(), "older nodes do not know the field");
+
+    mount.set_cluster_version(config::UNCONFIRMED_VERSION);
+    let rotations: Vec<_> = (0..=config::UNCONFIRMED_MAX).map(|_| overtaken_rotation(&mut mount)).collect();
+    for (intent, _) in rotations.iter().flat_map(|rotation| [rotation; 2]) {
+        mount.undo(intent, &runtime).await.unwrap();
+    }
+    let newest: Vec<&String> = rotations[1..].iter().rev().map(|(_, password)| password).collect();
+    assert_eq!(root_password(&mount).alternatives(), newest[1..], "the first one is the current password");
+    mount.update("config/main", json!({ "password": "reset" })).unwrap();
+    assert_eq!(root_password(&mount).alternatives(), newest);
+
+    let elsewhere = "postgresql://{{username}}:{{password}}@other/app";
+    mount.update("config/main", json!({ "connection_url": elsewhere, "password": "other" })).unwrap();
+    mount.undo(&rotations[0].0, &runtime).await.unwrap();
+    assert!(root_password(&mount).alternatives().is_empty());
+}
+
 #[test]
 fn a_static_password_is_rotated_after_its_period() {
     let mut mount = mount();
