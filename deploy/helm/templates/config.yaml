@@ -81,7 +81,7 @@ data:
       request "admin-policy" {
         operation = "update"
         path      = "sys/policies/acl/admin"
-        data      = { policy = "path \"*\" { capabilities = [\"create\", \"read\", \"update\", \"patch\", \"delete\", \"list\", \"scan\", \"sudo\"] }" }
+        data      = { policy = "path \"*\" { capabilities = [\"create\", \"read\", \"update\", \"patch\", \"delete\", \"list\", \"scan\", \"recover\", \"sudo\"] }" }
       }
       request "admin-role" {
         operation = "update"

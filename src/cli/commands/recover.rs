@@ -136,9 +136,9 @@ impl Recover {
                     Ok(answer) if is_changed(&answer.secret().unwrap_or_default()) => report.recovered.push(path),
                     Ok(_) => report.unchanged += 1,
                     Err(error) if is_absent(&error) => report.deleted += 1,
-                    Err(error) if error.status() == Some(403) => {
-                        report.errors.push(format!("{path}: permission denied"))
-                    }
+                    Err(error) if error.status() == Some(403) => report.errors.push(format!(
+                        "{path}: permission denied: it needs the capability recover, and read on its source"
+                    )),
                     Err(error) => {
                         report.errors.push(format!("Stopped at {path}; you can repeat the command: {error}"));
                         break;

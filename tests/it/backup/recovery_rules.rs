@@ -124,6 +124,11 @@ async fn live_policies_decide() {
     ] {
         assert_refused(loaded.recover_as(&token, source, path, json!({})).await, words);
     }
+    let refused = loaded.recover_as(&token, "kv/a", "kv/a", json!({})).await;
+    assert!(
+        matches!(&refused, Err(Error::Denied(words)) if words.concat().contains("capability recover")),
+        "{refused:?}"
+    );
     assert_refused(upload(&node, &token, Vec::new()).await, "permission denied");
     assert_refused(loaded.recover_as(&token, "kv/b", "kv/b", json!({ "v": "own" })).await, "takes only dry_run");
     assert_eq!(loaded.recover_as(&token, "kv/b", "kv/b", json!({})).await.unwrap()["changed"], false);

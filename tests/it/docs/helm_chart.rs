@@ -164,7 +164,7 @@ fn the_configuration_of_the_chart_gives_a_cluster_with_an_administrator_and_back
     let devices = cluster.active().get("sys/audit", &cluster.root).ok();
     assert_eq!(devices["data"]["chart/"]["options"]["rotate_bytes"], "671088640");
     let rights = cluster.active().http("POST", "sys/capabilities-self", &cluster.root, &json!({ "path": "secret/" }));
-    assert_contains_all(&rights.text(), &["scan", "sudo"]);
+    assert_contains_all(&rights.text(), &["scan", "recover", "sudo"]);
 
     let folder = tempfile::tempdir().expect("a folder");
     std::fs::write(folder.path().join("token"), backup).expect("a file");

@@ -463,7 +463,7 @@ impl AccessControl {
         let is_allowed = verdict.allowed || snapshot::read_id(request).is_some() && mutant("snapshot-read-unchecked");
         if !is_allowed {
             let of_templates = |error| Error::Forbidden(format!("permission denied: in the token's policies, {error}"));
-            return Err(acl.template_error().map_or_else(Error::denied, of_templates));
+            return Err(acl.template_error().map_or_else(|| denial_error(request), of_templates));
         }
         let RouteMatch { mount, revision, rest } = routed.ok_or_else(|| no_route_error(request))?;
         txn.expect_revision(&mount.key(), *revision);
@@ -767,6 +767,16 @@ impl Core {
             caller: None,
             acl: Arc::new(Acl::new(&[], self.runtime.clock.now())),
         }
+    }
+}
+
+/// Older admin policies lack `recover`, so the error names it. The text depends only on the request.
+fn denial_error(request: &Request) -> Error {
+    match snapshot::recovery_id(request) {
+        Some(_) => {
+            Error::Denied(vec!["a recovery needs the capability recover on its path, and for a mount also sudo".into()])
+        }
+        None => Error::denied(),
     }
 }
 
