@@ -5,6 +5,10 @@
 #[path = "../../releases/0b31eeeb-library.rs"]
 mod release_0b31eeeb;
 
+#[rustfmt::skip]
+#[path = "../../releases/c26d4490-library.rs"]
+mod release_c26d4490;
+
 mod release_9ed32c6 {
     include!("../../releases/9ed32c6-program.rs");
 
@@ -14,7 +18,7 @@ mod release_9ed32c6 {
     }
 }
 
-/// The program above uses neither macros nor the inner crates.
+/// The generated programs use neither macros nor the inner crates.
 mod rows_and_crates_of_0b31eeeb {
     use holdfast::backend::endpoint::{Serve, argument, serve};
     use holdfast::backend::token_params::with_token_fields;

@@ -7,7 +7,7 @@ use regex::Regex;
 
 use super::{is_test, lines_with, root, sources};
 
-const RELEASE: &str = "tests/releases/0b31eeeb-library.rs";
+const RELEASE: &str = "tests/releases/c26d4490-library.rs";
 const ADDITIONS: &str = "tests/it/fixtures/library-additions.txt";
 
 /// Other programs see the public items of `src/`, and the public members of all types that the library exports.
@@ -24,7 +24,8 @@ fn additions_to_the_library_are_listed() {
     let found: BTreeSet<&str> =
         paths.difference(&release.paths).chain(members.difference(&release.members)).map(String::as_str).collect();
     if std::env::var_os("HOLDFAST_WRITE_DOCS").is_some() {
-        fs::write(root().join(ADDITIONS), Vec::from_iter(found.iter().copied()).join("\n") + "\n").expect(ADDITIONS);
+        fs::write(root().join(ADDITIONS), String::from_iter(found.iter().flat_map(|name| [name, "\n"])))
+            .expect(ADDITIONS);
     }
     let list = fs::read_to_string(root().join(ADDITIONS)).expect(ADDITIONS);
     let listed: BTreeSet<&str> = list.lines().collect();
