@@ -511,10 +511,15 @@ impl Driver {
         match self.scenario.old_version {
             1 => self.call(leader, Method::POST, "/v1/sys/mounts/new", Some(json!({"type": "totp"}))).await,
             3 => self.call(leader, Method::POST, "/v1/sys/rotate/batch-token-key", None).await,
-            _ => {
+            4 => {
                 let rule = "allowed_parameters = { a = [] }\nallowed_parameters = { b = [] }";
                 let policy = format!("path \"new\" {{\ncapabilities = [\"update\"]\n{rule}\n}}");
                 self.call(leader, Method::PUT, "/v1/sys/policies/acl/new", Some(json!({ "policy": policy }))).await
+            }
+            // No request needs the next version, so the version itself stands for the feature.
+            old => {
+                let state = self.call(leader, Method::GET, "/v1/sys/storage/raft/autopilot/state", None).await;
+                state.filter(|state| state.body["data"]["cluster_version"].as_u64() > Some(old.into()))
             }
         }
     }
