@@ -12,6 +12,7 @@ use tower_service::Service as _;
 use holdfast_base::sync::RwLock;
 use holdfast_config::logging::Level;
 
+use crate::completeness::Completeness;
 use crate::connection::RequestOrigin;
 use crate::console;
 use crate::reply::Reply;
@@ -78,10 +79,10 @@ async fn api_handler(
 
 async fn serve_api(service: &Service, origin: RequestOrigin, request: Request) -> Response {
     let answer = service.serve(origin.client.clone(), request, Some(Arc::clone(&origin.place))).await;
-    // A client that saves an archive must notice if the answer breaks off.
-    let marked = answer.headers().get(http::header::CONTENT_TYPE).is_some_and(|kind| kind == "application/gzip");
+    let media_type = answer.headers().get(http::header::CONTENT_TYPE).map(http::HeaderValue::as_bytes);
+    let completeness = Completeness::of_media_type(media_type.unwrap_or_default());
     answer.map(|body| match body {
         Either::Left(whole) => Body::new(whole),
-        Either::Right(parts) => Body::new(origin.stream_body(parts, marked)),
+        Either::Right(parts) => Body::new(origin.stream_checked_body(parts, completeness)),
     })
 }

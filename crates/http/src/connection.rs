@@ -30,6 +30,7 @@ use holdfast_base::runtime::{Stream, box_in_place};
 use holdfast_base::sync::Mutex;
 
 use crate::app::App;
+use crate::completeness::Completeness;
 use crate::connections::ConnectionUsage;
 use crate::tls::ALPN_HTTP2;
 use holdfast_base::limits::http as limits;
@@ -167,7 +168,16 @@ impl RequestOrigin {
         parts: mpsc::Receiver<Bytes>,
         marked: bool,
     ) -> impl Body<Data = Bytes, Error = io::Error> + Send + use<> {
-        self.activity.stream_body(parts, marked)
+        self.stream_checked_body(parts, if marked { Completeness::AwaitsEndMark } else { Completeness::Complete })
+    }
+
+    /// Like [`RequestOrigin::stream_body`], with any rule for the end of the body.
+    pub(crate) fn stream_checked_body(
+        &self,
+        parts: mpsc::Receiver<Bytes>,
+        completeness: Completeness,
+    ) -> StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>> {
+        self.activity.stream_body(parts, completeness)
     }
 }
 
@@ -293,7 +303,7 @@ impl ConnectionState {
     fn stream_body(
         self: &Arc<Self>,
         mut parts: mpsc::Receiver<Bytes>,
-        marked: bool,
+        mut completeness: Completeness,
     ) -> StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>> {
         // The request still runs, so the connection is not idle.
         let (in_parts, mut ending) = (self.begin_request().map(StreamGuard::begin), self.ending.subscribe());
@@ -302,12 +312,14 @@ impl ConnectionState {
             parts.poll_recv(cx)
         });
         let ended = async move { drop(ending.wait_for(|ending| *ending).await) };
-        let (mut is_whole, end) = (!marked, stream::once(std::future::ready(None)));
+        let end = stream::once(std::future::ready(None));
         let frames = parts.take_until(Box::pin(ended)).map(Some).chain(end).filter_map(move |part| {
-            is_whole |= part.as_ref().is_some_and(Bytes::is_empty);
             std::future::ready(match part {
-                Some(part) => Some(Ok(Frame::data(part))),
-                None if is_whole => None,
+                Some(part) => {
+                    completeness.push(&part);
+                    Some(Ok(Frame::data(part)))
+                }
+                None if completeness.is_complete() => None,
                 None => Some(Err(io::Error::other("the answer was cut off"))),
             })
         });

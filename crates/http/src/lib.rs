@@ -12,6 +12,7 @@
 pub mod app;
 pub mod body;
 mod compat;
+mod completeness;
 pub mod connection;
 pub mod connections;
 mod console;

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 use crate::{ForwardedReply, ForwardedRequest, HealthStatus, Reply, forward, self_signed};
-use holdfast_backend::logical::{Error, Operation, Request, Response};
+use holdfast_backend::logical::{Error, Operation, RawBody, Request, Response};
 use holdfast_base::runtime::net::SocketFile;
 use holdfast_base::runtime::{Entropy, Offload};
 use holdfast_base::sync::Mutex;
@@ -48,6 +48,8 @@ impl Handler for EchoHandler {
                     finished.fetch_add(1, Ordering::Relaxed);
                     Ok(Response::empty())
                 }
+                "whole-list" => Ok(streamed_json(br#"{"keys":["a"]}"#)),
+                "half-list" => Ok(streamed_json(br#"{"keys":["a""#)),
                 "sys/storage/raft/snapshot" if request.token.is_none() => Err(Error::denied()),
                 "sys/storage/raft/snapshot" => {
                     let (mut pieces, mut len) = (request.upload.and_then(|upload| upload.take()).unwrap(), 0);
@@ -97,6 +99,13 @@ impl Handler for EchoHandler {
     fn active_api_address(&self) -> Option<String> {
         Some("https://active:8200".into())
     }
+}
+
+fn streamed_json(text: &'static [u8]) -> Response {
+    let (parts, rest) = tokio::sync::mpsc::channel(1);
+    parts.try_send(Bytes::from_static(text)).unwrap();
+    let raw = RawBody { content_type: "application/json", body: Bytes::new(), status: 200 };
+    Response { raw: Some(raw), rest: Some(rest), ..Response::default() }
 }
 
 struct Fixture {
@@ -191,6 +200,24 @@ async fn a_request_is_served_over_a_socket() {
     let (status, _, body) = send_on_stream(unix, http::Request::get("/v1/x").body(Full::default()).unwrap()).await;
     assert_eq!(status, 200);
     assert!(body.contains("\"client\":\"\""), "{body}");
+}
+
+#[tokio::test]
+async fn an_incomplete_list_breaks_its_transfer() {
+    let world = Fixture::start(|_| {}).await;
+    assert_eq!(world.get("/v1/whole-list").await.2, r#"{"keys":["a"]}"#);
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(world.connect().await)).await.unwrap();
+    tokio::spawn(connection);
+    let request = http::Request::get("/v1/half-list").body(Full::<Bytes>::default()).unwrap();
+    let transfer = async { sender.send_request(request).await?.into_body().collect().await };
+    assert!(transfer.await.is_err());
+}
+
+#[tokio::test]
+async fn an_incomplete_list_is_forwarded_as_an_error() {
+    let forward = async |text| crate::response::buffered_reply(streamed_json(text), "id").await.status;
+    assert_eq!((forward(br#"{"keys":["a"]}"#).await, forward(br#"{"keys":["a""#).await), (200, 503));
 }
 
 #[tokio::test]

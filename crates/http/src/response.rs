@@ -3,6 +3,7 @@
 use holdfast_backend::logical::{Error, Response, data_text, envelope};
 use holdfast_base::limits;
 
+use crate::completeness::Completeness;
 use crate::error;
 use crate::reply::Reply;
 
@@ -41,13 +42,22 @@ pub async fn buffered_reply(mut response: Response, request_id: &str) -> Reply {
     let mut reply = success_reply(response, request_id);
     if let Some(mut rest) = rest {
         let mut body = reply.body.to_vec();
+        let mut completeness = Completeness::of_media_type(reply.content_type.as_bytes());
+        if !body.is_empty() {
+            completeness.push(&body);
+        }
         while let Some(part) = rest.recv().await {
+            completeness.push(&part);
             body.extend_from_slice(&part);
             if body.len() > limits::MESSAGE_BYTES_MAX {
                 let reason = "the response is too long to be forwarded: ask the active node directly, or for one page \
                               (limit, after)";
                 return error::error_reply(&Error::Unavailable(reason.into()), request_id);
             }
+        }
+        if !completeness.is_complete() {
+            let reason = "the active node could not complete the response, and its log has the reason: try again";
+            return error::error_reply(&Error::Unavailable(reason.into()), request_id);
         }
         reply.body = body.into();
     }

@@ -130,9 +130,11 @@ async fn a_prefix_may_be_the_whole_id_of_a_lease() {
 async fn a_long_list_ends_with_the_access_of_its_caller() {
     for (operation, path, data, is_complete) in [
         (Update, "identity/entity/id/ID", json!({ "policies": ["other"] }), true),
+        (Update, "sys/mounts/kv/tune", json!({ "description": "new", "max_lease_ttl": "1h" }), true),
         (Update, "identity/entity/id/ID", json!({ "disabled": true }), false),
         (Delete, "sys/policies/acl/app", json!({}), false),
         (Delete, "sys/auth/apps", json!({}), false),
+        (Delete, "sys/mounts/kv", json!({}), false),
     ] {
         let node = start().await;
         for name in ["a", "b", "c", "d", "e", "last"] {

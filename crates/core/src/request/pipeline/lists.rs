@@ -23,8 +23,10 @@ use holdfast_backend::logical::list_page::POSITION;
 use holdfast_backend::logical::{Error, Operation, RawBody, Request, Response, Result, envelope, snapshot};
 use holdfast_backend::{Call, Effect, fields};
 use holdfast_base::limits::PAGE_BYTES;
+use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark, mutant};
 use holdfast_base::text::json::{memory_of, memory_of_text};
+use holdfast_node::mounts::table::Mount;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -156,6 +158,21 @@ pub(super) async fn serve_long(
     let mut cursor = Cursor::new(core, &*row.filter_request(request)?, row)?;
     let first = cursor.accept(core, unsealed, Ok(first)).await?;
     ListSource::new(core, authorized, request, target).respond(unsealed, cursor, first).await
+}
+
+/// Returns whether two records of a mount differ at most in settings that no list depends on.
+fn has_same_data(now: &Mount, before: &Mount) -> bool {
+    if mutant("tune-ends-list") {
+        return now == before;
+    }
+    let with_old_settings = || Mount {
+        description: before.description.clone(),
+        default_lease_ttl: before.default_lease_ttl,
+        max_lease_ttl: before.max_lease_ttl,
+        tune: before.tune.clone(),
+        ..now.clone()
+    };
+    now == before || with_old_settings() == *before
 }
 
 fn not_a_list_error() -> Error {
@@ -323,8 +340,22 @@ impl ListSource {
             Some(id) => loaded::find(&self.core, id)?.begin(&self.core, unsealed, self.authorized.namespace.id())?,
             None => self.core.state.begin_in(unsealed, self.authorized.namespace.id()),
         };
+        hold_point("list-page").await;
         let answer = self.call(unsealed, txn.unwrap_or(&mut own), cursor).await;
+        // After the read, because the page of a mount that is being deleted looks like the end of the list.
+        self.check_unchanged(unsealed).await?;
         cursor.accept(&self.core, unsealed, answer).await
+    }
+
+    /// Checks that the path still leads to the data in which the list began.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] if the mount was disabled, moved or upgraded, or if the state was replaced.
+    async fn check_unchanged(&self, unsealed: &UnsealedKeys) -> Result<()> {
+        let ListSource { core, authorized, request, .. } = self;
+        let routed = core.mounts.route_in(unsealed, authorized.namespace.id(), request).await?;
+        let is_same = routed.is_some_and(|routed| has_same_data(&routed.mount, &authorized.mount));
+        if is_same && !core.raft.state().is_replaced_since(self.epoch) { Ok(()) } else { Err(Error::Conflict) }
     }
 
     async fn call(&self, unsealed: &UnsealedKeys, txn: &mut BarrierTxn, cursor: &Cursor) -> Result<Response> {
@@ -354,8 +385,8 @@ impl ListSource {
         let (parts, rest) = mpsc::channel(1);
         tokio::spawn(async move {
             if let Err(error) = self.send_pages(cursor, first, parts).await {
-                // The client gets incomplete JSON, so it cannot mistake this for the whole list.
-                tracing::warn!(%error, "reading a long list failed: the response is incomplete");
+                // The listener breaks off a transfer whose JSON is incomplete.
+                tracing::warn!(%error, "reading a long list failed: the response is broken off");
             }
         });
         let raw = RawBody { content_type: "application/json", body: Bytes::new(), status: 200 };
@@ -422,15 +453,10 @@ impl ListSource {
         )
         .await?;
         let unsealed = core.node.require_unsealed().await?;
-        let router = core.mounts.table_of(&unsealed, authorized.namespace.id()).await?;
-        if router.route(&request.path).is_none_or(|(found, _)| found.record != authorized.mount) {
-            return Err(Error::Unavailable("the mount was changed".into()));
+        match self.read(&unsealed, None, cursor).await {
+            Err(Error::Conflict) => Err(Error::Unavailable("its mount was changed, or a snapshot was restored".into())),
+            page => page,
         }
-        let page = self.read(&unsealed, None, cursor).await?;
-        if core.raft.state().is_replaced_since(self.epoch) {
-            return Err(Error::Unavailable("a snapshot was restored".into()));
-        }
-        Ok(page)
     }
 }
 
