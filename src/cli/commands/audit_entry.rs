@@ -20,6 +20,15 @@ pub(super) struct AuditEntry {
     pub auth: LoggedToken,
     pub request: LoggedRequest,
     error: Option<String>,
+    /// The parts that the server has emptied or cut, because the entry was too long.
+    #[serde(default)]
+    shortened: Vec<ShortenedPart>,
+}
+
+#[derive(Debug, Deserialize)]
+struct ShortenedPart {
+    /// A JSON pointer.
+    field: String,
 }
 
 /// A line of a container's output in Docker's log file.
@@ -88,6 +97,25 @@ impl AuditEntry {
     /// Returns false for the entry of a response, which repeats its request.
     pub fn is_request(&self) -> bool {
         self.kind == "request"
+    }
+
+    fn lacks(&self, pointers: &[&str]) -> bool {
+        self.shortened.iter().any(|part| pointers.contains(&part.field.as_str()))
+    }
+
+    /// Returns whether the entry was too long for the caller's policies.
+    pub fn lacks_policies(&self) -> bool {
+        self.lacks(&["/auth/policies", "/auth/token_policies", "/auth/namespace_policies"])
+    }
+
+    /// Returns whether the entry was too long for the mount, without which the endpoint is unknown.
+    pub fn lacks_mount(&self) -> bool {
+        self.lacks(&["/request/mount_point"])
+    }
+
+    /// Returns whether the entry was too long for the request's parameters.
+    pub fn lacks_parameters(&self) -> bool {
+        self.lacks(&["/request/data"])
     }
 
     /// Returns whether the entry of a request says that the token or the policies refused it.

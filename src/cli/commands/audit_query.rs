@@ -59,7 +59,8 @@ pub async fn run(context: &Context, query: Query) -> Outcome {
         .map(|ago| UnixTime(context.runtime.clock.now().0 - i64::try_from(ago.as_nanos()).unwrap_or(i64::MAX)));
     // VAULT_NAMESPACE does not count here: a forgotten variable would hide entries.
     let namespace = context.global.namespace.as_deref().and_then(normalize_namespace).unwrap_or_default();
-    let mut search = Search { query: &query, namespace: &namespace, from, counts: BTreeMap::new(), unreadable: 0 };
+    let mut search =
+        Search { query: &query, namespace: &namespace, from, counts: BTreeMap::new(), unreadable: 0, shortened: 0 };
     for file in with_archives(disk, &query.args).await {
         let shown = file.display().to_string();
         let progress = Progress::default();
@@ -69,6 +70,12 @@ pub async fn run(context: &Context, query: Query) -> Outcome {
     }
     if search.unreadable > 0 {
         output::print_error(&format!("{} lines are not audit entries and were skipped", search.unreadable));
+    }
+    if search.shortened > 0 {
+        let count = search.shortened;
+        output::print_error(&format!(
+            "{count} of these entries are shortened: a part that they lack matches any value"
+        ));
     }
     let mut counts: Vec<_> = search.counts.into_iter().collect();
     counts.sort_by(|(path, count), (other, more)| more.cmp(count).then(path.cmp(other)));
@@ -100,6 +107,8 @@ struct Search<'a> {
     from: Option<UnixTime>,
     counts: BTreeMap<String, usize>,
     unreadable: usize,
+    /// Number of matching entries that were shortened.
+    shortened: usize,
 }
 
 impl Search<'_> {
@@ -111,10 +120,13 @@ impl Search<'_> {
         };
         match serde_json::from_slice::<Value>(&line[start..]) {
             Ok(entry) if !self.matches(&entry) => {}
-            Ok(entry) if self.query.count => {
-                *self.counts.entry(whole_path(&entry["request"])).or_default() += 1;
+            Ok(entry) => {
+                self.shortened += usize::from(entry["shortened"].is_array());
+                match self.query.count {
+                    true => *self.counts.entry(whole_path(&entry["request"])).or_default() += 1,
+                    false => output::print_line(&entry.to_string()),
+                }
             }
-            Ok(entry) => output::print_line(&entry.to_string()),
             Err(_) => self.unreadable += 1,
         }
     }
@@ -127,13 +139,18 @@ impl Search<'_> {
         };
         let wanted = query.path.as_deref().map(|path| format!("{}{}", self.namespace, path.trim_start_matches('/')));
         let is_there = namespace_path(request).starts_with(self.namespace)
-            && wanted.is_none_or(|wanted| uses_path(request, &wanted));
+            && wanted.is_none_or(|wanted| uses_path(request, &wanted) || may_use_path(entry, &wanted));
         let address = request["remote_address"].as_str().unwrap_or_default();
         let is_recent = self.from.is_none_or(|from| {
             entry["time"].as_str().and_then(UnixTime::parse_rfc3339).is_some_and(|time| time >= from)
         });
         let has_policy = query.policy.as_ref().is_none_or(|wanted| {
             auth["policies"].as_array().is_some_and(|policies| policies.iter().any(|policy| policy == wanted.as_str()))
+                || is_shortened(entry, "/auth/policies")
+        });
+        let has_name = query.name.as_ref().is_none_or(|wanted| match auth["display_name"].as_str() {
+            Some(start) if is_shortened(entry, "/auth/display_name") => wanted.starts_with(start),
+            name => name == Some(wanted.as_str()),
         });
         // Counts each request once.
         let kind = query.kind.clone().or_else(|| query.count.then(|| "request".to_string()).filter(|_| !query.errors));
@@ -141,10 +158,20 @@ impl Search<'_> {
             && is_recent
             && has_policy
             && is(&entry["type"], &kind)
-            && is(&auth["display_name"], &query.name)
+            && has_name
             && query.from.as_deref().is_none_or(|from| address.starts_with(from))
             && (!query.errors || entry["type"] == "response" && !entry["error"].is_null())
     }
+}
+
+/// A condition on a shortened part counts as met: otherwise padding would hide a request from the search.
+fn is_shortened(entry: &Value, pointer: &str) -> bool {
+    entry["shortened"].as_array().is_some_and(|parts| parts.iter().any(|part| part["field"] == pointer))
+}
+
+/// Returns whether the entry lacks the other paths of its request, and `wanted` could be among them.
+fn may_use_path(entry: &Value, wanted: &str) -> bool {
+    is_shortened(entry, "/request/related_paths") && wanted.starts_with(namespace_path(&entry["request"]))
 }
 
 fn namespace_path(request: &Value) -> &str {
@@ -188,7 +215,8 @@ mod tests {
             kind: None,
             args: Vec::new(),
         };
-        let mut search = Search { query: &query, namespace: "", from: None, counts: BTreeMap::new(), unreadable: 0 };
+        let mut search =
+            Search { query: &query, namespace: "", from: None, counts: BTreeMap::new(), unreadable: 0, shortened: 0 };
         for text in
             [line("a", "request"), line("a", "response"), format!("prefix {}", line("b", "request")), "none".into()]
         {

@@ -165,6 +165,11 @@ async fn explain_entry(
                        addresses, or its entity was disabled.";
         return Ok((early_denial(entry, "invalid_token", message), Vec::new()));
     }
+    if entry.lacks_policies() {
+        let mut answer = early_denial(entry, "shortened", "The entry was too long, and lacks the caller's policies.");
+        answer["allowed"] = Value::Null;
+        return Ok((answer, Vec::new()));
+    }
     let home = if is_anonymous { &entry.request.namespace.path } else { &entry.auth.namespace.path };
     let Some(prefix) = entry.request.namespace.path.strip_prefix(home.as_str()) else {
         let message = format!("The token acts only in the namespace {home} and below it.");
@@ -218,6 +223,12 @@ fn compare_with_entry(entry: &AuditEntry, answer: &mut Value, warnings: &mut Vec
         answer["allowed"] = Value::Null;
         answer["reason"] = "hashed_parameter".into();
         answer["message"] = "The rule restricts the parameters, and the log has only hashes of their values.".into();
+    }
+    if answer["conditional"] == true && entry.lacks_parameters() {
+        differs = false;
+        answer["allowed"] = Value::Null;
+        answer["reason"] = "shortened".into();
+        answer["message"] = "The rule restricts the parameters, and the entry was too long to have them.".into();
     }
     let source = &entry.request.recover_source_path;
     if !source.is_empty() && answer["allowed"] == true {

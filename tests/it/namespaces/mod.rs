@@ -1,6 +1,7 @@
 //! Namespaces.
 
 mod audit;
+mod audit_limits;
 mod clients;
 mod cluster;
 mod groups;

@@ -19,10 +19,11 @@ use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::Runtime;
+use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, Metrics};
 use holdfast_kv::kv2::Kv2;
-use holdfast_node::audit::broker::{DeviceSpec, REMEDY};
+use holdfast_node::audit::broker::{DeviceSpec, REMEDY, is_share_full};
 use holdfast_node::audit::{
     Broker, Definition, DefinitionSource, DeviceLimits, EmergencyDevice, Event, LoggedRequest, MountInfo, Options,
     Outcome, RequestDetails,
@@ -260,6 +261,13 @@ pub(crate) fn device_salt(salt: &Salt, device: &Definition) -> [u8; 32] {
 /// Time for which the devices must work, or fail, before [`Core::can_audit`] changes.
 const ABLE_PAUSE: Duration = Duration::from_secs(3);
 
+/// The share of the audit queues for requests without a valid token. Their paths do not count, because any client could
+/// then fill the share of any tenant. No tenant has this number, which is that of the root.
+const ANONYMOUS: TenantId = TenantId(schema::NAMESPACE_ROOT);
+
+const SHARE_FULL: &str =
+    "quota exceeded: too many audit entries of this tenant, or of requests without a token, wait to be written";
+
 /// Proof that an audit device has accepted the entry of a request, with the data for the entry of its response.
 pub(crate) struct AuditReceipt {
     logged: LoggedRequest,
@@ -476,7 +484,10 @@ impl Core {
         if let (Some(unsealed), Some(caller)) = (unsealed, &audited.caller) {
             let found = self.mounts.namespaces.get(unsealed, NamespaceId::new(caller.namespace)).await?;
             let child = found.filter(|found| !found.is_root());
+            details.tenant = child.as_ref().and_then(|child| Some(child.tenant()?.id));
             details.caller_namespace = child.map(|child| (child.public_id().to_string(), child.path().to_string()));
+        } else {
+            details.tenant = Some(ANONYMOUS);
         }
         details.related = match unsealed {
             Some(unsealed) => related_paths::find(&self.mounts, unsealed, request).await?,
@@ -493,6 +504,9 @@ impl Core {
                     by,
                     "{path}: audit entry of the request not written yet: {refused}"
                 );
+            }
+            Err(refused) if is_share_full(&refused) => {
+                return Err(Error::TooMany { message: SHARE_FULL.into(), headers: vec![("Retry-After", "1".into())] });
             }
             Err(refused) => return Err(Error::Unavailable(refused.to_string())),
         }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::definition::Definition;
-use super::device::{Device, RefusalReasons, WriteAck};
+use super::device::{Device, Refusal, RefusalReasons, WriteAck};
 use super::entry::{self, Event, LoggedRequest, Outcome, RelatedPath, RequestDetails};
 use super::filter::EntryFilter;
 use super::options::Options;
@@ -39,8 +39,16 @@ pub type DeviceTestPermit = OwnedSemaphorePermit;
 
 /// No device has accepted an entry. The text has the reason of each device.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no audit device accepts entries: {0}")]
-pub struct AuditError(String);
+#[error("no audit device accepts entries: {reasons}")]
+pub struct AuditError {
+    reasons: String,
+    is_share_full: bool,
+}
+
+/// Returns whether a working device refused the entry because its tenant has filled its share of the queue.
+pub fn is_share_full(error: &AuditError) -> bool {
+    error.is_share_full
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceHealth {
@@ -119,12 +127,14 @@ impl Broker {
     /// If the device did not accept the entry, with the reason.
     pub async fn test_device(&self, wanted: DeviceSpec) -> Result<(), AuditError> {
         let deadline = wanted.options.write_timeout * 2;
-        let trial = self.acquire_test_permit().ok_or_else(|| AuditError(OTHERS_HANG.into()))?;
+        let trial = self
+            .acquire_test_permit()
+            .ok_or_else(|| AuditError { reasons: OTHERS_HANG.into(), is_share_full: false })?;
         // Without a checkpoint: the test writes a single entry, and the enabled device continues after it.
         let device = self.start_device(DeviceSpec { signs: false, ..wanted }, Some(trial));
         let (vote, accepted) = WriteAck::new();
         let notice = entry::notice_line(self.runtime.clock.now(), "request", "sys/audit/test", None);
-        device.enqueue(notice, Some(&vote));
+        device.enqueue(notice, None, Some(&vote));
         drop(vote);
         match tokio::time::timeout(deadline, accepted).await {
             Ok(Ok(Ok(()))) => Ok(()),
@@ -167,7 +177,11 @@ impl Broker {
         self.runtime.offload.run_on_this_thread(is_slow_to_hash(&event.request.data), || {
             for device in select_devices(&devices, event, &logged.details.related) {
                 let common = entry::format_common_fields(event, &logged.details, &device.redactor);
-                device.enqueue(entry::request_line(event, &common, &device.redactor), Some(&vote));
+                device.enqueue(
+                    entry::request_line(event, &common, &device.redactor),
+                    logged.details.tenant,
+                    Some(&vote),
+                );
                 logged.common_fields.push((device.number, common));
             }
         });
@@ -216,7 +230,7 @@ impl Broker {
                         entry::response_line(event, &logged.details, outcome, &common, &device.redactor)
                     }
                 };
-                device.enqueue(line, Some(&vote));
+                device.enqueue(line, logged.details.tenant, Some(&vote));
             }
         });
         drop(vote);
@@ -240,10 +254,12 @@ impl Broker {
         let accepted = accepted.await;
         delay(DelayPoint::Audit).await;
         let Err(reasons) = accepted.unwrap_or_else(|_| Err(RefusalReasons::new())) else { return Ok(()) };
-        let AuditError(why) = audit_error(devices, &reasons);
+        let mut error = audit_error(devices, &reasons);
         // If a device works, only this entry was refused.
-        let remedy = if devices.iter().any(|device| device.is_healthy()) { "" } else { REMEDY };
-        Err(AuditError(why + remedy))
+        if !devices.iter().any(|device| device.is_healthy()) {
+            error.reasons += REMEDY;
+        }
+        Err(error)
     }
 
     fn record_metrics(
@@ -263,7 +279,7 @@ impl Broker {
     /// Writes an entry of type `kind` about the audit log itself to all devices. Does not wait for it.
     pub fn log_notice(&self, kind: &str, said: &Value) {
         for device in self.devices().iter() {
-            device.enqueue(entry::notice_line(self.runtime.clock.now(), kind, "sys/audit", Some(said)), None);
+            device.enqueue(entry::notice_line(self.runtime.clock.now(), kind, "sys/audit", Some(said)), None, None);
         }
     }
 
@@ -278,7 +294,7 @@ impl Broker {
         }
         let (vote, accepted) = WriteAck::new();
         for device in devices.iter() {
-            device.enqueue(entry::notice_line(self.runtime.clock.now(), kind, path, Some(said)), Some(&vote));
+            device.enqueue(entry::notice_line(self.runtime.clock.now(), kind, path, Some(said)), None, Some(&vote));
         }
         drop(vote);
         self.wait_for_acceptance(&devices, accepted).await
@@ -409,7 +425,7 @@ const LONG_BYTES: usize = 64 << 10;
 /// Extra cost per value, in bytes, because the hash works in blocks.
 const VALUE_BYTES: usize = 128;
 
-fn audit_error<D: std::borrow::Borrow<Device>>(devices: &[D], reasons: &[(String, String)]) -> AuditError {
+fn audit_error<D: std::borrow::Borrow<Device>>(devices: &[D], reasons: &[(String, Refusal)]) -> AuditError {
     let why = |device: &D| {
         let device: &Device = device.borrow();
         let no_trouble = match device.options.choice {
@@ -417,11 +433,14 @@ fn audit_error<D: std::borrow::Borrow<Device>>(devices: &[D], reasons: &[(String
             _ => "no answer in time",
         };
         let path = &device.definition.path;
-        let reason = reasons.iter().find(|(refusing, _)| refusing == path).map(|(_, reason)| reason.clone());
+        let reason = reasons.iter().find(|(refusing, _)| refusing == path).map(|(_, reason)| reason.to_string());
         let trouble = device.health().trouble.or(reason).unwrap_or_else(|| no_trouble.into());
         format!("{path}: {trouble}")
     };
-    AuditError(devices.iter().map(why).collect::<Vec<_>>().join("; "))
+    AuditError {
+        reasons: devices.iter().map(why).collect::<Vec<_>>().join("; "),
+        is_share_full: reasons.iter().any(|(_, reason)| *reason == Refusal::ShareFull),
+    }
 }
 
 /// What operators can do if all devices fail, for example because they came with the snapshot of another cluster.

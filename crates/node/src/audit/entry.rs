@@ -11,6 +11,7 @@ use holdfast_backend::logical::envelope::write_json;
 use holdfast_backend::logical::{Auth, Error, Operation, Request, Response, data_text, namespace, snapshot};
 use holdfast_backend::token;
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::shares::TenantId;
 
 /// The operation of a recovery from a loaded snapshot, in entries and filters.
 pub(super) const RECOVER: &str = "recover";
@@ -75,6 +76,8 @@ pub struct RequestDetails {
     pub caller_namespace: Option<(String, String)>,
     /// The caller's policies through groups below its namespace, by the path of the groups' namespace.
     pub namespace_policies: BTreeMap<String, Vec<String>>,
+    /// The tenant whose share of the queues the entries take; `None` for a token of the root namespace.
+    pub tenant: Option<TenantId>,
 }
 
 /// Result of a request.

@@ -2,6 +2,9 @@
 
 use serde_json::Value;
 
+/// Upper bound for the factor by which an entry grows. The worst case is a list of digits, with 28 bytes for 2.
+pub(super) const GROWTH_MAX: usize = 16;
+
 /// Converts an entry to JSONx, on one line.
 pub(super) fn from_json(json: &[u8]) -> Vec<u8> {
     let mut out = String::with_capacity(json.len() * 2);

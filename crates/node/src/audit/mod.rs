@@ -2,7 +2,7 @@
 //!
 //! The [`Broker`] sends each entry to all devices, and waits until one has accepted it, which means that the kernel has
 //! the whole line. Each device has its own queue, timeout and task, so that a hanging device delays no other. [`entry`]
-//! defines the format of entries, and [`redact`] alone decides which parts are readable.
+//! defines the format of entries, [`redact`] alone decides which parts are readable, and `shorten` limits their size.
 
 pub mod broker;
 pub mod chain;
@@ -14,6 +14,9 @@ pub mod filter;
 mod jsonx;
 pub mod options;
 pub mod redact;
+mod shorten;
+#[cfg(test)]
+mod size_tests;
 #[cfg(test)]
 mod tests;
 

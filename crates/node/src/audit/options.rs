@@ -21,7 +21,7 @@ pub struct Options {
     pub hmac_accessor: bool,
     /// Logs the number of names in a list response instead of the names.
     pub elide_list_responses: bool,
-    /// Time after which a write counts as blocked.
+    /// Time without progress after which a write counts as blocked.
     pub write_timeout: Duration,
     /// Entries that the device gets.
     pub choice: EntryFilter,
@@ -238,6 +238,11 @@ impl Options {
         if chain && !(matches!(target, Target::File(_)) && format == Format::Json) {
             return Err("chain: only files with the format json support it".into());
         }
+        // `Options` is a released type, so the device reads this option from its definition.
+        if given.number(MAX_ENTRY_BYTES)?.is_some_and(|bytes| !ENTRY_BYTES_RANGE.contains(&bytes)) {
+            let (least, most) = ENTRY_BYTES_RANGE.into_inner();
+            return Err(format!("{MAX_ENTRY_BYTES}: expected a number from {least} to {most}"));
+        }
         Ok(Options {
             target,
             format,
@@ -260,6 +265,15 @@ impl Options {
             unknown: given.unread_names(),
         })
     }
+}
+
+/// Returns the maximum size of a line for a device with these checked options.
+pub(super) fn entry_bytes_max(options: &BTreeMap<String, String>, target: &Target) -> usize {
+    options.get(MAX_ENTRY_BYTES).and_then(|text| text.trim().parse().ok()).unwrap_or(match target {
+        Target::Udp(_) => UDP_ENTRY_BYTES,
+        Target::Syslog { .. } => SYSLOG_ENTRY_BYTES,
+        _ => ENTRY_BYTES,
+    })
 }
 
 fn parse_file_target(given: &OptionReader<'_>, origin: DefinitionSource<'_>) -> Result<Target, String> {
@@ -388,6 +402,18 @@ const FACILITIES: [&str; 24] = [
 /// Default for the free bytes of a log's disk below which the server warns.
 const LOW_SPACE: u64 = 1 << 30;
 
+const MAX_ENTRY_BYTES: &str = "max_entry_bytes";
+const ENTRY_BYTES_RANGE: std::ops::RangeInclusive<u64> = 4096..=256 << 20;
+
+/// Default for the maximum size of a line.
+const ENTRY_BYTES: usize = 1 << 20;
+
+/// The same for UDP, whose datagrams hold 65,507 bytes.
+const UDP_ENTRY_BYTES: usize = 65_000;
+
+/// The same for the system log. A datagram must fit into the send buffer, which has 212,992 bytes by default on Linux.
+const SYSLOG_ENTRY_BYTES: usize = 200_000;
+
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 const WRITE_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
@@ -451,6 +477,7 @@ mod tests {
             (&[("file_path", "/a"), ("filter", "path == a"), ("fallback", "true")], "filter: a fallback"),
             (&[("file_path", "/a"), ("rotate_bytes", "1GB")], "rotate_bytes"),
             (&[("file_path", "/a"), ("rotate_duration", "daily")], "rotate_duration"),
+            (&[("file_path", "/a"), ("max_entry_bytes", "100")], "max_entry_bytes"),
             (&[("file_path", "a")], "absolute"),
             (&[("file_path", "/a/../opt/vault/data/x")], "absolute"),
             (&[("file_path", "/opt/vault/data/x")], "own files"),

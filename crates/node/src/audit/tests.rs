@@ -139,7 +139,7 @@ fn make_fixture() -> Fixture {
     Fixture { disk, connected, broker: Broker::new(runtime, metrics) }
 }
 
-fn device_spec(path: &str, kind: &str, options: &[(&str, &str)]) -> DeviceSpec {
+pub(super) fn device_spec(path: &str, kind: &str, options: &[(&str, &str)]) -> DeviceSpec {
     let options: BTreeMap<_, _> = options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
     let checked = Options::parse(kind, &options, DefinitionSource::Config).unwrap();
     let definition = Definition { path: path.into(), kind: kind.into(), options, ..Definition::default() };
@@ -150,7 +150,7 @@ fn file_device(path: &str, more: &[(&str, &str)]) -> DeviceSpec {
     device_spec(path, "file", &[&[("file_path", "/log/audit.log")], more].concat())
 }
 
-fn request(data: Value) -> Request {
+pub(super) fn request(data: Value) -> Request {
     let Value::Object(data) = data else { panic!("an object") };
     Request {
         id: "id-1".into(),
@@ -165,7 +165,7 @@ fn request(data: Value) -> Request {
     }
 }
 
-fn caller() -> token::Entry {
+pub(super) fn caller() -> token::Entry {
     token::Entry {
         accessor: "the-accessor".into(),
         policies: vec!["default".into(), "webapp".into()],
@@ -304,7 +304,7 @@ async fn a_device_with_a_full_queue_counts_each_lost_entry_once() {
 #[tokio::test]
 async fn lost_entries_are_counted_in_the_log() {
     let world = make_fixture();
-    world.broker.set_devices(vec![file_device("file/", &[])]);
+    world.broker.set_devices(vec![file_device("file/", &[("max_entry_bytes", "4000000")])]);
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     world.disk.full.store(true, Ordering::SeqCst);
     // Four of these entries are longer than the queue of a device.

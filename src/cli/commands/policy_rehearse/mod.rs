@@ -127,7 +127,10 @@ impl Rehearsal {
         let Some(prefix) = entry.request.namespace.path.strip_prefix(self.loader.namespace()) else { return Ok(()) };
         self.report.count_request(time);
         let policies = entry.auth.policies_of(self.loader.namespace());
-        if policies.contains(&self.report.policy) {
+        // The policies of a token from below belong to another namespace, whatever their names are.
+        if entry.lacks_policies() && self.loader.namespace().starts_with(&entry.auth.namespace.path) {
+            self.report.count_change(&entry, Change::Unknown(Doubt::Shortened));
+        } else if policies.contains(&self.report.policy) {
             let change = self.decide(&entry, prefix, policies).await?;
             self.report.count_change(&entry, change);
         }
@@ -170,8 +173,11 @@ impl Rehearsal {
         // The rules of other namespaces are unknown here. They decide as before if this namespace adds the same rule.
         let is_mixed = !entry.auth.namespace_policies.is_empty();
         let has_other_rule = is_mixed && present != explanation;
+        let needs_parameters = present.is_conditional || explanation.is_conditional;
+        let is_shortened = entry.lacks_mount() || entry.lacks_parameters() && needs_parameters;
         Ok(match rules.doubt {
             Some(doubt) => Change::Unknown(doubt),
+            None if is_shortened => Change::Unknown(Doubt::Shortened),
             None if logged.has_hashed_path() => Change::Unknown(Doubt::HashedPath),
             None if has_other_rule => Change::Unknown(Doubt::Namespace),
             None if other.is_some_and(|other| other.is_change() != change.is_change()) => Change::Unknown(Doubt::Mount),

@@ -31,6 +31,7 @@ pub(super) enum Doubt {
     Operation,
     Objects,
     Namespace,
+    Shortened,
 }
 
 #[derive(Debug, PartialEq)]
@@ -59,6 +60,7 @@ impl Doubt {
             Doubt::Namespace => {
                 ("namespace", "the deciding rule changes, and the caller also has policies of another namespace")
             }
+            Doubt::Shortened => ("shortened", "the entry was too long, and lacks the policies or the parameters"),
             Doubt::Objects => (
                 "objects",
                 "a changed rule may apply to the objects of a move, copy, search or token list, or to the source of a recovery",

@@ -16,12 +16,14 @@ use tokio::sync::{Notify, oneshot};
 
 use super::broker::{DeviceHealth, DeviceSpec, DeviceTestPermit};
 use super::definition::Definition;
-use super::entry;
-use super::options::{Format, Options, Target};
+use super::options::{self, Format, Options, Target};
 use super::redact::Redactor;
+use super::shorten::shorten;
+use super::{chain, entry, jsonx};
 use chain_state::{ChainState, SignerSlot};
 use file::LogFile;
 use holdfast_base::limits;
+use holdfast_base::runtime::shares::{Share, ShareTable, TenantId};
 use holdfast_base::runtime::{Offload, Pool, Runtime, UnixTime};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{Metric, Metrics};
@@ -36,6 +38,9 @@ pub(super) struct Device {
     pub options: Options,
     pub redactor: Redactor,
     pub salt: [u8; 32],
+    /// Maximum size of a line.
+    entry_bytes_max: usize,
+    offload: Offload,
     signer: SignerSlot,
     shared: Arc<DeviceState>,
     /// Shared by all devices that use the same task.
@@ -57,7 +62,17 @@ struct AckState(Mutex<PendingAck>);
 type PendingAck = (Option<oneshot::Sender<Result<(), RefusalReasons>>>, RefusalReasons);
 
 /// Paths of devices that work but cannot write this one entry, each with the reason.
-pub(super) type RefusalReasons = Vec<(String, String)>;
+pub(super) type RefusalReasons = Vec<(String, Refusal)>;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("too many entries wait to be written")]
+    QueueFull,
+    #[error("too many entries of the same tenant wait to be written")]
+    ShareFull,
+    #[error("{address}: an entry of {bytes} bytes is too long")]
+    TooLong { address: String, bytes: usize },
+}
 
 impl WriteAck {
     pub(super) fn new() -> (WriteAck, oneshot::Receiver<Result<(), RefusalReasons>>) {
@@ -71,7 +86,7 @@ impl WriteAck {
         }
     }
 
-    fn refuse(&self, device: &str, reason: String) {
+    fn refuse(&self, device: &str, reason: Refusal) {
         self.0.lock().1.push((device.to_string(), reason));
     }
 }
@@ -95,6 +110,8 @@ struct QueuedLine {
     text: Bytes,
     /// `None` if no request waits for this line.
     ack: Option<WriteAck>,
+    /// The tenant's part of the queue, until the line leaves the queue.
+    share: Option<Share>,
 }
 
 #[derive(Default)]
@@ -122,6 +139,8 @@ struct DeviceState {
     queue: Mutex<Queue>,
     /// Wakes the device's task.
     wakeup: Notify,
+    /// Bytes of each tenant in the queue.
+    shares: ShareTable,
     path: String,
     metrics: Metrics,
 }
@@ -140,8 +159,13 @@ impl Device {
         let signer = SignerSlot::default();
         signer.set(Some(&salt).filter(|_| signs));
         let path = definition.path.clone();
-        let shared =
-            Arc::new(DeviceState { queue: Mutex::default(), wakeup: Notify::new(), path, metrics: metrics.clone() });
+        let shared = Arc::new(DeviceState {
+            queue: Mutex::default(),
+            wakeup: Notify::new(),
+            shares: ShareTable::default(),
+            path,
+            metrics: metrics.clone(),
+        });
         let sink = Sink::new(&options, &signer, runtime);
         let at = sink.address();
         let at = if at.is_empty() { at } else { at + ": " };
@@ -152,13 +176,16 @@ impl Device {
             runtime: runtime.clone(),
             deadline: options.write_timeout,
             options: options.clone(),
+            progress: Arc::default(),
             stalls: 0,
             stalled: None,
             _test_permit: trial,
         };
         tokio::spawn(writer.run());
-        let open = Arc::new(CloseGuard(Arc::clone(&shared)));
-        Device { number, definition, options, redactor, salt, signer, shared, close_guard: open }
+        let close_guard = Arc::new(CloseGuard(Arc::clone(&shared)));
+        let entry_bytes_max = options::entry_bytes_max(&definition.options, &options.target);
+        let offload = runtime.offload.clone();
+        Device { number, definition, options, redactor, salt, entry_bytes_max, offload, signer, shared, close_guard }
     }
 
     /// Returns whether this device has the wanted definition and options.
@@ -173,24 +200,48 @@ impl Device {
         let redactor = Redactor::new(&salt, &options);
         let signer = self.signer.clone();
         signer.set(Some(&salt).filter(|_| signs));
-        let (shared, open) = (Arc::clone(&self.shared), Arc::clone(&self.close_guard));
-        Device { number, definition, options, redactor, salt, signer, shared, close_guard: open }
+        let (shared, close_guard) = (Arc::clone(&self.shared), Arc::clone(&self.close_guard));
+        let (entry_bytes_max, offload) = (self.entry_bytes_max, self.offload.clone());
+        Device { number, definition, options, redactor, salt, entry_bytes_max, offload, signer, shared, close_guard }
     }
 
     /// Queues an entry for the device. Never waits.
-    pub(super) fn enqueue(&self, entry: Vec<u8>, vote: Option<&WriteAck>) {
-        let text = format_line(entry, &self.options);
+    pub(super) fn enqueue(&self, entry: Vec<u8>, tenant: Option<TenantId>, vote: Option<&WriteAck>) {
+        let text = self.format_within_limit(entry);
         let mut queue = self.shared.lock();
-        if queue.bytes + text.len() > limits::AUDIT_QUEUE_BYTES && !queue.lines.is_empty() {
-            vote.iter().for_each(|vote| vote.refuse(&self.definition.path, QUEUE_FULL.into()));
-            return self.shared.count_lost_entry(&mut queue);
-        }
+        let share = match self.shared.find_room(&queue, tenant, text.len()) {
+            Ok(share) => share,
+            Err(reason) => {
+                if let Some(vote) = vote {
+                    vote.refuse(&self.definition.path, reason);
+                }
+                return self.shared.count_lost_entry(&mut queue);
+            }
+        };
         // A device in trouble gets the entry too, but no request waits for it.
         let vote = vote.filter(|_| queue.failure.is_none()).cloned();
         queue.bytes += text.len();
-        queue.lines.push_back(QueuedLine { text, ack: vote });
+        queue.lines.push_back(QueuedLine { text, ack: vote, share });
         drop(queue);
         self.shared.wakeup.notify_one();
+    }
+
+    /// Returns the line of an entry, without the excluded fields, and shortened if necessary.
+    fn format_within_limit(&self, entry: Vec<u8>) -> Bytes {
+        let (options, entry) = (&self.options, self.options.exclusions.apply(entry));
+        let room = self.entry_bytes_max.saturating_sub(options.prefix.len() + chain::TAIL_BYTES);
+        let sure_room = if options.format == Format::Jsonx { room / jsonx::GROWTH_MAX } else { room };
+        if entry.len() <= sure_room {
+            return format_line(entry, options);
+        }
+        let mut line = Bytes::new();
+        self.offload.run_on_this_thread(!Offload::is_small_input(entry.len()), || {
+            line = format_line(shorten(&entry, room, &self.redactor), options);
+            if line.len() > self.entry_bytes_max {
+                line = format_line(shorten(&entry, sure_room, &self.redactor), options);
+            }
+        });
+        line
     }
 
     /// Returns whether the device hangs and its queue is nearly full. The caller can then skip building the entry,
@@ -249,11 +300,10 @@ impl Drop for CloseGuard {
     }
 }
 
-/// Formats an entry as a line: removes excluded fields, converts it to the device's format, and adds the prefix.
-fn format_line(entry: Vec<u8>, options: &Options) -> Bytes {
-    let mut entry = options.exclusions.apply(entry);
+/// Formats an entry as a line: converts it to the device's format, and adds the prefix.
+fn format_line(mut entry: Vec<u8>, options: &Options) -> Bytes {
     if options.format == Format::Jsonx {
-        entry = super::jsonx::from_json(&entry);
+        entry = jsonx::from_json(&entry);
     }
     if !options.prefix.is_empty() {
         entry.splice(0..0, options.prefix.bytes());
@@ -265,6 +315,23 @@ fn format_line(entry: Vec<u8>, options: &Options) -> Bytes {
 impl DeviceState {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock()
+    }
+
+    /// Checks that the queue has room for a line, and takes the tenant's share. The first line of a queue or of a tenant
+    /// may have any size. The last share is reserved for the tokens of the root namespace, so that operators can still act.
+    fn find_room(&self, queue: &Queue, tenant: Option<TenantId>, bytes: usize) -> Result<Option<Share>, Refusal> {
+        let most = limits::AUDIT_QUEUE_BYTES - tenant.map_or(0, |_| SHARE_BYTES);
+        if queue.bytes + bytes > most && !queue.lines.is_empty() {
+            return Err(Refusal::QueueFull);
+        }
+        let Some(tenant) = tenant else { return Ok(None) };
+        let most = if self.shares.held_by(tenant) == 0 { bytes } else { SHARE_BYTES };
+        match self.shares.try_take(tenant, bytes, most) {
+            Some(share) => Ok(Some(share)),
+            // The lines of a blocked device wait through no fault of the tenant.
+            None if queue.failure.is_some() => Err(Refusal::QueueFull),
+            None => Err(Refusal::ShareFull),
+        }
     }
 
     /// Counts a lost entry.
@@ -297,7 +364,10 @@ struct Writer {
     shared: Arc<DeviceState>,
     sink: Sink,
     runtime: Runtime,
+    /// Maximum time without progress.
     deadline: Duration,
+    /// Notified after each [`PIECE_BYTES`] of a write.
+    progress: Arc<Notify>,
     /// Error of a write that takes longer.
     timeout_message: String,
     options: Options,
@@ -352,29 +422,35 @@ impl Writer {
             && (batch.is_empty() || bytes + next.text.len() <= self.runtime.limits.audit_batch_bytes)
         {
             bytes += next.text.len();
-            batch.extend(queue.lines.pop_front());
+            batch.extend(queue.lines.pop_front().map(|mut line| {
+                drop(line.share.take());
+                line
+            }));
         }
         queue.bytes -= bytes;
         queue.writing = !batch.is_empty();
         if queue.lines.is_empty() && queue.missed > 0 {
             let missed = std::mem::take(&mut queue.missed);
             let notice = entry::notice_line(self.runtime.clock.now(), "missed", "sys/audit", Some(&missed.into()));
-            batch.push(QueuedLine { text: format_line(notice, &self.options), ack: None });
+            let text = format_line(self.options.exclusions.apply(notice), &self.options);
+            batch.push(QueuedLine { text, ack: None, share: None });
         }
         batch
     }
 
-    /// Writes entries, and retries until all of them are written.
+    /// Writes entries, and retries until each is written, or has turned out to be too long for the receiver.
     async fn write(&mut self, mut batch: Vec<QueuedLine>) {
+        let mut is_retry = false;
         while !batch.is_empty() {
-            let texts: Vec<Bytes> = batch.iter().map(|line| line.text.clone()).collect();
+            let count = self.sink.lines_per_write(&batch, is_retry);
+            let texts: Vec<Bytes> = batch[..count].iter().map(|line| line.text.clone()).collect();
             let now = self.runtime.clock.now();
             let waits_for_ever = self.sink.is_uncancellable();
             let (written, result) = {
-                let mut write = std::pin::pin!(self.sink.write(&texts, now));
-                match tokio::time::timeout(self.deadline, &mut write).await {
-                    Ok(done) => done,
-                    Err(_) => {
+                let mut write = std::pin::pin!(self.sink.write(&texts, now, &self.progress));
+                match timeout_without_progress(self.deadline, &self.progress, &mut write).await {
+                    Some(done) => done,
+                    None => {
                         self.shared.metrics.add(Metric::AuditWriteFailures, 1);
                         self.shared.mark_failed(self.timeout_message.clone());
                         for line in &mut batch {
@@ -392,15 +468,21 @@ impl Writer {
                     vote.accept();
                 }
             }
+            // The socket has already repeated a write whose connection broke, but not one that timed out.
+            let is_refused = result.as_ref().is_err_and(|error| {
+                let is_repeated = is_retry || error.kind() != io::ErrorKind::TimedOut;
+                is_too_long(error) || is_repeated && texts.iter().all(is_long) && self.sink.is_interrupted()
+            });
             match result {
-                Ok(()) => self.shared.mark_recovered(),
-                Err(error) if is_too_long(&error) && !batch.is_empty() => {
+                Ok(()) if batch.is_empty() => self.shared.mark_recovered(),
+                Ok(()) => {}
+                Err(_) if is_refused && !batch.is_empty() => {
                     // This line can never be sent, but the others may be.
                     self.shared.count_lost_entry(&mut self.shared.lock());
                     let line = batch.remove(0);
                     if let Some(vote) = line.ack {
-                        let (bytes, at) = (line.text.len(), self.sink.address());
-                        vote.refuse(&self.shared.path, format!("{at}: an entry of {bytes} bytes is too long"));
+                        let (bytes, address) = (line.text.len(), self.sink.address());
+                        vote.refuse(&self.shared.path, Refusal::TooLong { address, bytes });
                     }
                 }
                 Err(error) => {
@@ -418,6 +500,7 @@ impl Writer {
                     }
                     let pause = self.backoff_after(&error);
                     self.wait_before_retry(pause).await;
+                    is_retry = true;
                 }
             }
         }
@@ -523,6 +606,20 @@ impl Sink {
         matches!(self, Sink::File(_) | Sink::Standard(..))
     }
 
+    /// Returns how many of the first lines to write at once. A socket gets a long line alone, and each line alone after
+    /// a failure. So a line that the receiver refuses holds no other line back.
+    fn lines_per_write(&self, lines: &[QueuedLine], is_retry: bool) -> usize {
+        match self {
+            Sink::Socket(..) if is_retry => 1,
+            Sink::Socket(..) => lines.iter().take_while(|line| !is_long(&line.text)).count().max(1),
+            _ => lines.len(),
+        }
+    }
+
+    fn is_interrupted(&self) -> bool {
+        matches!(self, Sink::Socket(socket, _) if socket.is_interrupted())
+    }
+
     fn reopen(&mut self) {
         if let Sink::File(file) = self {
             file.reopen();
@@ -544,30 +641,62 @@ impl Sink {
     }
 
     /// Writes lines. Returns how many were written, and the error of the next one.
-    async fn write(&mut self, lines: &[Bytes], now: UnixTime) -> (usize, io::Result<()>) {
+    async fn write(&mut self, lines: &[Bytes], now: UnixTime, progress: &Arc<Notify>) -> (usize, io::Result<()>) {
         let all = |result: io::Result<()>| (if result.is_ok() { lines.len() } else { 0 }, result);
         match self {
             Sink::File(file) => all(file.write(lines, now).await),
             Sink::Standard(offload, is_error) => {
-                let (text, is_error) = (concat_lines(lines), *is_error);
+                let (text, is_error, progress) = (concat_lines(lines), *is_error, Arc::clone(progress));
                 let write = move || match is_error {
-                    true => io::stderr().lock().write_all(&text),
-                    false => {
-                        let mut out = io::stdout().lock();
-                        out.write_all(&text)?;
-                        out.flush()
-                    }
+                    true => write_pieces(io::stderr().lock(), &text, &progress),
+                    false => write_pieces(io::stdout().lock(), &text, &progress),
                 };
                 all(offload.run(Pool::Audit, write).await)
             }
             Sink::Discard => (lines.len(), Ok(())),
-            Sink::Socket(socket, None) => socket.write(lines).await,
+            Sink::Socket(socket, None) => socket.write(lines, progress).await,
             Sink::Socket(socket, Some(frame)) => {
                 let framed: Vec<Bytes> = lines.iter().map(|line| frame.format_message(line, now)).collect();
-                socket.write(&framed).await
+                socket.write(&framed, progress).await
             }
         }
     }
+}
+
+/// Returns `None` if the write has neither ended nor reported progress for the time `deadline`.
+async fn timeout_without_progress<F: Future + Unpin>(
+    deadline: Duration,
+    progress: &Notify,
+    write: &mut F,
+) -> Option<F::Output> {
+    loop {
+        tokio::select! {
+            biased;
+            done = &mut *write => return Some(done),
+            () = progress.notified() => {}
+            () = tokio::time::sleep(deadline) => return None,
+        }
+    }
+}
+
+fn write_pieces(mut out: impl Write, text: &[u8], progress: &Notify) -> io::Result<()> {
+    for piece in text.chunks(PIECE_BYTES) {
+        out.write_all(piece)?;
+        report_piece(piece, progress);
+    }
+    out.flush()
+}
+
+/// A shorter piece is the last one of its write.
+fn report_piece(piece: &[u8], progress: &Notify) {
+    if piece.len() == PIECE_BYTES {
+        progress.notify_one();
+    }
+}
+
+/// A shorter line fits into the buffers of a new connection, so the receiver cannot refuse it.
+fn is_long(line: &Bytes) -> bool {
+    line.len() > PIECE_BYTES
 }
 
 fn concat_lines(lines: &[Bytes]) -> Bytes {
@@ -585,8 +714,11 @@ fn is_too_long(error: &io::Error) -> bool {
 /// Sockets of the system log. The first that exists is used.
 const SYSLOG_SOCKETS: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 
-/// Why an entry is lost if many others wait for a slow device.
-const QUEUE_FULL: &str = "too many entries wait to be written";
+/// Bytes of a queue that one tenant may fill.
+const SHARE_BYTES: usize = limits::AUDIT_QUEUE_BYTES / 4;
+
+/// Bytes that count as progress. With less, a receiver that reads a byte at a time could delay requests forever.
+const PIECE_BYTES: usize = 64 << 10;
 
 /// Free space below which a queue counts as full. Most entries are shorter.
 const ROOM_BYTES: usize = 16 << 10;

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Notify;
 
+use super::PIECE_BYTES;
 use crate::audit::options::TlsTarget;
 use holdfast_base::runtime::net::{DatagramSocket, Stream};
 use holdfast_base::runtime::{Network, Runtime};
@@ -35,11 +37,18 @@ pub(super) struct Socket {
     runtime: Runtime,
     address: Address,
     connection: Option<Connection>,
+    /// Whether the last try had a connection, and did not send all its lines.
+    is_interrupted: bool,
 }
 
 impl Socket {
     pub(super) fn new(runtime: Runtime, address: Address) -> Socket {
-        Socket { runtime, address, connection: None }
+        Socket { runtime, address, connection: None, is_interrupted: false }
+    }
+
+    /// Returns whether the last write failed although the receiver had accepted the connection.
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.is_interrupted
     }
 
     /// Returns the address for error messages.
@@ -76,11 +85,12 @@ impl Socket {
     }
 
     /// Sends lines. Returns how many were sent, and the error of the next one. If a stream breaks, reconnects and sends
-    /// the whole batch once more. So a line may arrive twice, but never in part on the new connection.
-    pub(super) async fn write(&mut self, lines: &[Bytes]) -> (usize, io::Result<()>) {
+    /// the whole batch once more. So a line may arrive twice, but never in part on the new connection. Notifies
+    /// `progress` after each [`PIECE_BYTES`].
+    pub(super) async fn write(&mut self, lines: &[Bytes], progress: &Notify) -> (usize, io::Result<()>) {
         let mut sent = 0;
         for last in [false, true] {
-            let result = self.try_write(&lines[sent..], &mut sent).await;
+            let result = self.try_write(&lines[sent..], &mut sent, progress).await;
             match result {
                 Ok(()) => return (sent, Ok(())),
                 Err(error) if last || super::is_too_long(&error) => return (sent, Err(error)),
@@ -90,20 +100,26 @@ impl Socket {
         (sent, Ok(()))
     }
 
-    async fn try_write(&mut self, lines: &[Bytes], sent: &mut usize) -> io::Result<()> {
+    async fn try_write(&mut self, lines: &[Bytes], sent: &mut usize, progress: &Notify) -> io::Result<()> {
+        self.is_interrupted = false;
         self.connect().await?;
-        let sending = self.send(lines, sent).await;
+        self.is_interrupted = true;
+        let sending = self.send(lines, sent, progress).await;
+        self.is_interrupted = sending.is_err();
         // The caller recognizes a line that is too long by the original error.
         sending.map_err(|error| if super::is_too_long(&error) { error } else { add_address(&self.address(), &error) })
     }
 
-    async fn send(&mut self, lines: &[Bytes], sent: &mut usize) -> io::Result<()> {
+    async fn send(&mut self, lines: &[Bytes], sent: &mut usize, progress: &Notify) -> io::Result<()> {
         // Take the connection out while writing, so that it closes if this future is dropped. The receiver never
         // gets half a line.
         let Some(mut connection) = self.connection.take() else { return Err(io::ErrorKind::NotConnected.into()) };
         match &mut connection {
             Connection::Stream(stream) => {
-                stream.write_all(&lines.concat()).await?;
+                for piece in super::concat_lines(lines).chunks(PIECE_BYTES) {
+                    stream.write_all(piece).await?;
+                    super::report_piece(piece, progress);
+                }
                 stream.flush().await?;
                 *sent += lines.len();
             }

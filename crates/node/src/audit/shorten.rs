@@ -1,0 +1,142 @@
+//! Shortens an entry that exceeds the limit of its device.
+//!
+//! This works on the finished JSON, so it covers every field, and sees no secret that the entry would not have shown. The
+//! largest parts are emptied, and a text keeps its beginning, so each field keeps its type. The field `shortened` lists
+//! these parts. It is at the top level, where no client can forge it.
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use serde::Serialize;
+
+use super::redact::Redactor;
+use holdfast_backend::logical::envelope::write_json;
+
+/// The objects whose fields the server chooses. Each of their fields is a part of its own, so that padding in one field
+/// removes no other.
+const SPLIT: [&str; 7] =
+    ["/auth", "/request", "/request/headers", "/response", "/response/auth", "/response/secret", "/response/wrap_info"];
+
+/// The parts that say where a request went. Their own limits keep them far below the default limit of an entry.
+const KEPT: [&str; 2] = ["/request/path", "/request/namespace"];
+
+/// Size up to which a part always stays. This includes the caller's ids, the operation and the outcome.
+const SMALL_BYTES: usize = 1024;
+
+/// Characters that a text keeps. With escapes they are still less than [`SMALL_BYTES`].
+const TEXT_CHARS: usize = 128;
+
+const LIST_START: &[u8] = b",\"shortened\":";
+
+/// A field of an entry.
+struct Part {
+    /// JSON pointer, such as `/request/data`.
+    pointer: String,
+    /// Position of the value in the entry.
+    value: Range<usize>,
+}
+
+/// An element of the field `shortened`. Length and hash are those of the JSON that the entry would have had.
+#[derive(Serialize)]
+struct ShortenedPart {
+    field: String,
+    bytes: usize,
+    hmac: String,
+}
+
+/// Returns the entry with at most `limit` bytes, unless the parts that always stay are longer.
+pub(super) fn shorten(entry: &[u8], limit: usize, redactor: &Redactor) -> Vec<u8> {
+    let mut parts = Vec::new();
+    find_large_parts(entry, 0, "", &mut parts);
+    parts.sort_by_key(|part| Reverse(part.value.len()));
+    let (mut left, mut shortened, mut list, mut replacements) = (entry.len(), Vec::new(), Vec::new(), Vec::new());
+    for Part { pointer, value } in parts {
+        if left + list.len() <= limit {
+            break;
+        }
+        let json = &entry[value.clone()];
+        let replacement = replacement_of(json);
+        left = left - json.len() + replacement.len();
+        replacements.push((value, replacement));
+        shortened.push(ShortenedPart { field: pointer, bytes: json.len(), hmac: redactor.hash(json) });
+        list = LIST_START.to_vec();
+        write_json(&mut list, &shortened);
+    }
+    replacements.sort_by_key(|(value, _)| value.start);
+    let (mut out, mut copied) = (Vec::with_capacity(left + list.len() + 1), 0);
+    for (value, replacement) in replacements {
+        out.extend_from_slice(&entry[copied..value.start]);
+        out.extend_from_slice(&replacement);
+        copied = value.end;
+    }
+    let rest = &entry[copied..];
+    out.extend_from_slice(rest.strip_suffix(b"}").unwrap_or(rest));
+    out.extend_from_slice(&list);
+    out.push(b'}');
+    out
+}
+
+fn replacement_of(json: &[u8]) -> Vec<u8> {
+    match json.first() {
+        Some(b'{') => b"{}".to_vec(),
+        Some(b'[') => b"[]".to_vec(),
+        _ => {
+            let (text, mut out) = (serde_json::from_slice::<String>(json).unwrap_or_default(), Vec::new());
+            write_json(&mut out, &text.chars().take(TEXT_CHARS).collect::<String>());
+            out
+        }
+    }
+}
+
+/// Adds the parts of the object at `start`. Entries have no white space between these fields.
+fn find_large_parts(entry: &[u8], start: usize, pointer: &str, parts: &mut Vec<Part>) {
+    let mut at = start + 1;
+    while entry.get(at) == Some(&b'"') {
+        let colon = end_of_string(entry, at);
+        let value = colon + 1..end_of_value(entry, colon + 1);
+        if value.len() > SMALL_BYTES {
+            let pointer = format!("{pointer}/{}", String::from_utf8_lossy(&entry[at + 1..colon - 1]));
+            if SPLIT.contains(&pointer.as_str()) {
+                find_large_parts(entry, value.start, &pointer, parts);
+            } else if !KEPT.contains(&pointer.as_str()) {
+                parts.push(Part { pointer, value: value.clone() });
+            }
+        }
+        if entry.get(value.end) != Some(&b',') {
+            break;
+        }
+        at = value.end + 1;
+    }
+}
+
+/// Returns the position after the string at `start`.
+fn end_of_string(json: &[u8], start: usize) -> usize {
+    let mut at = start + 1;
+    while at < json.len() {
+        match json[at] {
+            b'"' => return at + 1,
+            b'\\' => at += 2,
+            _ => at += 1,
+        }
+    }
+    json.len()
+}
+
+/// Returns the position of the comma or the brace after the value at `start`.
+fn end_of_value(json: &[u8], start: usize) -> usize {
+    let (mut at, mut depth) = (start, 0_usize);
+    while at < json.len() {
+        match json[at] {
+            b'"' => {
+                at = end_of_string(json, at);
+                continue;
+            }
+            b',' | b'}' | b']' if depth == 0 => return at,
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth -= 1,
+            _ => {}
+        }
+        at += 1;
+    }
+    json.len()
+}
