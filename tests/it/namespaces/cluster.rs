@@ -45,6 +45,32 @@ fn a_standby_keeps_the_namespace() {
     assert_eq!(standby.get("a/kv/s", root).status, 404);
 }
 
+/// With so many series, the metrics show all names that the count has held in memory.
+#[test]
+fn the_count_of_tokens_keeps_a_bounded_number_of_policy_names() {
+    let top = "telemetry {\n usage_gauge_period = \"1s\"\n maximum_gauge_cardinality = 1000000\n}".to_string();
+    let cluster = Cluster::start_ready_with(1, &ExtraConfig { top, ..ExtraConfig::default() });
+    let post = |path: &str, body| cluster.active().http("POST", path, &cluster.root, &body).ok();
+    post("sys/namespaces/a", json!({}));
+    post("sys/namespaces/b", json!({}));
+    post("a/auth/token/create", json!({ "policies": ["n".repeat(200_000)] }));
+    for token in 0..6 {
+        let policies = Vec::from_iter((0..800).map(|number| format!("{token}-{number:0>1000}")));
+        post("a/auth/token/create", json!({ "policies": policies }));
+    }
+    for _ in 0..2 {
+        post("b/auth/token/create", json!({ "policies": ["usual"] }));
+    }
+    let metrics = poll_until("the tokens are counted", 60, || {
+        let text = cluster.active().get("sys/metrics?format=prometheus", &cluster.root).text();
+        text.lines().any(|line| line.contains("policy=\"usual\"") && line.ends_with(" 2")).then_some(text)
+    });
+    let of_tenant = Vec::from_iter(metrics.lines().filter(|line| line.contains("namespace=\"a\"")));
+    assert!(of_tenant.iter().any(|line| line.starts_with("vault_token_count{") && line.ends_with(" 7")));
+    let lengths = Vec::from_iter(of_tenant.iter().map(|line| line.len()));
+    assert!(lengths.len() < 2500 && lengths.iter().all(|bytes| *bytes < 2000), "{} series", lengths.len());
+}
+
 #[test]
 fn a_key_rotates_in_its_own_namespace_after_a_failover() {
     let cluster = Cluster::start_ready_quick(2);

@@ -3,6 +3,7 @@
 //! active node continues it.
 
 pub(crate) mod aliases;
+mod bounded_counts;
 mod child_tokens;
 mod children;
 pub mod gauges;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::Core;
+use crate::jobs::bounded_counts::BoundedCounts;
 use crate::jobs::mounts::read_mount;
 use crate::request::metrics::{NAMED_NAMESPACES_MAX, OTHERS_LABEL, ttl_label};
 use holdfast_backend::logical::Result;
@@ -51,48 +52,41 @@ pub(crate) const FIGURES: &[Metric] = &[
     Metric::SnapshotSuccess,
 ];
 
-/// The counts of one gauge, by the number of the namespace and the value of the gauge's own label.
-#[derive(Default)]
-struct Counts(BTreeMap<(u32, Option<String>), u64>);
-
-impl Counts {
-    fn add(&mut self, namespace: u32, label: Option<&str>, count: u64) {
-        *self.0.entry((namespace, label.map(String::from))).or_default() += count;
+/// Returns the series of a gauge, from counts by the number of the namespace and the values of the gauge's own labels. The
+/// root's series come first, and then the largest, because the metrics keep only the first ones.
+fn to_series(
+    counts: impl Iterator<Item = (u32, Option<String>, u64)>,
+    names: &BTreeMap<u32, String>,
+) -> Vec<(Vec<String>, f64)> {
+    let mut sums: BTreeMap<(Option<&str>, Option<String>), u64> = BTreeMap::new();
+    for (namespace, label, count) in counts {
+        let name = (namespace != NAMESPACE_ROOT).then(|| names.get(&namespace).map_or(OTHERS_LABEL, String::as_str));
+        *sums.entry((name, label)).or_default() += count;
     }
-
-    /// Returns the root's series, and then the largest first, because the metrics keep only the first ones.
-    fn into_series(self, names: &BTreeMap<u32, String>) -> Vec<(Vec<String>, f64)> {
-        let mut sums: BTreeMap<(Option<&str>, Option<String>), u64> = BTreeMap::new();
-        for ((namespace, label), count) in self.0 {
-            let name =
-                (namespace != NAMESPACE_ROOT).then(|| names.get(&namespace).map_or(OTHERS_LABEL, String::as_str));
-            *sums.entry((name, label)).or_default() += count;
-        }
-        let mut sums = Vec::from_iter(sums);
-        sums.sort_by_key(|((name, _), count)| name.map(|_| Reverse(*count)));
-        let series = sums.into_iter().map(|((name, label), count)| {
-            (Vec::from_iter(label.into_iter().chain(name.map(String::from))), count as f64)
-        });
-        series.collect()
-    }
+    let mut sums = Vec::from_iter(sums);
+    sums.sort_by_key(|((name, _), count)| name.map(|_| Reverse(*count)));
+    let series = sums
+        .into_iter()
+        .map(|((name, label), count)| (Vec::from_iter(label.into_iter().chain(name.map(String::from))), count as f64));
+    series.collect()
 }
 
 /// Numbers of valid tokens, by the labels of the metrics.
 #[derive(Default)]
 struct TokenCounts {
-    all: Counts,
-    by_policy: Counts,
-    by_ttl: Counts,
-    /// By the namespace and the UUID of the auth mount; `None` for tokens that were created with other tokens.
-    by_login: BTreeMap<(u32, Option<MountId>), u64>,
+    all: BoundedCounts<()>,
+    by_policy: BoundedCounts<String>,
+    by_ttl: BoundedCounts<String>,
+    /// By the UUID of the auth mount; `None` for tokens that were created with other tokens.
+    by_login: BoundedCounts<Option<MountId>>,
     ends: ExpiryHistogram,
 }
 
 /// The result of a pass over the mounts of all namespaces.
 #[derive(Default)]
 struct MountCounts {
-    secrets: Counts,
-    entities: Counts,
+    secrets: BoundedCounts<String>,
+    entities: BoundedCounts<()>,
     /// The mounts of children that may have leases or logins.
     others: BTreeMap<MountId, IndexedMount>,
 }
@@ -103,8 +97,7 @@ struct ExpiryHistogram {
     step: i64,
     /// The counted time steps, from the current one to the last one.
     steps: std::ops::Range<i64>,
-    /// By namespace and step.
-    counts: BTreeMap<(u32, i64), u64>,
+    counts: BoundedCounts<i64>,
 }
 
 impl ExpiryHistogram {
@@ -112,20 +105,20 @@ impl ExpiryHistogram {
         let (step, number) = steps.unwrap_or((Duration::MAX, 0));
         let step = i64::try_from(step.as_nanos()).unwrap_or(i64::MAX).max(1);
         let first = now.0.div_euclid(step);
-        ExpiryHistogram { step, steps: first..first + i64::from(number), counts: BTreeMap::new() }
+        ExpiryHistogram { step, steps: first..first + i64::from(number), counts: BoundedCounts::default() }
     }
 
     fn add(&mut self, namespace: u32, end: Option<UnixTime>) {
         if let Some(step) = end.map(|end| end.0.div_euclid(self.step)).filter(|step| self.steps.contains(step)) {
-            *self.counts.entry((namespace, step)).or_default() += 1;
+            self.counts.add(namespace, &step, 1);
         }
     }
 
-    fn into_counts(self, by_namespace: bool) -> Counts {
-        let mut counts = Counts::default();
-        for ((namespace, number), count) in self.counts {
+    fn into_counts(self, by_namespace: bool) -> BoundedCounts<String> {
+        let mut counts = BoundedCounts::default();
+        for (namespace, number, count) in self.counts.into_counts() {
             let begins = UnixTime(number * self.step).rfc3339();
-            counts.add(if by_namespace { namespace } else { NAMESPACE_ROOT }, Some(begins.as_str()), count);
+            counts.add(if by_namespace { namespace } else { NAMESPACE_ROOT }, begins.as_str(), count);
         }
         counts
     }
@@ -206,15 +199,15 @@ async fn update_usage_gauges(core: &Core) -> Result<()> {
     let router = core.mounts.table_of(&unsealed, NamespaceId::ROOT).await?;
     let TokenCounts { mut all, by_policy, by_ttl, by_login, mut ends } = count_tokens(core, &unsealed).await?;
     let MountCounts { mut secrets, mut entities, others } = count_in_children(core).await?;
-    all.add(NAMESPACE_ROOT, None, 0);
-    entities.add(NAMESPACE_ROOT, None, count_keys(core, Kind::Entity).await? as u64);
-    let mut by_method = Counts::default();
-    for ((namespace, login), count) in by_login {
+    all.add(NAMESPACE_ROOT, &(), 0);
+    entities.add(NAMESPACE_ROOT, &(), count_keys(core, Kind::Entity).await? as u64);
+    let mut by_method = BoundedCounts::default();
+    for (namespace, login, count) in by_login.into_counts() {
         let kind = login.and_then(|uuid| match others.get(&uuid) {
             Some(mount) => Some(mount.kind.as_str()),
             None => router.by_uuid(&uuid).map(|found| found.record.kind.as_str()),
         });
-        by_method.add(namespace, kind.or(Some("token")), count);
+        by_method.add(namespace, kind.unwrap_or("token"), count);
     }
     let of_engine = |key: &[u8]| {
         if let Some((mount, due, _)) = lease::keys::parse_schedule_key(key) {
@@ -231,32 +224,36 @@ async fn update_usage_gauges(core: &Core) -> Result<()> {
             }
         }
     }
-    let (names, metrics) = (name_largest(core, [&all, &entities, &secrets]).await?, &core.metrics);
+    let sizes = Vec::from_iter(all.totals().chain(entities.totals()).chain(secrets.totals()));
+    let (names, metrics) = (name_largest(core, sizes).await?, &core.metrics);
     core.traffic.namespace_labels.replace(names.values().cloned().collect());
-    metrics.set(Metric::Entities, entities.0.values().sum::<u64>() as f64);
+    metrics.set(Metric::Entities, entities.totals().map(|(_, count)| count).sum::<u64>() as f64);
+    for (figure, counts) in [(Metric::TokenCount, all), (Metric::EntityCount, entities)] {
+        let counts = counts.totals().map(|(namespace, count)| (namespace, None, count));
+        metrics.replace_series(figure, to_series(counts, &names));
+    }
     for (figure, counts) in [
-        (Metric::TokenCount, all),
         (Metric::TokensByPolicy, by_policy),
         (Metric::TokensByTtl, by_ttl),
         (Metric::TokensByAuth, by_method),
         (Metric::LeasesByEnd, ends.into_counts(metrics.labels_leases_by_namespace())),
-        (Metric::EntityCount, entities),
         (Metric::KvCount, secrets),
     ] {
-        metrics.replace_series(figure, counts.into_series(&names));
+        let counts = counts.into_counts().map(|(namespace, label, count)| (namespace, Some(label), count));
+        metrics.replace_series(figure, to_series(counts, &names));
     }
     let mounts = mounts.into_iter().map(|((name, local), n)| (vec![name.into(), local.to_string()], n as f64));
     metrics.replace_series(Metric::MountEntries, mounts);
     Ok(())
 }
 
-async fn count_secrets(core: &Core, mount: &Mount, secrets: &mut Counts) -> Result<()> {
+async fn count_secrets(core: &Core, mount: &Mount, secrets: &mut BoundedCounts<String>) -> Result<()> {
     let mut prefix = schema::mount_prefix(mount.namespace, &mount.uuid);
     if mount.is_versioned_kv() {
         prefix.extend_from_slice(kv2::METADATA.as_bytes());
     }
     let count = count_keys_with_prefix(core, prefix).await?;
-    secrets.add(mount.namespace, Some(mount.path.as_str()), count as u64);
+    secrets.add(mount.namespace, mount.path.as_str(), count as u64);
     Ok(())
 }
 
@@ -275,7 +272,7 @@ async fn count_in_children(core: &Core) -> Result<MountCounts> {
                 "system" | "cubbyhole" | "token" => {}
                 "identity" => {
                     let entities = namespace.into_stored_key(schema::key(Kind::Entity, b"")).to_vec();
-                    counts.entities.add(mount.namespace, None, count_keys_with_prefix(core, entities).await? as u64);
+                    counts.entities.add(mount.namespace, &(), count_keys_with_prefix(core, entities).await? as u64);
                 }
                 "kv" => {
                     let found = read_mount(&mut core.state.begin_in(&unsealed, namespace), &uuid).await?;
@@ -292,10 +289,10 @@ async fn count_in_children(core: &Core) -> Result<MountCounts> {
 }
 
 /// Returns the labels of the children with the largest sums of these counts.
-async fn name_largest(core: &Core, counts: [&Counts; 3]) -> Result<BTreeMap<u32, String>> {
+async fn name_largest(core: &Core, counts: Vec<(u32, u64)>) -> Result<BTreeMap<u32, String>> {
     let mut sizes: BTreeMap<u32, u64> = BTreeMap::new();
-    for ((namespace, _), count) in counts.iter().flat_map(|counts| &counts.0) {
-        *sizes.entry(*namespace).or_default() += count;
+    for (namespace, count) in counts {
+        *sizes.entry(namespace).or_default() += count;
     }
     sizes.remove(&NAMESPACE_ROOT);
     let mut sizes = Vec::from_iter(sizes);
@@ -367,12 +364,12 @@ impl TokenCounts {
                 continue;
             }
             let namespace = entry.namespace;
-            self.all.add(namespace, None, 1);
+            self.all.add(namespace, &(), 1);
             self.ends.add(namespace, entry.expires);
-            self.by_ttl.add(namespace, Some(ttl_label(entry.creation_ttl)), 1);
-            *self.by_login.entry((namespace, entry.login.map(|login| login.mount))).or_default() += 1;
+            self.by_ttl.add(namespace, ttl_label(entry.creation_ttl), 1);
+            self.by_login.add(namespace, &entry.login.map(|login| login.mount), 1);
             for policy in entry.policies {
-                self.by_policy.add(namespace, Some(policy.as_str()), 1);
+                self.by_policy.add(namespace, policy.as_str(), 1);
             }
         }
         Ok(self)
@@ -391,19 +388,17 @@ mod tests {
         for end in [at(-1), at(31), at(59), at(60), at(120), None] {
             ends.add(NAMESPACE_ROOT, end);
         }
-        let series = ends.into_counts(true).into_series(&BTreeMap::new());
-        let shown: Vec<_> = series.into_iter().map(|(labels, count)| (labels.concat(), count)).collect();
-        assert_eq!(shown, [("1970-01-01T00:00:00Z".to_string(), 2.0), ("1970-01-01T01:00:00Z".to_string(), 1.0)]);
+        let shown: Vec<_> = ends.into_counts(true).into_counts().map(|(_, label, count)| (label, count)).collect();
+        assert_eq!(shown, [("1970-01-01T00:00:00Z".to_string(), 2), ("1970-01-01T01:00:00Z".to_string(), 1)]);
         let mut none = ExpiryHistogram::new(None, UnixTime(0));
         none.add(NAMESPACE_ROOT, at(1));
-        assert!(none.counts.is_empty());
+        assert_eq!(none.counts.totals().count(), 0);
     }
 
     #[test]
     fn namespaces_without_a_name_share_a_series() {
-        let mut counts = Counts::default();
-        (0..4).for_each(|namespace| counts.add(namespace, Some("p"), 1));
-        let series = counts.into_series(&BTreeMap::from([(1, "a/x".to_string())]));
+        let counts = (0..4).map(|namespace| (namespace, Some("p".to_string()), 1));
+        let series = to_series(counts, &BTreeMap::from([(1, "a/x".to_string())]));
         let shown: Vec<String> = series.iter().map(|(labels, count)| format!("{}={count}", labels.join(","))).collect();
         assert_eq!(shown, ["p=1", "p,*=2", "p,a/x=1"]);
     }

@@ -691,8 +691,10 @@ impl AclCache {
         // Every request needs the lock, so the large policies of one caller are combined without it.
         let acl = Arc::new(Acl::from_layers(layers, now, value).below(prefix));
         let policies = layers.iter().flat_map(|layer| layer.policies);
+        // The names count too, because a token may name thousands of policies that do not exist.
+        let bytes = acl.template_bytes() + names.iter().map(|name| memory_of_text(name)).sum::<usize>();
         // Adds one for the memory of the cache entry itself.
-        let rules = 1 + policies.map(|policy| cache_weight(policy)).sum::<usize>() + acl.template_bytes() / RULE_BYTES;
+        let rules = 1 + policies.map(|policy| cache_weight(policy)).sum::<usize>() + bytes / RULE_BYTES;
         self.0.lock().insert(
             names.to_vec(),
             CompiledAcl { namespace, revisions: revisions.to_vec(), acl: Arc::clone(&acl) },
@@ -797,6 +799,17 @@ fn no_route_error(request: &Request) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_without_policies_fill_the_cache() {
+        let cache = AclCache(Mutex::new(WeightedCache::new(100)));
+        for token in 0..50 {
+            let names = Vec::from_iter((0..100).map(|number| format!("{token}-{number}")));
+            cache.get(NamespaceId::ROOT, "", &names, &[], UnixTime(0), &[], &|_, _| None);
+        }
+        let bytes: usize = cache.0.lock().iter().flat_map(|(names, _)| names).map(|name| memory_of_text(name)).sum();
+        assert!(bytes <= 100 * RULE_BYTES, "{bytes}");
+    }
 
     #[test]
     fn the_cache_serves_others_while_it_combines_policies() {
