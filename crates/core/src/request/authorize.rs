@@ -10,6 +10,7 @@ use crate::request::cors::{self, CorsView};
 use crate::request::imported_tokens::{self, ImportedKeysView};
 use crate::request::policies::PolicyBudget;
 use crate::request::revocations::{self, RevokedPrefixes, RevokedPrefixesView};
+use crate::request::source_entities::SourceEntities;
 use crate::request::wrap;
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::route::{Field, OperationSpec, WrappingUse};
@@ -57,6 +58,7 @@ pub(crate) struct Caller {
     pub revision: u64,
     /// Number of its parents.
     pub depth: usize,
+    pub sources: SourceEntities,
     /// Entity of the token, with its groups and policies.
     pub identity: Arc<Identity>,
     /// Groups of the entity on the way down to the request's namespace: see [`AccessControl::add_lower_groups`].
@@ -75,6 +77,8 @@ pub(crate) struct ValidToken {
     pub revision: u64,
     /// Number of its parents.
     pub depth: usize,
+    /// The token gives no access while one of these entities is disabled or deleted.
+    pub sources: SourceEntities,
 }
 
 impl Caller {
@@ -263,12 +267,12 @@ impl AccessControl {
         spent: bool,
     ) -> Result<Option<Caller>> {
         let found = self.token_by_id(unsealed, txn, id.danger_expose_text()).await?;
-        let Some(ValidToken { hash, entry, revision, depth }) = found else { return Ok(None) };
+        let Some(ValidToken { hash, entry, revision, depth, sources }) = found else { return Ok(None) };
         if entry.is_used_up() && !spent || !cidr::allows_client(&entry.bound_cidrs, &request.client.address) {
             return Ok(None);
         }
-        let Some(identity) = self.token_identity(unsealed, txn, &entry).await? else { return Ok(None) };
-        Ok(Some(Caller { id: Arc::new(id), hash, entry, revision, depth, identity, lower_groups: Vec::new() }))
+        let Some(identity) = self.token_identity(unsealed, txn, &entry, &sources).await? else { return Ok(None) };
+        Ok(Some(Caller { id: Arc::new(id), hash, entry, revision, depth, sources, identity, lower_groups: Vec::new() }))
     }
 
     /// Completes a caller for a request in `target`. A root token gets no groups, so no tenant can get it refused.
@@ -287,13 +291,17 @@ impl AccessControl {
         Ok(())
     }
 
-    /// Returns the present identity of a token, or `None` if its entity is disabled or deleted.
+    /// Returns the present identity of a token, or `None` if its entity or one of its sources is disabled or deleted.
     pub(crate) async fn token_identity(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         entry: &Entry,
+        sources: &SourceEntities,
     ) -> Result<Option<Arc<Identity>>> {
+        if !self.are_sources_enabled(unsealed, txn, sources).await? {
+            return Ok(None);
+        }
         match entry.entity_id.as_str() {
             "" => Ok(Some(Arc::clone(&NOBODY))),
             entity => {
@@ -304,15 +312,14 @@ impl AccessControl {
         }
     }
 
-    /// Returns the record of a token, or `None` if the token or one of its parents is invalid.
+    /// Returns the service token with this hash, or `None` if it or one of its parents is invalid.
     pub(crate) async fn valid_token_by_hash(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         hash: &Hash,
-    ) -> Result<Option<Arc<Entry>>> {
-        let found = self.token_with_parents(unsealed, txn, hash).await?;
-        Ok(found.filter(|found| !found.entry.is_used_up()).map(|found| found.entry))
+    ) -> Result<Option<ValidToken>> {
+        Ok(self.token_with_parents(unsealed, txn, hash).await?.filter(|found| !found.entry.is_used_up()))
     }
 
     /// Returns the service or batch token with this id, or `None` if it or one of its parents is invalid.
@@ -352,11 +359,11 @@ impl AccessControl {
         };
         let Some(entry) = entry.filter(|entry| !self.is_expired(entry)) else { return Ok(None) };
         let prefixes = self.revoked_prefixes(unsealed).await?;
-        let depth = self.count_valid_parents(unsealed, txn, &prefixes, &entry, precision).await?;
-        Ok(depth.map(|depth| ValidToken { hash, entry: Arc::new(entry), revision: 0, depth }))
+        let checked = self.check_parents(unsealed, txn, &prefixes, &entry, precision).await?;
+        Ok(checked.map(|(depth, sources)| ValidToken { hash, entry: Arc::new(entry), revision: 0, depth, sources }))
     }
 
-    pub(super) async fn token_with_parents(
+    pub(crate) async fn token_with_parents(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
@@ -372,27 +379,28 @@ impl AccessControl {
         if !mutant("token-not-in-read-set") {
             txn.expect_revision(&key, found.revision);
         }
-        let depth = self.count_valid_parents(unsealed, txn, &prefixes, &found.record, Duration::ZERO).await?;
-        Ok(depth.map(|depth| ValidToken { hash: *hash, entry: found.record, revision: found.revision, depth }))
+        let VersionedRecord { record: entry, revision } = found;
+        let checked = self.check_parents(unsealed, txn, &prefixes, &entry, Duration::ZERO).await?;
+        Ok(checked.map(|(depth, sources)| ValidToken { hash: *hash, entry, revision, depth, sources }))
     }
 
-    /// Returns the number of a token's parents, or `None` if one of them is invalid, or if the token has ended with
-    /// its namespace, its prefix or its auth method. `precision` is that of the token's creation time.
-    async fn count_valid_parents(
+    /// Returns the number of a token's parents, and its sources. Returns `None` if a parent is invalid, or if the token has
+    /// ended with its namespace, its prefix or its auth method. `precision` is that of the token's creation time.
+    async fn check_parents(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         prefixes: &RevokedPrefixes,
         entry: &Entry,
         precision: Duration,
-    ) -> Result<Option<usize>> {
+    ) -> Result<Option<(usize, SourceEntities)>> {
         // The parents are of the same namespace or of its ancestors.
         let namespace = self.mounts.namespaces.get(unsealed, NamespaceId::new(entry.namespace)).await?;
         if namespace.is_none() || self.is_revoked_by_origin(unsealed, txn, prefixes, entry).await? {
             return Ok(None);
         }
         let mut next = entry.parent.filter(|_| !mutant("parents-not-asked"));
-        let mut depth = 0;
+        let (mut depth, mut sources, mut child_namespace) = (0, SourceEntities::stored_in(entry), entry.namespace);
         while let Some(hash) = next {
             let key = keys::token(&hash);
             let found = self.tokens.get(self.state.replicated(), &unsealed.keyring, &key).await?;
@@ -409,9 +417,11 @@ impl AccessControl {
             if !is_orphaning && self.is_revoked_by_origin(unsealed, txn, prefixes, &found.record).await? {
                 return Ok(None);
             }
+            sources.add_creator(&found.record, child_namespace);
+            child_namespace = found.record.namespace;
             next = found.record.parent.filter(|_| !is_orphaning);
         }
-        Ok(Some(depth))
+        Ok(Some((depth, sources)))
     }
 
     /// Returns whether a token has expired by this node's clock.

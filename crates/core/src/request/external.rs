@@ -215,7 +215,7 @@ impl Core {
             if let Some(lease) = lease.clone() {
                 answer = self.create_lease(&unsealed, &mut txn, &now, request, answer, lease).await?;
             }
-            let answer = self.wrap_if_requested(&unsealed, &mut txn, request, answer).await?;
+            let answer = self.wrap_if_requested(&unsealed, &mut txn, request, now.caller.as_ref(), answer).await?;
             hold_point("result-prepared").await;
             match self.state.commit(txn).await {
                 Err(Error::Conflict) => mark("result-of-change-conflicts"),

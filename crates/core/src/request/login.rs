@@ -6,6 +6,7 @@ use crate::Core;
 use crate::request::authorize::merge_names;
 use crate::request::lease_counts::{self, LeaseRequest};
 use crate::request::revocations;
+use crate::request::source_entities::identity_policies;
 use holdfast_backend::logical::{Auth, Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::{AclRequest, name};
 use holdfast_backend::token::cidr::{self, Cidr};
@@ -265,9 +266,9 @@ pub(crate) fn build_auth(entry: &Entry, id: String, life: Duration) -> Auth {
     Auth {
         client_token: id,
         accessor: entry.accessor.clone(),
-        policies: merge_names(&entry.policies, &entry.identity_policies),
+        policies: merge_names(&entry.policies, identity_policies(entry)),
         token_policies: entry.policies.clone(),
-        identity_policies: entry.identity_policies.clone(),
+        identity_policies: identity_policies(entry).to_vec(),
         entity_id: entry.entity_id.clone(),
         metadata: entry.metadata.clone(),
         lease_duration: life,

@@ -104,6 +104,7 @@ async fn find_token_holder(unsealed: &UnsealedKeys, txn: &mut BarrierTxn, id: Se
         entry,
         revision: stored.revision,
         depth: 0,
+        sources: Default::default(),
         identity: Arc::default(),
         lower_groups: Vec::new(),
     }))

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::Core;
 use crate::request::authorize::Caller;
+use crate::request::source_entities::SourceEntities;
 use holdfast_backend::MountTxn;
 use holdfast_backend::logical::envelope;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result, WrapInfo};
@@ -131,6 +132,7 @@ impl Core {
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
+        caller: Option<&Caller>,
         response: Response,
     ) -> Result<Response> {
         let Some(ttl) = request.requested_wrap_ttl() else { return Ok(response) };
@@ -145,7 +147,8 @@ impl Core {
         let ttl = ttl.min(self.settings.max_lease_ttl);
         let response = Response { flat: false, ..response };
         let Some(wrapped) = WrappedResponse::from_response(&response, &request.id) else { return Ok(response) };
-        let mut info = Box::pin(self.wrap(unsealed, txn, &request.path, ttl, &wrapped)).await?;
+        let sources = caller.map(|caller| SourceEntities::of_new_token(caller, txn.namespace())).unwrap_or_default();
+        let mut info = Box::pin(self.wrap(unsealed, txn, &request.path, ttl, &wrapped, sources)).await?;
         info.wrapped_accessor = response.auth.as_ref().map(|auth| auth.accessor.clone()).or(response.accessor);
         self.apply_wrap_format(unsealed, request, &mut info);
         Ok(Response { wrap_info: Some(info), warnings: response.warnings, ..Response::default() })
@@ -172,6 +175,7 @@ impl Core {
         path: &str,
         ttl: Duration,
         wrapped: &WrappedResponse,
+        sources: SourceEntities,
     ) -> Result<WrapInfo> {
         let now = self.runtime.clock.now();
         let entropy = &self.runtime.entropy;
@@ -179,7 +183,7 @@ impl Core {
         let hash = unsealed.secrets.salt.hash(&id);
         // Lists of leases and lookups of the wrapping token show its path.
         let stored_path = holdfast_base::telemetry::log::redact_token_in_path(path.to_string());
-        let entry = Entry {
+        let mut entry = Entry {
             accessor: accessor.clone(),
             policies: vec![POLICY.to_string()],
             path: stored_path.clone(),
@@ -193,6 +197,7 @@ impl Core {
             wraps: Some(stored_path),
             ..Entry::default()
         };
+        sources.store_in(self, &mut entry);
         self.access.check_new_token(unsealed, txn, &entry).await?;
         token_store::create(txn, &unsealed.secrets.salt, &hash, &entry);
         let mount = self.cubbyhole_mount(unsealed).await?;
@@ -232,6 +237,9 @@ impl Core {
         let prefixes = self.access.revoked_prefixes(unsealed).await?;
         let found = token_store::get(txn, &hash).await?.filter(|entry| !prefixes.covers_token(entry));
         let entry = found.filter(|entry| entry.wraps.is_some() && is_alive(entry)).ok_or_else(invalid_token)?;
+        if !self.access.are_sources_enabled(unsealed, txn, &SourceEntities::stored_in(&entry)).await? {
+            return Err(invalid_token());
+        }
         // The holder of the token gets the answer in any namespace, unless the token's own is deleted or locked.
         let namespace = self.mounts.namespaces.get(unsealed, NamespaceId::new(entry.namespace)).await?;
         let namespace = namespace.ok_or_else(invalid_token)?;
@@ -252,7 +260,8 @@ impl Core {
         let wrapped = self.take_wrapped_response(unsealed, txn, &hash, &entry).await?;
         if let Some(ttl) = request.requested_wrap_ttl() {
             let ttl = ttl.min(self.settings.max_lease_ttl);
-            let mut info = Box::pin(self.wrap(unsealed, txn, &request.path, ttl, &wrapped)).await?;
+            let sources = SourceEntities::stored_in(&entry);
+            let mut info = Box::pin(self.wrap(unsealed, txn, &request.path, ttl, &wrapped, sources)).await?;
             self.apply_wrap_format(unsealed, request, &mut info);
             return Ok(Response { wrap_info: Some(info), ..Response::default() });
         }
@@ -269,7 +278,8 @@ impl Core {
         let (hash, entry) = self.wrapping_token(unsealed, txn, request).await?;
         let wrapped = self.take_wrapped_response(unsealed, txn, &hash, &entry).await?;
         let path = entry.wraps.clone().unwrap_or_default();
-        let info = self.wrap(unsealed, txn, &path, entry.creation_ttl, &wrapped).await?;
+        let info =
+            self.wrap(unsealed, txn, &path, entry.creation_ttl, &wrapped, SourceEntities::stored_in(&entry)).await?;
         Ok(Response { wrap_info: Some(info), ..Response::default() })
     }
 

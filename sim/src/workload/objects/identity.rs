@@ -98,15 +98,22 @@ pub(super) fn plan_entity(scene: &PlanParams) -> RequestPlan {
     RequestPlan { set_up, actions: acts, probes, ..RequestPlan::default() }
 }
 
-/// An entity with a token, and a group of a child namespace that has it as a member: directly, or through its group.
+/// An entity with a token, and a group of a child namespace that has it as a member: directly, or through its group. The
+/// member has created tokens in the child, which work only while its entity is enabled.
 pub(super) fn plan_upper_member(scene: &PlanParams) -> RequestPlan {
     const ENTITY_IN_TEAM: usize = 0;
     const ENTITY_IN_STAFF: usize = 1;
     const STAFF_IN_TEAM: usize = 2;
+    const DISABLED: usize = 3;
     let (name, is_on) = (&scene.name, scene.part.is_multiple_of(2));
     let guarded = format!("sys/policies/acl/{name}");
-    let policy = json!({ "policy": format!("path \"{guarded}\" {{ capabilities = [\"read\"] }}") });
+    let creation = r#"path "auth/token/create" { capabilities = ["update", "sudo"] }"#;
+    let policy = json!({ "policy": format!("path \"{guarded}\" {{ capabilities = [\"read\"] }}\n{creation}") });
     let token = json!({ "entity_alias": name, "policies": ["default"], "ttl": LONG.as_secs() });
+    let derive = |capture: &'static str, kind: &str, is_orphan: bool| {
+        let body = json!({ "policies": [name], "type": kind, "no_parent": is_orphan, "ttl": LONG.as_secs() });
+        post(format!("{name}/auth/token/create"), body).with_token("<token>").capture(capture, "/auth/client_token")
+    };
     let (staff, team) = (format!("identity/group/name/{name}"), format!("{name}/identity/group/name/{name}"));
     let set_up = vec![
         post(format!("sys/namespaces/{name}"), json!({})),
@@ -118,6 +125,9 @@ pub(super) fn plan_upper_member(scene: &PlanParams) -> RequestPlan {
             .capture("entity", "/auth/entity_id"),
         post(&staff, json!({})).capture("staff", "/data/id"),
         post(&team, json!({ "policies": [name], "member_entity_ids": ["<entity>"] })).sets_cell(ENTITY_IN_TEAM, 1),
+        derive("child", "service", false),
+        derive("orphan", "service", true),
+        derive("batch", "batch", true),
     ];
     let set_member = |group: &str, field: &str, member: &str, cell: usize| {
         let members = if is_on { json!([member]) } else { json!([]) };
@@ -127,13 +137,17 @@ pub(super) fn plan_upper_member(scene: &PlanParams) -> RequestPlan {
         set_member(&team, "member_entity_ids", "<entity>", ENTITY_IN_TEAM),
         set_member(&team, "member_group_ids", "<staff>", STAFF_IN_TEAM),
         set_member(&staff, "member_entity_ids", "<entity>", ENTITY_IN_STAFF),
+        post("identity/entity/id/<entity>", json!({ "disabled": !is_on })).sets_cell(DISABLED, u64::from(!is_on)),
     ];
     let access = get(format!("{name}/{guarded}")).with_token("<token>").with_model(|cells| {
         let by_staff = cells.has_value(ENTITY_IN_STAFF) && cells.has_value(STAFF_IN_TEAM);
-        require(by_staff || cells.has_value(ENTITY_IN_TEAM), 403)
+        require((by_staff || cells.has_value(ENTITY_IN_TEAM)) && !cells.has_value(DISABLED), 403)
     });
+    let derived = get(format!("{name}/{guarded}"))
+        .with_token(["<child>", "<orphan>", "<batch>"][scene.part % 3])
+        .with_model(|cells| require(!cells.has_value(DISABLED), 403));
     let above = get(&guarded).with_token("<token>").with_model(|_| require(false, 403));
-    RequestPlan { set_up, actions, probes: vec![access.clone(), access, above], ..RequestPlan::default() }
+    RequestPlan { set_up, actions, probes: vec![access.clone(), access, above, derived], ..RequestPlan::default() }
 }
 
 /// An alias that moves between two entities, or between two external groups. The cells 1 and 2 are these owners.

@@ -8,7 +8,8 @@ use serde_json::{Map, json};
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, serve, update};
 use crate::api::path_case;
-use crate::request::authorize::{merge_names, mount_aliases};
+use crate::request::authorize::{ValidToken, merge_names, mount_aliases};
+use crate::request::source_entities::SourceEntities;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
@@ -61,8 +62,8 @@ const PATH: Field = Field::new("path", FieldKind::List, "Older name of \"paths\"
 
 async fn read_for_caller(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let paths = requested_paths(context.request)?;
-    let entry = Arc::clone(&context.authorized.caller()?.entry);
-    build_response(core, context, &paths, &entry).await
+    let caller = context.authorized.caller()?;
+    build_response(core, context, &paths, &caller.entry, &caller.sources).await
 }
 
 async fn read_for_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -71,22 +72,22 @@ async fn read_for_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Re
     let paths = requested_paths(context.request)?;
     let found = token_store::find_by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await?;
     let (hash, _) = found.ok_or_else(|| Error::invalid("1 error occurred:\n\t* invalid accessor\n\n"))?;
-    let entry =
+    let ValidToken { entry, sources, .. } =
         core.access.valid_token_by_hash(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid_token)?;
-    build_response(core, context, &paths, &entry).await
+    build_response(core, context, &paths, &entry, &sources).await
 }
 
 async fn read_for_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let paths = requested_paths(context.request)?;
     let id = context.request.text("token")?.unwrap_or_default();
-    let entry =
-        core.access.valid_token_by_id(context.unsealed, context.txn, &id).await?.ok_or_else(invalid_token)?.entry;
+    let ValidToken { entry, sources, .. } =
+        core.access.valid_token_by_id(context.unsealed, context.txn, &id).await?.ok_or_else(invalid_token)?;
     // The policies of a token from above or beside are none of the caller's business.
     let namespace = core.mounts.namespaces.require(context.unsealed, NamespaceId::new(entry.namespace)).await?;
     if !namespace.is_within(context.authorized.caller()?.granting_namespace()) {
         return Err(invalid_token());
     }
-    build_response(core, context, &paths, &entry).await
+    build_response(core, context, &paths, &entry, &sources).await
 }
 
 fn invalid_token() -> Error {
@@ -109,9 +110,10 @@ async fn build_response(
     context: &mut EndpointContext<'_>,
     paths: &[String],
     entry: &Entry,
+    sources: &SourceEntities,
 ) -> Result<Response> {
     let EndpointContext { unsealed, ref mut txn, authorized, .. } = *context;
-    let identity = core.access.token_identity(unsealed, txn, entry).await?.ok_or_else(invalid_token)?;
+    let identity = core.access.token_identity(unsealed, txn, entry, sources).await?.ok_or_else(invalid_token)?;
     let (own, policies) = (NamespaceId::new(entry.namespace), merge_names(&entry.policies, &identity.policies));
     let acl_here = core.access.acl_in(unsealed, own, &authorized.namespace, &policies, &identity).await?;
     let (mut data, mut refusals) = (Map::new(), BTreeMap::<u32, bool>::new());

@@ -337,7 +337,7 @@ async fn find_token_by_lease(
     let namespace = core.mounts.namespaces.require(unsealed, txn.namespace()).await?;
     let suffix = namespace.with_suffix(String::new());
     let Some((path, hash)) = id.strip_suffix(suffix.as_str()).and_then(parse_lease_id) else { return Ok(None) };
-    let entry = core.access.valid_token_by_hash(unsealed, txn, &hash).await?;
+    let entry = core.access.valid_token_by_hash(unsealed, txn, &hash).await?.map(|found| found.entry);
     Ok(entry
         .filter(|entry| entry.path == path && entry.namespace == namespace.id().number())
         .map(|entry| (entry, hash)))

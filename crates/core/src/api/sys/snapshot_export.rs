@@ -101,7 +101,7 @@ impl Export {
             for key in page {
                 let Some(hash) = keys::parse_token(&key) else { continue };
                 let Some(old) = token_store::get(&mut txn, &hash).await? else { continue };
-                match core.access.valid_token_by_hash(&unsealed, &mut live, &hash).await? {
+                match core.access.valid_token_by_hash(&unsealed, &mut live, &hash).await?.map(|found| found.entry) {
                     Some(present) if present.accessor == old.accessor => {
                         if let Some(parent) = old.parent.filter(|_| present.parent.is_none()) {
                             txn.delete(keys::child(&parent, &hash));

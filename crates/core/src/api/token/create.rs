@@ -10,6 +10,7 @@ use crate::api::token::roles::find_role;
 use crate::api::token::routes::RENEWABLE;
 use crate::request::lease_counts::LeaseRequest;
 use crate::request::login::build_auth;
+use crate::request::source_entities::SourceEntities;
 use holdfast_backend::Alias;
 use holdfast_backend::policy::name;
 use holdfast_backend::token::role::TokenType;
@@ -18,6 +19,10 @@ use holdfast_node::token_store;
 
 /// Longest custom token id in bytes.
 const CUSTOM_ID_BYTES_MAX: usize = 512;
+
+/// Clients create an orphan so that it outlives its creator.
+const BOUND_ORPHAN: &str = "This orphan is derived from an entity of a namespace above. It stops working if that entity is \
+                            disabled or deleted.";
 
 /// Serves `create`, `create-orphan` and `create/{role_name}`.
 pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orphan: bool) -> Result<Response> {
@@ -72,6 +77,10 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
         }
         None if entry.entity_id.is_empty() => {}
         None => entry.identity_policies.clone_from(&context.authorized.caller()?.identity.policies),
+    }
+    let sources = SourceEntities::of_new_token(context.authorized.caller()?, context.namespace());
+    if sources.store_in(core, &mut entry) && entry.parent.is_none() {
+        warnings.push(BOUND_ORPHAN.to_string());
     }
     let id = match entry.batch {
         true => encrypt_batch_token(core, context, &entry).await?,

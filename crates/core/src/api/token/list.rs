@@ -21,7 +21,11 @@ pub(super) const FIELDS: &[Field] = &[
     Field::new("name", FieldKind::Text, "Text that the display name contains. Upper and lower case are the same."),
     Field::new("policy", FieldKind::Text, "A policy that the token has, also through its entity."),
     Field::new("login", FieldKind::Text, "The path that created the token, or a folder of it: `auth/userpass`."),
-    Field::new("entity_id", FieldKind::Text, "Id of the token's entity."),
+    Field::new(
+        "entity_id",
+        FieldKind::Text,
+        "Id of the token's entity, or of an entity above that it is derived from.",
+    ),
     Field::new("expires_before", FieldKind::Text, "A time (RFC 3339), or a duration from now."),
     Field::new("expires_after", FieldKind::Text, "A time or a duration. Tokens that never expire match too."),
     Field::new("after", FieldKind::Text, "The value `next` of the previous answer."),
@@ -83,8 +87,8 @@ pub(super) async fn list_tokens(core: &Core, context: &mut EndpointContext<'_>) 
         let page = pages.records().await?.unwrap_or_default();
         position = page.last().filter(|_| !pages.is_at_end()).and_then(|(key, _)| keys::parse_token(key));
         let bytes = page.iter().map(|(_, stored)| stored.value.len()).sum();
-        let (filter, keyring) = (filter.clone(), unsealed.keyring.clone());
-        let matching = core.runtime.offload.compute(bytes, move || filter.select(&page, &keyring)).await?;
+        let (of_records, keyring) = (filter.clone(), unsealed.keyring.clone());
+        let matching = core.runtime.offload.compute(bytes, move || of_records.select(&page, &keyring)).await?;
         // The request's transaction would keep the parents and entities of all pages.
         let mut txn = core.state.begin_in(unsealed, context.namespace());
         for (index, (hash, entry)) in matching.into_iter().enumerate() {
@@ -101,8 +105,12 @@ pub(super) async fn list_tokens(core: &Core, context: &mut EndpointContext<'_>) 
             {
                 continue;
             }
-            if entry.parent.is_some() && core.access.valid_token_by_hash(unsealed, &mut txn, &hash).await?.is_none() {
-                continue;
+            let wanted_source = filter.entity_id.as_ref().filter(|id| **id != entry.entity_id);
+            if entry.parent.is_some() || wanted_source.is_some() {
+                let found = core.access.valid_token_by_hash(unsealed, &mut txn, &hash).await?;
+                if !found.is_some_and(|found| wanted_source.is_none_or(|id| found.sources.contains(id))) {
+                    continue;
+                }
             }
             let token = token_to_json(&entry, &inherited);
             memory += memory_of(&token);
@@ -153,10 +161,12 @@ impl TokenFilter {
     fn matches(&self, entry: &Entry) -> bool {
         let is_at =
             |login: &str| entry.path.strip_prefix(login).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        // The caller finds the sources, for which it may need the token's parents.
+        let may_have_sources = !self.namespace.is_root() && entry.login.is_none();
         entry.namespace == self.namespace.number()
             && entry.display_name.to_lowercase().contains(&self.name)
             && self.login.as_deref().is_none_or(is_at)
-            && self.entity_id.as_ref().is_none_or(|id| *id == entry.entity_id)
+            && self.entity_id.as_ref().is_none_or(|id| *id == entry.entity_id || may_have_sources)
             && self.expires_before.is_none_or(|time| entry.expires.is_some_and(|expires| expires < time))
             && self.expires_after.is_none_or(|time| entry.expires.is_none_or(|expires| expires > time))
     }

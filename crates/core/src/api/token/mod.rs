@@ -109,8 +109,8 @@ async fn token_by_accessor(
     let invalid = || Error::invalid("1 error occurred:\n\t* invalid accessor\n\n");
     let found = token_store::find_by_accessor(context.txn, &context.unsealed.secrets.salt, accessor).await?;
     let (hash, _) = found.ok_or_else(invalid)?;
-    let entry = core.access.valid_token_by_hash(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid)?;
-    Ok((hash, entry))
+    let found = core.access.valid_token_by_hash(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid)?;
+    Ok((hash, found.entry))
 }
 
 fn with_warning(response: Response, warning: Option<&'static str>) -> Response {

@@ -60,7 +60,7 @@ pub(super) async fn dispatch_and_wrap(
             if response.is_plain() && !progress.target.needs_no_policy() {
                 response.mount_type = authorized.mount.api_type();
             }
-            let response = core.wrap_if_requested(unsealed, txn, request, response).await?;
+            let response = core.wrap_if_requested(unsealed, txn, request, authorized.caller.as_ref(), response).await?;
             // Only the active node can store a wrapped answer, and it would answer with its own data.
             if response.wrap_info.is_some() && progress.target.reads_local_data() && !core.node.is_active() {
                 return Err(Error::invalid("a standby cannot wrap data about itself: read it without wrapping"));

@@ -9,7 +9,7 @@ use super::{Action, CREATE, RECOVER, UPDATE, WRITE, requested_path};
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::path_target::PathTarget;
-use crate::request::authorize::Caller;
+use crate::request::authorize::{Caller, ValidToken};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::explanation::Reason;
 use holdfast_backend::policy::rule_set::{RuleQuery, SourceRule};
@@ -124,6 +124,15 @@ pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> R
     Ok(Response { warnings, ..Response::data(data) })
 }
 
+/// A token whose source is disabled counts as invalid: the viewer must learn nothing else about an entity from above.
+async fn require_usable(viewer: &mut Viewer<'_>, found: Option<ValidToken>, field: &str) -> Result<Arc<Entry>> {
+    let found = found.ok_or_else(|| Error::field(field, INVALID))?;
+    match viewer.core.access.are_sources_enabled(viewer.unsealed, &mut viewer.txn, &found.sources).await? {
+        true => Ok(found.entry),
+        false => Err(Error::field(field, INVALID)),
+    }
+}
+
 async fn find_token(viewer: &mut Viewer<'_>, request: &Request, caller: &Caller) -> Result<AskedToken> {
     // An empty value is refused below: a script whose variable is not set must not get the answer for its own token.
     let (id, accessor, entity) = (request.text("token")?, request.text("accessor")?, request.text("entity_id")?);
@@ -155,14 +164,14 @@ async fn find_token(viewer: &mut Viewer<'_>, request: &Request, caller: &Caller)
             require_lookup(viewer, "auth/token/lookup", "token", &id).await?;
             let found = core.access.valid_token_by_id(unsealed, &mut viewer.txn, &id).await?;
             let own = viewer.txn.namespace().number();
-            found.filter(|found| found.entry.namespace == own).ok_or_else(|| Error::field("token", INVALID))?.entry
+            require_usable(viewer, found.filter(|found| found.entry.namespace == own), "token").await?
         }
         (None, Some(accessor), false) => {
             require_lookup(viewer, "auth/token/lookup-accessor", "accessor", &accessor).await?;
             let found = token_store::find_by_accessor(&mut viewer.txn, &unsealed.secrets.salt, &accessor).await?;
             let (hash, _) = found.ok_or_else(|| Error::field("accessor", INVALID))?;
             let found = core.access.valid_token_by_hash(unsealed, &mut viewer.txn, &hash).await?;
-            found.ok_or_else(|| Error::field("accessor", INVALID))?
+            require_usable(viewer, found, "accessor").await?
         }
         _ => {
             return Err(Error::invalid(
