@@ -79,6 +79,20 @@ async fn subjects_with_other_capitals_are_different_users() {
     assert_eq!((entity("ann").await, entity("Ann").await), (small, large));
 }
 
+#[tokio::test]
+async fn a_merge_does_not_enable_a_disabled_entity() {
+    let node = enabled("userpass").await;
+    node.write("auth/userpass/users/eve", json!({"password": "x"})).await;
+    let eve = log_in(&node, "auth/userpass/login/eve", json!({"password": "x"})).await.unwrap();
+    node.write(&format!("identity/entity/id/{}", eve.entity_id), json!({"disabled": true})).await;
+    for is_disabled in [false, true] {
+        let heir = node.write("identity/entity", json!({"disabled": is_disabled})).await;
+        let merge = json!({"from_entity_ids": [eve.entity_id], "to_entity_id": heir["id"]});
+        assert_eq!(node.call(Update, "identity/entity/merge", &node.root, merge).await.is_ok(), is_disabled);
+        assert!(node.call(Read, "auth/token/lookup-self", &eve.client_token, json!({})).await.is_err());
+    }
+}
+
 /// A merge moves aliases and groups, but not the entity's own policies.
 #[tokio::test]
 async fn a_merge_moves_only_the_policies_of_groups() {

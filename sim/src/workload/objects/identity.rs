@@ -64,8 +64,8 @@ pub(super) fn plan_entity(scene: &PlanParams) -> RequestPlan {
         nest("identity/group/id/<upper>", "<group>", BELOW, ABOVE),
         nest(group, "<upper>", ABOVE, BELOW),
         post("identity/entity/merge", merge).with_model(|cells| {
-            require(cells.has_value(ENTITY) && cells.has_value(HEIR), 400)?;
-            [ENTITY, DISABLED, OWN_POLICY].into_iter().for_each(|cell| cells.set(cell, 0));
+            require(cells.has_value(ENTITY) && cells.has_value(HEIR) && !cells.has_value(DISABLED), 400)?;
+            [ENTITY, OWN_POLICY].into_iter().for_each(|cell| cells.set(cell, 0));
             cells.set(MERGED, 1);
             Ok(())
         }),

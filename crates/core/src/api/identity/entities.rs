@@ -167,6 +167,12 @@ pub(super) async fn merge_entities(_: &Core, context: &mut EndpointContext<'_>) 
         let ended = store::entity(context.txn, &id).await?;
         let ended = ended.ok_or_else(|| Error::invalid("entity id to merge from is invalid"))?;
         check_not_denied(context, "entity", &ended.id, &ended.name)?;
+        // Its tokens and logins would work again as those of the target.
+        if ended.disabled && !old.disabled {
+            return Err(Error::invalid(format!(
+                "the entity {id} is disabled, and a merge would let its tokens and logins in again: enable it first"
+            )));
+        }
         for alias in &ended.aliases {
             let both = merged.aliases.iter().position(|own| own.mount_accessor == alias.mount_accessor);
             match both {
