@@ -113,3 +113,25 @@ async fn a_public_client_proves_itself_by_its_challenge() {
         assert_eq!(ask(&node, Update, "token", "", data).await.0, status, "{verifier:?}");
     }
 }
+
+#[tokio::test]
+async fn a_code_ends_with_the_token_that_asked_for_it() {
+    let (node, redirect) = (enabled("userpass").await, "https://app.test/back");
+    node.write("identity/oidc/key/k", json!({"algorithm": "ES256", "allowed_client_ids": "*"})).await;
+    node.write("identity/oidc/client/app", json!({"key": "k", "redirect_uris": redirect, "assignments": "allow_all"}))
+        .await;
+    let client = node.call(Read, "identity/oidc/client/app", &node.root, json!({})).await.unwrap().data.unwrap();
+    // The last use of a token is no revocation.
+    for (uses, is_revoked, status) in [(0, true, 400), (0, false, 200), (1, false, 200)] {
+        node.write("auth/userpass/users/ann", json!({"password": "sesame", "token_num_uses": uses})).await;
+        let ann = log_in(&node, "auth/userpass/login/ann", json!({"password": "sesame"})).await.unwrap();
+        let wish = json!({"client_id": client["client_id"], "redirect_uri": redirect, "response_type": "code", "scope": "openid"});
+        let code = ask(&node, Update, "authorize", &ann.client_token, wish).await.1["code"].clone();
+        if is_revoked {
+            node.write("auth/token/revoke", json!({"token": ann.client_token})).await;
+        }
+        let data = json!({"grant_type": "authorization_code", "code": code, "redirect_uri": redirect,
+                          "client_id": client["client_id"], "client_secret": client["client_secret"]});
+        assert_eq!(ask(&node, Update, "token", "", data).await.0, status, "{uses} uses, revoked: {is_revoked}");
+    }
+}

@@ -23,6 +23,7 @@ use holdfast_backend::MountTxn;
 use holdfast_backend::logical::{Error, Response};
 use holdfast_backend::policy::template::TemplateBudget;
 use holdfast_backend::redirect_uri::matches_redirect_uri;
+use holdfast_backend::token::Hash;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::mutant;
 use holdfast_base::secret::Secret;
@@ -52,6 +53,9 @@ struct CodeGrant {
     /// Time of the user's login.
     login: UnixTime,
     until: UnixTime,
+    /// The token with which the code ends: the caller's, or the parent of a batch token. Older nodes ignore this field.
+    #[serde(default)]
+    token: Option<Hash>,
 }
 
 /// Error of the flow.
@@ -202,6 +206,7 @@ async fn grant_code(core: &Core, context: &mut EndpointContext<'_>) -> FlowResul
     }
     let caller = context.authorized.caller()?;
     let (identity, login) = (&caller.identity, caller.entry.created);
+    let token = if caller.entry.batch { caller.entry.parent } else { Some(caller.hash) };
     let Some(entity) = identity.entity.as_ref().map(|entity| entity.record.id.clone()) else {
         return Err(oauth_error("access_denied", "the token has no entity: log in with an auth method"));
     };
@@ -229,6 +234,7 @@ async fn grant_code(core: &Core, context: &mut EndpointContext<'_>) -> FlowResul
         is_hashed: method == "S256",
         login,
         until,
+        token,
     };
     let now = context.now.seconds();
     let mut data = context.mount_view();
@@ -294,6 +300,14 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
         || !verifier.is_empty() && !matches_pkce_challenge(&grant.challenge, grant.is_hashed, &verifier)
     {
         return Err(no_grant("the code_verifier does not match the code_challenge"));
+    }
+    if let Some(hash) = &grant.token {
+        // The request for the code may have taken the token's last use, which this lookup accepts.
+        let found = core.access.token_with_parents(context.unsealed, context.txn, hash).await?;
+        let ended = || no_grant("the token that asked for the code is no longer valid");
+        if !core.access.are_sources_enabled(context.unsealed, context.txn, &found.ok_or_else(ended)?.sources).await? {
+            return Err(ended());
+        }
     }
     let identity = core.access.entities.load_identity(context.unsealed, context.txn, &grant.entity).await?;
     let identity = identity.ok_or_else(|| no_grant("the user's entity is disabled or deleted"))?;
