@@ -10,6 +10,7 @@ mod host_access;
 mod issuers;
 mod jobs;
 mod known_faults;
+mod locks;
 pub mod logins;
 mod policy_analysis;
 mod registry;

@@ -1,5 +1,7 @@
 //! `sys/namespaces/api-lock/*`: stops all requests to a namespace and those below it. Tokens and leases still expire.
 
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::Core;
@@ -7,7 +9,10 @@ use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, serve, u
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::policy::aliases::find_denial;
 use holdfast_backend::policy::path::with_trailing_slash;
+use holdfast_base::records::codec::{self, Record};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::namespace::{Namespace, NamespaceRecord};
 
 /// The beginning of the only rows that a locked namespace serves.
@@ -15,6 +20,9 @@ pub(crate) const UNLOCK_ROW: &str = "namespaces/api-lock/unlock";
 
 /// Characters of an unlock key.
 const KEY_LENGTH: usize = 24;
+
+/// Vault's command line sends this text if its user gives no key.
+const NO_KEY: &str = "(not set)";
 
 const PATH: Field = Field::new("path", FieldKind::Text, "Path of a namespace below that of the request.");
 const KEY: Field = Field::new("unlock_key", FieldKind::Text, "The key that the lock has returned.").secret();
@@ -45,9 +53,58 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
+/// Says who has locked a namespace. Older nodes neither write nor delete it, so it names the lock that it belongs to.
+#[derive(Serialize, Deserialize)]
+struct LockOwner {
+    lock: Option<[u8; 32]>,
+    /// The [`level`] of the caller.
+    level: u32,
+}
+
+impl Record for LockOwner {
+    const NAME: &'static str = "owner of a namespace's lock";
+}
+
+fn owner_key(namespace: NamespaceId) -> Bytes {
+    namespace.system_key("lock-owner", b"")
+}
+
+/// Returns the depth of the lowest namespace that gives the caller policies: 0 for the root. The administrators of that
+/// namespace can give sudo to any member of their groups, so the caller counts as one of them.
+fn level(context: &EndpointContext<'_>) -> Result<u32> {
+    let granting = context.authorized.caller()?.granting_namespace();
+    let found = context.authorized.namespace.lineage().zip(1..).find(|(record, _)| record.id() == granting);
+    Ok(found.map_or(0, |(_, level)| level))
+}
+
+/// Returns the level of the caller that has locked a namespace; `None` for no lock, or one of an older release or an import.
+async fn owner_level(context: &mut EndpointContext<'_>, record: &NamespaceRecord) -> Result<Option<u32>> {
+    if record.lock.is_none() {
+        return Ok(None);
+    }
+    let key = owner_key(record.id());
+    let Some(stored) = context.txn.get(&key).await? else { return Ok(None) };
+    let owner: LockOwner = codec::decode(&key, &stored)?;
+    Ok((owner.lock == record.lock).then_some(owner.level))
+}
+
+/// Refuses a caller who would end a lock from a higher namespace without its key.
+pub(super) async fn check_may_end_lock(context: &mut EndpointContext<'_>, record: &NamespaceRecord) -> Result<()> {
+    let own = level(context)?;
+    if owner_level(context, record).await?.is_some_and(|owner| owner < own) {
+        let path = &record.path;
+        return Err(Error::Forbidden(format!("permission denied: a higher namespace has locked {path:?}")));
+    }
+    Ok(())
+}
+
 async fn lock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let (namespace, mut record) = find_target(core, context).await?;
-    if let Some(locked) = namespace.locked_by() {
+    let (namespace, mut record) = find_target(core, context, "lock").await?;
+    let level = level(context)?;
+    // Otherwise a tenant could prevent an operator's lock with one of its own, whose key it has.
+    let may_replace =
+        context.authorized.sudo && owner_level(context, &record).await?.is_some_and(|owner| owner > level);
+    if let Some(locked) = namespace.locked_by().filter(|_| !may_replace) {
         let which = match locked.number == record.number {
             true => String::new(),
             false => format!("ancestor namespace {:?} ", locked.path),
@@ -57,11 +114,12 @@ async fn lock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response
     let key = core.runtime.entropy.base62(KEY_LENGTH);
     record.lock = Some(context.unsealed.secrets.salt.hash(&key));
     record.update(&mut *context.txn);
+    context.txn.put_record(owner_key(record.id()), &LockOwner { lock: record.lock, level });
     Ok(Response::data(json!({ "unlock_key": key })))
 }
 
 async fn unlock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let (namespace, mut record) = find_target(core, context).await?;
+    let (namespace, mut record) = find_target(core, context, "unlock").await?;
     let path = &record.path;
     match namespace.locked_by() {
         None => return Err(Error::invalid(format!("namespace {path:?} is not locked"))),
@@ -73,21 +131,29 @@ async fn unlock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respon
     // The namespace's own administrators can give sudo to any member of their groups. So sudo replaces the key only if
     // none of the caller's policies comes from this namespace.
     let may_force = context.authorized.sudo && context.authorized.caller()?.granting_namespace() != record.id();
-    let response = match context.request.text(KEY.name)?.filter(|key| !key.is_empty()) {
+    let response = match context.request.text(KEY.name)?.filter(|key| !key.is_empty() && key != NO_KEY) {
         Some(key) if record.lock == Some(context.unsealed.secrets.salt.hash(&key)) => Response::empty(),
         Some(_) => return Err(Error::invalid("incorrect unlock key")),
-        None if may_force => Response::empty().warn("The namespace was unlocked with sudo, without its key."),
+        None if may_force => {
+            check_may_end_lock(context, &record).await?;
+            Response::empty().warn("The namespace was unlocked with sudo, without its key.")
+        }
         None => {
             return Err(Error::invalid("unlock_key is required, unless a policy from above the namespace gives sudo"));
         }
     };
     record.lock = None;
+    context.txn.delete(owner_key(record.id()));
     record.update(&mut *context.txn);
     Ok(response)
 }
 
 /// Returns the namespace in the path, or else that of the request. Its records join the read set.
-async fn find_target(core: &Core, context: &mut EndpointContext<'_>) -> Result<(Namespace, NamespaceRecord)> {
+async fn find_target(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    action: &str,
+) -> Result<(Namespace, NamespaceRecord)> {
     let path = with_trailing_slash(context.param().to_string());
     let (namespace, rest) =
         core.mounts.namespaces.descend(context.unsealed, &context.authorized.namespace, &path).await?;
@@ -96,6 +162,33 @@ async fn find_target(core: &Core, context: &mut EndpointContext<'_>) -> Result<(
     }
     let record =
         namespace.record().cloned().ok_or_else(|| Error::invalid("root namespace cannot be locked/unlocked"))?;
+    check_other_paths(context, &namespace, action)?;
     namespace.expect_unchanged(context.txn);
     Ok((namespace, record))
+}
+
+/// Each namespace on the way down to the target has a path for the same lock. A `deny` on one of them counts only if it
+/// names the lock: an operator who may not look into a tenant must still be able to lock it.
+fn check_other_paths(context: &EndpointContext<'_>, target: &Namespace, action: &str) -> Result<()> {
+    let (request, own) = (context.request, &context.authorized.namespace);
+    for record in target.lineage().skip(own.lineage().count()) {
+        let (in_front, rest) = (&record.path[own.path().len()..], &target.path()[record.path.len()..]);
+        let path = format!("{in_front}sys/namespaces/api-lock/{action}/{rest}");
+        let denial = |path: &str| find_denial(&context.authorized.acl, request.operation, path, &[], &request.path);
+        if [&path, path.trim_end_matches('/')].into_iter().filter_map(denial).any(|rule| rule.path.contains("api-lock"))
+        {
+            return Err(Error::denied());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_bytes() {
+        codec::assert_stored_as(&LockOwner { lock: Some([7; 32]), level: 2 }, &format!("0101{}02", "07".repeat(32)));
+    }
 }

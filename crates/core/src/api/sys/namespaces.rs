@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, patch, read, serve, update};
-use crate::api::sys::quotas;
+use crate::api::sys::{namespace_lock, quotas};
 use crate::request::policies::PolicyBudget;
 use holdfast_backend::fields;
 use holdfast_backend::logical::endpoint::scan;
@@ -166,6 +166,9 @@ async fn delete_namespace(core: &Core, context: &mut EndpointContext<'_>) -> Res
     let Some(record) = find_child_of(core, context, &parent, name).await? else {
         return Ok(Response::empty().warn("requested namespace does not exist"));
     };
+    for locked in parent.lineage().chain([&record]) {
+        namespace_lock::check_may_end_lock(context, locked).await?;
+    }
     let children = keys::children_prefix(record.id());
     // Terraform tries again only after status 400.
     if !context.txn.scan_keys(&children, &schema::prefix_end(&children), 1).await?.is_empty() {
