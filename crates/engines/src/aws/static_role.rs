@@ -8,13 +8,16 @@
 //!
 //! A deposed leader may still work on an attempt while its successor stores a new key. So no attempt deletes a key only
 //! because IAM lists it: a committed record must name the key first, in [`StaticRole::deletable_keys`].
+//!
+//! If IAM does not find a new key, an earlier attempt has deleted it, or the answer is outdated. The role is deleted anyway, and
+//! its record stays until the doubt has ended, to delete the key again ([`StaticRole::unconfirmed_key`]).
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::connection::{CallError, Connection, confirm_deletion};
+use super::connection::{CallError, Connection, PROPAGATION};
 use super::{Intent, Question, config, decode};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{
@@ -36,6 +39,9 @@ const PERIOD_MIN: Duration = Duration::from_secs(60);
 /// Pause after a failed rotation.
 const RETRY: Duration = Duration::from_secs(60);
 
+/// Pause between two deletions of an unconfirmed key.
+const DELETE_AGAIN: Duration = Duration::from_secs(10);
+
 /// IAM's quota of keys for a user.
 const KEYS_MAX: usize = 2;
 
@@ -46,7 +52,7 @@ pub(super) struct StaticRole {
     /// The unique id, which a later user of the same name does not get.
     pub user_id: String,
     pub period: Duration,
-    /// Empty while the role is being created, and until the keys of a failed creation are deleted.
+    /// Empty while the role is being created, and until the keys of a failed creation or of a deleted role are deleted.
     pub access_key: String,
     pub secret_key: String,
     /// The key that the role had before its last rotation, if any. Clients may still use it. Records of release 0.2.0 have
@@ -148,10 +154,19 @@ pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
 
 /// Deletes the role together with the keys that clients have got from it.
 pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Effect> {
+    if let Some(key) = load(call.txn, name).await?.as_ref().and_then(StaticRole::unconfirmed_key) {
+        return Ok(Response::empty().warn(unconfirmed_key_text(key)).into());
+    }
     Ok(match load_for_change(call.txn, name).await? {
         Some(role) => Effect::Act(begin(&mut call, name, role, Change::Delete)),
         None => Response::empty().into(),
     })
+}
+
+fn unconfirmed_key_text(key: &str) -> String {
+    format!(
+        "AWS IAM does not find the key {key:?}, which is so new that it may still appear: the server deletes it again"
+    )
 }
 
 pub(super) async fn begin_due_rotations(call: &mut Call<'_>) -> Result<Vec<ExternalIntent>> {
@@ -211,7 +226,26 @@ impl StaticRole {
     }
 
     fn is_due(&self, now: UnixTime) -> bool {
-        self.attempt.is_none() && (self.access_key.is_empty() || self.next_rotation().max(self.retry_at) <= now)
+        let is_time = self.retry_at <= now && (self.access_key.is_empty() || self.next_rotation() <= now);
+        self.attempt.is_none() && is_time
+    }
+
+    /// Returns the last key of a deleted role, if IAM has not confirmed its deletion.
+    fn unconfirmed_key(&self) -> Option<&str> {
+        let keys = self.previous_keys.as_ref().filter(|_| self.access_key.is_empty())?;
+        keys.first().map(String::as_str)
+    }
+
+    /// Returns the record that remains of this role while the deletion of `key` is not confirmed.
+    fn with_only_key(&self, key: &str, now: UnixTime) -> StaticRole {
+        StaticRole {
+            username: self.username.clone(),
+            user_id: self.user_id.clone(),
+            previous_keys: Some(vec![key.into()]),
+            rotated: self.rotated,
+            retry_at: now.plus(DELETE_AGAIN),
+            ..StaticRole::default()
+        }
     }
 
     fn to_json(&self, name: &str) -> Value {
@@ -268,20 +302,27 @@ impl StaticRole {
         Ok(keys.into_iter().filter(is_lost).map(|key| key.id).collect())
     }
 
-    /// Deletes the previous and the present key, or the lost keys of a failed creation.
-    async fn delete_own_keys(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
+    /// Deletes the previous and the present key, or the lost keys of a failed creation. Returns the present key if its
+    /// deletion is not confirmed.
+    async fn delete_own_keys(&self, outside: &mut ExternalContext<'_>) -> Result<Option<&str>> {
         let aws = Connection::open(outside).await?;
         let root_key = config::load(outside.data).await?.access_key;
-        for id in self.previous_keys.as_ref().unwrap_or(&self.deletable_keys).iter().filter(|id| **id != root_key) {
+        let present = self.unconfirmed_key().unwrap_or(&self.access_key);
+        let earlier = self.previous_keys.as_ref().unwrap_or(&self.deletable_keys);
+        for id in earlier.iter().filter(|id| **id != root_key && *id != present) {
             aws.delete_key(Some(&self.username), id).await?;
         }
-        if self.access_key.is_empty() {
-            return Ok(());
+        if present.is_empty() {
+            return Ok(None);
         }
         // The present key goes last: if IAM refuses a deletion, the role stays with a key that works.
-        let parameters = [("UserName", self.username.as_str()), ("AccessKeyId", self.access_key.as_str())];
-        let deleted = aws.call("DeleteAccessKey", &parameters).await.map(drop);
-        confirm_deletion(deleted, &self.access_key, outside.now.since(self.rotated))
+        match aws.call("DeleteAccessKey", &[("UserName", self.username.as_str()), ("AccessKeyId", present)]).await {
+            Err(failure) if failure.is("NoSuchEntity") => {
+                Ok((outside.now.since(self.rotated) < PROPAGATION).then_some(present))
+            }
+            Err(failure) => Err(failure.into()),
+            Ok(_) => Ok(None),
+        }
     }
 }
 
@@ -291,7 +332,9 @@ impl Attempt {
         let role = self.load_role(outside.data).await?;
         let role = role.ok_or_else(|| Error::invalid("another node has rolled back this request"))?;
         if matches!(self.change, Change::Delete) {
-            role.delete_own_keys(outside).await?;
+            if let Some(key) = role.delete_own_keys(outside).await? {
+                return Err(Error::Unavailable(unconfirmed_key_text(key)));
+            }
             return Ok(ExternalResult { writes: self.end_without(&role), ..ExternalResult::default() });
         }
         let role = role.rotate(outside).await?;
@@ -317,7 +360,15 @@ impl Attempt {
             Change::Create { began } => role.find_lost_keys(began, outside).await,
             Change::Delete if mutant("deleted-role-keeps-keys") => Ok(Vec::new()),
             // A deletion is completed, not undone: its first call may still reach IAM.
-            Change::Delete => role.delete_own_keys(outside).await.map(|()| Vec::new()),
+            Change::Delete => match role.delete_own_keys(outside).await {
+                Ok(Some(key)) => {
+                    if mutant("unconfirmed-key-blocks-role") {
+                        return Err(Error::Unavailable(unconfirmed_key_text(key)));
+                    }
+                    return Ok(self.end_with(role.with_only_key(key, outside.now)));
+                }
+                deleted => deleted.map(|_| Vec::new()),
+            },
         };
         match outcome {
             Ok(lost) if lost.is_empty() => Ok(self.end_without(&role)),
@@ -327,7 +378,7 @@ impl Attempt {
                     mount,
                     role = name,
                     %error,
-                    "cannot clean up after a static role that was not created: check the user's keys at AWS"
+                    "cannot clean up after a static role that was deleted or not created: check the user's keys at AWS"
                 );
                 Ok(self.end_without(&role))
             }

@@ -359,8 +359,26 @@ async fn a_deleted_static_role_waits_for_its_new_key_and_keeps_the_operators_key
     setup.create_static_role().await.unwrap();
     setup.aws().failures = vec![("DeleteAccessKey", 404, "NoSuchEntity"); 2];
     setup.send(Delete, "static-roles/app", json!({})).await.unwrap_err();
-    assert_eq!(setup.keys_of("app"), ["K9"]);
     assert_eq!(setup.get("static-creds/app").await, Err(Error::Absent));
+    setup.advance(PROPAGATION / 10).await;
+    assert_eq!(setup.keys_of("app"), ["K9"]);
+    setup.create_static_role().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_static_role_whose_deletion_lost_its_result_is_gone_at_once() {
+    let mut setup = Setup::new();
+    setup.create_static_role().await.unwrap();
+    // The first attempt has deleted the key.
+    setup.aws().users.insert("app".into(), BTreeSet::new());
+    setup.send(Delete, "static-roles/app", json!({})).await.unwrap_err();
+    for _ in 0..2 {
+        assert_eq!(setup.get("static-creds/app").await, Err(Error::Absent));
+        let warnings = setup.mount.run(Delete, "static-roles/app", json!({})).unwrap().warnings;
+        assert!(warnings[0].contains("the server deletes it again"), "{warnings:?}");
+        setup.advance(PROPAGATION / 2).await;
+    }
+    assert!(!setup.mount.keys().iter().any(|key| key.starts_with("static-")), "{:?}", setup.mount.keys());
 }
 
 #[tokio::test]
