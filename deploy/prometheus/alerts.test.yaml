@@ -14,7 +14,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: "vault-1:8200", job: vault }
             exp_annotations:
-              summary: "Vault node is sealed"
+              summary: "A node is sealed"
               description: "vault-1:8200 has been sealed for more than a minute. See docs/operations/unseal.md."
 
   - name: a node that is gone
@@ -84,7 +84,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: "vault-1:8200", job: vault }
             exp_annotations:
-              summary: "Raft leader contact degraded"
+              summary: "A node lacks contact with its quorum or its leader"
               description: "vault-1:8200 last heard from its quorum, or from a leader, 0.7 s ago."
 
   - name: an active node that changes every two minutes
@@ -132,8 +132,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: "vault-1:8200", job: vault }
             exp_annotations:
-              summary: "Vault p99 latency is high"
-              description: "p99 request latency on vault-1:8200 is 0.99 s."
+              summary: "Requests are slow"
+              description: "p99 of a request on vault-1:8200 is 0.99 s."
       - eval_time: 12m
         alertname: VaultDiskSlow
         exp_alerts:
@@ -146,7 +146,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: "vault-1:8200", job: vault }
             exp_annotations:
-              summary: "Audit device I/O is slow"
+              summary: "An audit device is slow"
               description: "p99 of an audit entry on vault-1:8200 is 0.99 s. Every request waits for it."
       - eval_time: 12m
         alertname: VaultCommitSlow
@@ -359,7 +359,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: "vault-1:8200", job: vault }
             exp_annotations:
-              summary: "High number of active leases"
+              summary: "Leases accumulate"
               description: "vault-1:8200 has 51000 active leases."
 
   - name: many tokens, for more than ten minutes
@@ -373,7 +373,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: "vault-1:8200", job: vault }
             exp_annotations:
-              summary: "High number of tokens"
+              summary: "Tokens accumulate"
               description: "vault-1:8200 has 51000 tokens."
 
   - name: 2000 writes a second that do not end

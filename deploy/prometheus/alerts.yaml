@@ -17,7 +17,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Vault node is sealed"
+          summary: "A node is sealed"
           description: "{{ $labels.instance }} has been sealed for more than a minute. See docs/operations/unseal.md."
 
       - alert: VaultNoActiveNode
@@ -68,7 +68,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Raft leader contact degraded"
+          summary: "A node lacks contact with its quorum or its leader"
           description: "{{ $labels.instance }} last heard from its quorum, or from a leader, {{ $value }} s ago."
 
       - alert: VaultLeaderFlapping
@@ -85,8 +85,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Vault p99 latency is high"
-          description: "p99 request latency on {{ $labels.instance }} is {{ $value }} s."
+          summary: "Requests are slow"
+          description: "p99 of a request on {{ $labels.instance }} is {{ $value }} s."
 
       - alert: VaultDiskSlow
         expr: histogram_quantile(0.99, rate(vault_raft_log_fsync_duration_seconds_bucket[5m])) > 0.1
@@ -121,7 +121,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Audit device I/O is slow"
+          summary: "An audit device is slow"
           description: "p99 of an audit entry on {{ $labels.instance }} is {{ $value }} s. Every request waits for it."
 
       - alert: VaultAuditDeviceFailing
@@ -266,7 +266,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "High number of active leases"
+          summary: "Leases accumulate"
           description: "{{ $labels.instance }} has {{ $value }} active leases."
 
       - alert: VaultTokenAccumulation
@@ -275,7 +275,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "High number of tokens"
+          summary: "Tokens accumulate"
           description: "{{ $labels.instance }} has {{ $value }} tokens."
 
       - alert: VaultWritePressure

@@ -13,33 +13,8 @@ use crate::support::ports::Ports;
 use crate::support::tls::TestCa;
 use crate::support::{Cluster, call, poll_until};
 
-/// The configuration of the guide for production.
-const GUIDE: &str = r#"
-auto_auth {
-method "kubernetes" {
-mount_path = "auth/kubernetes"
-config = {
-role = "webapp"
-}
-}
-sink "file" {
-config = {
-path = "/home/vault/.vault-token"
-}
-}
-}
-cache {
-use_auto_auth_token = true
-persist = {
-type = "kubernetes"
-path = "/vault/agent-cache"
-}
-}
-listener "tcp" {
-address = "127.0.0.1:8100"
-tls_disable = true
-}
-"#;
+/// The keys of the guide's agent.
+const GUIDE: &str = include_str!("../fixtures/agent.hcl");
 
 const RULES: &str = r#"path "secret/*" { capabilities = ["read"] }"#;
 
@@ -81,7 +56,7 @@ fn the_guides_agent_logs_in_as_its_pod_and_serves() {
         .replace("/home/vault/.vault-token", &within("token"))
         .replace(
             "/vault/agent-cache\"",
-            &format!("{}\"\nservice_account_token_file = \"{}\"", within("cache"), within("account")),
+            &format!("{}\", service_account_token_file = \"{}\"", within("cache"), within("account")),
         )
         .replace("8100", &port.to_string());
     let mut agent = Agent::start(&folder, &format!("{}{config}", server(&cluster)));

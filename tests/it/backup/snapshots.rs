@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use crate::support::{Cluster, assert_contains_all, call, find_program, poll_until};
 
-const BACKUP_SCRIPT: &str = include_str!("../fixtures/vault-backup.sh");
+const BACKUP_SCRIPT: &str = include_str!("../fixtures/backup.sh");
 
 /// Replaces Amazon's client. Folders are buckets.
 const AWS: &str = r#"aws() {
@@ -240,7 +240,7 @@ fn autopilot_can_be_configured_and_reports_its_state() {
     assert!(nodes.iter().all(|node| node["version"] == holdfast_base::VERSION), "{members}");
 }
 
-/// The guide's script runs as written, only with another target folder.
+/// The script has the commands and flags of the guide's.
 #[test]
 fn the_guides_backup_script_saves_a_restorable_snapshot() {
     needs!("bao", "jq");
@@ -250,13 +250,11 @@ fn the_guides_backup_script_saves_a_restorable_snapshot() {
     let bucket = home.join("vault-backups/snapshots");
     std::fs::create_dir_all(&bucket).expect("a folder");
     std::fs::write(bucket.join("old.snap"), "old").expect("a file");
-    let script = BACKUP_SCRIPT.replace("/backup/vault", &home.join("kept").display().to_string());
-    assert_ne!(script, BACKUP_SCRIPT);
-    std::fs::write(home.join("vault-backup.sh"), script).expect("a file");
+    std::fs::write(home.join("backup.sh"), BACKUP_SCRIPT).expect("a file");
     std::fs::write(home.join("aws"), AWS).expect("a file");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_holdfast"), home.join("vault")).expect("a link");
     let done = std::process::Command::new("bash")
-        .arg(home.join("vault-backup.sh"))
+        .args([home.join("backup.sh"), home.join("kept")])
         .env_clear()
         .env("PATH", format!("{}:/usr/bin:/bin", home.display()))
         .env("HOME", &home)
@@ -267,7 +265,7 @@ fn the_guides_backup_script_saves_a_restorable_snapshot() {
         .expect("bash");
     let said = String::from_utf8_lossy(&done.stdout);
     assert!(done.status.success(), "{said}{}", String::from_utf8_lossy(&done.stderr));
-    assert_contains_all(&said, &["Snapshot verification passed", "Backup complete"]);
+    assert_contains_all(&said, &["is readable", "is stored"]);
     assert!(!bucket.join("old.snap").exists(), "an old snapshot is deleted");
     let asked = std::fs::read_to_string(home.join("asked")).expect("calls");
     assert_contains_all(&asked, &["--sse aws:kms", &format!("vault-version={}", holdfast_base::VERSION)]);

@@ -7,9 +7,9 @@ use serde_json::json;
 use crate::support::tls::TestCa;
 use crate::support::{Bao, Cluster, ExtraConfig, assert_contains_all, poll_until};
 
-const GUIDE_CONFIG: &str = include_str!("../fixtures/guide.hcl");
-const HEALTH_SCRIPT: &str = include_str!("../fixtures/vault-health-check.sh");
-const VAULT_ADMIN: &str = include_str!("../fixtures/vault-admin.hcl");
+const GUIDE_CONFIG: &str = include_str!("../fixtures/server.hcl");
+const HEALTH_SCRIPT: &str = include_str!("../fixtures/health-check.sh");
+const VAULT_ADMIN: &str = include_str!("../fixtures/admin-policy.hcl");
 
 #[test]
 fn a_stock_client_forms_a_cluster_and_works_on_it() {
@@ -290,7 +290,7 @@ fn cluster_active(cluster: &Cluster) -> usize {
     })
 }
 
-/// Runs the guide's script with the path of the test's CA. curl resolves the nodes' names to loopback, and `vault` is a
+/// Runs a script with the commands of the guide's health check. curl resolves the nodes' names to loopback, and `vault` is a
 /// link to the stock client. Then makes the cluster a DR secondary, and runs the script again.
 fn health_script(cluster: &Cluster) {
     let home = cluster.folder.path().join("script");
@@ -300,8 +300,7 @@ fn health_script(cluster: &Cluster) {
     };
     let curlrc: String = cluster.nodes.iter().enumerate().map(lead).collect();
     std::fs::write(home.join(".curlrc"), curlrc).expect("a file");
-    std::fs::write(home.join("check.sh"), HEALTH_SCRIPT.replace("/opt/vault/tls/ca.crt", &ca(cluster)))
-        .expect("a file");
+    std::fs::write(home.join("check.sh"), HEALTH_SCRIPT).expect("a file");
     std::os::unix::fs::symlink(crate::support::bao::binary(), home.join("vault")).expect("a link");
     let run = || {
         let output = Command::new("bash")
@@ -318,8 +317,8 @@ fn health_script(cluster: &Cluster) {
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let text = run();
-    assert_eq!(text.matches(": ACTIVE (leader) (v2.").count(), 1, "{text}");
-    assert_eq!(text.matches(": STANDBY (v2.").count(), 2, "{text}");
+    assert_eq!(text.matches("is active, version 2.").count(), 1, "{text}");
+    assert_eq!(text.matches("is standby, version 2.").count(), 2, "{text}");
     assert_contains_all(&text, &["vault-1 ", "vault-2 ", "vault-3 ", "leader", "follower"]);
 
     let primary = Cluster::start_ready(1);
@@ -330,6 +329,6 @@ fn health_script(cluster: &Cluster) {
         .run(&format!("write sys/replication/dr/secondary/enable token={}", made.expect_success().trim()))
         .expect_success();
     poll_until("the script shows three secondaries", 60, || {
-        (run().matches(": DR SECONDARY (v2.").count() == 3).then_some(())
+        (run().matches("is DR secondary, version 2.").count() == 3).then_some(())
     });
 }

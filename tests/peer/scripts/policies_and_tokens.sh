@@ -14,31 +14,16 @@ VAULT_TOKEN=$TOKEN vault token renew -format=json | jq -S '.auth | {lease_durati
 VAULT_TOKEN=$TOKEN vault token capabilities sys/metrics
 VAULT_TOKEN=$TOKEN vault kv get secret/app
 vault policy write vault-admin - <<'HCL'
-# Manage secrets engines
-path "sys/mounts/*" {
-  capabilities = ["create", "read", "update", "delete", "list"]
-}
-path "sys/mounts" {
-  capabilities = ["read", "list"]
-}
-# Manage policies
-path "sys/policies/acl/*" {
-  capabilities = ["create", "read", "update", "delete", "list"]
-}
-path "sys/policies/acl" {
-  capabilities = ["list"]
-}
-# Manage auth methods
-path "sys/auth/*" {
-  capabilities = ["create", "read", "update", "delete", "list", "sudo"]
-}
-path "sys/auth" {
-  capabilities = ["read", "list"]
-}
-# DENY direct access to application secrets
+# An operator who configures the server, but sees no secret.
 path "secret/*" {
   capabilities = ["deny"]
 }
+path "sys/auth"           { capabilities = ["list", "read"] }
+path "sys/mounts"         { capabilities = ["list", "read"] }
+path "sys/policies/acl"   { capabilities = ["list"] }
+path "sys/mounts/*"       { capabilities = ["list", "read", "create", "update", "delete"] }
+path "sys/policies/acl/*" { capabilities = ["list", "read", "create", "update", "delete"] }
+path "sys/auth/*"         { capabilities = ["list", "read", "create", "update", "delete", "sudo"] }
 HCL
 vault policy list
 vault policy list -format=json | jq -r '.[]'

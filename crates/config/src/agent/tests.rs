@@ -11,33 +11,8 @@ fn error(text: &str) -> String {
     parse(text).unwrap_err().to_string()
 }
 
-/// The configuration in the guide for production.
-const GUIDE: &str = r#"
-auto_auth {
-method "kubernetes" {
-mount_path = "auth/kubernetes"
-config = {
-role = "webapp"
-}
-}
-sink "file" {
-config = {
-path = "/home/vault/.vault-token"
-}
-}
-}
-cache {
-use_auto_auth_token = true
-persist = {
-type = "kubernetes"
-path = "/vault/agent-cache"
-}
-}
-listener "tcp" {
-address = "127.0.0.1:8100"
-tls_disable = true
-}
-"#;
+/// The keys of the guide's agent.
+const GUIDE: &str = include_str!("../../../../tests/it/fixtures/agent.hcl");
 
 #[test]
 fn the_configuration_in_the_guide_is_read() {

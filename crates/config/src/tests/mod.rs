@@ -81,7 +81,7 @@ fn unauthenticated_access_is_open_unless_a_list_leaves_it_out() {
 
 #[test]
 fn the_configuration_in_the_guide_is_valid() {
-    let config = parse(include_str!("../../../../tests/it/fixtures/guide.hcl")).unwrap();
+    let config = parse(include_str!("../../../../tests/it/fixtures/server.hcl")).unwrap();
     let storage = &config.storage;
     assert_eq!(storage.kind, StorageKind::Raft);
     assert_eq!(storage.path.as_deref(), Some(Path::new("/opt/vault/data")));

@@ -300,12 +300,12 @@ fn wrapping_ttl_is_required_and_limited() {
     assert!(!read(&[max, "max_wrapping_ttl = \"30s\""], Some(25)));
 }
 
-/// The `vault-admin` policy of the guide. Both lists, allowed and denied, were observed on the peer.
+/// The rules of the guide's administrator. Both lists, allowed and denied, were observed on the peer.
 #[test]
 fn vault_admin_has_the_same_rights_as_on_the_peer() {
     use Operation::{Create, Delete, List, Read, Update};
     let acl =
-        acl(&[include_str!("../../../../../tests/it/fixtures/vault-admin.hcl"), super::super::builtin::DEFAULT_TEXT]);
+        acl(&[include_str!("../../../../../tests/it/fixtures/admin-policy.hcl"), super::super::builtin::DEFAULT_TEXT]);
     for (operation, path) in [
         (Update, "sys/audit/x"),
         (Delete, "sys/audit/x"),
