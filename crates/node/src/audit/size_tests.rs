@@ -225,14 +225,14 @@ async fn a_line_on_which_the_receiver_hangs_leaves_the_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tenants_fill_only_their_shares_of_the_queue() {
+async fn a_tenant_that_fills_the_queue_leaves_the_others_their_shares() {
     let broker = Collector::default().start_broker(&[]);
-    // Two entries fit into a share, and six into the room of all tenants.
-    let tenants = [1, 1, 1, 2, 2, 3, 3, 4].map(Some).into_iter().chain([None]);
+    // Eight entries fit into the queue, two into a share, and six into the reserve of all tenants.
+    let tenants = [1; 9].into_iter().chain([2, 2, 2, 3, 3, 4, 4, 5]).map(Some).chain([None]);
     let done = join_all(tenants.map(|tenant| log_padded(&broker, tenant, MIB - 10_000))).await;
     let refusals: Vec<_> =
         done.iter().enumerate().filter_map(|(at, done)| Some((at, is_share_full(done.as_ref().err()?)))).collect();
-    assert_eq!(refusals, [(2, true), (7, false)]);
+    assert_eq!(refusals, [(8, true), (11, true), (16, false)]);
     log_padded(&broker, Some(1), MIB - 10_000).await.unwrap();
 }
 

@@ -118,6 +118,8 @@ struct QueuedLine {
 struct Queue {
     lines: VecDeque<QueuedLine>,
     bytes: usize,
+    /// The part of `bytes` that belongs to no tenant.
+    root_bytes: usize,
     /// Entries lost since the last written entry, because the queue was full.
     missed: u64,
     /// All entries that this device has lost.
@@ -221,6 +223,9 @@ impl Device {
         // A device in trouble gets the entry too, but no request waits for it.
         let vote = vote.filter(|_| queue.failure.is_none()).cloned();
         queue.bytes += text.len();
+        if share.is_none() {
+            queue.root_bytes += text.len();
+        }
         queue.lines.push_back(QueuedLine { text, ack: vote, share });
         drop(queue);
         self.shared.wakeup.notify_one();
@@ -317,21 +322,23 @@ impl DeviceState {
         self.queue.lock()
     }
 
-    /// Checks that the queue has room for a line, and takes the tenant's share. The first line of a queue or of a tenant
-    /// may have any size. The last share is reserved for the tokens of the root namespace, so that operators can still act.
+    /// Checks that the queue has room for a line, and counts it for its tenant. Anybody may fill the queue, so that a burst
+    /// at a healthy device loses nothing. The others then get their shares in the reserve. Its last share is for the tokens of
+    /// the root namespace, so that operators can still act.
     fn find_room(&self, queue: &Queue, tenant: Option<TenantId>, bytes: usize) -> Result<Option<Share>, Refusal> {
-        let most = limits::AUDIT_QUEUE_BYTES - tenant.map_or(0, |_| SHARE_BYTES);
-        if queue.bytes + bytes > most && !queue.lines.is_empty() {
-            return Err(Refusal::QueueFull);
+        let total = queue.bytes + bytes;
+        if total > limits::AUDIT_QUEUE_BYTES && !queue.lines.is_empty() {
+            let most = limits::AUDIT_QUEUE_BYTES + RESERVE_BYTES - tenant.map_or(0, |_| SHARE_BYTES);
+            // The lines of a blocked device wait through no fault of a tenant.
+            if total > most || queue.failure.is_some() {
+                return Err(Refusal::QueueFull);
+            }
+            let held = tenant.map_or(queue.root_bytes, |tenant| self.shares.held_by(tenant));
+            if held > 0 && held + bytes > SHARE_BYTES {
+                return Err(tenant.map_or(Refusal::QueueFull, |_| Refusal::ShareFull));
+            }
         }
-        let Some(tenant) = tenant else { return Ok(None) };
-        let most = if self.shares.held_by(tenant) == 0 { bytes } else { SHARE_BYTES };
-        match self.shares.try_take(tenant, bytes, most) {
-            Some(share) => Ok(Some(share)),
-            // The lines of a blocked device wait through no fault of the tenant.
-            None if queue.failure.is_some() => Err(Refusal::QueueFull),
-            None => Err(Refusal::ShareFull),
-        }
+        Ok(tenant.and_then(|tenant| self.shares.try_take(tenant, bytes, usize::MAX)))
     }
 
     /// Counts a lost entry.
@@ -417,15 +424,17 @@ impl Writer {
     /// Takes the next batch from the queue. Adds a notice if entries were lost before.
     fn take_batch(&self) -> Vec<QueuedLine> {
         let mut queue = self.shared.lock();
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let (mut batch, mut bytes) = (Vec::<QueuedLine>::new(), 0);
         while let Some(next) = queue.lines.front()
             && (batch.is_empty() || bytes + next.text.len() <= self.runtime.limits.audit_batch_bytes)
         {
             bytes += next.text.len();
-            batch.extend(queue.lines.pop_front().map(|mut line| {
-                drop(line.share.take());
-                line
-            }));
+            batch.extend(queue.lines.pop_front());
+        }
+        for line in &mut batch {
+            if line.share.take().is_none() {
+                queue.root_bytes -= line.text.len();
+            }
         }
         queue.bytes -= bytes;
         queue.writing = !batch.is_empty();
@@ -714,8 +723,11 @@ fn is_too_long(error: &io::Error) -> bool {
 /// Sockets of the system log. The first that exists is used.
 const SYSLOG_SOCKETS: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 
-/// Bytes of a queue that one tenant may fill.
-const SHARE_BYTES: usize = limits::AUDIT_QUEUE_BYTES / 4;
+/// Bytes beyond a full queue, for the tenants that have not filled it.
+const RESERVE_BYTES: usize = limits::AUDIT_QUEUE_BYTES;
+
+/// Bytes that one tenant may have in a full queue and its reserve.
+const SHARE_BYTES: usize = RESERVE_BYTES / 4;
 
 /// Bytes that count as progress. With less, a receiver that reads a byte at a time could delay requests forever.
 const PIECE_BYTES: usize = 64 << 10;
