@@ -1,5 +1,6 @@
 //! Who may set and end the lock of a namespace.
 
+use super::groups::{create_group, log_in};
 use super::tree::{ALL, Tree, text};
 
 #[tokio::test]
@@ -19,6 +20,21 @@ async fn a_tenant_cannot_end_a_lock_from_above() {
            [a] POST sys/namespaces/api-lock/unlock/x => 200 sudo"#
     );
     tree.check(&admin, &lines).await;
+}
+
+#[tokio::test]
+async fn a_tenants_group_does_not_lower_an_operators_lock() {
+    let tree = Tree::start().await;
+    let (operator, entity) = log_in(&tree, "root").await;
+    create_group(&tree, "a", "entity", &entity, &[("*", ALL)]).await;
+    let admin = tree.admin("a").await;
+    // So far, only the tenant's group allows the lock.
+    tree.check(&operator, "[a] POST sys/namespaces/api-lock/lock/x => 200").await;
+    tree.check(&admin, "[a] POST sys/namespaces/api-lock/unlock/x => 200 sudo").await;
+    create_group(&tree, "root", "entity", &entity, &[("*", ALL)]).await;
+    tree.check(&operator, "[a] POST sys/namespaces/api-lock/lock/x => 200").await;
+    tree.check(&admin, "[a] POST sys/namespaces/api-lock/unlock/x => 403 a higher namespace").await;
+    tree.check(&operator, "[a] POST sys/namespaces/api-lock/unlock/x => 200 sudo").await;
 }
 
 #[tokio::test]

@@ -534,7 +534,7 @@ impl AccessControl {
         self.acl_with_groups(unsealed, home, target, names, identity, &lower).await
     }
 
-    async fn acl_with_groups(
+    pub(crate) async fn acl_with_groups(
         &self,
         unsealed: &UnsealedKeys,
         home: NamespaceId,

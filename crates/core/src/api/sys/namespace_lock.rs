@@ -9,6 +9,7 @@ use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, serve, u
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::policy::AclRequest;
 use holdfast_backend::policy::aliases::find_denial;
 use holdfast_backend::policy::path::with_trailing_slash;
 use holdfast_base::records::codec::{self, Record};
@@ -69,11 +70,23 @@ fn owner_key(namespace: NamespaceId) -> Bytes {
     namespace.system_key("lock-owner", b"")
 }
 
-/// Returns the depth of the lowest namespace that gives the caller policies: 0 for the root. The administrators of that
-/// namespace can give sudo to any member of their groups, so the caller counts as one of them.
-fn level(context: &EndpointContext<'_>) -> Result<u32> {
-    let granting = context.authorized.caller()?.granting_namespace();
-    let found = context.authorized.namespace.lineage().zip(1..).find(|(record, _)| record.id() == granting);
+/// Returns the depth of the highest namespace whose policies, with those above it, allow the request: 0 for the root. The
+/// administrators of a namespace can add anybody from above to their groups. That neither raises nor lowers a caller.
+async fn level(core: &Core, context: &mut EndpointContext<'_>, needs_sudo: bool) -> Result<u32> {
+    let EndpointContext { unsealed, request, authorized, .. } = *context;
+    let (caller, target) = (authorized.caller()?, &authorized.namespace);
+    let (home, policies, operation) = (caller.namespace(), caller.policies(), authorized.operation);
+    let ask = AclRequest { operation, path: &request.path, data: &request.data, wrap_ttl: request.wrap_ttl };
+    let mut granting = caller.granting_namespace();
+    for groups in (0..caller.lower_groups.len()).map(|count| &caller.lower_groups[..count]) {
+        let acl = core.access.acl_with_groups(unsealed, home, target, &policies, &caller.identity, groups).await?;
+        let verdict = acl.check(&ask);
+        if verdict.allowed && (verdict.sudo || !needs_sudo) {
+            granting = groups.last().map_or(home, |lowest| lowest.namespace);
+            break;
+        }
+    }
+    let found = target.lineage().zip(1..).find(|(record, _)| record.id() == granting);
     Ok(found.map_or(0, |(_, level)| level))
 }
 
@@ -89,9 +102,14 @@ async fn owner_level(context: &mut EndpointContext<'_>, record: &NamespaceRecord
 }
 
 /// Refuses a caller who would end a lock from a higher namespace without its key.
-pub(super) async fn check_may_end_lock(context: &mut EndpointContext<'_>, record: &NamespaceRecord) -> Result<()> {
-    let own = level(context)?;
-    if owner_level(context, record).await?.is_some_and(|owner| owner < own) {
+pub(super) async fn check_may_end_lock(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    record: &NamespaceRecord,
+) -> Result<()> {
+    if let Some(owner) = owner_level(context, record).await?
+        && owner < level(core, context, true).await?
+    {
         let path = &record.path;
         return Err(Error::Forbidden(format!("permission denied: a higher namespace has locked {path:?}")));
     }
@@ -100,10 +118,10 @@ pub(super) async fn check_may_end_lock(context: &mut EndpointContext<'_>, record
 
 async fn lock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (namespace, mut record) = find_target(core, context, "lock").await?;
-    let level = level(context)?;
+    let (level, sudo_level) = (level(core, context, false).await?, level(core, context, true).await?);
     // Otherwise a tenant could prevent an operator's lock with one of its own, whose key it has.
     let may_replace =
-        context.authorized.sudo && owner_level(context, &record).await?.is_some_and(|owner| owner > level);
+        context.authorized.sudo && owner_level(context, &record).await?.is_some_and(|owner| owner > sudo_level);
     if let Some(locked) = namespace.locked_by().filter(|_| !may_replace) {
         let which = match locked.number == record.number {
             true => String::new(),
@@ -135,7 +153,7 @@ async fn unlock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respon
         Some(key) if record.lock == Some(context.unsealed.secrets.salt.hash(&key)) => Response::empty(),
         Some(_) => return Err(Error::invalid("incorrect unlock key")),
         None if may_force => {
-            check_may_end_lock(context, &record).await?;
+            check_may_end_lock(core, context, &record).await?;
             Response::empty().warn("The namespace was unlocked with sudo, without its key.")
         }
         None => {

@@ -167,7 +167,7 @@ async fn delete_namespace(core: &Core, context: &mut EndpointContext<'_>) -> Res
         return Ok(Response::empty().warn("requested namespace does not exist"));
     };
     for locked in parent.lineage().chain([&record]) {
-        namespace_lock::check_may_end_lock(context, locked).await?;
+        namespace_lock::check_may_end_lock(core, context, locked).await?;
     }
     let children = keys::children_prefix(record.id());
     // Terraform tries again only after status 400.
