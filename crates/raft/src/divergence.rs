@@ -59,7 +59,8 @@ pub fn reason(raft: &Raft) -> Option<String> {
             "this node has diverged from its cluster: {evidence}. The usual cause is a rolled-back disk, here or on \
              another node. This node neither serves nor votes, also after a restart. It keeps its data, which may have \
              writes that the others lack. To continue with the leader's data, move this data directory aside and join \
-             again. To continue with this node's data, stop all nodes and run `operator raft recover` here"
+             again. To continue with this node's data, stop all nodes, move the data directories of ALL other nodes aside, \
+             and run `operator raft recover` on this node only: other nodes that keep their data form a second cluster"
         )
     })
 }

@@ -204,7 +204,8 @@ async fn recover(context: &Context, args: Recover) -> Outcome {
                 text += &format!(" Members that are running and will vote again: {}.", kept.join(", "));
             }
             text += "\nDo not recover another node too: while this node is down, that would create a second cluster.";
-            text + "\nTo bring a removed node back, move its data directory aside and start it: it joins as a new node."
+            text + "\nTo bring a removed node back, move its data directory aside and start it: it joins as a new node. Removed \
+                    nodes that start together with their old data can form a second cluster."
         }
     };
     output::print_line(&text);
