@@ -19,7 +19,7 @@ use probe::ProbeError;
 /// before the cluster has this version.
 const PROBE_VERSION: u32 = 6;
 
-const NO_AUDIT: &str = "no audit device of the active node accepts entries";
+const NO_AUDIT: &str = "no unfiltered audit device of the active node accepts entries";
 
 impl Node {
     /// Returns the data for `sys/health`.
