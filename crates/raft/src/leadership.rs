@@ -8,9 +8,9 @@ use openraft::ServerState;
 use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::leader_id_std::LeaderId;
-use openraft::raft::VoteRequest;
 
 use crate::Raft;
+use crate::transport::wire::Ballot;
 use crate::transport::{MessageKind, PeerStatus};
 use crate::types::{Incarnation, Vote};
 use holdfast_base::telemetry::LogThrottle;
@@ -139,11 +139,10 @@ impl Raft {
             return;
         }
         let next = LeaderId { term: vote.leader_id.term + 1, voted_for: successor };
-        let mut request = VoteRequest::new(Vote { leader_id: next, committed: false }, last_log_id);
-        request.leadership_transfer = true;
+        let ballot = Ballot { vote: Vote { leader_id: next, committed: false }, last_log_id, overrides_lease: true };
         // The node must save the vote first, which a stuck disk may never do. After this timeout, the node has lost its
         // leadership anyway.
-        let _ = tokio::time::timeout(self.inner().options.timing.max_leaderless_time(), openraft.vote(request)).await;
+        let _ = tokio::time::timeout(self.inner().options.timing.max_leaderless_time(), ballot.vote(openraft)).await;
     }
 
     async fn start_transfer(&self, to: Incarnation) -> Result<(), String> {

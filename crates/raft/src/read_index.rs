@@ -191,12 +191,13 @@ impl MinReadIndex {
 mod tests {
     use std::collections::BTreeSet;
 
-    use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+    use openraft::raft::AppendEntriesRequest;
 
     use super::*;
     use crate::command::CommandBody;
     use crate::testing::setup_at;
     use crate::transport::testing::{TestNet, handler_from, join_test_cluster};
+    use crate::transport::wire::AppendReply;
     use holdfast_base::runtime::Runtime;
     use holdfast_base::runtime::mem_disk::MemDisk;
 
@@ -238,7 +239,7 @@ mod tests {
         let only_votes = handler_from(|_, body| {
             let heartbeat: AppendEntriesRequest<TypeConfig> = postcard::from_bytes(body).unwrap();
             match heartbeat.leader_commit {
-                None => Ok(postcard::to_allocvec(&AppendEntriesResponse::<TypeConfig>::Success).unwrap()),
+                None => Ok(postcard::to_allocvec(&AppendReply::Success).unwrap()),
                 Some(_) => Err("Raft is busy".into()),
             }
         });

@@ -57,6 +57,7 @@ impl std::fmt::Display for LogEndDisplay {
 /// A vote: term, candidate and whether a quorum granted it.
 pub type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 pub type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
+pub type Payload = <TypeConfig as openraft::RaftTypeConfig>::Payload;
 /// A membership, and the position of its log entry.
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 /// Log position and membership of a snapshot.

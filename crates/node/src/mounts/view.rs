@@ -158,7 +158,7 @@ mod tests {
     use holdfast_raft::command::{Batch, Command, CommandBody, Outcome};
     use holdfast_raft::state::{EngineKind, State};
     use holdfast_raft::state_machine::{Options, StateMachine};
-    use holdfast_raft::types::{Entry, LogId, Member};
+    use holdfast_raft::types::{Entry, LogId, Payload};
 
     /// State to which the test applies its transactions, and the keys to encrypt it.
     struct Node {
@@ -196,7 +196,7 @@ mod tests {
             self.append(openraft::EntryPayload::Normal(Command::encode(&CommandBody::Batch(batch)))).await
         }
 
-        async fn append(&mut self, payload: openraft::EntryPayload<Command, u64, Member>) -> Outcome {
+        async fn append(&mut self, payload: Payload) -> Outcome {
             let leader = openraft::vote::leader_id_std::CommittedLeaderId::new(1);
             let entry = Entry { log_id: LogId::new(leader, self.index), payload };
             self.index += 1;

@@ -12,7 +12,7 @@ use crate::barrier::Txn;
 use crate::command::{Command, CommandBody, Outcome};
 use crate::state::{EngineKind, State};
 use crate::state_machine::{Options, StateMachine};
-use crate::types::{Entry, LogId, Member};
+use crate::types::{Entry, LogId, Payload};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::runtime::{Entropy, Offload, Runtime, UnixTime};
@@ -58,7 +58,7 @@ impl Store {
         keys.into_iter().filter(|key| schema::is_encrypted(key)).collect()
     }
 
-    async fn apply(&mut self, payload: EntryPayload<Command, u64, Member>) -> Outcome {
+    async fn apply(&mut self, payload: Payload) -> Outcome {
         let log_id = LogId { leader_id: TERM.into(), index: self.next };
         self.next += 1;
         self.machine.apply_entries(vec![Entry { log_id, payload }]).await.unwrap().remove(0).outcome

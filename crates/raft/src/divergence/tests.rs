@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 
 use super::*;
 use crate::command::{Batch, CommandBody, Write};
@@ -8,6 +8,7 @@ use crate::recover::RecoveryOutcome;
 use crate::testing::{Voter, cluster, wait_until};
 use crate::transport::messages::decode;
 use crate::transport::testing::handler_from;
+use crate::transport::wire::AppendReply;
 use crate::transport::{CallError, MessageKind};
 use crate::types::{LogId, TypeConfig, Vote};
 use holdfast_base::records::schema::{self, Kind};
@@ -29,12 +30,7 @@ fn reply_with(leader: &Voter, index: u64, answer: Bytes) {
     leader.raft.transport().register(MessageKind::ReadIndex, handler_from(move |_, _| Ok(reply.clone())));
 }
 
-async fn send_heartbeat(
-    from: &Voter,
-    to: &Voter,
-    vote: Vote,
-    previous: LogId,
-) -> Result<AppendEntriesResponse<TypeConfig>, CallError> {
+async fn send_heartbeat(from: &Voter, to: &Voter, vote: Vote, previous: LogId) -> Result<AppendReply, CallError> {
     let append: AppendEntriesRequest<TypeConfig> =
         AppendEntriesRequest { vote, prev_log_id: Some(previous), entries: Vec::new(), leader_commit: None };
     decode(&from.raft.transport().call(to.id(), MessageKind::Heartbeat, encode(&append), DEADLINE).await?)
@@ -101,7 +97,7 @@ async fn only_a_current_leader_can_contradict_a_committed_entry() {
     let (term, index) = (b.raft.leader_term().unwrap(), write(&b.raft, "one").await);
     c.raft.state().wait_applied(index).await.unwrap();
     let reply = send_heartbeat(&a, &c, vote(old_term, a.id(), true), log_id(old_term, index)).await;
-    assert!(matches!(reply, Ok(AppendEntriesResponse::HigherVote(_))), "{reply:?}");
+    assert!(matches!(reply, Ok(AppendReply::HigherVote(_))), "{reply:?}");
     assert_eq!(c.raft.fault(), None);
 
     send_heartbeat(&b, &c, vote(term, b.id(), true), log_id(old_term, index)).await.unwrap_err();

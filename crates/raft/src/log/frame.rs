@@ -321,9 +321,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::Member;
+    use crate::types::{Member, Payload};
 
-    fn payload() -> impl Strategy<Value = EntryPayload<Command, u64, Member>> {
+    fn payload() -> impl Strategy<Value = Payload> {
         let member = ("[a-z]{0,9}", any::<[u8; 32]>()).prop_map(|(label, public_key)| Member {
             address: format!("{label}:8201"),
             label,

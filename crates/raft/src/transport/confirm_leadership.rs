@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 
 use super::messages::{decode, encode};
+use super::wire::AppendReply;
 use super::{MessageKind, Transport};
 use crate::types::{Incarnation, TypeConfig, Vote};
 
@@ -55,8 +56,8 @@ impl Transport {
             let answered = tokio::select! {
                 biased;
                 Some((voter, answer)) = answers.next(), if !answers.is_empty() => {
-                    let answer = answer.and_then(|answer| decode::<AppendEntriesResponse<TypeConfig>>(&answer));
-                    matches!(answer, Ok(AppendEntriesResponse::Success)) && followers.insert(voter)
+                    let answer = answer.and_then(|answer| decode::<AppendReply>(&answer));
+                    matches!(answer, Ok(AppendReply::Success)) && followers.insert(voter)
                 }
                 () = &mut patience, if !later.is_empty() && !answers.is_empty() => false,
                 else => false,
@@ -118,7 +119,7 @@ mod tests {
             }
         };
         for (follows, fails) in [(1, 2), (2, 1)] {
-            let success = encode(&AppendEntriesResponse::<TypeConfig>::Success).to_vec();
+            let success = encode(&AppendReply::Success).to_vec();
             let questions = [
                 count_confirmations(&nodes[follows], Ok(success)),
                 count_confirmations(&nodes[fails], Err("no".into())),

@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use ed25519_dalek::SigningKey;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 
 use super::ConnectionPurpose;
@@ -13,6 +12,7 @@ use super::snapshot::{BeginReply, BeginRequest, ChunkRequest, FinishRequest, Mis
 use crate::address_book::StartInfo;
 use crate::golden::{assert_golden, entries, log_id, membership, to_postcard, vote};
 use crate::grant::Grant;
+use crate::transport::wire::{AppendReply, Ballot};
 use crate::types::{SnapshotMeta, StoredMembership, TypeConfig};
 
 #[test]
@@ -24,17 +24,16 @@ fn messages_of_openraft() {
         leader_commit: Some(log_id(2, 600)),
     };
     let heartbeat = AppendEntriesRequest::<TypeConfig> { prev_log_id: None, entries: Vec::new(), ..append.clone() };
-    let answer = |answer: AppendEntriesResponse<TypeConfig>| to_postcard(&answer);
-    let mut ask = VoteRequest::<TypeConfig>::new(vote(3, 1, false), Some(log_id(2, 600)));
-    ask.leadership_transfer = true;
+    let answer = |answer: AppendReply| to_postcard(&answer);
+    let ask = Ballot { vote: vote(3, 1, false), last_log_id: Some(log_id(2, 600)), overrides_lease: true };
     let transferred: TransferLeaderResponse<TypeConfig> = Ok(());
     assert_golden(&[
         ("append", to_postcard(&append)),
         ("heartbeat", to_postcard(&heartbeat)),
-        ("append-success", answer(AppendEntriesResponse::Success)),
-        ("append-partial", answer(AppendEntriesResponse::PartialSuccess(Some(log_id(2, 601))))),
-        ("append-conflict", answer(AppendEntriesResponse::Conflict)),
-        ("append-higher-vote", answer(AppendEntriesResponse::HigherVote(vote(9, 3, true)))),
+        ("append-success", answer(AppendReply::Success)),
+        ("append-partial", answer(AppendReply::PartialSuccess(Some(log_id(2, 601))))),
+        ("append-conflict", answer(AppendReply::Conflict)),
+        ("append-higher-vote", answer(AppendReply::HigherVote(vote(9, 3, true)))),
         ("vote", to_postcard(&ask)),
         ("vote-answer", to_postcard(&VoteResponse::<TypeConfig>::new(vote(3, 1, false), Some(log_id(2, 600)), true))),
         ("transfer", to_postcard(&TransferLeaderRequest::<TypeConfig>::new(vote(3, 1, true), 2, Some(log_id(2, 600))))),

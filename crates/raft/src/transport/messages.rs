@@ -24,13 +24,13 @@ mod tests {
     use std::fmt::Debug;
 
     use openraft::raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
     };
     use openraft::{EntryPayload, Membership};
 
     use super::*;
     use crate::command::{Batch, Command, CommandBody};
+    use crate::transport::wire::{AppendReply, Ballot};
     use crate::types::{Entry, LogId, Member, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
     fn round_trip<T: Serialize + DeserializeOwned + Debug>(message: &T) {
@@ -79,15 +79,14 @@ mod tests {
             });
         }
         for answer in [
-            AppendEntriesResponse::<TypeConfig>::Success,
-            AppendEntriesResponse::PartialSuccess(Some(log_id(2, 7))),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(vote(9, 3)),
+            AppendReply::Success,
+            AppendReply::PartialSuccess(Some(log_id(2, 7))),
+            AppendReply::Conflict,
+            AppendReply::HigherVote(vote(9, 3)),
         ] {
             round_trip(&answer);
         }
-        let mut ask = VoteRequest::<TypeConfig>::new(vote(3, 1), Some(log_id(2, 8)));
-        ask.leadership_transfer = true;
+        let ask = Ballot { vote: vote(3, 1), last_log_id: Some(log_id(2, 8)), overrides_lease: true };
         round_trip(&ask);
         round_trip(&VoteResponse::<TypeConfig>::new(vote(3, 1), None, true));
         round_trip(&TransferLeaderRequest::<TypeConfig>::new(vote(3, 1), 2, Some(log_id(2, 8))));

@@ -36,6 +36,7 @@ mod serve;
 mod sites;
 pub mod snapshot;
 pub mod tls;
+pub(crate) mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -11,8 +11,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{OptionalSend, Snapshot};
 use serde::Serialize;
@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use super::messages::{decode, encode};
 use super::mux::{CallError, Mux, PendingCall};
 use super::snapshot::{self, SendError, SnapshotSource};
+use super::wire::{AppendReply, Ballot};
 use super::{MessageType, Transport};
 use crate::types::{Incarnation, LogId, Member, TypeConfig, Vote};
 
@@ -97,8 +98,10 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call_rpc(self.kind, RPCTypes::AppendEntries, &rpc, self.append_deadline(&option)).await
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let (action, deadline) = (RPCTypes::AppendEntries, self.append_deadline(&option));
+        let reply: AppendReply = self.call_rpc(self.kind, action, &rpc, deadline).await?;
+        reply.into_result(rpc.prev_log_id, rpc.last_log_id()).map_err(|error| self.rpc_error(action, deadline, error))
     }
 
     fn stream_append<'s, S>(
@@ -134,7 +137,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call_rpc(MessageType::Vote, RPCTypes::Vote, &rpc, option.soft_ttl()).await
+        self.call_rpc(MessageType::Vote, RPCTypes::Vote, &Ballot::from(rpc), option.soft_ttl()).await
     }
 
     async fn pre_vote(
@@ -142,7 +145,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call_rpc(MessageType::PreVote, RPCTypes::Vote, &rpc, option.soft_ttl()).await
+        self.call_rpc(MessageType::PreVote, RPCTypes::Vote, &Ballot::from(rpc), option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -217,7 +220,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
     }
 }
 
-type AppendStream<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+type AppendStream<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// The AppendEntries in flight on one connection. They are answered in order.
 struct AppendPipeline<S> {
@@ -242,7 +245,7 @@ struct SentAppend {
     until: Instant,
 }
 
-type PipelineStep<S> = (Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>, Option<AppendPipeline<S>>);
+type PipelineStep<S> = (Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>, Option<AppendPipeline<S>>);
 
 impl<S> AppendPipeline<S>
 where
@@ -267,7 +270,8 @@ where
                 else => return None,
             };
             let sent = self.pending.pop_front()?;
-            let result = answer.and_then(|answer| decode_append_reply(&answer, sent.previous, sent.last));
+            let result =
+                answer.and_then(|answer| decode::<AppendReply>(&answer)?.into_result(sent.previous, sent.last));
             return Some(match result {
                 Ok(Ok(log_id)) => {
                     if let Some(log) = log_id {
@@ -282,8 +286,7 @@ where
     }
 
     async fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), CallError> {
-        let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
         let mux = match &self.mux {
             Some(mux) => mux,
             None => self.mux.insert(self.transport.connection(self.target, self.connect).await?),
@@ -313,18 +316,6 @@ async fn next_input<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item>
         Some(input) => input.next().await,
         None => None,
     }
-}
-
-fn decode_append_reply(
-    answer: &[u8],
-    previous: Option<LogId>,
-    last: Option<LogId>,
-) -> Result<StreamAppendResult<TypeConfig>, CallError> {
-    let answer: AppendEntriesResponse<TypeConfig> = decode(answer)?;
-    if answer.is_conflict() && previous.is_none() {
-        return Err(CallError::Remote("the follower reports a conflict, but the request had no previous entry".into()));
-    }
-    Ok(answer.into_stream_result(previous, last))
 }
 
 fn to_rpc_error(

@@ -7,13 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{Raft, RaftState};
 
 use super::confirm_leadership::is_confirmation_request;
 use super::messages::{decode_request, encode};
 use super::snapshot::{BeginReply, BeginRequest, ChunkRequest, FinishRequest, SnapshotSink, TransferId, transfer_id};
+use super::wire::{AppendReply, Ballot};
 use super::{Handler, MessageType, PeerInfo, Transport};
 use crate::log::Log;
 use crate::types::{LogId, TypeConfig, Vote};
@@ -92,12 +93,12 @@ where
                     MessageType::Heartbeat
                         if is_confirmation_request(&append) && log.is_following_vote(&append.vote) =>
                     {
-                        AppendEntriesResponse::Success
+                        AppendReply::Success
                     }
                     MessageType::Heartbeat if append.entries.is_empty() => handle_heartbeat(&raft, append).await?,
-                    _ => raft.append_entries(append).await.map_err(format_error)?,
+                    _ => raft.append_entries(append).await.map_err(format_error)?.into(),
                 };
-                if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                if !matches!(answer, AppendReply::HigherVote(_)) {
                     served.record_append(&clock);
                 }
                 Ok(encode(&answer))
@@ -109,12 +110,12 @@ where
         register_handler(transport, kind, move |peer, body| {
             let raft = raft.clone();
             async move {
-                let ask: VoteRequest<TypeConfig> = decode_request(&body)?;
+                let ask: Ballot = decode_request(&body)?;
                 check_own_vote(&peer, &ask.vote)?;
                 check_running(&raft)?;
                 let answer = match kind {
-                    MessageType::PreVote => raft.pre_vote(ask).await,
-                    _ => raft.vote(ask).await,
+                    MessageType::PreVote => ask.pre_vote(&raft).await,
+                    _ => ask.vote(&raft).await,
                 };
                 Ok(encode(&answer.map_err(format_error)?))
             }
@@ -170,7 +171,7 @@ impl CommitGuard {
 async fn handle_heartbeat<SM: RaftStateMachine<TypeConfig>>(
     raft: &Raft<TypeConfig, SM>,
     append: AppendEntriesRequest<TypeConfig>,
-) -> Result<AppendEntriesResponse<TypeConfig>, String> {
+) -> Result<AppendReply, String> {
     let (vote, previous) = (append.vote, append.prev_log_id);
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let followed = async {
@@ -183,8 +184,8 @@ async fn handle_heartbeat<SM: RaftStateMachine<TypeConfig>>(
     };
     tokio::select! {
         biased;
-        answer = raft.append_entries(append) => answer.map_err(format_error),
-        true = followed => Ok(AppendEntriesResponse::Success),
+        answer = raft.append_entries(append) => answer.map(AppendReply::from).map_err(format_error),
+        true = followed => Ok(AppendReply::Success),
     }
 }
 

@@ -21,7 +21,7 @@ use super::{EngineKind, OpenError, State};
 use crate::command::{ApplyResult, Batch, Command, CommandBody, Outcome, Write};
 use crate::snapshot::Checkpoint;
 use crate::state_machine::{LogSync, Options, StateMachine};
-use crate::types::{Entry, LogId, Member};
+use crate::types::{Entry, LogId, Member, Payload};
 use holdfast_base::runtime::Runtime;
 
 const BOTH: [EngineKind; 2] = [EngineKind::Rocks, EngineKind::Memory];
@@ -92,7 +92,7 @@ impl Node {
     }
 
     /// Appends and applies payloads.
-    async fn apply(&mut self, payloads: Vec<EntryPayload<Command, u64, Member>>) -> Vec<ApplyResult> {
+    async fn apply(&mut self, payloads: Vec<Payload>) -> Vec<ApplyResult> {
         let first = self.log.len() as u64;
         let entries: Vec<Entry> = payloads
             .into_iter()
@@ -147,7 +147,7 @@ fn put(key: &[u8], value: &[u8]) -> Write {
     Write::Put { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) }
 }
 
-fn membership(voter: u64) -> EntryPayload<Command, u64, Member> {
+fn membership(voter: u64) -> Payload {
     let voters = vec![[voter].into()];
     EntryPayload::Membership(
         Membership::new(voters, [(voter, Member::default())].into_iter().collect::<std::collections::BTreeMap<_, _>>())

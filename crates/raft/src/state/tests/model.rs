@@ -37,7 +37,7 @@ struct Model {
 
 impl Model {
     /// Applies `op`. Returns its payload and the expected outcome.
-    fn step(&mut self, op: &Op) -> (EntryPayload<Command, u64, Member>, Outcome) {
+    fn step(&mut self, op: &Op) -> (Payload, Outcome) {
         self.index += 1;
         match op {
             Op::Blank => (EntryPayload::Blank, DONE),
@@ -66,7 +66,7 @@ impl Model {
         ranges: &[(u8, u8, u32, bool)],
         writes: &[(u8, Option<Vec<u8>>)],
         epoch: bool,
-    ) -> (EntryPayload<Command, u64, Member>, Outcome) {
+    ) -> (Payload, Outcome) {
         let mut batch = Batch { epoch: u64::from(!epoch), ..Batch::default() };
         let mut conflict = (!epoch).then(Bytes::new);
         for (name, right) in checks {
@@ -123,7 +123,7 @@ fn key(name: u8) -> Vec<u8> {
     vec![0x80, name / 4, name % 4]
 }
 
-fn body(body: &CommandBody) -> EntryPayload<Command, u64, Member> {
+fn body(body: &CommandBody) -> Payload {
     EntryPayload::Normal(Command::encode(body))
 }
 
