@@ -73,7 +73,7 @@ pub(super) async fn forget_failed_restore(directory: &Path, runtime: &Runtime) {
 
 async fn hash_source(path: &Path, runtime: &Runtime) -> Result<String, String> {
     match ArchiveSource::find(&runtime.disk, path).await.map_err(|error| error.to_string())? {
-        Some(source) => Ok(format!("{:x}", Sha256::digest(source.identifier()))),
+        Some(source) => Ok(hex::encode(Sha256::digest(source.identifier()))),
         None => hash_file(path, runtime).await.map_err(|error| error.to_string()),
     }
 }
@@ -83,7 +83,7 @@ async fn hash_file(path: &Path, runtime: &Runtime) -> std::io::Result<String> {
     while let Some(part) = parts.try_next().await? {
         hash.update(&part);
     }
-    Ok(format!("{:x}", hash.finalize()))
+    Ok(hex::encode(hash.finalize()))
 }
 
 /// Returns the data directory if it is that of a rehearsal.

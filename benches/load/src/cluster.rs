@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::http::{Connection, Endpoint, format_request};
@@ -108,7 +109,9 @@ impl Cluster {
         fs::write(self.directory.join("key.pem"), created.signing_key.serialize_pem())?;
         let mut roots = RootCertStore::empty();
         roots.add(created.cert.der().clone())?;
-        Ok(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()).into())
+        let builder =
+            ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions()?;
+        Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
     }
 
     /// Holdfast refuses a log in a folder with its own files.

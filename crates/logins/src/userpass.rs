@@ -4,8 +4,7 @@ mod import;
 
 use std::sync::LazyLock;
 
-use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
-use argon2::{Algorithm, Argon2, Params, Version};
+use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -253,8 +252,7 @@ fn argon2() -> Argon2<'static> {
 async fn hash_password(offload: &Offload, entropy: &Entropy, password: Zeroizing<String>) -> Result<String> {
     let salt: [u8; 16] = entropy.bytes();
     let made = offload.run(Pool::Compute, move || {
-        let salt = SaltString::encode_b64(&salt)?;
-        argon2().hash_password(password.as_bytes(), &salt).map(|hash| hash.to_string())
+        argon2().hash_password_with_salt(password.as_bytes(), &salt).map(|hash| hash.to_string())
     });
     made.await.map_err(|error| Error::Internal(format!("cannot hash the password: {error}")))
 }
@@ -301,9 +299,7 @@ fn verify_password(known: &str, password: &str) -> bool {
 
 /// The hash of a password that no user has, made with the same parameters as the hashes of users.
 static HASH_OF_NOBODY: LazyLock<String> = LazyLock::new(|| {
-    let salt = SaltString::encode_b64(&[7; 16]);
-    let hash = salt.and_then(|salt| argon2().hash_password(b"\0nobody", &salt).map(|hash| hash.to_string()));
-    hash.unwrap_or_default()
+    argon2().hash_password_with_salt(b"\0nobody", &[7; 16]).map(|hash| hash.to_string()).unwrap_or_default()
 });
 
 #[cfg(test)]

@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use zeroize::Zeroizing;
@@ -108,8 +108,8 @@ pub enum JoinError {
 
 /// The active node's part of the protocol.
 pub mod granter {
+    use aes_gcm::Aes256Gcm;
     use aes_gcm::aead::{Aead, KeyInit, Payload};
-    use aes_gcm::{Aes256Gcm, Nonce};
     use ed25519_dalek::SigningKey;
 
     use super::*;
@@ -134,7 +134,7 @@ pub mod granter {
         let nonce: [u8; NONCE] = entropy.bytes();
         let associated = associated_data(&init.cluster_id);
         let encrypted = Aes256Gcm::new(cookie_key.into())
-            .encrypt(Nonce::from_slice(&nonce), Payload { msg: &plain, aad: &associated })
+            .encrypt(&nonce.into(), Payload { msg: &plain, aad: &associated })
             .expect("a cookie always encrypts");
         let cookie = [nonce.as_slice(), &encrypted].concat();
         Challenge { seal_config, init, sealed: seal.seal(bytes.as_slice()), cookie, granter_key }
@@ -186,10 +186,10 @@ pub mod granter {
     }
 
     fn open_cookie(context: &GrantContext<'_>, cookie: &[u8]) -> Result<Zeroizing<[u8; 32]>, JoinError> {
-        let (nonce, encrypted) = cookie.split_at_checked(NONCE).ok_or(JoinError::Cookie)?;
+        let (nonce, encrypted) = cookie.split_first_chunk::<NONCE>().ok_or(JoinError::Cookie)?;
         let associated = associated_data(context.cluster_id);
         let plain = Aes256Gcm::new(context.cookie_key.into())
-            .decrypt(Nonce::from_slice(nonce), Payload { msg: encrypted, aad: &associated });
+            .decrypt(nonce.into(), Payload { msg: encrypted, aad: &associated });
         let plain = Zeroizing::new(plain.map_err(|_| JoinError::Cookie)?);
         let (bytes, expires) = plain.split_first_chunk::<32>().ok_or(JoinError::Cookie)?;
         let expires = i64::from_le_bytes(expires.try_into().map_err(|_| JoinError::Cookie)?);
@@ -328,7 +328,7 @@ impl GrantReply {
 }
 
 fn compute_mac(bytes: &[u8; 32], message: &[u8]) -> Hmac<Sha256> {
-    let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(bytes).expect("HMAC takes keys of any length");
+    let mut mac = Hmac::<Sha256>::new_from_slice(bytes).expect("HMAC takes keys of any length");
     mac.update(message);
     mac
 }

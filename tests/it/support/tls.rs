@@ -34,7 +34,9 @@ impl TestCa {
         let params = CertificateParams::new([host.to_string()]).expect("parameters");
         let chain = vec![params.signed_by(&key, &self.issuer).expect("a certificate").der().clone()];
         let key = rustls::pki_types::PrivateKeyDer::Pkcs8(key.serialize_der().into());
-        Arc::new(rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).expect("settings"))
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        Arc::new(builder.expect("versions").with_no_client_auth().with_single_cert(chain, key).expect("settings"))
     }
 
     /// Writes `ca.crt`, `ca.key`, `vault.crt` and `vault.key` into a folder. Returns the path of `ca.crt`.

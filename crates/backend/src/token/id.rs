@@ -1,6 +1,6 @@
 //! Ids of tokens. An id is never stored: storage keys contain its HMAC with a salt behind the barrier.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use zeroize::ZeroizeOnDrop;
 
 use holdfast_base::runtime::Entropy;

@@ -109,11 +109,10 @@ pub(super) fn public_key_data(kind: KeyKind, version: &KeyVersion) -> Result<Key
     let (_, info) = SubjectPublicKeyInfo::from_der(&version.public).map_err(|_| encoding_error())?;
     match info.parsed().map_err(|_| encoding_error())? {
         Parsed::RSA(key) => {
-            let number = |bytes: &[u8]| {
-                let start = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len());
-                Mpint::from_positive_bytes(&bytes[start..]).map_err(|_| encoding_error())
-            };
-            Ok(KeyData::Rsa(RsaPublicKey { e: number(key.exponent)?, n: number(key.modulus)? }))
+            let number = |bytes: &[u8]| Mpint::from_bytes(bytes).map_err(|_| encoding_error());
+            RsaPublicKey::new(number(key.exponent)?, number(key.modulus)?)
+                .map(KeyData::Rsa)
+                .map_err(|_| encoding_error())
         }
         Parsed::EC(point) => {
             EcdsaPublicKey::from_sec1_bytes(point.data()).map(KeyData::Ecdsa).map_err(|_| encoding_error())

@@ -34,6 +34,9 @@ pub(super) async fn sign(mut call: Call<'_>, role: &str) -> Result<Response> {
         Err(_) => PublicKey::from_openssh(text.trim()),
     };
     let key = key.map_err(|error| Error::invalid(format!("failed to parse public_key as SSH key: {error}")))?;
+    if key.key_data().is_certificate() {
+        return Err(Error::invalid("failed to parse public_key as SSH key: it is a certificate"));
+    }
     check_key(&role, key.key_data())?;
     build_certificate(&mut call, &role, key.key_data().clone()).await
 }
@@ -82,9 +85,9 @@ fn check_key(role: &Role, key: &KeyData) -> Result<()> {
     // Names of the key type, and the key's length if the type has several.
     let (names, bits) = match key {
         KeyData::Rsa(key) => {
-            let modulus = key.n.as_positive_bytes().unwrap_or_default();
-            let unused = modulus.first().map_or(0, |first| first.leading_zeros());
-            (["rsa", "ssh-rsa"], i64::try_from(modulus.len()).unwrap_or(0) * 8 - i64::from(unused))
+            // `key_size` counts whole bytes.
+            let unused = key.n().as_bytes().first().map_or(0, |first| first.leading_zeros());
+            (["rsa", "ssh-rsa"], i64::from(key.key_size() - unused))
         }
         KeyData::Ecdsa(_) if taken.contains_key(algorithm.as_str()) => return Ok(()),
         KeyData::Ecdsa(key) => {
@@ -276,13 +279,13 @@ pub(super) fn parse_private_key(call: &Call<'_>, text: &str) -> Result<(KeyKind,
 
 /// Encodes an RSA key as PKCS #1.
 fn rsa_to_pkcs1(pair: &RsaKeypair) -> Option<zeroize::Zeroizing<Vec<u8>>> {
-    let (public, private) = (&pair.public, &pair.private);
+    let (public, private) = (pair.public(), pair.private());
     let key = rsa::RsaComponents {
-        modulus: public.n.as_positive_bytes()?,
-        public_exponent: public.e.as_positive_bytes()?,
-        private_exponent: private.d.as_positive_bytes()?,
-        primes: [private.p.as_positive_bytes()?, private.q.as_positive_bytes()?],
-        coefficient: private.iqmp.as_positive_bytes()?,
+        modulus: public.n().as_bytes(),
+        public_exponent: public.e().as_bytes(),
+        private_exponent: private.d().as_bytes(),
+        primes: [private.p().as_bytes(), private.q().as_bytes()],
+        coefficient: private.iqmp().as_bytes(),
     };
     key.to_pkcs1()
 }

@@ -54,6 +54,8 @@ fn the_role_limits_the_principals_of_a_certificate() {
     let key = ssh_key::PrivateKey::from_openssh(made["private_key"].as_str().expect("text")).expect("a key");
     let certificate = Certificate::from_openssh(made["signed_key"].as_str().expect("text")).expect("a certificate");
     assert_eq!(certificate.public_key(), key.public_key().key_data());
+    let refused = error_message(mount.update("sign/r", json!({ "public_key": made["signed_key"] })));
+    assert!(refused.starts_with("failed to parse public_key"), "{refused}");
     // Without a default user, a role issues no certificate for all users.
     mount
         .update("roles/open", json!({ "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*" }))
@@ -86,18 +88,12 @@ fn generate_rsa_key() -> [String; 2] {
     let made = KeyVersion::generate(KeyKind::Rsa2048, 0, &entropy, now).expect("a key");
     let info = pkcs8::PrivateKeyInfo::try_from(made.private.danger_expose()).expect("PKCS #8");
     let key = pkcs1::RsaPrivateKey::from_der(info.private_key).expect("PKCS #1");
-    let number = |number: pkcs8::der::asn1::UintRef<'_>| {
-        ssh_key::Mpint::from_positive_bytes(number.as_bytes()).expect("a number")
-    };
-    let pair = RsaKeypair {
-        public: ssh_key::public::RsaPublicKey { e: number(key.public_exponent), n: number(key.modulus) },
-        private: RsaPrivateKey {
-            d: number(key.private_exponent),
-            iqmp: number(key.coefficient),
-            p: number(key.prime1),
-            q: number(key.prime2),
-        },
-    };
+    let number =
+        |number: pkcs8::der::asn1::UintRef<'_>| ssh_key::Mpint::from_bytes(number.as_bytes()).expect("a number");
+    let public = ssh_key::public::RsaPublicKey::new(number(key.public_exponent), number(key.modulus));
+    let [d, iqmp, p, q] = [key.private_exponent, key.coefficient, key.prime1, key.prime2].map(number);
+    let private = RsaPrivateKey::new(d, iqmp, p, q).expect("a private key");
+    let pair = RsaKeypair::new(public.expect("a public key"), private).expect("a pair");
     let key = ssh_key::PrivateKey::new(KeypairData::Rsa(pair), "").expect("a key");
     let private = key.to_openssh(ssh_key::LineEnding::LF).expect("a text").to_string();
     [private, key.public_key().to_openssh().expect("a text")]

@@ -120,11 +120,11 @@ fn nonce_len(kind: KeyKind) -> usize {
 }
 
 fn encrypt_aead<C: Aead + KeyInit>(key: &[u8], nonce: &[u8], payload: Payload<'_, '_>) -> Option<Vec<u8>> {
-    C::new_from_slice(key).ok()?.encrypt(Nonce::<C>::from_slice(nonce), payload).ok()
+    C::new_from_slice(key).ok()?.encrypt(&Nonce::<C>::try_from(nonce).ok()?, payload).ok()
 }
 
 fn decrypt_aead<C: Aead + KeyInit>(key: &[u8], nonce: &[u8], payload: Payload<'_, '_>) -> Option<Vec<u8>> {
-    C::new_from_slice(key).ok()?.decrypt(Nonce::<C>::from_slice(nonce), payload).ok()
+    C::new_from_slice(key).ok()?.decrypt(&Nonce::<C>::try_from(nonce).ok()?, payload).ok()
 }
 
 fn encrypt_rsa(version: &KeyVersion, text: &[u8]) -> Result<Vec<u8>> {

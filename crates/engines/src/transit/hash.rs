@@ -1,6 +1,6 @@
 //! Hash algorithms by name, and their HMACs.
 
-use hmac::{Hmac, Mac};
+use hmac::{KeyInit, Mac, SimpleHmac};
 use sha2::Digest;
 use subtle::ConstantTimeEq;
 
@@ -73,7 +73,7 @@ impl Hash {
     /// 400 for [`Hash::None`].
     pub fn hmac(self, key: &[u8], data: &[u8]) -> Result<Vec<u8>> {
         with_hash!(self, D => {
-            let mut mac = <Hmac<D> as Mac>::new_from_slice(key).expect("HMAC takes a key of any length");
+            let mut mac = SimpleHmac::<D>::new_from_slice(key).expect("HMAC takes a key of any length");
             mac.update(data);
             Ok(mac.finalize().into_bytes().to_vec())
         }, Err(Error::invalid("algorithm cannot be none")))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use data_encoding::BASE32_NOPAD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +64,7 @@ impl Algorithm {
     fn hmac(self, key: &[u8], data: &[u8]) -> Vec<u8> {
         macro_rules! tag {
             ($hash:ty) => {{
-                let mut mac = <Hmac<$hash> as Mac>::new_from_slice(key).expect("HMAC takes a key of any length");
+                let mut mac = Hmac::<$hash>::new_from_slice(key).expect("HMAC takes a key of any length");
                 mac.update(data);
                 mac.finalize().into_bytes().to_vec()
             }};

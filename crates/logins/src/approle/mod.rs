@@ -10,7 +10,7 @@ mod secret_id;
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 use crate::roles;

@@ -50,7 +50,7 @@ impl LoginState {
         let failed = || Error::Internal("cannot encrypt the state of a login".into());
         let nonce: [u8; 12] = entropy.bytes();
         let text = serde_json::to_vec(self).map_err(|_| failed())?;
-        let sealed = cipher(config)?.encrypt(Nonce::from_slice(&nonce), text.as_slice()).map_err(|_| failed())?;
+        let sealed = cipher(config)?.encrypt(&nonce.into(), text.as_slice()).map_err(|_| failed())?;
         Ok(URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat()))
     }
 
@@ -60,7 +60,7 @@ impl LoginState {
         let bytes = URL_SAFE_NO_PAD.decode(text).unwrap_or_default();
         let opened = bytes
             .split_at_checked(12)
-            .and_then(|(nonce, sealed)| cipher.decrypt(Nonce::from_slice(nonce), sealed).ok());
+            .and_then(|(nonce, sealed)| cipher.decrypt(&Nonce::try_from(nonce).ok()?, sealed).ok());
         Ok(opened.and_then(|text| serde_json::from_slice(&text).ok()))
     }
 }

@@ -1,7 +1,6 @@
 //! Encrypts everything at rest: AES-256-GCM (NIST SP 800-38D) with random nonces of 96 bits.
 
-use aes_gcm::aead::AeadInPlace;
-use aes_gcm::aead::generic_array::GenericArray;
+use aes_gcm::aead::AeadInOut;
 use aes_gcm::{Aes256Gcm, KeyInit};
 use subtle::ConstantTimeEq;
 use zeroize::{Zeroize, Zeroizing};
@@ -59,7 +58,7 @@ impl Key {
 
     /// Returns the cipher. The `aes` crate wipes the expanded key when it is dropped.
     pub(super) fn cipher(&self) -> Aes256Gcm {
-        Aes256Gcm::new(GenericArray::from_slice(self.0.as_slice()))
+        Aes256Gcm::new((&*self.0).into())
     }
 }
 
@@ -89,19 +88,17 @@ pub(super) fn encrypt(
     out.extend_from_slice(&nonce);
     out.extend_from_slice(plaintext);
     let tag = cipher
-        .encrypt_in_place_detached(GenericArray::from_slice(&nonce), context, &mut out[start..])
+        .encrypt_inout_detached(&nonce.into(), context, (&mut out[start..]).into())
         .expect("a value is shorter than the 64 GiB that GCM takes");
     out.extend_from_slice(&tag);
     out
 }
 
 pub(super) fn decrypt(cipher: &Aes256Gcm, context: &[u8], bytes: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let (nonce, rest) = bytes.split_at_checked(NONCE)?;
-    let (ciphertext, tag) = rest.split_at_checked(rest.len().checked_sub(TAG)?)?;
+    let (nonce, rest) = bytes.split_first_chunk::<NONCE>()?;
+    let (ciphertext, tag) = rest.split_last_chunk::<TAG>()?;
     let mut plain = Zeroizing::new(ciphertext.to_vec());
-    cipher
-        .decrypt_in_place_detached(GenericArray::from_slice(nonce), context, &mut plain, GenericArray::from_slice(tag))
-        .ok()?;
+    cipher.decrypt_inout_detached(nonce.into(), context, plain.as_mut_slice().into(), tag.into()).ok()?;
     Some(plain)
 }
 

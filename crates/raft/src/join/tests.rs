@@ -14,11 +14,11 @@ struct TestSeal([u8; 32]);
 
 impl SealAccess for TestSeal {
     fn seal(&self, plain: &[u8]) -> Vec<u8> {
-        Aes256Gcm::new(&self.0.into()).encrypt(Nonce::from_slice(&[0; 12]), plain).unwrap()
+        Aes256Gcm::new(&self.0.into()).encrypt(&Nonce::from([0; 12]), plain).unwrap()
     }
 
     fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
-        Aes256Gcm::new(&self.0.into()).decrypt(Nonce::from_slice(&[0; 12]), sealed).ok()
+        Aes256Gcm::new(&self.0.into()).decrypt(&Nonce::from([0; 12]), sealed).ok()
     }
 }
 

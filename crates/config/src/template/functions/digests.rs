@@ -1,6 +1,6 @@
 //! Digests, as hexadecimal digits.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;
 use sha2::{Digest, Sha256};
 

@@ -6,7 +6,7 @@ use aws_lc_rs::cipher::{
 use aws_lc_rs::error::Unspecified;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 use sha2::{Digest, Sha256, Sha512};
 
@@ -84,7 +84,7 @@ fn derive_password(machine: &mut Interpreter<'_>, a: Args<'_>) -> Result<Value> 
     let scoped = |name: &[u8]| [b"com.lyndir.masterpassword", &(name.len() as u32).to_be_bytes()[..], name].concat();
     machine.host(SCRYPT_STEPS)?;
     let mut key = [0; 64];
-    let cost = scrypt::Params::new(15, 8, 2, key.len()).map_err(|error| error.to_string())?;
+    let cost = scrypt::Params::new(15, 8, 2).map_err(|error| error.to_string())?;
     scrypt::scrypt(a.bytes(2)?, &scoped(a.bytes(3)?), &cost, &mut key).map_err(|error| error.to_string())?;
     let mac = Hmac::<Sha256>::new_from_slice(&key).map_err(|error| error.to_string())?;
     let seed = mac.chain_update(scoped(a.bytes(4)?)).chain_update(counter.to_be_bytes()).finalize().into_bytes();
