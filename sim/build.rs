@@ -17,7 +17,7 @@ fn main() -> io::Result<()> {
     }
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     fs::write(out.join("scenarios.rs"), generate_scenario_list()?)?;
-    fs::write(out.join("mutants.rs"), generate_name_list(&["mutant("])?)?;
+    fs::write(out.join("mutants.rs"), generate_name_list(&["plant!(", "mutant("])?)?;
     fs::write(out.join("marks.rs"), generate_name_list(&["mark(", "mark_if("])?)?;
     fs::write(out.join("hold_points.rs"), generate_name_list(&["hold_point("])?)?;
     embed_commit::in_release(Path::new(".."), &["src"]);

@@ -233,7 +233,8 @@ fn every_planted_bug_has_a_scenario_or_a_test() {
     let names = |begin: &str| -> Vec<String> {
         all.split(begin).skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_string())).collect()
     };
-    let (planted, by_test) = (names("mutant(\""), names("activate_in_thread(\""));
+    let (planted, by_test) = (names("plant!(\""), names("activate_in_thread(\""));
+    assert_eq!(names("mutant(\""), [""; 0], "plant each bug with `plant!`, as a statement of its own");
     let sought = |name: &String| by_scenario.contains(&name.as_str()) || by_test.contains(name);
     let lost: Vec<&String> = planted.iter().filter(|name| !sought(name)).collect();
     assert!(planted.len() > 20 && lost.is_empty(), "no scenario and no test plants {lost:?}");

@@ -21,7 +21,7 @@ use crate::logical::{Error, Response, Result};
 use crate::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// The question for [`list_key_ids`].
 pub const LIST_KEYS: &str = "list-access-keys";
@@ -290,9 +290,10 @@ async fn roll_back(
     config: &dyn RootKey,
     outside: &mut ExternalContext<'_>,
 ) -> Result<Vec<RecordWrite>> {
-    let mut writes = match record::get::<String>(outside.data, ATTEMPT).await? {
+    let latest = record::get::<String>(outside.data, ATTEMPT).await?;
+    plant!("late-root-key-stays" if latest.as_ref() != Some(&attempt.id), return Ok(Vec::new()));
+    let mut writes = match latest {
         Some(id) if id == attempt.id => vec![RecordWrite { key: ATTEMPT.into(), value: None }],
-        _ if mutant("late-root-key-stays") => return Ok(Vec::new()),
         Some(_) => return Err(Error::Unavailable("a later rotation has not ended yet".into())),
         None => Vec::new(),
     };
@@ -301,9 +302,7 @@ async fn roll_back(
         Ok(ids) => {
             // The key of a rotation that has begun meanwhile would look unknown too.
             outside.data.confirm_reads().await?;
-            if mutant("unknown-root-key-deleted") {
-                config.delete(&ids[0], outside).await?;
-            }
+            plant!("unknown-root-key-deleted", config.delete(&ids[0], outside).await?);
             let reported = load_unknown_keys(outside.data).await?;
             writes.push(report_unknown_keys(reported, ids, outside.mount));
         }

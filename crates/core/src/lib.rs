@@ -39,7 +39,7 @@ use holdfast_backend::catalog::Catalog;
 use holdfast_backend::logical::Error;
 use holdfast_backend::token::ttl::TtlBounds;
 use holdfast_base::runtime::Runtime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::Node;
 use holdfast_node::identity::cache::EntityCache;
 use holdfast_node::mounts::Mounts;
@@ -47,7 +47,6 @@ use holdfast_node::replication::{self, Replication, SnapshotSaver};
 use holdfast_node::state::SharedState;
 use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
-use holdfast_raft::sites::Mode;
 
 pub use crate::request::audit::AuditSettings;
 
@@ -189,9 +188,9 @@ impl CoreInner {
     /// Marks cached data that was read from `key` as outdated; `None` marks all of it. `apply` calls this before
     /// readers see the write.
     fn mark_dirty(&self, key: Option<&[u8]>) {
-        if key.is_none() && self.raft.state().mode() == Mode::Secondary && mutant("stale-views-after-copy") {
+        plant!("stale-views-after-copy" if key.is_none() && self.replication.is_secondary(), {
             return self.node.on_write(key);
-        }
+        });
         self.access.on_write(key);
         self.limits.on_write(key);
         self.mounts.on_write(key);
@@ -247,10 +246,9 @@ impl holdfast_node::NodeHooks for CoreNodeHooks {
     }
 
     fn serves_clients(&self) -> bool {
-        self.0.upgrade().is_none_or(|core| match holdfast_base::runtime::failpoint::mutant("claim-stays-on-standby") {
-            true => !core.replication.is_secondary(),
-            false => core.replication.is_serving(),
-        })
+        let Some(core) = self.0.upgrade() else { return true };
+        plant!("claim-stays-on-standby", return !core.replication.is_secondary());
+        core.replication.is_serving()
     }
 
     fn clear_decrypted_caches(&self) {

@@ -22,7 +22,7 @@ use holdfast_backend::{
     Alias, Backend, Call, Effect, ExternalContext, Login, RenewalLimits, TokenParams, json as record, jws,
 };
 use holdfast_base::limits;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_outbound::Http;
 
 pub struct Kubernetes;
@@ -501,7 +501,8 @@ async fn review_token(question: &Value, outside: ExternalContext<'_>) -> Result<
     if question["by_labels"] == true {
         match fetch_json(&http, namespace.clone(), &bearer).await? {
             (200, found) => status["namespace_labels"] = found["metadata"]["labels"].clone(),
-            (status @ (429 | 500..), refused) if !mutant("throttled-labels-deny") => {
+            (status @ (429 | 500..), refused) => {
+                plant!("throttled-labels-deny", return Ok(review["status"].clone()));
                 return Err(Error::Unavailable(format!(
                     "cannot read the labels of a namespace: the Kubernetes API server returned status {status}: {}",
                     refusal_reason(&refused)

@@ -16,7 +16,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::TaskLock;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::identity::Cluster;
 use holdfast_raft::lineage::ReplacedCluster;
@@ -58,7 +58,8 @@ impl MemberTracker {
     /// Reacts to a write at the log index `index`. Returns the incarnation that the write removes, if any.
     pub(crate) fn on_write(&self, key: Option<&[u8]>, index: u64) -> Option<Incarnation> {
         let is = |kind: Kind| key.is_some_and(|key| key.first() == Some(&(kind as u8)));
-        if is(Kind::Lineage) || key.is_none() && !mutant("removal-lost-in-snapshot") {
+        plant!("removal-lost-in-snapshot" if key.is_none(), return None);
+        if is(Kind::Lineage) || key.is_none() {
             self.removed_is_stale.store(true, Ordering::SeqCst);
         }
         if !is(Kind::Removed) {
@@ -328,7 +329,8 @@ impl Node {
     /// Signs and loads these grants before a restored cluster serves. Without them, a returning quorum of the lost cluster
     /// would not recognise its successor, and both would accept writes.
     pub(crate) async fn prepare_succession(&self, unsealed: &UnsealedKeys) -> Result<()> {
-        if self.runtime.is_rehearsal() || mutant("serves-before-old-grants") {
+        plant!("serves-before-old-grants", return Ok(()));
+        if self.runtime.is_rehearsal() {
             return Ok(());
         }
         loop {

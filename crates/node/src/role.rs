@@ -14,7 +14,7 @@ use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::types::Incarnation;
@@ -222,7 +222,8 @@ impl Node {
     fn leader_process(&self) -> Option<LeaderProcess> {
         let incarnation = self.raft.leader()?;
         let (counter, _) = self.raft.transport().address_book().record_order(incarnation);
-        Some(LeaderProcess { incarnation, start_counter: if mutant("leader-address-stays") { 0 } else { counter } })
+        plant!("leader-address-stays", let counter = 0);
+        Some(LeaderProcess { incarnation, start_counter: counter })
     }
 
     /// Asks each new leader for its API address.

@@ -24,6 +24,7 @@ use crate::identity::{Cluster, Identity};
 use crate::node_file;
 use crate::types::{Incarnation, LogEndDisplay, LogId};
 use holdfast_base::runtime::Runtime;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 
 /// An address, signed by the incarnation that can be reached there.
@@ -230,7 +231,8 @@ impl AddressBook {
         let entry = entries.by_incarnation.entry(incarnation).or_default();
         let doubled = entry.counter == start.counter && entry.nonce.is_some_and(|nonce| nonce != start.nonce);
         let outdated = start.counter < entry.counter || doubled || start.term < entry.term;
-        if outdated && !holdfast_base::runtime::failpoint::mutant("old-copies-admitted") {
+        plant!("old-copies-admitted", let outdated = false);
+        if outdated {
             return Err(DataDirError::Outdated);
         }
         // The hello does not report entries that were appended after the start. Entries that a later leader may have

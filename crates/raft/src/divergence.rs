@@ -19,7 +19,7 @@ use crate::state::SetHash;
 use crate::transport::messages::encode;
 use crate::types::Incarnation;
 use crate::{Raft, ReadIndexError};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// Programs that support this cluster version compare their states.
 const COMPARISON_VERSION: u32 = 6;
@@ -92,9 +92,7 @@ pub async fn answer(raft: &Raft, question: &[u8], read_index: u64) -> Result<Vec
     if question.is_empty() || raft.supported_version() < COMPARISON_VERSION {
         return Ok(Vec::new());
     }
-    if mutant("standbys-ahead") {
-        return Ok(Vec::new());
-    }
+    plant!("standbys-ahead", return Ok(Vec::new()));
     let Question { applied } =
         postcard::from_bytes(question).map_err(|_| ReadIndexError("a malformed question".into()))?;
     let end = raft.log_end().map_or(0, |end| end.index).max(read_index);
@@ -130,9 +128,7 @@ impl ReadPoint {
             None => self.index,
             Some((_, Answer::Hash { index, .. })) => index.max(self.index),
             Some((leader, Answer::ShortLog { end })) => {
-                if mutant("short-log-accepted") {
-                    return Ok(Some(self.index));
-                }
+                plant!("short-log-accepted", return Ok(Some(self.index)));
                 let applied = raft.state().observed_index();
                 return Err(diverge(
                     raft,
@@ -146,12 +142,10 @@ impl ReadPoint {
             Err(_) => return Err(ReadIndexError(format!("index {index} was not applied in time"))),
         }
         if let Some((leader, Answer::Hash { index, hash })) = self.answer {
-            if mutant("hashes-not-compared") {
-                return Ok(Some(index));
-            }
-            if mutant("latest-hashes-compared") && raft.state().set_hash() != hash {
+            plant!("hashes-not-compared", return Ok(Some(index)));
+            plant!("latest-hashes-compared" if raft.state().set_hash() != hash, {
                 return Err(diverge(raft, leader, "has another state"));
-            }
+            });
             match raft.state().first_hash_from(index).filter(|(found, _)| *found == index) {
                 Some((_, own)) if own == hash => raft.inner().reads.record_comparison(index),
                 Some(_) => return Err(diverge(raft, leader, &format!("has other data at index {index}"))),

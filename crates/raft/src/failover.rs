@@ -18,7 +18,7 @@ use crate::Raft;
 use crate::transport::messages::{decode, decode_request, encode};
 use crate::transport::{MessageType, is_majority};
 use crate::types::{Incarnation, LogId, Vote};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// Programs that support this cluster version take part in polls. Older ones decline them.
 const POLL_VERSION: u32 = 5;
@@ -89,11 +89,10 @@ impl Raft {
         }
         loop {
             self.transport().wait_for_disconnect().await;
-            if !mutant("dead-leader-awaited") {
-                // After this time the leases have expired, and ordinary elections work.
-                let lease = self.inner().options.timing.election_max;
-                let _ = tokio::time::timeout(lease, self.replace_leader_if_dead()).await;
-            }
+            plant!("dead-leader-awaited", continue);
+            // After this time the leases have expired, and ordinary elections work.
+            let lease = self.inner().options.timing.election_max;
+            let _ = tokio::time::timeout(lease, self.replace_leader_if_dead()).await;
         }
     }
 
@@ -110,8 +109,10 @@ impl Raft {
             if self.is_process_dead(leader).await {
                 let mut replies = self.poll_voters(&state).await;
                 replies.insert(own, PollReply::LeaderDead { last_log: state.last_log, candidacy });
-                let wins = state.poll_winner(&replies).is_some_and(|best| best == own || mutant("all-survivors-stand"));
-                if wins || mutant("one-refusal-deposes") {
+                let winner = state.poll_winner(&replies);
+                plant!("all-survivors-stand", let winner = winner.and(Some(own)));
+                plant!("one-refusal-deposes", let winner = Some(own));
+                if winner == Some(own) {
                     return self.start_election(state.vote).await;
                 }
             }
@@ -194,9 +195,8 @@ impl Raft {
             Candidacy::Ineligible
         } else if fitness.is_fit() {
             Candidacy::Fit
-        } else if mutant("sealed-survivor-waits") {
-            Candidacy::Ineligible
         } else {
+            plant!("sealed-survivor-waits", return Candidacy::Ineligible);
             Candidacy::Caretaker
         }
     }
@@ -209,9 +209,7 @@ impl Raft {
     async fn is_process_dead(&self, member: Incarnation) -> bool {
         let peer = self.transport().peer(member).filter(|peer| !peer.connected);
         let Some(address) = peer.and_then(|peer| peer.address) else { return false };
-        if mutant("reset-means-dead") {
-            return true;
-        }
+        plant!("reset-means-dead", return true);
         let connecting = self.inner().runtime.net.connect(&address);
         let connected = tokio::time::timeout(self.inner().options.timing.heartbeat, connecting).await;
         matches!(connected, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused)

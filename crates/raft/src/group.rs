@@ -17,7 +17,7 @@ use crate::version::GROUPS;
 use crate::{ProposeError, Raft};
 use holdfast_base::limits;
 use holdfast_base::records::schema;
-use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 use holdfast_base::sync::Mutex;
 
 type ProposeResult = Result<ApplyResult, ProposeError>;
@@ -60,8 +60,9 @@ impl Raft {
 
     /// A secondary learns of new shares at the end of an entry, so writes of the site's own records stay alone.
     fn may_join_group(&self, batch: &Batch) -> bool {
-        (self.cluster_version() >= GROUPS || mutant("groups-too-early"))
-            && !batch.writes.iter().any(|write| schema::is_site_local(write.key()))
+        let version = self.cluster_version();
+        plant!("groups-too-early", let version = GROUPS);
+        version >= GROUPS && !batch.writes.iter().any(|write| schema::is_site_local(write.key()))
     }
 
     async fn write_alone(&self, body: CommandBody) -> ProposeResult {
@@ -144,10 +145,8 @@ impl Raft {
         };
         let written = tokio::time::timeout(limits::PROPOSAL_DEADLINE, self.write_entry(body)).await;
         match written.unwrap_or_else(|_| Err(ProposeError::timed_out())) {
-            Ok(mut results) => {
-                if mutant("group-results-swapped") {
-                    results.reverse();
-                }
+            Ok(results) => {
+                plant!("group-results-swapped", let results = results.into_iter().rev().collect());
                 replies.into_iter().zip(results).for_each(|(reply, result)| drop(reply.send(Ok(result))));
             }
             Err(error) => replies.into_iter().for_each(|reply| drop(reply.send(Err(error.clone())))),

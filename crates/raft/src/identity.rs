@@ -23,7 +23,7 @@ use crate::types::Incarnation;
 use crate::version::{FIRST, KNOWN};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::TaskLock;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::RwLock;
 
 /// The identity of a data directory in this process. Cheap to clone.
@@ -89,7 +89,8 @@ impl Identity {
             facts: RwLock::new(facts),
             writing: TaskLock::default(),
         }));
-        let counts = !identity.is_outdated().await? || mutant("refusal-forgotten");
+        let counts = !identity.is_outdated().await?;
+        plant!("refusal-forgotten", let counts = true);
         identity.update_stored(|stored| stored.counter += u64::from(counts)).await?;
         Ok(identity)
     }
@@ -294,14 +295,12 @@ async fn load_identity(
 /// Creates an incarnation and its key. When this returns, the key is durable, but the identity is not. An existing
 /// key at the path belonged to a directory that was emptied; the new incarnation does not reuse that key.
 async fn generate_identity(runtime: &Runtime, key_path: &Path, label: &str) -> Result<IdentityData, IdentityError> {
-    let mut incarnation = runtime.entropy.next_u64().max(1);
-    let mut seed = Zeroizing::new(runtime.entropy.bytes::<32>());
-    let mut counter = 0;
-    if mutant("emptied-directory-keeps-incarnation") {
-        seed = Zeroizing::new(*blake3::hash(label.as_bytes()).as_bytes());
-        incarnation = u64::from_le_bytes(std::array::from_fn(|at| seed[at])).max(1);
-        counter = u64::try_from(runtime.clock.now().seconds()).unwrap_or(0);
-    }
+    let (incarnation, seed, counter) = (runtime.entropy.next_u64().max(1), Zeroizing::new(runtime.entropy.bytes()), 0);
+    plant!("emptied-directory-keeps-incarnation", let (incarnation, seed, counter) = {
+        let seed = Zeroizing::new(*blake3::hash(label.as_bytes()).as_bytes());
+        let incarnation = u64::from_le_bytes(std::array::from_fn(|at| seed[at])).max(1);
+        (incarnation, seed, u64::try_from(runtime.clock.now().seconds()).unwrap_or(0))
+    });
     let key = SigningKey::from_bytes(&seed);
     let bytes = node_file::encode(KEY_MAGIC, &StoredKey { incarnation, seed: *seed });
     runtime.disk.replace(key_path, bytes).await.map_err(|error| io_error(key_path, error))?;

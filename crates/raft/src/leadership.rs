@@ -13,6 +13,7 @@ use crate::Raft;
 use crate::transport::wire::Ballot;
 use crate::transport::{MessageKind, PeerStatus};
 use crate::types::{Incarnation, Vote};
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::LogThrottle;
 
 /// Number of election timeouts without a leader after which an unfit node starts an election although fit voters are
@@ -134,8 +135,8 @@ impl Raft {
         let openraft = &self.inner().openraft;
         let state = openraft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
         let Ok((vote, last_log_id)) = state else { return };
-        let keeps_waiting = holdfast_base::runtime::failpoint::mutant("transfer-without-end");
-        if keeps_waiting || !vote.committed || vote.leader_id.voted_for != own {
+        plant!("transfer-without-end", return);
+        if !vote.committed || vote.leader_id.voted_for != own {
             return;
         }
         let next = LeaderId { term: vote.leader_id.term + 1, voted_for: successor };
@@ -205,9 +206,11 @@ impl Raft {
                 let disk_is_well =
                     !self.is_log_stuck() && self.inner().log.has_space() && !self.transport().has_damaged_snapshot();
                 // openraft lets a leader continue after its demotion.
-                let votes = self.is_voter() || holdfast_base::runtime::failpoint::mutant("non-voter-keeps-leading");
+                let votes = self.is_voter();
+                plant!("non-voter-keeps-leading", let votes = true);
                 let serves = fit && votes && disk_is_well && self.fault().is_none();
-                if !serves && !holdfast_base::runtime::failpoint::mutant("keep-leadership") {
+                plant!("keep-leadership", continue);
+                if !serves {
                     self.hand_over_if_possible().await;
                 }
             } else if !fit && self.fault().is_none() && self.is_voter() && self.transport().removal_notice().is_none() {

@@ -33,6 +33,7 @@ use holdfast_base::limits;
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::delay::{DelayPoint, delay};
 use holdfast_base::runtime::disk::FileLock;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Runtime, UnixTime};
 
 pub(crate) type OpenRaft = openraft::Raft<TypeConfig, StateMachine>;
@@ -330,7 +331,8 @@ impl Raft {
         if let Some(fault) = self.fault() {
             return Err(ProposeError::Refused(format!("this node is faulted: {fault}")));
         }
-        match self.0.log.has_space() || holdfast_base::runtime::failpoint::mutant("leads-without-space") {
+        plant!("leads-without-space", return Ok(()));
+        match self.0.log.has_space() {
             true => Ok(()),
             false => Err(ProposeError::Refused(
                 "the disk is nearly full: delete secrets or revoke leases, or enlarge the disk".into(),
@@ -352,16 +354,16 @@ impl Raft {
         if metrics.state != ServerState::Leader || metrics.current_leader != Some(metrics.id) {
             return None;
         }
-        if self.0.served.newest_leader_term() > metrics.current_term
-            && !holdfast_base::runtime::failpoint::mutant("deposed-leader-stays-active")
-        {
+        let is_deposed = self.0.served.newest_leader_term() > metrics.current_term;
+        plant!("deposed-leader-stays-active", let is_deposed = false);
+        if is_deposed {
             return None;
         }
         let acked = metrics.last_quorum_acked.map(|acked| acked.elapsed());
         let fresh = acked.is_some_and(|age| age < self.0.options.timing.max_leaderless_time())
             // A sole voter is its own quorum, and its acknowledgement is never renewed.
-            || metrics.membership_config.membership().get_joint_config().iter().flatten().all(|id| *id == metrics.id)
-            || holdfast_base::runtime::failpoint::mutant("read-without-leadership");
+            || metrics.membership_config.membership().get_joint_config().iter().flatten().all(|id| *id == metrics.id);
+        plant!("read-without-leadership", let fresh = true);
         fresh.then_some(metrics.current_term)
     }
 

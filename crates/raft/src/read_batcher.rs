@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use crate::read_index::ReadIndexError;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 
 /// Maximum number of times that other tasks may run before the shared work begins.
@@ -50,7 +51,7 @@ impl<T: Clone + Send + 'static> ReadBatcher<T> {
         let mut running = RunGuard(Some(self.clone()));
         loop {
             gather_callers(|| self.lock().waiters.len()).await;
-            let mut waiters = {
+            let waiters = {
                 let mut waiting = self.lock();
                 if waiting.waiters.is_empty() {
                     waiting.running = false;
@@ -61,9 +62,9 @@ impl<T: Clone + Send + 'static> ReadBatcher<T> {
                 std::mem::take(&mut waiting.waiters)
             };
             let answer = confirm().await;
-            if holdfast_base::runtime::failpoint::mutant("late-readers-share") {
-                waiters.append(&mut self.lock().waiters);
-            }
+            plant!("late-readers-share", let waiters = {
+                waiters.into_iter().chain(self.lock().waiters.drain(..)).collect()
+            });
             for waiter in waiters {
                 let _ = waiter.send(answer.clone());
             }

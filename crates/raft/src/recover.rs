@@ -30,7 +30,7 @@ use crate::transport::{REMOVED, Transport};
 use crate::types::{Entry, Incarnation, LogEndDisplay, LogId, Member, Vote};
 use holdfast_base::records::schema::{self, Kind as Record};
 use holdfast_base::records::{codec, plain};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Pool, Runtime};
 
 pub use crate::survivors::RecoveryHost;
@@ -238,9 +238,7 @@ async fn recover_data_dir(
             LogEndDisplay(peer_reply.end),
             LogEndDisplay(end)
         );
-        if mutant("refused-recovery-repeats") {
-            return refused(reason);
-        }
+        plant!("refused-recovery-repeats", return refused(reason));
         // The operator stops that member next. If a supervisor restarted this node then, both would recover.
         return Err(refuse_and_remove_peers_file(runtime, setup, &reason).await);
     }

@@ -39,10 +39,8 @@ pub fn config(cluster_name: &str, timing: Timing, entries_max: u64) -> Config {
         heartbeat_interval: millis(timing.heartbeat),
         election_timeout_min: millis(timing.election_min),
         election_timeout_max: millis(timing.election_max),
-        // Without RocksDB's WAL the state of a restarted node is older than the state that it served before. If the
-        // node continued as leader, it would serve that old state. So it must win an election first; the blank entry
-        // of the new term makes it apply its log.
-        enable_leader_restore: Some(holdfast_base::runtime::failpoint::mutant("restore-leadership")),
+        // A former leader would start an election at its restart, although it is sealed then.
+        enable_leader_restore: Some(false),
         // A node starts sealed. A sealed node starts an election only if no other node does, by our own timer
         // (`leadership.rs`).
         enable_elect: false,

@@ -25,6 +25,7 @@ use crate::transport::{Transport, TransportConfig};
 use crate::types::LogEndDisplay;
 use crate::version;
 use holdfast_base::runtime::disk::FileLock;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Listener, Runtime, raft_rt};
 
 /// The settings that a node's Raft is started with.
@@ -137,6 +138,16 @@ impl Raft {
         let pinned = restore::PinnedFiles::open(&runtime.disk, &options.data_dir).await;
         machine.set_fetcher(restore::build_fetcher(&transport, &runtime.disk, &options.data_dir, pinned.clone()));
         let config = settings::config(&label, options.timing, runtime.limits.append_entries);
+        // A restarted leader stands again for its old term. `raft_server.rs` has the other half of this bug.
+        plant!("restore-leadership", let config = {
+            use openraft::storage::{RaftLogReader, RaftLogStorage};
+            let vote = log.clone().read_vote().await.ok().flatten();
+            if let Some(vote) = vote.filter(|vote| vote.committed && vote.leader_id.voted_for == incarnation) {
+                let before = crate::types::Vote::new_committed(vote.leader_id.term.saturating_sub(1), incarnation);
+                let _ = log.clone().save_vote(&before).await;
+            }
+            openraft::Config { enable_leader_restore: Some(true), ..config }
+        });
         let config = config.validate().map_err(|error| StartError::Raft(error.to_string()))?;
         let network = transport.network();
         let built = OpenRaft::build(incarnation, Arc::new(config), network, log.clone(), machine);

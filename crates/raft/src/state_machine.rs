@@ -34,7 +34,7 @@ use crate::types::{Entry, Incarnation, LogId, SnapshotMeta, StoredMembership, Ty
 use holdfast_base::limits::Limits;
 use holdfast_base::runtime::delay::{DelayPoint, delay, hold_point};
 use holdfast_base::runtime::disk::{Disk, FileOptions};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Pool, Runtime, Trace};
 
 /// Returns when all entries up to an index, and all truncations before it, are durable in the log. If the index is
@@ -252,9 +252,9 @@ impl StateMachine {
     }
 
     async fn sync_log_and_flush(&self, wait: bool) -> io::Result<()> {
-        if !mutant("flush-ahead-of-log") {
-            (self.log_sync)(self.meta.index()).await?;
-        }
+        let index = self.meta.index();
+        plant!("flush-ahead-of-log", let index = 0);
+        (self.log_sync)(index).await?;
         self.engine.flush(&self.home, &self.home.generation_dir(self.generation), wait).await
     }
 
@@ -418,11 +418,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         loop {
             let (chunk, responders) = next_entry_batch(&mut entries, self.home.limits).await?;
             let Some(first) = chunk.first() else { return Ok(()) };
-            if holdfast_base::runtime::failpoint::mutant("standbys-ahead") {
-                // Delays only this node, like a slow flush. The simulator cannot find this deliberate bug if the leader
-                // applies entries first.
+            // Delays only this node, like a slow flush. The simulator cannot find this bug if the leader applies first.
+            plant!("standbys-ahead", {
                 tokio::time::sleep(std::time::Duration::from_millis(self.options.incarnation % 50)).await;
-            }
+            });
             let answers = match restore::Restore::from_entry(first, &self.shared) {
                 Some(restore) => {
                     let answer = self.restore(first, restore).await?;

@@ -17,7 +17,7 @@ use crate::transport::{MessageKind, Transport, is_majority};
 use crate::types::{Incarnation, LogId, Member};
 use holdfast_base::records::plain::SealConfig;
 use holdfast_base::runtime::Clock;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// Time after the last new answer at which silent members count as lost. So a member that has just started also gets
 /// the answer of this node.
@@ -148,9 +148,7 @@ impl Search<'_> {
 
     /// Returns the address of a node that was recovered and is still sealed.
     pub(crate) fn recovered_peer(&self) -> Option<String> {
-        if mutant("recovers-beside-sealed") {
-            return None;
-        }
+        plant!("recovers-beside-sealed", return None);
         self.transport.recovered_peer()
     }
 
@@ -194,16 +192,12 @@ impl Search<'_> {
     }
 
     fn target_addresses(&self) -> Vec<String> {
-        if mutant("recovery-skips-targets") {
-            return Vec::new();
-        }
+        plant!("recovery-skips-targets", return Vec::new());
         self.host.target_addresses()
     }
 
     async fn greet(&self, address: &str) -> Option<SignedPeer> {
-        if mutant("recovers-beside-recovered") {
-            return None;
-        }
+        plant!("recovers-beside-recovered", return None);
         tokio::time::timeout(DEADLINE, self.transport.discover_peer(address)).await.ok()?.ok()
     }
 

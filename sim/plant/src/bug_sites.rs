@@ -54,7 +54,7 @@ const BUG: &str = "BUG";
 
 /// Texts that only describe what happens. A bug there changes no behaviour, or blinds the simulator's checkers.
 const SAID_ONLY: &[&str] = &[
-    "mutant(",
+    "plant!(",
     "tracing::",
     "trace.event",
     "trace(",

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_base::runtime::disk::FileOptions;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{File, Runtime, TaskLock};
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response};
@@ -68,6 +68,7 @@ async fn handle_request(
 impl ToyServer {
     async fn handle(&self, method: &Method, path: &str, body: Value) -> (u16, Value) {
         let first = self.spec.label == "n1";
+        plant!("stand-in-stale-read" if method == Method::GET && !path.starts_with("/v1/sys/"), let first = true);
         match path {
             "/v1/sys/init" if method == Method::GET => (200, json!({"initialized": true})),
             "/v1/sys/init" => (200, json!({"keys": ["k1", "k2", "k3"], "root_token": "root"})),
@@ -75,7 +76,6 @@ impl ToyServer {
             "/v1/sys/health" => (if first { 200 } else { 429 }, json!({"initialized": true, "standby": !first})),
             "/v1/sys/leader" => (200, json!({"is_self": first, "ha_enabled": true})),
             "/v1/sys/mounts/secret" => (204, Value::Null),
-            _ if mutant("stand-in-stale-read") && method == Method::GET => self.handle_kv(method, path, body).await,
             _ if !first => self.forward(method, path, body).await,
             _ => self.handle_kv(method, path, body).await,
         }
@@ -104,10 +104,11 @@ impl ToyServer {
             return (400, json!({"errors": ["check-and-set parameter did not match the current version"]}));
         }
         let record = json!({"key": path, "value": body["data"]});
-        if mutant("stand-in-ack-first") {
-            // This is a planted bug: the answer was sent, but the record is lost with the process.
-            log.kv.insert(path.to_string(), (version + 1, body["data"].clone()));
-        } else if let Err(error) = log.append(&record).await {
+        plant!("stand-in-ack-first", {
+            log.apply(&record);
+            return (200, json!({"data": {"version": version + 1}}));
+        });
+        if let Err(error) = log.append(&record).await {
             self.runtime.trace.event("toy", format_args!("append fails: {error}"));
             return (500, json!({"errors": [error.to_string()]}));
         }
@@ -138,9 +139,11 @@ impl Log {
         let line = format!("{record}\n");
         self.file.write_at(self.end, Bytes::from(line.clone())).await?;
         self.end += line.len() as u64;
-        if !mutant("stand-in-skip-sync") {
-            self.file.sync().await?;
-        }
+        plant!("stand-in-skip-sync", {
+            self.apply(record);
+            return Ok(());
+        });
+        self.file.sync().await?;
         self.apply(record);
         Ok(())
     }

@@ -19,7 +19,7 @@ use crate::client::{ApiRequest, ClientError};
 use crate::core::Core;
 use holdfast_backend::logical::Error;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_config::initialize::{InitPlan, Initialize};
@@ -211,10 +211,8 @@ impl SelfInit {
         hold_point("claim").await;
         node.self_init.set_claiming(true);
         let claimed = async {
-            let node_count = match mutant("founds-without-claim") {
-                true => node_count,
-                false => self.ask_nodes(plan, Some(&claim)).await?,
-            };
+            plant!("founds-without-claim", return Ok(founding::store_node_count(node, node_count).await?));
+            let node_count = self.ask_nodes(plan, Some(&claim)).await?;
             Ok::<_, Setback>(founding::store_node_count(node, node_count).await?)
         };
         if let Err(setback) = claimed.await {

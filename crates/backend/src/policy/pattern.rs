@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::path::lowercase_segments;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// A path of a policy that ends with `*` (any rest), has `+` segments (any one segment), or both.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,12 +126,11 @@ impl Pattern {
     /// it ends with `*` and the other does not; else if it has more `+` segments; else if it is shorter; else if it is
     /// smaller in byte order.
     pub fn compare_priority(&self, other: &Pattern) -> Ordering {
-        let by_length = match mutant("deny-lost-to-longer-glob") {
-            true => self.body.len().cmp(&other.body.len()),
-            false => Ordering::Equal,
-        };
-        by_length
-            .then(self.first.cmp(&other.first))
+        plant!("deny-lost-to-longer-glob" if self.body.len() != other.body.len(), {
+            return self.body.len().cmp(&other.body.len());
+        });
+        self.first
+            .cmp(&other.first)
             .then(other.glob.cmp(&self.glob))
             .then(other.wildcards.len().cmp(&self.wildcards.len()))
             .then(self.body.len().cmp(&other.body.len()))

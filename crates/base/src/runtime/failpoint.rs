@@ -1,9 +1,37 @@
 //! Deliberate bugs for the simulator's build, of which one can be activated at run time (`--mutant NAME`). They check
 //! that the simulator finds bugs. The program `holdfast` does not compile as a release with the feature `mutants`
-//! (`src/main.rs`); without the feature every check is the constant `false`.
+//! (`src/main.rs`). Each bug is a [`plant!`] statement, and deleting all of them leaves the correct program.
 //!
 //! Marks name the branches that exist only for a race or for a second page. The simulator reports those that no run
 //! reached, and each needs a line in `scenarios/marks.txt`. Without the feature a mark is empty.
+
+/// Plants the deliberate bug `NAME`, a string. Without the feature `mutants` the statement is empty.
+///
+/// - `plant!(NAME, return false)` runs a statement or a block if the bug is active.
+/// - `plant!(NAME, let is_allowed = true)` shadows a variable, or a tuple of them.
+/// - `plant!(NAME if condition, ...)` does either only under this condition.
+#[cfg(feature = "mutants")]
+#[macro_export]
+macro_rules! plant {
+    ($name:literal $(if $condition:expr)?, let $variables:tt = $value:expr) => {
+        let $variables = if $($condition &&)? $crate::runtime::failpoint::mutant($name) { $value } else { $variables };
+    };
+    ($name:literal $(if $condition:expr)?, $statement:expr) => {
+        // A `let` cannot stand inside an expression.
+        let () = if $($condition &&)? $crate::runtime::failpoint::mutant($name) {
+            $statement;
+        };
+    };
+}
+
+/// Does nothing in this build.
+#[cfg(not(feature = "mutants"))]
+#[macro_export]
+macro_rules! plant {
+    ($($bug:tt)*) => {};
+}
+
+pub use plant;
 
 /// Whether this build contains the deliberate bugs.
 pub const HAS_MUTANTS: bool = cfg!(feature = "mutants");
@@ -18,7 +46,7 @@ pub fn activate_mutant(name: &str) {
     ACTIVE.get_or_init(|| name.to_string());
 }
 
-/// Returns whether the deliberate bug `name` is active.
+/// Returns whether the deliberate bug `name` is active. Our own code asks only through [`plant!`].
 #[cfg(feature = "mutants")]
 pub fn mutant(name: &'static str) -> bool {
     if REACHED.lock().insert(name) {

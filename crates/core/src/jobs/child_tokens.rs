@@ -14,7 +14,7 @@ use crate::jobs::{RoundResult, log_failure};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
@@ -45,7 +45,8 @@ impl TokenJob<'_> {
     async fn find_due_namespaces(&self) {
         let (core, mut unread) = (self.core, Vec::new());
         while core.node.is_active_in(self.term) {
-            if std::mem::take(&mut self.inbox.lock().needs_scan) && !mutant("tokens-of-earlier-terms-forgotten") {
+            plant!("tokens-of-earlier-terms-forgotten", self.inbox.lock().needs_scan = false);
+            if std::mem::take(&mut self.inbox.lock().needs_scan) {
                 unread = queues::CHILD_PREFIXES.map(|prefix| (prefix.to_vec(), schema::prefix_end(&prefix))).to_vec();
             }
             let mut pause = core.runtime.limits.job_pause;

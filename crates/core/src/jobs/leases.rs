@@ -25,7 +25,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_node::lease::keys::{self, DueTime};
 use holdfast_node::lease::{self, Lease, MountId, store};
@@ -152,7 +152,8 @@ impl ExpiryJob<'_> {
         let core = self.core;
         let mut position: Option<Vec<u8>> = None;
         while core.node.is_active_in(self.term) {
-            if std::mem::take(&mut self.inbox.lock().needs_scan) && !mutant("leases-of-earlier-terms-forgotten") {
+            plant!("leases-of-earlier-terms-forgotten", self.inbox.lock().needs_scan = false);
+            if std::mem::take(&mut self.inbox.lock().needs_scan) {
                 position = Some(vec![Kind::LeaseDue as u8]);
             }
             let mut pause = core.runtime.limits.job_pause;
@@ -242,8 +243,8 @@ async fn first_due_time(core: &Core, mount: &MountId) -> Result<Option<UnixTime>
     let mut times = Vec::new();
     for kind in ORDERS {
         let from = keys::mount_prefix(kind, mount);
-        let is_skipped = kind == Kind::LeaseRetry && mutant("retry-waits-for-other-leases");
-        if !is_skipped && let Some(first) = core.raft.state().keys(&from, &schema::prefix_end(&from), 1).await?.pop() {
+        plant!("retry-waits-for-other-leases" if kind == Kind::LeaseRetry, continue);
+        if let Some(first) = core.raft.state().keys(&from, &schema::prefix_end(&from), 1).await?.pop() {
             times.push(parse_due_time(&first).ok_or_else(malformed_key_error)?.1);
         }
     }
@@ -266,7 +267,8 @@ async fn revoke_due_page(
     let (unsealed, limits) = (core.node.require_unsealed().await?, core.runtime.limits);
     let epoch = core.raft.state().epoch();
     let namespace = core.mounts.namespaces.of_mount(&unsealed, mount).await?;
-    let namespace = namespace.filter(|_| !mutant("child-leases-sought-in-root")).unwrap_or(NamespaceId::ROOT);
+    plant!("child-leases-sought-in-root", let namespace = None);
+    let namespace = namespace.unwrap_or(NamespaceId::ROOT);
     let now = core.lease_time();
     let mut page = PageResult::default();
     let mut places = Vec::new();
@@ -295,7 +297,8 @@ async fn revoke_due_page(
         if !claims.contains_key(id) {
             claims.insert(id.to_string(), core.leases.locks.try_lock(id));
         }
-        !mark_if("due-lease-is-being-renewed", claims[id].is_none()) || mutant("revoke-during-renewal")
+        plant!("revoke-during-renewal", return true);
+        !mark_if("due-lease-is-being-renewed", claims[id].is_none())
     });
     // No commit can undo what the engine does. A later leader may have renewed these leases, so a quorum must confirm
     // that there was none when they were due.
@@ -343,7 +346,8 @@ async fn revoke_due_page(
             }
             (failure, _) => failure,
         };
-        match failure.filter(|_| !ending.is_forced && !mutant("failed-revocation-forgets")) {
+        plant!("failed-revocation-forgets", let failure = None);
+        match failure.filter(|_| !ending.is_forced) {
             None => {
                 store::remove(&mut txn, &ending.id, &lease);
                 page.ended += 1;
@@ -379,9 +383,8 @@ async fn block_renewals(
     endings: &BTreeMap<String, DueLease>,
     places: &mut Vec<Bytes>,
 ) -> Result<()> {
-    if mutant("expiry-not-committed-first") || mutant("revoke-during-renewal") {
-        return Ok(());
-    }
+    plant!("expiry-not-committed-first", return Ok(()));
+    plant!("revoke-during-renewal", return Ok(()));
     for DueLease { id, lease, is_forced, .. } in endings.values() {
         let place = keys::due_key(&lease.mount, DueTime::Now, id);
         if lease.renewable && lease.failures == 0 && !is_forced && !places.contains(&place) {
@@ -420,6 +423,7 @@ async fn notify_engine(core: &Core, txn: &mut BarrierTxn, mount: &Mount, lease: 
 
 /// Marks some pages of a revoked token's leases as due. Returns whether more may be left.
 pub(crate) async fn expire_token_leases(core: &Core, unsealed: &UnsealedKeys, term: u64, token: &Hash) -> Result<bool> {
+    plant!("token-keeps-leases", return Ok(false));
     let from = keys::token_index_prefix(token);
     for _ in 0..core.runtime.limits.job_steps {
         let found =

@@ -41,7 +41,7 @@ use crate::snapshots::log_archive::job::run_archive;
 use crate::snapshots::schedule::run_schedules;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::{mark, mutant};
+use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_node::admit::promote_learners;
 use holdfast_node::autopilot::remove_dead_member;
@@ -82,7 +82,9 @@ impl RoundResult {
 /// tokens, leases and accounts in other services belong to the primary.
 pub(crate) async fn run_jobs(core: Core, term: u64) {
     let turn = core.raft.state().site().standing.turn;
-    let jobs: BoxFuture<'_, ()> = match core.replication.confirm_serving().await || mutant("secondary-runs-jobs") {
+    let is_serving = core.replication.confirm_serving().await;
+    plant!("secondary-runs-jobs", let is_serving = true);
+    let jobs: BoxFuture<'_, ()> = match is_serving {
         _ if core.runtime.is_rehearsal() => Box::pin(run_rehearsal_jobs(&core, term)),
         true => Box::pin(run_all_jobs(&core, term)),
         false => Box::pin(run_rounds(&core, term, JobScope::Members)),
@@ -206,7 +208,8 @@ where
 
 /// Leaves time to requests. `pause` is a multiple of the time that the step took.
 async fn pause_after_step(pause: Duration) {
-    tokio::time::sleep(if mutant("job-pause-unlimited") { pause } else { pause.min(STEP_PAUSE_MAX) }).await;
+    plant!("job-pause-unlimited", return tokio::time::sleep(pause).await);
+    tokio::time::sleep(pause.min(STEP_PAUSE_MAX)).await;
 }
 
 /// Takes some steps of each job. The other jobs run even if one fails.
@@ -253,9 +256,10 @@ async fn run_round(
 /// restarts before it has recorded its copy obeys that copy.
 async fn repeat_urgent_jobs(core: &Core, term: u64, finished: &Notify) {
     while tokio::time::timeout(core.runtime.limits.job_pause, finished.notified()).await.is_err() {
-        // These jobs would sign the missing grants of the second bug within a second, and so hide it.
-        let is_skipped = mutant("urgent-jobs-wait") || mutant("serves-before-old-grants");
-        if !core.node.is_active_in(term) || is_skipped || core.state.linearize().await.is_err() {
+        plant!("urgent-jobs-wait", continue);
+        // These jobs would sign the missing grants within a second, and so hide this bug.
+        plant!("serves-before-old-grants", continue);
+        if !core.node.is_active_in(term) || core.state.linearize().await.is_err() {
             continue;
         }
         let Ok(unsealed) = core.node.require_unsealed().await else { continue };

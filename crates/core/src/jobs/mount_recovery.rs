@@ -16,7 +16,7 @@ use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, mutant};
+use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::namespace::{self, IndexedMount};
 use holdfast_node::state::UnsealedKeys;
@@ -116,9 +116,10 @@ pub(crate) async fn continue_recovery(core: &Core, unsealed: &UnsealedKeys, term
     }
     ending.raw_txn().allow_disk_reserve();
     ending.delete(mark_key());
-    if !mutant("unfinished-copy-stays") {
-        Mount { disabling: !mutant("unfinished-copy-mounted"), ..mount.clone() }.store(&mut ending)?;
-    }
+    plant!("unfinished-copy-stays", return core.state.commit(ending).await.map(|()| true));
+    let abandoned = Mount { disabling: true, ..mount.clone() };
+    plant!("unfinished-copy-mounted", let abandoned = Mount { disabling: false, ..abandoned });
+    abandoned.store(&mut ending)?;
     core.state.commit(ending).await?;
     tracing::warn!(mount = mount.path, %error, "could not recover a mount; its unfinished copy will be deleted");
     Ok(true)

@@ -17,7 +17,7 @@ use holdfast_backend::{Backend, MountCache};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_kv::{kv1, kv2};
 use holdfast_node::lease::MountId;
 use holdfast_node::mounts::intents::{StoredIntent, encode};
@@ -214,17 +214,20 @@ async fn delete_mount_page(core: &Core, unsealed: &UnsealedKeys, term: u64, epoc
         return Ok(true);
     }
     // The engine needs the data to revoke its leases, which may take long if a database is down.
-    let awaits_leases = has_leases(core, &mount.uuid).await? && !mutant("mount-deleted-before-leases");
+    let awaits_leases = has_leases(core, &mount.uuid).await?;
+    plant!("mount-deleted-before-leases", let awaits_leases = false);
     if mark_if("disabled-mount-awaits-leases", awaits_leases) || core.mounts.has_intents(&mount.uuid).await? {
         return Ok(false);
     }
     let is_being_copied = core.raft.state().get(&mount_transfer::mark_key(&mount.uuid)).await?.is_some();
-    if is_being_copied && !mutant("moved-mount-deleted-before-copy") {
+    plant!("moved-mount-deleted-before-copy", let is_being_copied = false);
+    if is_being_copied {
         return Ok(false);
     }
     holdfast_base::runtime::failpoint::panic_at("data of a disabled mount");
     let more = core.state.delete_page(epoch, &schema::mount_prefix(mount.namespace, &mount.uuid)).await?;
-    if mark_if("mount-data-second-page", more) && !mutant("deletes-one-page") {
+    plant!("deletes-one-page", let more = false);
+    if mark_if("mount-data-second-page", more) {
         return Ok(true);
     }
     let mut txn = core.state.begin_job(unsealed, NamespaceId::new(mount.namespace), term);

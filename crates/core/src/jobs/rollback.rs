@@ -11,7 +11,7 @@ use crate::jobs::scheduler::{Scheduler, tenant_of_mount};
 use holdfast_backend::logical::Error;
 use holdfast_base::limits::tenant::UNFINISHED_CHANGES;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::{mark, mutant};
+use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_node::lease::MountId;
 
@@ -28,7 +28,8 @@ async fn find_due_mounts(core: &Core, term: u64, scheduler: &Scheduler<MountId>)
     while core.node.is_active_in(term) {
         match core.raft.state().all_keys(&[Kind::Intent as u8]).await {
             Ok(keys) => {
-                let keys = if mutant("intents-left-behind") { BTreeSet::new() } else { keys.into_iter().collect() };
+                let keys = BTreeSet::from_iter(keys);
+                plant!("intents-left-behind", let keys = BTreeSet::new());
                 for mount in core.mounts.intents.due_by_mount(&keys, core.runtime.clock.boot()).into_keys() {
                     scheduler.add_mount(core, mount).await;
                 }

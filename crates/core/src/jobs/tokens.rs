@@ -9,7 +9,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::{Hash, keys};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_kv::cubbyhole;
 use holdfast_node::lease;
 use holdfast_node::state::UnsealedKeys;
@@ -39,10 +39,11 @@ pub(crate) async fn expire_tokens(
                     // The ranges join the read set: if a request adds something to them before this commit, the commit
                     // fails.
                     let to = schema::prefix_end(&from);
-                    is_bare &= match mutant("expiry-misses-late-additions") {
-                        true => core.raft.state().keys(&from, &to, 1).await?.is_empty(),
-                        false => txn.scan_keys(&from, &to, 1).await?.is_empty(),
-                    };
+                    plant!("expiry-misses-late-additions", {
+                        is_bare &= core.raft.state().keys(&from, &to, 1).await?.is_empty();
+                        continue;
+                    });
+                    is_bare &= txn.scan_keys(&from, &to, 1).await?.is_empty();
                 }
                 token_store::revoke_in_background(&mut txn, &unsealed.secrets.salt, hash, &entry, is_bare);
             }
@@ -78,7 +79,7 @@ pub(crate) async fn finish_revocations(
         // Starts after the last child, so that the store need not skip deleted keys each time.
         let from = if last.is_empty() { all.to_vec() } else { schema::key_after(&last) };
         if last.is_empty() {
-            if !mutant("token-keeps-leases") && expire_token_leases(core, unsealed, term, &hash).await? {
+            if expire_token_leases(core, unsealed, term, &hash).await? {
                 break;
             }
             delete_cubbyhole(core, cubbyholes.for_token(&hash)).await?;
@@ -95,7 +96,7 @@ pub(crate) async fn finish_revocations(
             // Lets requests run between two tokens, not only after a whole page.
             tokio::task::yield_now().await;
             if let Some(entry) = token_store::get(&mut txn, &child).await? {
-                let is_bare = is_bare || mutant("child-token-keeps-leases");
+                plant!("child-token-keeps-leases", let is_bare = true);
                 token_store::revoke_in_background(&mut txn, &unsealed.secrets.salt, &child, &entry, is_bare);
             }
         }
@@ -163,7 +164,9 @@ pub(crate) async fn finish_orphaning(
         let children = txn.scan_keys(&from, &schema::prefix_end(&from), page as u32).await?;
         let count = token_store::orphans_per_commit(&mut txn, &children, core.raft.entry_bytes_max()).await?;
         token_store::make_orphans(&mut txn, &children[..count]).await?;
-        if (count == children.len() && count < page) || mutant("orphans-one-page") {
+        let is_last_page = count == children.len() && count < page;
+        plant!("orphans-one-page", let is_last_page = true);
+        if is_last_page {
             // The last child is an orphan, so the token can be deleted. The new mark lets the next step delete its
             // cubbyhole.
             txn.delete(mark.clone());

@@ -22,7 +22,7 @@ use holdfast_backend::token::{Entry, Hash, cidr, keys};
 use holdfast_base::limits;
 use holdfast_base::records::namespace::{NamespaceId, has_kind};
 use holdfast_base::records::schema::Kind;
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::runtime::{Runtime, UnixTime};
 use holdfast_base::secret::Secret;
 use holdfast_base::sync::Mutex;
@@ -218,8 +218,9 @@ impl AccessControl {
         if is(Kind::Token) {
             self.tokens.mark_dirty(key);
         }
-        let forgotten = mutant("view-not-marked") || key.is_none() && mutant("stale-policy-after-install");
-        if is(Kind::Policy) && !forgotten {
+        plant!("view-not-marked", return);
+        plant!("stale-policy-after-install" if key.is_none(), return);
+        if is(Kind::Policy) {
             self.policies.mark_dirty(key);
         }
     }
@@ -352,7 +353,8 @@ impl AccessControl {
             Some(token) => {
                 let present = self.mounts.namespaces.get(unsealed, NamespaceId::new(token.entry.namespace)).await?;
                 let is_same = present.is_some_and(|present| present.record().map(|own| own.uuid) == token.namespace);
-                ((is_same || mutant("batch-token-by-number")).then_some(token.entry), Duration::ZERO)
+                plant!("batch-token-by-number", let is_same = true);
+                (is_same.then_some(token.entry), Duration::ZERO)
             }
             // Vault and OpenBao note only the second in which a batch token was created.
             None => (Box::pin(self.imported_batch_token(unsealed, id)).await?, Duration::from_secs(1)),
@@ -376,9 +378,8 @@ impl AccessControl {
         if self.is_expired(&found.record) || found.record.orphaning {
             return Ok(None);
         }
-        if !mutant("token-not-in-read-set") {
-            txn.expect_revision(&key, found.revision);
-        }
+        txn.expect_revision(&key, found.revision);
+        plant!("token-not-in-read-set", txn.raw_txn().retain_reads(|read| read != &key[..]));
         let VersionedRecord { record: entry, revision } = found;
         let checked = self.check_parents(unsealed, txn, &prefixes, &entry, Duration::ZERO).await?;
         Ok(checked.map(|(depth, sources)| ValidToken { hash: *hash, entry, revision, depth, sources }))
@@ -399,7 +400,8 @@ impl AccessControl {
         if namespace.is_none() || self.is_revoked_by_origin(unsealed, txn, prefixes, entry).await? {
             return Ok(None);
         }
-        let mut next = entry.parent.filter(|_| !mutant("parents-not-asked"));
+        let mut next = entry.parent;
+        plant!("parents-not-asked", next = None);
         let (mut depth, mut sources, mut child_namespace) = (0, SourceEntities::stored_in(entry), entry.namespace);
         while let Some(hash) = next {
             let key = keys::token(&hash);
@@ -426,7 +428,8 @@ impl AccessControl {
 
     /// Returns whether a token has expired by this node's clock.
     fn is_expired(&self, entry: &Entry) -> bool {
-        entry.is_expired(self.runtime.clock.now()) && !mutant("late-expiry")
+        plant!("late-expiry", return false);
+        entry.is_expired(self.runtime.clock.now())
     }
 
     /// Checks the request against the caller's policies.
@@ -450,7 +453,9 @@ impl AccessControl {
         } = asked;
         let caller = caller.ok_or_else(|| missing_caller_error(request, wrapping))?;
         // This also holds for the rows that need no policy.
-        if !namespace.is_within(caller.namespace()) && !mutant("ancestor-not-checked") {
+        let is_inside = namespace.is_within(caller.namespace());
+        plant!("ancestor-not-checked", let is_inside = true);
+        if !is_inside {
             return Err(Error::denied());
         }
         expect_namespace(txn, namespace);
@@ -466,11 +471,14 @@ impl AccessControl {
         let with_aliases = routed.filter(|routed| operation.lists() || routed.mount.kind != "kv");
         let aliases = with_aliases.map(|routed| mount_aliases(&self.mounts, &routed.mount)).unwrap_or_default();
         let fields = contract.map(|row| row.fields).unwrap_or_default();
-        let verdict = match snapshot::recovery_id(request).filter(|_| !mutant("update-allows-recovery")) {
+        let recovery = snapshot::recovery_id(request);
+        plant!("update-allows-recovery", let recovery = None);
+        let verdict = match recovery {
             Some(_) => acl.decide_recovery(&ask, &terms, recovery_needs_sudo, aliases),
             None => acl.decide_with_fields(&ask, &terms, fields, aliases),
         };
-        let is_allowed = verdict.allowed || snapshot::read_id(request).is_some() && mutant("snapshot-read-unchecked");
+        let is_allowed = verdict.allowed;
+        plant!("snapshot-read-unchecked" if snapshot::read_id(request).is_some(), let is_allowed = true);
         if !is_allowed {
             let of_templates = |error| Error::Forbidden(format!("permission denied: in the token's policies, {error}"));
             return Err(acl.template_error().map_or_else(|| denial_error(request), of_templates));
@@ -543,7 +551,9 @@ impl AccessControl {
         identity: &Identity,
         lower: &[LowerGroups],
     ) -> Result<Arc<Acl>> {
-        let Some(prefix) = target.path_from(home).or_else(|| mutant("ancestor-not-checked").then_some("")) else {
+        let prefix = target.path_from(home);
+        plant!("ancestor-not-checked" if prefix.is_none(), let prefix = Some(""));
+        let Some(prefix) = prefix else {
             return Ok(Arc::default());
         };
         let (mut revisions, mut budget) = (Vec::with_capacity(names.len()), PolicyBudget::default());
@@ -613,7 +623,8 @@ pub(super) fn missing_caller_error(request: &Request, wrapping: WrappingUse) -> 
 }
 
 fn expect_namespace(txn: &mut BarrierTxn, namespace: &Namespace) {
-    if !namespace.is_root() && !mutant("namespace-not-in-read-set") {
+    plant!("namespace-not-in-read-set", return);
+    if !namespace.is_root() {
         namespace.expect_unchanged(txn);
     }
 }
@@ -681,8 +692,10 @@ impl AclCache {
         layers: &[PolicyLayer<'_>],
         value: &dyn Fn(usize, &str) -> Option<String>,
     ) -> Arc<Acl> {
+        let is_plain = namespace.is_root() && prefix.is_empty();
+        plant!("acl-without-namespace", let is_plain = true);
         let key;
-        let (names, prefix) = match namespace.is_root() && prefix.is_empty() || mutant("acl-without-namespace") {
+        let (names, prefix) = match is_plain {
             true => (names, ""),
             // Teams use the same names, and must not push each other's rules out. No policy's name has a capital.
             false => {

@@ -18,7 +18,7 @@ use holdfast_base::records::codec::{self, AddedFields, Record};
 use holdfast_base::records::namespace::{self, NamespaceId};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_node::lease::{self, Lease, MountId};
 use holdfast_node::mounts::table::Mount;
@@ -91,7 +91,8 @@ impl PrefixRevocation {
         mount: Option<&MountId>,
         path: &str,
     ) -> Result<bool> {
-        let Some(mount) = mount.filter(|_| created > self.until && !mutant("late-leases-stay")) else {
+        plant!("late-leases-stay", let mount = None);
+        let Some(mount) = mount.filter(|_| created > self.until) else {
             return Ok(created <= self.until);
         };
         let key = schema::key(Kind::Mount, mount);
@@ -252,7 +253,9 @@ impl AccessControl {
         prefixes: &RevokedPrefixes,
         entry: &Entry,
     ) -> Result<bool> {
-        if prefixes.covers_token(entry) && !mutant("prefix-revoked-only-by-job") {
+        let is_covered = prefixes.covers_token(entry);
+        plant!("prefix-revoked-only-by-job", let is_covered = false);
+        if is_covered {
             return Ok(true);
         }
         let mut txn = txn.enter(NamespaceId::new(entry.namespace));
@@ -260,7 +263,8 @@ impl AccessControl {
         if may_be_vacated && Box::pin(is_vacated_in_child(unsealed, &mut txn, &entry.path)).await? {
             return Ok(true);
         }
-        let Some(login) = entry.login.as_ref().filter(|_| !mutant("logins-outlive-their-mount")) else {
+        plant!("logins-outlive-their-mount", return Ok(false));
+        let Some(login) = &entry.login else {
             return Ok(false);
         };
         let (router, path) = (self.mounts.table_of(unsealed, NamespaceId::new(entry.namespace)).await?, &entry.path);

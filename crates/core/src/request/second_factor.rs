@@ -17,7 +17,7 @@ use holdfast_backend::logical::{Auth, Error, Request, Response, Result};
 use holdfast_backend::{Login, MountTxn, json as record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_kv::totp::key::Key;
 use holdfast_node::identity::lower_groups::LowerGroups;
 use holdfast_node::identity::{Entity, Group};
@@ -222,10 +222,9 @@ impl Core {
         let waiting = waiting.ok_or_else(|| Error::invalid("invalid request ID"))?;
         self.check_factors(unsealed, txn, &waiting.entity, &waiting.wanted, &given).await?;
         let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
+        plant!("mfa-login-reused", let place = format!("{WAITING}another"));
         // The commit that creates the token also deletes the login, so that a login gives only one token.
-        if !mutant("mfa-login-reused") {
-            data.delete(&place);
-        }
+        data.delete(&place);
         data.delete(&expiry_index_key(waiting.until, &id));
         let mount = self.mounts.mount_by_uuid(unsealed, &waiting.mount).await?.filter(|mount| !mount.disabling);
         let mount =
@@ -297,7 +296,8 @@ impl Core {
             self.limits.lockouts.record_failure(&scope, entity, &rules, boot);
             return Ok(Err("failed to validate TOTP passcode".into()));
         };
-        if key.used.contains(&step) && !mutant("mfa-code-reused") {
+        plant!("mfa-code-reused", key.used.clear());
+        if key.used.contains(&step) {
             return Ok(Err("code already used; new code is available in the next time period".into()));
         }
         self.limits.lockouts.clear(&scope, entity);

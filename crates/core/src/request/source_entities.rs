@@ -13,7 +13,7 @@ use crate::request::authorize::{AccessControl, Caller};
 use holdfast_backend::logical::Result;
 use holdfast_backend::token::Entry;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::identity::resolve::enabled_entity;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
@@ -61,9 +61,7 @@ impl SourceEntities {
 
     /// Writes the sources into the record of a new token, after its identity policies were set. Returns whether it wrote any.
     pub(crate) fn store_in(&self, core: &Core, entry: &mut Entry) -> bool {
-        if mutant("source-entity-not-stored") {
-            return false;
-        }
+        plant!("source-entity-not-stored", return false);
         if self.0.is_empty() || core.raft.cluster_version() < CLUSTER_VERSION {
             return false;
         }
@@ -86,9 +84,7 @@ impl AccessControl {
         txn: &mut BarrierTxn,
         sources: &SourceEntities,
     ) -> Result<bool> {
-        if mutant("source-entity-not-checked") {
-            return Ok(true);
-        }
+        plant!("source-entity-not-checked", return Ok(true));
         for (namespace, id) in &sources.0 {
             let mut txn = txn.enter(*namespace);
             if Box::pin(enabled_entity(&self.entities, unsealed, &mut txn, id)).await?.is_none() {

@@ -14,6 +14,7 @@ use holdfast_backend::logical::envelope;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result, WrapInfo};
 use holdfast_backend::token::{self, Entry, Hash};
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 use holdfast_base::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE};
 use holdfast_kv::cubbyhole as engine;
@@ -297,9 +298,7 @@ impl Core {
         let wrapped = WrappedResponse::from_record(&object).ok_or_else(invalid_token)?;
         cubbyhole.delete(&name);
         token_store::remove_record(txn, &unsealed.secrets.salt, hash, entry);
-        if holdfast_base::runtime::failpoint::mutant("unwrap-twice") {
-            txn.raw_txn().forget_reads();
-        }
+        plant!("unwrap-twice", txn.raw_txn().forget_reads());
         Ok(wrapped)
     }
 }

@@ -11,7 +11,7 @@ use holdfast_base::records::codec::Record;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 use holdfast_base::url::with_default_scheme;
 use holdfast_node::object_store::{AzureAccess, AzureOptions, Options, S3Access, S3Encryption, S3Options};
@@ -261,16 +261,17 @@ impl Status {
     }
 
     pub(crate) fn is_next_due(&self, interval: Duration, now: UnixTime) -> bool {
-        let age = if mutant("snapshots-wait-for-clock") { now.since(self.start) } else { now.abs_diff(self.start) };
+        let age = now.abs_diff(self.start);
+        plant!("snapshots-wait-for-clock", let age = now.since(self.start));
         age >= self.delay_until_next(interval)
     }
 
     /// Returns the time between the start of this snapshot and the next one.
     pub(crate) fn delay_until_next(&self, interval: Duration) -> Duration {
+        plant!("snapshots-not-retried" if !self.rewritten, return interval);
         match self.failures {
             _ if self.rewritten => Duration::ZERO,
             0 => interval,
-            _ if mutant("snapshots-not-retried") => interval,
             failures => FIRST_RETRY.saturating_mul(1 << (failures - 1).min(16)).min(interval),
         }
     }

@@ -13,7 +13,7 @@ use holdfast_base::archive::{ArchivePart, Meta, Reader};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::{Disk, FileOptions};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::object_store::{Store, StoreError, StoredObject, find_object};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
@@ -305,7 +305,8 @@ impl<'a> Destination<'a> {
                 let id = read_cluster_id(self.core.raft.disk(), &path).await;
                 is_own = id.as_ref() == Some(&self.unsealed.secrets.cluster.cluster_id);
             }
-            match is_own || mutant("deletes-foreign-snapshots") {
+            plant!("deletes-foreign-snapshots", is_own = true);
+            match is_own {
                 true => own.push(snapshot.clone()),
                 false => foreign.push(snapshot.name.clone()),
             }

@@ -19,7 +19,7 @@ use holdfast_base::archive::Reader;
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::{Disk, FileOptions};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::{LogThrottle, Metric, MetricId};
 use holdfast_node::state::UnsealedKeys;
 
@@ -228,9 +228,8 @@ pub(super) async fn write_snapshot(core: &Core, unsealed: &UnsealedKeys, disk: &
         offset += length;
     }
     reader.finish().map_err(io::Error::other)?;
-    if !mutant("snapshot-file-not-synced") {
-        file.sync().await?;
-    }
+    plant!("snapshot-file-not-synced", return Ok(offset));
+    file.sync().await?;
     Ok(offset)
 }
 

@@ -16,7 +16,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::pairs::{self, PairReader};
 use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::command::Write;
@@ -133,11 +133,11 @@ async fn store_records(core: &Core, state: &mut ScratchState, records: Vec<u8>) 
     let (mut pairs, mut writes) = (PairReader::default(), Vec::new());
     pairs.push(&records);
     while let Some((key, value)) = pairs.next_pair().map_err(invalid_archive)? {
-        if mutant("scratch-holds-plaintext")
-            && let Ok(plain) = core.node.require_unsealed().await?.keyring.open(&key, &value)
-        {
-            writes.push(Write::Put { key: [&[0xf0], &key[..]].concat().into(), value: Bytes::from_owner(plain) });
-        }
+        plant!("scratch-holds-plaintext", {
+            if let Ok(plain) = core.node.require_unsealed().await?.keyring.open(&key, &value) {
+                writes.push(Write::Put { key: [&[0xf0], &key[..]].concat().into(), value: Bytes::from_owner(plain) });
+            }
+        });
         writes.push(Write::Put { key, value });
     }
     state.apply_steps(vec![ReplicatedStep::Write { writes, sealed: Vec::new() }]).await.map_err(disk_error)

@@ -14,7 +14,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::records::{codec, plain};
 use holdfast_base::runtime::disk::FileOptions;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::seal::ClusterKey;
 use holdfast_node::unseal::init::wait_for_leadership;
 use holdfast_raft::command::{Batch, CommandBody, Write};
@@ -40,9 +40,8 @@ pub fn restore_at_startup<'a>(core: &'a Core, archive: &'a Path) -> BoxFuture<'a
 }
 
 async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
-    if core.node.seal_config().await?.is_some()
-        || core.raft.identity().cluster().is_some() && mutant("startup-restore-not-resumed")
-    {
+    plant!("startup-restore-not-resumed" if core.raft.identity().cluster().is_some(), return Ok(false));
+    if core.node.seal_config().await?.is_some() {
         return Ok(false);
     }
     let received = match ArchiveSource::find(&core.runtime.disk, archive).await? {
@@ -54,9 +53,7 @@ async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
     };
     core.raft.initialize(&core.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
     wait_for_leadership(&core.node).await?;
-    if !mutant("startup-restore-repeated") {
-        apply_log(core).await?;
-    }
+    apply_log(core).await?;
     if core.node.seal_config().await?.is_some() {
         received.discard(core).await;
         return Ok(false);
@@ -73,6 +70,7 @@ async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
 /// Waits until the node has applied its whole log, which may contain the restore of an interrupted attempt. There is no
 /// deadline, because that takes as long as the restore itself.
 async fn apply_log(core: &Core) -> Result<()> {
+    plant!("startup-restore-repeated", return Ok(()));
     while core.state.linearize().await.is_err() {
         if core.raft.fault().is_some() {
             return Err(Error::Unavailable("the storage failed while the node applied its log".into()));
@@ -118,7 +116,8 @@ async fn create_cluster(core: &Core) -> Result<()> {
 async fn propose_idempotent(core: &Core, command: CommandBody) -> Result<()> {
     for _ in 1..PROPOSAL_ATTEMPTS {
         match core.state.propose(command.clone()).await {
-            Err(error @ Error::Unknown(_)) if !mutant("startup-restore-gives-up") => {
+            Err(error @ Error::Unknown(_)) => {
+                plant!("startup-restore-gives-up", return Err(error));
                 tracing::warn!(%error, "-restore: could not create the cluster, will retry");
             }
             outcome => return outcome.map(drop),

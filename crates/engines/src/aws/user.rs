@@ -15,7 +15,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::{mark, mutant};
+use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::sync::Mutex;
 
 /// Folder with the names of users that an imported mount was creating. No lease has them.
@@ -88,11 +88,9 @@ impl NewUser {
         self.swap_refused(matches!(created, Err(Error::Invalid(_))), outside);
         created?;
         let aws = Connection::open(outside).await.map_err(require_undo)?;
-        let (access_key, secret_key) = match self.add_rights_and_key(&aws).await {
-            Ok(key) => key,
-            Err(failure) if mutant("aws-half-made-user-forgotten") => return Err(failure.into()),
-            Err(failure) => return Err(require_undo(failure.into())),
-        };
+        let added = self.add_rights_and_key(&aws).await;
+        plant!("aws-half-made-user-forgotten", let added = Ok(added?));
+        let (access_key, secret_key) = added.map_err(|failure| require_undo(failure.into()))?;
         let data = json!({ "access_key": access_key, "secret_key": secret_key, "session_token": null });
         let secret = json!(Leased::User(self.name.clone()));
         let lease = NewLease { secret, ttl: self.ttl, max_ttl: self.max_ttl, renewable: true };
@@ -214,9 +212,11 @@ async fn delete_with_attachments(name: &str, aws: &Connection) -> CallResult<()>
 async fn remove_all((list, path, removal, parameter): Attachment, name: &str, aws: &Connection) -> CallResult<()> {
     let user = ("UserName", name);
     for entry in aws.list(list, user, path).await? {
-        match aws.call(removal, &[user, (parameter, &entry)]).await {
+        let removed = aws.call(removal, &[user, (parameter, &entry)]).await;
+        plant!("aws-missing-policy-ends-revocation", let removed = Ok(removed?));
+        match removed {
             // An earlier copy of this call has removed the entry.
-            Err(failure) if failure.is("NoSuchEntity") && !mutant("aws-missing-policy-ends-revocation") => {}
+            Err(failure) if failure.is("NoSuchEntity") => {}
             removed => drop(removed?),
         }
     }

@@ -19,7 +19,7 @@ use holdfast_backend::{
 };
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 
 /// Extra time that a user may log in after the lease ends, because the database's clock may differ.
 const GRACE: Duration = Duration::from_secs(5);
@@ -300,8 +300,12 @@ impl DatabaseTask {
                 resume_root_rotation(outside, &database, rotation.as_ref()).await
             }
             DatabaseTask::RotateStatic { role, password, .. } => {
-                match resume_static_rotation(outside, &role, password.as_deref()).await {
-                    Err(error) if matches!(error, Error::Invalid(_)) || mutant("static-password-given-up") => {
+                let resumed = resume_static_rotation(outside, &role, password.as_deref()).await;
+                plant!("static-password-given-up", let resumed = {
+                    resumed.map_err(|error| Error::invalid(error.to_string()))
+                });
+                match resumed {
+                    Err(error @ Error::Invalid(_)) => {
                         tracing::warn!(
                             role,
                             %error,
@@ -338,9 +342,7 @@ async fn resume_root_rotation(
         }
         changed => changed?,
     };
-    if mutant("unconfirmed-password-forgotten") {
-        return Ok(root_writes(database, changed));
-    }
+    plant!("unconfirmed-password-forgotten", return Ok(root_writes(database, changed)));
     let stored = config::load(outside.data, database).await?;
     let mut root = changed.unwrap_or_else(|| stored.root.clone());
     if let Some(RootRotation { password, url }) = rotation
@@ -396,9 +398,14 @@ async fn end_refused_rotation(outside: &mut ExternalContext<'_>, name: &str) -> 
     let role: Option<StaticRole> = json::get(outside.data, &role_key).await?;
     let (Some(role), Some(next)) = (role, held.next.take()) else { return Ok(Vec::new()) };
     let rests_until = outside.now.plus(REST);
-    let skips_logins = mutant("refused-password-dropped") || mutant("static-password-given-up");
+    plant!("refused-password-dropped", {
+        return Ok(vec![build_record_write(key, &StaticPassword { rests_until, is_unverified: false, ..held })]);
+    });
+    plant!("static-password-given-up", {
+        return Ok(vec![build_record_write(key, &StaticPassword { rests_until, is_unverified: false, ..held })]);
+    });
     // The old password comes first: it usually works, and failed logins may lock the user.
-    let held = if skips_logins || accepts_login(outside, &role, &held.password).await? {
+    let held = if accepts_login(outside, &role, &held.password).await? {
         StaticPassword { rests_until, is_unverified: false, ..held }
     } else if accepts_login(outside, &role, &next).await? {
         StaticPassword { password: next, rotated: outside.now, ..StaticPassword::default() }
@@ -406,8 +413,9 @@ async fn end_refused_rotation(outside: &mut ExternalContext<'_>, name: &str) -> 
         tracing::warn!(role = name, "could not log in as the user of a static role, will rotate to a new password");
         // Clients may be locked out, so the first retry does not wait.
         let rests_until = if held.is_unverified { rests_until } else { UnixTime(0) };
-        StaticPassword { rests_until, is_unverified: !mutant("unverified-password-stays"), ..held }
+        StaticPassword { rests_until, is_unverified: true, ..held }
     };
+    plant!("unverified-password-stays", let held = StaticPassword { is_unverified: false, ..held });
     Ok(vec![build_record_write(key, &held)])
 }
 

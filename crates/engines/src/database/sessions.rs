@@ -11,7 +11,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{ExternalContext, MountTxn};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::delay::{DelayPoint, delay, hold_point};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_outbound::TlsFiles;
 
@@ -163,9 +163,9 @@ impl SessionPool {
             let (mut session, opened) = self.acquire(runtime, opening).await?;
             if let Some(reads) = &mut fence {
                 hold_point("password-prepared").await;
-                if !mutant("password-not-fenced") {
-                    reads.confirm_reads().await?;
-                }
+                let confirmed = reads.confirm_reads().await;
+                plant!("password-not-fenced", let confirmed = Ok(()));
+                confirmed?;
                 hold_point("password-confirmed").await;
             }
             match session.run(statements).await {
@@ -253,10 +253,8 @@ impl From<DatabaseError> for Error {
             DatabaseError::Login(reason) => Error::Unavailable(format!("the database rejected the login: {reason}")),
             DatabaseError::ReadOnly(reason) => Error::Unavailable(format!("the database accepts no changes: {reason}")),
             DatabaseError::Unreachable(reason) => Error::Unavailable(format!("the database is unreachable: {reason}")),
-            DatabaseError::ConnectionLost(reason) if mutant("lost-statement-counts-as-unsent") => {
-                Error::Unavailable(reason)
-            }
             DatabaseError::ConnectionLost(reason) => {
+                plant!("lost-statement-counts-as-unsent", return Error::Unavailable(reason));
                 Error::Unknown(format!("the connection to the database was lost: {reason}"))
             }
             DatabaseError::NotSent(error) => error,

@@ -20,7 +20,7 @@ use super::{key_pair, store};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Call, MountTxn, json};
 use holdfast_base::limits;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
 /// Maximum size of a stored CRL in bytes: about 1,500 entries. `crl/rotate` stores the CRLs of all issuers together.
@@ -191,13 +191,7 @@ pub(super) async fn load_or_rebuild(
     let (id, issuer) = authority.issuer(reference)?;
     let own = authority.crl_id(id)?;
     let path = format!("{LISTS}{own}");
-    let mut lists: IssuerCrls = if mutant("crl-misses-revocation") {
-        // These records do not join the read set.
-        let stored = call.txn.records(LISTS, "", limits::LIST_PAGE).await?.into_iter().find(|(name, _)| *name == own);
-        stored.map(|(_, stored)| json::decode::<IssuerCrls>(LISTS, &stored)).transpose()?.unwrap_or_default()
-    } else {
-        json::get(call.txn, &path).await?.unwrap_or_default()
-    };
+    let mut lists = load_lists(call, &own).await?;
     let settings = &authority.crl;
     let time_of = |text: &str| holdfast_base::duration::parse(text).unwrap_or_default();
     let grace = if settings.auto_rebuild { time_of(&settings.auto_rebuild_grace_period) } else { Duration::ZERO };
@@ -214,7 +208,8 @@ pub(super) async fn load_or_rebuild(
     }
     let mut is_changed = false;
     let is_missing = complete.number == 0 || which == CrlKind::Complete && text.is_none();
-    let is_expiring = !is_missing && soon >= complete.next && !mutant("expired-crl-served");
+    let is_expiring = !is_missing && soon >= complete.next;
+    plant!("expired-crl-served", let is_expiring = false);
     if is_missing || has_new || is_expiring || is_forced && which == CrlKind::Complete {
         let (list, made) = build(call, &authority, id, issuer, &lists, CrlKind::Complete).await?;
         (lists.number, lists.complete) = (list.number, list);
@@ -235,6 +230,15 @@ pub(super) async fn load_or_rebuild(
         json::put(call.txn, &path, &lists);
     }
     text.ok_or_else(|| Error::Internal("the CRL was not built".into()))
+}
+
+async fn load_lists(call: &mut Call<'_>, crl_id: &str) -> Result<IssuerCrls> {
+    // These records do not join the read set.
+    plant!("crl-misses-revocation", {
+        let stored = call.txn.records(LISTS, "", limits::LIST_PAGE).await?.into_iter().find(|(name, _)| name == crl_id);
+        return Ok(stored.map(|(_, stored)| json::decode(LISTS, &stored)).transpose()?.unwrap_or_default());
+    });
+    Ok(json::get(call.txn, &format!("{LISTS}{crl_id}")).await?.unwrap_or_default())
 }
 
 /// Content of a CRL, except for its issuer.

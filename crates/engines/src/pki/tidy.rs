@@ -12,7 +12,7 @@ use super::role::merge_request_fields;
 use super::{acme, crl, store};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::{Call, MountTxn, json};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Entropy, UnixTime};
 
 /// Options of a tidy run. The fields have the names of the API.
@@ -209,7 +209,8 @@ impl TidyRun {
             TidyPart::Acme => self.accounts += removed,
             TidyPart::Issuers => {}
         }
-        let ended = next.is_none() || mutant("tidy-ends-after-one-page");
+        let ended = next.is_none();
+        plant!("tidy-ends-after-one-page", let ended = true);
         if ended {
             self.left.remove(0);
         }

@@ -11,7 +11,7 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::tools::decode_base64;
 use holdfast_backend::{Call, fields};
 use holdfast_base::runtime::Pool;
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 
 /// Returns whether the key exists. A caller who may only use keys must not create one by an encryption.
 pub(super) fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
@@ -154,9 +154,7 @@ pub(super) async fn rotate(mut call: Call<'_>, name: &str) -> Result<Response> {
         return Err(Error::invalid(format!("imported key {name} does not allow rotation within Vault")));
     }
     key.add_version(generate_version(&mut call, key.kind, key.size).await?);
-    if mutant("rotation-drops-old-versions") {
-        key.versions = key.versions.split_off(&(key.latest - 1));
-    }
+    plant!("rotation-drops-old-versions", key.versions = key.versions.split_off(&(key.latest - 1)));
     // After a rotation, the key counts as created by this server.
     key.imported = None;
     key.store(call.txn, name);
@@ -196,9 +194,7 @@ pub(super) async fn rotate_if_due(mut call: Call<'_>) -> Result<bool> {
         if found.is_rotation_due(call.now) {
             let mut key = Key::clone(&found);
             key.add_version(generate_version(&mut call, key.kind, key.size).await?);
-            if mutant("auto-rotation-drops-version") {
-                key.versions.pop_first();
-            }
+            plant!("auto-rotation-drops-version", key.versions.pop_first());
             key.imported = None;
             key.store(call.txn, name);
             call.kept.put(CURSOR, Arc::new(name.clone()));

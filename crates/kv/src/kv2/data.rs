@@ -12,7 +12,7 @@ use holdfast_backend::logical::request::as_object;
 use holdfast_backend::logical::{Error, Request, Response, Result, data_text, envelope};
 use holdfast_backend::{Bytes, Call, MountTxn, fields};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// The usual metadata of a version fit into this many bytes of JSON.
 const METADATA_TEXT_BYTES: usize = 256;
@@ -132,9 +132,9 @@ impl StoredVersion {
         let mut metadata = Metadata::load(call.txn, path).await?.ok_or(Error::Absent)?;
         let number = match asked {
             Some(number @ 1..) => number.unsigned_abs(),
-            _ if mutant("reads-version-before") => metadata.current.saturating_sub(1).max(1),
             _ => metadata.current,
         };
+        plant!("reads-version-before" if asked < Some(1), let number = number.saturating_sub(1).max(1));
         let version = metadata.versions.remove(&number).ok_or(Error::Absent)?;
         let record = match version.is_readable(call.now) {
             true => Some(record::load_encoded_data(call.txn, path, number).await?),
@@ -177,7 +177,8 @@ fn add_version(
     data: &Value,
     operation: &str,
 ) -> Response {
-    let number = (metadata.current + u64::from(!mutant("version-reused"))).max(1);
+    let number = metadata.current + 1;
+    plant!("version-reused", let number = metadata.current.max(1));
     let version = Version {
         created: call.now,
         deleted: config.version_lifetime(&metadata).map(|after| call.now.plus(after)),
@@ -191,9 +192,7 @@ fn add_version(
         }
         false => Response::data(metadata.version_json(number, &version)),
     };
-    if mutant("value-in-log") {
-        tracing::info!("{path} is written: {data}");
-    }
+    plant!("value-in-log", tracing::info!("{path} is written: {data}"));
     record::store_data(call.txn, path, number, data);
     metadata.versions.insert(number, version);
     let author = Author::of_call(&call, operation);
@@ -232,11 +231,12 @@ fn parse_cas(request: &Request) -> Result<Option<i64>> {
 }
 
 fn check_cas(cas: Option<i64>, config: &Config, metadata: &Metadata) -> Result<()> {
+    plant!("cas-not-checked" if cas.is_some(), return Ok(()));
     match cas {
         None if config.cas_required || metadata.cas_required => {
             Err(Error::invalid("check-and-set parameter required for this call"))
         }
-        Some(cas) if u64::try_from(cas) != Ok(metadata.current) && !mutant("cas-not-checked") => {
+        Some(cas) if u64::try_from(cas) != Ok(metadata.current) => {
             Err(Error::invalid("check-and-set parameter did not match the current version"))
         }
         _ => Ok(()),

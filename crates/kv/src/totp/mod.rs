@@ -14,7 +14,7 @@ use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Backend, Call, json};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 
 pub struct Totp;
@@ -148,7 +148,8 @@ async fn validate_code(call: Call<'_>, name: &str) -> Result<Response> {
     let Some(step) = key.find_matching_step(&code, call.now) else {
         return Ok(Response::data(json!({ "valid": false })));
     };
-    if key.used.contains(&step) && !mutant("totp-code-reused") {
+    plant!("totp-code-reused", key.used.clear());
+    if key.used.contains(&step) {
         return Err(Error::invalid("code already used; wait until the next time period"));
     }
     let oldest = key.time_step(call.now).saturating_sub(key.skew);

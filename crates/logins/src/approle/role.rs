@@ -10,7 +10,7 @@ use super::{Salt, key, secret_id};
 use crate::roles;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, Effect, MountTxn, TokenParams};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// The stored record of a role.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -127,9 +127,8 @@ async fn write(call: Call<'_>, request: &Request, name: &str, found: Option<Role
         if call.txn.get(&place).await?.is_some() {
             return Err(Error::invalid("role_id already in use"));
         }
-        if !mutant("old-role-id-stays") {
-            call.txn.delete(&key::role_id_key(&salt.hash(&old_id)));
-        }
+        plant!("old-role-id-stays", let old_id = role.role_id.clone());
+        call.txn.delete(&key::role_id_key(&salt.hash(&old_id)));
         call.txn.put(&place, name.as_bytes());
     }
     roles::put(call.txn, name, &role);

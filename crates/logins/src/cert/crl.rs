@@ -17,7 +17,7 @@ use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, fields};
 use holdfast_base::limits::{self, CERT_CRL_BYTES};
 use holdfast_base::runtime::Offload;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// A list that a client or a CA has sent.
 pub(super) struct ReceivedCrl {
@@ -139,7 +139,8 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -
         );
         return Ok(old.ends);
     }
-    if new.crl.begins > old.begins && !mutant("fetched-crl-dropped") {
+    plant!("fetched-crl-dropped", return Ok(new.crl.ends));
+    if new.crl.begins > old.begins {
         crl_store::put(call, name, new.der).await?;
     }
     Ok(new.crl.ends)

@@ -17,7 +17,7 @@ use super::crl_store::CrlSet;
 use holdfast_backend::MountCache;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::x509::{accept_version1, as_version3};
 
 /// Maximum number of verifiers in memory.
@@ -89,10 +89,9 @@ pub(super) fn is_trusted(
     now: UnixTime,
 ) -> Result<bool> {
     let name = format!("trust/{}", hex::encode(Sha256::digest(pem)));
-    let trust = match kept
-        .get::<TrustStore>(&name)
-        .filter(|trust| trust.lists == lists.version || mutant("trust-ignores-new-crl"))
-    {
+    let current = kept.get::<TrustStore>(&name).filter(|trust| trust.lists == lists.version);
+    plant!("trust-ignores-new-crl", let current = kept.get::<TrustStore>(&name));
+    let trust = match current {
         Some(trust) => trust,
         None => {
             let trust = Arc::new(TrustStore::new(pem, lists)?);

@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::ber::{self, Reader, encode_integer, encode_sequence, encode_value};
 use super::config::Config;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Runtime, Stream};
 use holdfast_base::url::{UrlParts, split_port};
 use holdfast_outbound::budget::ListBudget;
@@ -168,7 +168,8 @@ impl LdapConnection {
             // The same result for an unknown name, so that it does not reveal which users exist.
             INVALID_CREDENTIALS | NO_SUCH_OBJECT => Ok(false),
             // The directory has not checked the password, so the login must not count for the lockout.
-            code @ (BUSY | UNAVAILABLE) if !mutant("busy-directory-refuses") => {
+            code @ (BUSY | UNAVAILABLE) => {
+                plant!("busy-directory-refuses", return Ok(false));
                 Err(Error::Unavailable(format!("the LDAP bind failed with code {code}: {}", answer.text)))
             }
             code => {
@@ -184,9 +185,10 @@ impl LdapConnection {
         if config.binddn.is_empty() {
             return self.bind("", "").await;
         }
+        plant!("next-bindpass-not-tried", return self.bind(&config.binddn, &config.bindpass).await);
         // During a rotation, the directory may have either password. An empty one is never sent.
         Ok(self.bind(&config.binddn, &config.bindpass).await?
-            || !mutant("next-bindpass-not-tried") && self.bind(&config.binddn, &config.next_bindpass).await?)
+            || self.bind(&config.binddn, &config.next_bindpass).await?)
     }
 
     /// Changes the password of `binddn`, who is logged in, to the next password.

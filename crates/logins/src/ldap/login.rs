@@ -13,7 +13,7 @@ use crate::cloud_api::{attach_question, current_reply};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Alias, Call, Effect, ExternalContext, Login, MountTxn, RenewalLimits, fields};
 use holdfast_base::limits;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// Names of the values that a token remembers for its renewals. The password is among them only if there is no `binddn`
 /// to ask the directory with.
@@ -106,7 +106,8 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
         return Ok(RenewalLimits::with_question(question));
     };
     let answer = UserLookup::from_json(reply)?;
-    if !answer.holds && !mutant("departed-user-renews") {
+    plant!("departed-user-renews", let answer = UserLookup { holds: true, ..answer });
+    if !answer.holds {
         return Err(Error::invalid("the owner of this token cannot log in at the LDAP directory any more"));
     }
     let login = build_login(call.txn, config, name, answer).await?;

@@ -17,6 +17,7 @@ use super::redact::Redactor;
 use holdfast_backend::logical::data_text;
 use holdfast_base::limits;
 use holdfast_base::runtime::delay::{DelayPoint, delay};
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Offload, Runtime};
 use holdfast_base::sync::RwLock;
 use holdfast_base::telemetry::{Metric, Metrics};
@@ -206,7 +207,8 @@ impl Broker {
         outcome: Outcome<'_>,
     ) -> Result<(), AuditError> {
         let devices = self.devices();
-        if devices.is_empty() || holdfast_base::runtime::failpoint::mutant("answers-unaudited") {
+        plant!("answers-unaudited", return Ok(()));
+        if devices.is_empty() {
             return Ok(());
         }
         let began = self.runtime.clock.boot();
@@ -248,9 +250,7 @@ impl Broker {
         devices: &[Arc<Device>],
         accepted: oneshot::Receiver<Result<(), RefusalReasons>>,
     ) -> Result<(), AuditError> {
-        if holdfast_base::runtime::failpoint::mutant("audit-not-awaited") {
-            return Ok(());
-        }
+        plant!("audit-not-awaited", return Ok(()));
         let accepted = accepted.await;
         delay(DelayPoint::Audit).await;
         let Err(reasons) = accepted.unwrap_or_else(|_| Err(RefusalReasons::new())) else { return Ok(()) };
@@ -309,7 +309,8 @@ impl Broker {
         if !able {
             devices.iter().for_each(|device| device.retry_soon());
         }
-        able || holdfast_base::runtime::failpoint::mutant("leads-without-audit")
+        plant!("leads-without-audit", return true);
+        able
     }
 
     /// Returns whether any audit device is enabled.

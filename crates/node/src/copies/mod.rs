@@ -15,7 +15,7 @@ use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, MetricId};
 use holdfast_raft::join::{decode, encode};
@@ -67,7 +67,8 @@ impl CopyTracker {
 
     /// Takes note of a record of `Kind::Lineage`, by the rest of its key.
     pub(crate) fn load_record(&self, name: &str) {
-        if let Some(id) = name.strip_prefix(RECORD_PREFIX).filter(|_| !mutant("copy-forgotten-at-restart")) {
+        plant!("copy-forgotten-at-restart", return);
+        if let Some(id) = name.strip_prefix(RECORD_PREFIX) {
             self.state().verdicts.set_recorded(id);
         }
     }
@@ -155,7 +156,8 @@ impl Node {
         let cluster_serves = self.is_cluster_serving();
         let state = self.judge_copies(&[]);
         let is_unsettled = !state.verdicts.unrecorded(|verdict| verdict != Verdict::Ignore).is_empty();
-        (state.is_searching && !cluster_serves || is_unsettled) && !mutant("unseals-beside-successor")
+        plant!("unseals-beside-successor", return false);
+        state.is_searching && !cluster_serves || is_unsettled
     }
 
     /// Refuses a join at a copy whose original still runs. An empty node joins the first target that answers, so the copy

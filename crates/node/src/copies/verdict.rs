@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// Time without service after which a cluster counts as lost. An election or the restart of a node takes less.
 const OUTAGE: Duration = Duration::from_secs(30);
@@ -56,7 +56,8 @@ impl Verdicts {
 
     /// Takes note that a quorum has confirmed an unsealed leader after this node learned of the copy.
     pub(super) fn ignore(&mut self, id: &str) {
-        if let Some((verdict, _)) = self.unrecorded.get_mut(id).filter(|_| !mutant("copy-removes-original")) {
+        plant!("copy-removes-original", return);
+        if let Some((verdict, _)) = self.unrecorded.get_mut(id) {
             *verdict = Verdict::Ignore;
         }
     }
@@ -68,8 +69,8 @@ impl Verdicts {
         let has_just_served = self.last_service.is_some_and(|at| now.saturating_sub(at) < OUTAGE);
         for (verdict, since) in self.unrecorded.values_mut() {
             let may_wait = has_just_served || is_sealed && now.saturating_sub(*since) < CATCH_UP;
+            plant!("copy-removes-original", *verdict = Verdict::Obey);
             *verdict = match *verdict {
-                _ if mutant("copy-removes-original") => Verdict::Obey,
                 Verdict::Wait if !may_wait => Verdict::Obey,
                 unchanged => unchanged,
             };

@@ -17,7 +17,7 @@ use super::PROBE_VERSION;
 use crate::Node;
 use holdfast_backend::logical::Error;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::settings::Timing;
@@ -69,12 +69,8 @@ struct ProbeResults {
 
 /// Checks that a probe has succeeded recently.
 pub(super) fn require_proof(node: &Node) -> Result<(), ProbeError> {
-    if mutant("ready-without-proof") && node.raft.has_leader() {
-        return Ok(());
-    }
-    if mutant("unready-without-heartbeats") && !node.raft.has_leader() {
-        return Err(ProbeError::NoLeader);
-    }
+    plant!("ready-without-proof" if node.raft.has_leader(), return Ok(()));
+    plant!("unready-without-heartbeats" if !node.raft.has_leader(), return Err(ProbeError::NoLeader));
     let (now, is_active) = (node.runtime.clock.boot(), node.is_active());
     let results = node.proof.0.lock();
     if results.succeeded_at.is_some_and(|at| now.saturating_sub(at) <= proof_lifetime(node.raft.timing())) {

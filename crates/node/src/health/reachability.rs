@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{PROBE_VERSION, probe};
 use crate::Node;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::transport::{PeerStatus, has_outgoing_connection};
 use holdfast_raft::types::Incarnation;
@@ -81,12 +81,8 @@ pub(crate) async fn watch_members(node: &Node) {
         }
         update_links(node);
         let now = node.runtime.clock.boot();
-        if mutant("unreachable-leader-stays") {
-            continue;
-        }
-        if mutant("handovers-unlimited") {
-            handed_over_at = None;
-        }
+        plant!("unreachable-leader-stays", continue);
+        plant!("handovers-unlimited", handed_over_at = None);
         if handed_over_at.is_none_or(|at| now.saturating_sub(at) >= HANDOVER_PAUSE) && should_hand_over(node) {
             handed_over_at = Some(now);
             let address = node.raft.transport().advertised_address();
@@ -161,9 +157,7 @@ fn should_hand_over(node: &Node) -> bool {
     if !is_unreachable || !others.iter().any(|peer| peer.fit) {
         return false;
     }
-    if mutant("handover-without-quorum") {
-        return true;
-    }
+    plant!("handover-without-quorum", return true);
     // A candidate cannot ask for the vote of this node.
     others.iter().filter(|peer| peer.can_write()).count() * 2 > voters.len()
 }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Clock, UnixTime};
 use holdfast_base::sync::Mutex;
 
@@ -38,7 +39,8 @@ impl ExpiryClock {
         let before = seen.unwrap_or(ClockReading { wall, boot, jumped: None });
         let expected = before.wall.plus(boot.saturating_sub(before.boot));
         let off = wall.abs_diff(expected);
-        if off > LEAP && !holdfast_base::runtime::failpoint::mutant("clock-believed-at-once") {
+        plant!("clock-believed-at-once", let off = Duration::ZERO);
+        if off > LEAP {
             let leapt = before.jumped.unwrap_or_else(|| {
                 tracing::warn!(
                     seconds = off.as_secs(),

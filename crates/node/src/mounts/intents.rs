@@ -25,7 +25,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -136,7 +136,8 @@ impl IntentTracker {
     }
 
     fn is_repairer(&self, key: &Bytes) -> bool {
-        self.repairers.lock().values().any(|repairer| repairer == key) && !mutant("late-password-stays")
+        plant!("late-password-stays", return false);
+        self.repairers.lock().values().any(|repairer| repairer == key)
     }
 
     pub fn record_failure(&self, key: &Bytes, now: Duration) {
@@ -196,9 +197,9 @@ pub fn apply_writes(txn: &mut BarrierTxn, mount: &Mount, writes: &[RecordWrite])
 /// Reduces the reads of an intent's work to the conditions of its result. A convergent intent must not overwrite a newer
 /// record. If it writes nothing, it must have sent the newest value.
 pub fn retain_conditions(reads: &mut BarrierTxn, is_convergent: bool, writes: &[RecordWrite]) {
-    let is_checked = is_convergent && !mutant("late-result-overwrites");
+    plant!("late-result-overwrites", let is_convergent = false);
     let is_written = |key: &[u8]| writes.iter().any(|write| key.ends_with(write.key.as_bytes()));
-    reads.raw_txn().retain_reads(|key| is_checked && (writes.is_empty() || is_written(key)));
+    reads.raw_txn().retain_reads(|key| is_convergent && (writes.is_empty() || is_written(key)));
 }
 
 impl Mounts {
@@ -244,7 +245,8 @@ impl Mounts {
             return Ok(());
         }
         let began = self.runtime.clock.boot();
-        let may_be_late = !(is_over || stored.late_until == UnixTime(0) || mutant("undone-once"));
+        let may_be_late = !is_over && stored.late_until != UnixTime(0);
+        plant!("undone-once", let may_be_late = false);
         let repeat_at = may_be_late.then(|| self.intents.settles_at(key, began)).filter(|at| *at > began);
         if is_convergent {
             self.intents.nominate_repairer(key, &uuid, &stored.intent);

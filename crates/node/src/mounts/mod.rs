@@ -26,7 +26,7 @@ use holdfast_base::limits;
 use holdfast_base::records::namespace::{NamespaceId, split_namespace};
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::Runtime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::sandbox::{Sandbox, SandboxAccounts, SandboxRules};
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -109,7 +109,10 @@ impl Mounts {
         match key.map(|key| split_namespace(key).1).as_deref() {
             Some(key) if key.first() != Some(&(Kind::Mount as u8)) => {}
             // Other mounts keep their memory, which may have work in progress, such as a fetched CRL.
-            Some([_, uuid @ ..]) if !mutant("mount-change-clears-all-memory") => self.memory.forget(uuid),
+            Some([_, uuid @ ..]) => {
+                plant!("mount-change-clears-all-memory", self.memory.clear());
+                self.memory.forget(uuid);
+            }
             _ => self.memory.clear(),
         }
     }

@@ -7,7 +7,7 @@ use crate::state::SharedState;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{MountTxn, passwords};
 use holdfast_base::records::{codec, schema};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::barrier::BarrierTxn;
 
 /// The most keys that a commit can check in one range.
@@ -70,9 +70,7 @@ impl MountTxn for MountView<'_> {
         let key = self.key(key);
         Box::pin(async move {
             let found = self.txn.get(&key).await?;
-            if mutant("cas-outside-transaction") {
-                self.txn.raw_txn().forget_reads();
-            }
+            plant!("cas-outside-transaction", self.txn.raw_txn().forget_reads());
             Ok(found)
         })
     }

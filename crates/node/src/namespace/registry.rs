@@ -13,10 +13,9 @@ use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::records::namespace::{NamespaceId, is_registry_key};
 use holdfast_base::records::{codec, schema};
 use holdfast_base::runtime::Runtime;
-use holdfast_base::runtime::failpoint::{is_reusing_namespace_numbers, mutant};
+use holdfast_base::runtime::failpoint::{is_reusing_namespace_numbers, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::barrier::BarrierTxn;
-use holdfast_raft::sites::Mode;
 
 /// Namespaces in one cluster. Creations that run at the same time can exceed it by their number.
 pub const NAMESPACES_MAX: usize = 100_000;
@@ -57,9 +56,11 @@ impl Registry {
 
     /// Marks the cached record at `key` as outdated; `None` marks all.
     pub fn on_write(&self, key: Option<&[u8]>) {
-        if key.is_none() && mutant("stale-namespaces-after-copy") && self.state.replicated().mode() == Mode::Secondary {
-            return;
-        }
+        plant!("stale-namespaces-after-copy" if key.is_none(), {
+            if self.state.replicated().mode() == holdfast_raft::sites::Mode::Secondary {
+                return;
+            }
+        });
         if key.is_none_or(is_registry_key) {
             self.records.mark_dirty(key);
             self.numbers.mark_dirty(key);

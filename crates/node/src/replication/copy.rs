@@ -22,7 +22,7 @@ use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::disk::FileOptions;
-use holdfast_base::runtime::failpoint::{mark, mutant};
+use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::command::CommandBody;
 use holdfast_raft::restore::{IncomingFile, StagedFile};
@@ -214,9 +214,8 @@ impl CopyAttempt<'_> {
     ) -> Result<(RangeSummary, Bytes, Option<KeyBounds>)> {
         let length = usize::try_from(range.bytes).unwrap_or(usize::MAX);
         let own = ranges::read_records(&self.own, bounds.clone(), length).await?;
-        if range.matches_records(&own)
-            || self.site.standing.has_copy && !own.is_empty() && mutant("content-not-compared")
-        {
+        plant!("content-not-compared" if self.site.standing.has_copy && !own.is_empty(), return Ok((range, own, None)));
+        if range.matches_records(&own) {
             return Ok((range, own, None));
         }
         if let Some(kept) = self.cached_range(&range, length).await {

@@ -17,7 +17,7 @@ use super::role::{RivalClaim, RoleInputs};
 use super::status::MEMBER_WAIT;
 use super::{Replication, lock};
 use holdfast_backend::logical::Error;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::sites::{Mode, ModeTransition};
 use holdfast_raft::state::Site;
@@ -203,9 +203,9 @@ impl Replication {
         let site = self.site();
         let Some(reign) = self.later_reign(&site) else { return };
         if self.raft.leader_term().is_none() {
+            plant!("claim-stays-on-standby", return);
             let (transport, later) = (self.raft.transport(), LaterReign { turn: site.standing.turn, reign });
-            let members =
-                transport.peers().into_iter().filter(|peer| peer.connected && !mutant("claim-stays-on-standby"));
+            let members = transport.peers().into_iter().filter(|peer| peer.connected);
             let tell = |member| transport.call(member, MessageKind::Sites, messages::encode(&later), MEMBER_WAIT);
             // The next round repeats the calls that fail.
             join_all(members.map(|peer| tell(peer.incarnation)).collect::<Vec<_>>()).await;

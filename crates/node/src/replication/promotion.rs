@@ -15,7 +15,7 @@ use super::{LOOK, Replication};
 use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_raft::sites::{Mode, ModeTransition};
 use holdfast_raft::state::Site;
 
@@ -135,7 +135,8 @@ impl Replication {
             WriteLoss::Reign(warning) => warning.to_string(),
         });
         let shares = facts.faults.has_retired_shares.then(|| RETIRED_SHARES.to_string());
-        let reign = facts.latest_reign().max(answers.reign) + u64::from(!mutant("promotion-keeps-reign"));
+        let reign = facts.latest_reign().max(answers.reign) + 1;
+        plant!("promotion-keeps-reign", let reign = reign - 1);
         Ok(Some((reign, loss.into_iter().chain(shares).chain(seen.clock_warning()).collect())))
     }
 

@@ -14,7 +14,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, mutant};
+use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::command::{Batch, CommandBody, KeyCheck, Write};
 use holdfast_raft::sites::{FollowSteps, Mode, StepBatch};
@@ -176,7 +176,8 @@ impl Replication {
         self.store_primary_info(&about, pulling).await?;
         let Some(steps) = steps.filter(|_| site.standing.has_copy) else { return Ok(None) };
         // The head of a primary that was replaced is not the present.
-        let is_replaced = about.reign > head.reign && !mutant("follows-replaced-primary");
+        let is_replaced = about.reign > head.reign;
+        plant!("follows-replaced-primary", let is_replaced = false);
         if !is_replaced {
             lock(&self.progress).record_contact(&line.address, PullPhase::Streaming, self.runtime.clock.now());
         }

@@ -13,7 +13,7 @@ use super::{LOOK, Replication, lock, ranges, records, seals};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::sites::{HashedPosition, Position, SourceRange};
 use holdfast_raft::snapshot::CheckpointReader;
@@ -225,8 +225,8 @@ impl Replication {
 fn resume_position(source: &SourceRange, after: Option<Position>, content: Option<SetHash>) -> Option<Position> {
     let start = source.start;
     let is_of_reign = |after: &Position| after.reign == start.position.reign && after.index >= start.position.index;
-    let is_at_start = |content: SetHash| content == start.content || mutant("resumes-past-the-fork");
-    after.filter(is_of_reign).or_else(|| content.is_some_and(is_at_start).then_some(start.position))
+    plant!("resumes-past-the-fork", let content = content.and(Some(start.content)));
+    after.filter(is_of_reign).or_else(|| (content == Some(start.content)).then_some(start.position))
 }
 
 fn no_source_error() -> Error {

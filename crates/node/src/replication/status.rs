@@ -17,7 +17,7 @@ use super::role::{PrimaryContact, PrimaryLink, ReignReport, RoleInputs, Secondar
 use super::{Replication, lock, messages, modes};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::{Metric, MetricId};
 use holdfast_raft::sites::{HashedPosition, Mode};
 use holdfast_raft::state::Site;
@@ -180,7 +180,8 @@ impl DemotionResult {
             has_secondary = true;
             let mut reached = members.iter().flat_map(|seen| &seen.report.reached);
             let has_all = reached.any(|(cluster_id, mark)| *cluster_id == peer.cluster_id && Some(*mark) == head);
-            if !has_all && !mutant("switch-does-not-wait") {
+            plant!("switch-does-not-wait", continue);
+            if !has_all {
                 lagging.push(name);
             }
         }

@@ -17,7 +17,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 use holdfast_config::initialize::RequestName;
 use holdfast_raft::barrier::BarrierTxn;
@@ -189,7 +189,8 @@ pub async fn finish_if_quorum(node: &Node) -> Result<usize> {
             missing = missing.saturating_sub(1);
         }
     }
-    if missing > 0 && !mutant("serves-without-quorum") {
+    plant!("serves-without-quorum", missing = 0);
+    if missing > 0 {
         return Ok(missing);
     }
     txn.delete(key);

@@ -11,7 +11,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::mark_if;
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::barrier::Txn;
 use holdfast_raft::barrier::{BarrierTxn, NameHashing};
@@ -56,11 +56,11 @@ impl SharedState {
         let deletion = txn.has_deletes().then(|| self.runtime.clock.boot());
         let allowance = txn.raw_txn().disk_allowance();
         let body = CommandBody::Batch(txn.into_batch());
-        if holdfast_base::runtime::failpoint::mutant("answer-before-commit") {
+        plant!("answer-before-commit", {
             let state = self.clone();
             tokio::spawn(async move { state.propose(body).await });
             return Ok(());
-        }
+        });
         if holdfast_base::runtime::failpoint::is_losing_replies() && self.runtime.entropy.random_below(5) == 0 {
             // As after a deadline, the command may be applied before or after the caller gets the error.
             let patience = std::time::Duration::from_millis(self.runtime.entropy.random_below(20));
@@ -138,9 +138,7 @@ impl SharedState {
 
     /// Ensures that later reads see all writes that were acknowledged before this call.
     pub async fn linearize(&self) -> Result<()> {
-        if holdfast_base::runtime::failpoint::mutant("read-without-leadership") {
-            return Ok(());
-        }
+        plant!("read-without-leadership", return Ok(()));
         self.raft.read_index().await.map(drop).map_err(|_| Error::Standby)
     }
 

@@ -13,7 +13,7 @@ use holdfast_backend::logical::Result;
 use holdfast_base::records::namespace::{NamespaceId, split_namespace};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::delay::{DelayPoint, delay, misses_cache};
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::barrier::{BarrierTxn, Keyring};
 use holdfast_raft::state::State;
@@ -92,7 +92,8 @@ impl<T: Send + Sync + 'static> View<T> {
         let mut cache = self.lock();
         let stale = mark_if("view-written-during-load", cache.finish_load(key));
         let Some((found, bytes)) = loaded? else { return Ok(None) };
-        if !stale || mutant("cache-stale-load") {
+        plant!("cache-stale-load", let stale = false);
+        if !stale {
             cache.cached.insert(key.clone(), found.clone(), bytes);
         }
         Ok(Some(found))
@@ -225,7 +226,8 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         let built = Arc::new((self.build)(Box::pin(self.load(state, keyring, NamespaceId::ROOT)).await?.0));
         delay(DelayPoint::View).await;
         let mut cache = self.lock();
-        if !mark_if("table-written-during-load", cache.writes != writes) || mutant("table-cached-after-write") {
+        plant!("table-cached-after-write", let writes = cache.writes);
+        if !mark_if("table-written-during-load", cache.writes != writes) {
             cache.built = Some(Arc::clone(&built));
         }
         Ok(built)
@@ -273,9 +275,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
                 table.insert(key, found);
             }
         }
-        if mutant("table-not-in-read-set") {
-            txn.raw_txn().forget_reads();
-        }
+        plant!("table-not-in-read-set", txn.raw_txn().forget_reads());
         let records = table.len();
         Ok(((self.build)(table), records))
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::pending::{SealId, SealStage, accept_seal, finish_seal};
 use crate::Node;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::transport::{MessageType, PeerStatus};
 use holdfast_raft::types::Incarnation;
@@ -54,7 +54,8 @@ pub(super) enum SealReply {
 /// Registers the handler for the seals of other members.
 pub(crate) fn serve_seals(node: &Node) {
     let (transport, this) = (node.raft.transport(), node.clone());
-    if transport.config().knows < VERSION || mutant("seal-only-by-log") {
+    plant!("seal-only-by-log", return);
+    if transport.config().knows < VERSION {
         return;
     }
     transport.register_by_type(
@@ -82,8 +83,8 @@ async fn receive(node: &Node, message: SealMessage) -> SealReply {
             node.unsealing.note_seal_index(index);
             // No file is needed: the next unseal applies a read index first, and so finds the record.
             let _no_unseal = node.unsealing.opening.lock().await;
-            if node.raft.state().applied() < index && node.cached_secrets().is_some() && !mutant("standby-misses-seal")
-            {
+            plant!("standby-misses-seal", let index = 0);
+            if node.raft.state().applied() < index && node.cached_secrets().is_some() {
                 node.seal_locally("another member reports that the cluster was sealed");
                 node.unsealing.wake();
             }

@@ -11,7 +11,7 @@ use holdfast_backend::token::Salt;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::records::{codec, plain};
 use holdfast_base::runtime::TaskLock;
-use holdfast_base::runtime::failpoint::mark_if;
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::RwLock;
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::barrier::Keyring;
@@ -104,9 +104,7 @@ impl Node {
     /// Seals this node or updates its keys, if a seal record or new keys were applied since the last check.
     pub async fn refresh_keys(&self) -> Result<()> {
         let Some(written) = self.keys.unchecked_writes() else { return Ok(()) };
-        if holdfast_base::runtime::failpoint::mutant("keys-checked-too-early") {
-            self.keys.set_checked(written);
-        }
+        plant!("keys-checked-too-early", self.keys.set_checked(written));
         // Set only after the check, so that other requests wait for it and none continues with old keys.
         Box::pin(self.check_keys()).await?;
         self.keys.set_checked(written);

@@ -27,7 +27,7 @@ use crate::Node;
 use crate::admit::propose_at_leader;
 use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
 use holdfast_base::records::plain::SealConfig;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_config::SealKind;
 use holdfast_raft::command::CommandBody;
 
@@ -63,7 +63,9 @@ async fn seal_without_log(node: &Node, id: SealId) -> Result<Response> {
     accept_seal(node, id).await;
     let deadline = tokio::time::Instant::now() + SEAL_WAIT;
     let replies = send_pending_seal(node, id).await;
-    if replies.is_empty() && !node.raft.is_alone() && !mutant("removed-node-confirms-seal") {
+    let may_be_removed = replies.is_empty() && !node.raft.is_alone();
+    plant!("removed-node-confirms-seal", let may_be_removed = false);
+    if may_be_removed {
         require_membership(node, deadline).await?;
     }
     let is_stored_elsewhere = replies.values().any(|reply| *reply != SealReply::Sealed { is_durable: false });

@@ -18,7 +18,7 @@ use super::segment;
 use super::writer::{DurableState, TailSegment};
 use crate::types::LogId;
 use holdfast_base::runtime::disk::FileOptions;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Disk, File};
 
 /// A log as read from disk.
@@ -48,15 +48,16 @@ pub(super) async fn recover(disk: &Disk, dir: &Path) -> Result<Option<RecoveredL
                 tail = Some((walked, bytes));
             }
             SegmentHealth::NeverUsed => surplus.push(path),
-            SegmentHealth::Damaged(damage) if mutant("cut-below-mark") && walked.has_head => {
-                tracing::warn!("{damage}: removing the damaged end");
-                let file =
-                    disk.open(&path, FileOptions::default()).await.map_err(|error| OpenError::io(&path, error))?;
-                replay.add_segment(&walked, file, bytes.len() as u64);
-                tail = Some((walked, bytes));
-                surplus.extend(sequences.drain(..).map(|sequence| segment::path(dir, sequence)));
+            SegmentHealth::Damaged(damage) => {
+                plant!("cut-below-mark" if walked.has_head, {
+                    let file = disk.open(&path, FileOptions::default()).await;
+                    replay.add_segment(&walked, file.map_err(|error| OpenError::io(&path, error))?, bytes.len() as u64);
+                    tail = Some((walked, bytes));
+                    surplus.extend(sequences.drain(..).map(|sequence| segment::path(dir, sequence)));
+                    break;
+                });
+                return Err(damage);
             }
-            SegmentHealth::Damaged(damage) => return Err(damage),
         }
     }
     replay.check_no_missing_entries(dir)?;

@@ -14,7 +14,7 @@ use super::frame::{self, Frame, FrameGroup, SegmentHead};
 use super::memory::{QueueItem, Segment, WrittenGroup, max_by_index, next_index};
 use super::segment::{self, SpareSegment};
 use crate::types::{LogId, Vote};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Disk, File};
 
 pub(super) struct TailSegment {
@@ -189,10 +189,10 @@ impl Writer {
     async fn write_and_sync(&self, bytes: Bytes) -> Result<(), WriteFault> {
         let (shared, file) = (&self.shared, &self.tail.file);
         let began = shared.clock.boot();
-        let written = match mutant("skip-fsync") {
-            true => file.write_at(self.tail.end, bytes).await,
-            false => file.write_and_sync(self.tail.end, bytes).await,
-        };
+        plant!("skip-fsync", {
+            return file.write_at(self.tail.end, bytes).await.map_err(|error| self.to_fault("write", &error));
+        });
+        let written = file.write_and_sync(self.tail.end, bytes).await;
         written.map_err(|error| self.to_fault("write or sync", &error))?;
         shared.syncs.record(shared.clock.boot().saturating_sub(began));
         Ok(())

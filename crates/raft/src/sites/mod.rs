@@ -17,7 +17,7 @@ use crate::state::SetHash;
 use crate::types::LogId;
 use holdfast_base::records::codec::Record;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// The reason for everything that a secondary refuses. Clients know this text from Vault.
 pub const REFUSAL: &str = "path disabled in replication DR secondary mode";
@@ -263,13 +263,14 @@ impl DrState {
 
     /// Returns whether the cluster's own commands may change only the records of the site.
     pub(crate) fn is_copy_read_only(&self) -> bool {
+        plant!("secondary-runs-jobs", return false);
+        plant!("demotion-forgets-in-flight" if self.source.is_some(), return false);
         self.mode == Mode::Secondary
-            && !mutant("secondary-runs-jobs")
-            && !(self.source.is_some() && mutant("demotion-forgets-in-flight"))
     }
 }
 
 /// Returns whether a primary sends the record to its secondaries.
 pub fn is_replicated(key: &[u8]) -> bool {
-    !holdfast_base::records::schema::is_site_local(key) || mutant("sends-site-keys")
+    plant!("sends-site-keys", return true);
+    !holdfast_base::records::schema::is_site_local(key)
 }

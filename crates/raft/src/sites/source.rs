@@ -16,7 +16,7 @@ use crate::state::SetHash;
 use crate::state::site::CommandId;
 use crate::types::Entry;
 use holdfast_base::records::schema;
-use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 use holdfast_base::sync::Mutex;
 
 /// Maximum number of deletions by prefix in one answer: the secondary carries them out in one commit.
@@ -43,11 +43,13 @@ impl StepBatch {
             found.upto = Position::from_log_id(after.reign, entry.log_id);
             let EntryPayload::Normal(command) = &entry.payload else { continue };
             let index = entry.log_id.index;
-            let is_void = |place| voids.contains(&CommandId { index, place }) && !mutant("ships-void-entries");
+            let is_void = |place| voids.contains(&CommandId { index, place });
             match command.decode() {
                 Ok(CommandBody::Group(batches)) => {
                     for (place, batch) in batches.into_iter().enumerate() {
-                        if !mark_if("void-batch-in-group", is_void(place)) || mutant("ships-void-batches") {
+                        let is_void = mark_if("void-batch-in-group", is_void(place));
+                        plant!("ships-void-batches", let is_void = false);
+                        if !is_void {
                             found.add_writes(batch.writes, batch.sealed);
                         }
                     }
@@ -118,7 +120,9 @@ impl Raft {
                 first.log_id.index == after.index + 1 && log.term_at_or_purged(after.index) == Some(after.term);
             // The voids are read after the log, so that a purge or a restore in between is noticed.
             let voids = self.state().no_op_indexes(after.index, last.log_id.index).filter(|_| continues);
-            let Some(voids) = voids.or_else(|| mutant("log-gap-skipped").then(BTreeSet::new)) else {
+            plant!("log-gap-skipped", let voids = voids.or(Some(BTreeSet::new())));
+            plant!("ships-void-entries", let voids = voids.and(Some(BTreeSet::new())));
+            let Some(voids) = voids else {
                 mark("log-purged-during-read");
                 return Ok(None);
             };

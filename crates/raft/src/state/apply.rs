@@ -27,7 +27,7 @@ use holdfast_base::limits::Limits;
 use holdfast_base::records::codec;
 use holdfast_base::records::plain::{self, ClusterVersion, EncryptionCount, Init, LiftedSeals, SealConfig, SealRecord};
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 
 /// The result of applying some entries.
 pub(crate) struct AppliedCommit {
@@ -116,6 +116,7 @@ struct Applier<'a> {
     grown: StateSize,
     /// Added and deleted leases.
     leases: Vec<LeaseChange>,
+    #[allow(dead_code, reason = "only a planted bug reads it")]
     incarnation: Incarnation,
     /// The latest version of the cluster that this node supports. It does not change the result of any command that
     /// the node supports.
@@ -160,20 +161,16 @@ impl Applier<'_> {
             return Err(io::Error::new(io::ErrorKind::Unsupported, message));
         }
         let mut outcomes = Vec::with_capacity(batches.len());
-        for mut batch in batches {
+        for batch in batches {
             let is_later = !outcomes.is_empty();
-            if is_later && mutant("group-checks-old-values") {
+            plant!("group-checks-old-values" if is_later, let batch = {
                 let revision = |key: &Bytes| Some(self.changes.get(key)?.as_ref()?.revision);
-                batch.checks.retain(|check| revision(&check.key) != Some(id.index));
-            }
-            if is_later && mutant("group-loses-batch") {
-                batch.writes.clear();
-            }
-            let again = (is_later && mutant("group-applies-twice")).then(|| batch.clone());
-            let mut outcome = self.apply_command(id, Ok(CommandBody::Batch(batch)))?;
-            if let Some(batch) = again {
-                outcome = self.apply_command(id, Ok(CommandBody::Batch(batch)))?;
-            }
+                let checks = batch.checks.into_iter().filter(|check| revision(&check.key) != Some(id.index));
+                Batch { checks: checks.collect(), ..batch }
+            });
+            plant!("group-loses-batch" if is_later, let batch = Batch { writes: Vec::new(), ..batch });
+            plant!("group-applies-twice" if is_later, self.apply_command(id, Ok(CommandBody::Batch(batch.clone())))?);
+            let outcome = self.apply_command(id, Ok(CommandBody::Batch(batch)))?;
             mark_if("conflict-in-group", is_later && matches!(outcome, Outcome::Conflict { .. }));
             outcomes.push(outcome);
         }
@@ -231,9 +228,7 @@ impl Applier<'_> {
             }
         }
         self.apply_writes(id.index, &batch.writes, &counts)?;
-        if mutant("apply-twice") && self.incarnation % 2 == 1 {
-            self.apply_writes(id.index + 1, &batch.writes, &counts)?;
-        }
+        plant!("apply-twice" if self.incarnation % 2 == 1, self.apply_writes(id.index + 1, &batch.writes, &counts)?);
         Ok(Outcome::Done { more: false })
     }
 
@@ -312,7 +307,9 @@ impl Applier<'_> {
             return Ok(Outcome::Conflict { key });
         }
         // A proposal with an unknown outcome may be repeated. It must not undo an unseal in between.
-        if mark_if("lifted-seal-repeated", self.read_lifted_seals()?.0.contains(&record)) && !mutant("seals-again") {
+        let was_lifted = mark_if("lifted-seal-repeated", self.read_lifted_seals()?.0.contains(&record));
+        plant!("seals-again", let was_lifted = false);
+        if was_lifted {
             return Ok(Outcome::Done { more: false });
         }
         self.set(key, Some(codec::encode(&SealRecord { id: record })), id.index)?;

@@ -8,13 +8,10 @@
 use std::io;
 use std::sync::{RwLockReadGuard, RwLockWriteGuard};
 
-use bytes::Bytes;
-
 use super::VersionedValue;
 use super::cache::WeightedCache;
 use super::engine::Changes;
-use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::RwLock;
 
 /// Size of key and value above which a pair is not kept, in bytes.
@@ -71,7 +68,9 @@ impl RecentValues {
         };
         let found = load()?;
         let mut pairs = self.write();
-        if (pairs.generation == generation || mutant("recent-ignores-generation")) && generation % 2 == 0 {
+        let is_unchanged = pairs.generation == generation;
+        plant!("recent-ignores-generation", let is_unchanged = true);
+        if is_unchanged && generation % 2 == 0 {
             pairs.insert(key, found.clone());
         }
         Ok(found)
@@ -80,10 +79,17 @@ impl RecentValues {
     /// Calls `commit`, which writes `changes` to the engine, and replaces the kept values. Only one commit may run at a
     /// time.
     pub(super) fn commit(&self, changes: &Changes, commit: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        let is_forgotten = |key: &Bytes| mutant("recent-value-stays") && key.starts_with(&schema::key(Kind::Data, b""));
         let mut pairs = self.write();
         pairs.generation += 1;
-        let replaced: Vec<_> = changes.iter().filter(|(key, _)| !is_forgotten(key) && pairs.remove(key)).collect();
+        let mut replaced = Vec::new();
+        for (key, change) in changes {
+            plant!("recent-value-stays" if key.starts_with(&[holdfast_base::records::schema::Kind::Data as u8]), {
+                continue;
+            });
+            if pairs.remove(key) {
+                replaced.push((key, change));
+            }
+        }
         drop(pairs);
         let committed = commit();
         let mut pairs = self.write();
@@ -142,6 +148,8 @@ impl RecentPairs {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
     use crate::testing::threads::{for_each_order, run_threads, switch_point};
 

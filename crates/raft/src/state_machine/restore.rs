@@ -22,7 +22,7 @@ use holdfast_base::archive::pairs::PairReader;
 use holdfast_base::records::{codec, schema};
 use holdfast_base::runtime::Pool;
 use holdfast_base::runtime::disk::File;
-use holdfast_base::runtime::failpoint::{die_at, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{die_at, mark_if, plant};
 
 /// The restore that an entry contains.
 pub(super) struct Restore {
@@ -149,8 +149,9 @@ impl StateMachine {
         let engine = self.engine.clone();
         let read = move || {
             let mut kept = BTreeMap::new();
-            let more = mutant("restore-keeps-later").then_some(&schema::Kind::Data);
-            for kind in schema::kinds_kept_on_restore(foreign).iter().chain(more) {
+            let kinds = schema::kinds_kept_on_restore(foreign);
+            plant!("restore-keeps-later", let kinds = [kinds, &[schema::Kind::Data]].concat().leak());
+            for kind in kinds {
                 let from = schema::key(*kind, b"");
                 let pairs = engine.scan(&from, &schema::prefix_end(&from), usize::MAX)?;
                 kept.extend(pairs.into_iter().map(|(key, found)| (key, found.value)));
@@ -182,8 +183,8 @@ impl StateMachine {
                 if is_foreign && key == schema::key(schema::Kind::Init, b"") {
                     lineage::merge_lineage(&mut changes, &value, revision);
                 }
-                let lost = mutant("restore-loses-keys") && key.len() % 2 == 0;
-                if lost || restore.keeps_record(&key) {
+                plant!("restore-loses-keys" if key.len() % 2 == 0, continue);
+                if restore.keeps_record(&key) {
                     continue;
                 }
                 bytes += key.len() + value.len();

@@ -14,6 +14,7 @@ use crate::grant::{Grant, PublicKey, SignatureBytes};
 use crate::identity::{Cluster, Identity};
 use crate::types::{Incarnation, LogId};
 use crate::version::FIRST;
+use holdfast_base::runtime::failpoint::plant;
 
 /// Reasons why a node cannot serve as the active node. A node that is sealed, faulted or full, or that cannot audit,
 /// is *unfit*: it replicates and votes, but leads only until a fit node can (protocol.md, section 4).
@@ -276,8 +277,8 @@ fn check_member(introduction: &Introduction, proven: PublicKey, cluster: &Cluste
 }
 
 fn removal_reply(incarnation: Incarnation, rules: &AdmissionContext<'_>) -> Option<HelloReply> {
-    let index =
-        (rules.removed)(incarnation).filter(|_| !holdfast_base::runtime::failpoint::mutant("removed-come-back"))?;
+    plant!("removed-come-back", return None);
+    let index = (rules.removed)(incarnation)?;
     let refused = || HelloReply::Refused("this node was removed".into());
     Some(
         RemovalNotice::sign(rules.identity, incarnation, index)

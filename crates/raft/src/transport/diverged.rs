@@ -3,7 +3,7 @@
 use std::io;
 
 use super::{MessageType, Transport};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// A text file: the incarnation, and in the next line the evidence. It has no effect after a recovery, which creates a
 /// new incarnation.
@@ -46,9 +46,7 @@ impl Transport {
 
     /// Reads the verdict of an earlier process.
     pub(super) async fn load_divergence(&self) -> io::Result<()> {
-        if mutant("divergence-forgotten") {
-            return Ok(());
-        }
+        plant!("divergence-forgotten", return Ok(()));
         let path = self.identity().directory().join(DIVERGED_FILE);
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
         let Some(bytes) = self.0.runtime.disk.read_if_exists(&path).await.map_err(named)? else { return Ok(()) };

@@ -71,7 +71,7 @@ use crate::address_book::{AddressBook, SignedPeer};
 use crate::grant::PublicKey;
 use crate::identity::Identity;
 use crate::types::{Incarnation, LogId, Member};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Listener, Runtime};
 use holdfast_base::sync::{Mutex, RwLock};
 use holdfast_base::telemetry::LogThrottle;
@@ -298,13 +298,13 @@ impl Transport {
         body: Bytes,
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
-        let result = self.call_once(peer, kind, body.clone(), deadline).await;
-        match result {
-            Err(CallError::Unknown(_)) if kind == MessageType::Forward && mutant("repeat-forward") => {
-                self.call_once(peer, kind, body, deadline).await
+        plant!("repeat-forward" if kind == MessageType::Forward, {
+            let first = self.call_once(peer, kind, body.clone(), deadline).await;
+            if !matches!(first, Err(CallError::Unknown(_))) {
+                return first;
             }
-            result => result,
-        }
+        });
+        self.call_once(peer, kind, body, deadline).await
     }
 
     async fn call_once(

@@ -21,7 +21,7 @@ use crate::types::{LogId, TypeConfig, Vote};
 use holdfast_base::runtime::Clock;
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
 
 /// Data about answered RPCs that openraft's metrics do not contain.
@@ -113,6 +113,12 @@ where
                 let ask: Ballot = decode_request(&body)?;
                 check_own_vote(&peer, &ask.vote)?;
                 check_running(&raft)?;
+                // With the other half in `start.rs`, a restarted leader continues in its old term.
+                plant!("restore-leadership", {
+                    if raft.metrics().borrow_watched().vote == (Vote { committed: true, ..ask.vote }) {
+                        return Ok(encode(&openraft::raft::VoteResponse::<TypeConfig>::new(ask.vote, None, true)));
+                    }
+                });
                 let answer = match kind {
                     MessageType::PreVote => ask.pre_vote(&raft).await,
                     _ => ask.vote(&raft).await,
@@ -145,9 +151,7 @@ struct CommitGuard {
 impl CommitGuard {
     /// Checks entries of the leader's log. If one contradicts a committed entry, this node has diverged.
     fn check(&self, leader: &PeerInfo, vote: &Vote, ids: impl Iterator<Item = LogId>) -> Result<(), String> {
-        if mutant("contradiction-accepted") {
-            return Ok(());
-        }
+        plant!("contradiction-accepted", return Ok(()));
         let Some(finding) = self.log.find_contradiction(vote, ids) else { return Ok(()) };
         self.transport.mark_diverged(format!("the leader {} {finding}", leader.label));
         Err("this node has diverged".into())

@@ -21,7 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::grant::PublicKey;
 use crate::identity::Identity;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Clock, Stream};
 
 /// The TLS settings of a node, for both directions.
@@ -78,9 +78,8 @@ fn client_config(
         .with_custom_certificate_verifier(Arc::new(RawKeyVerifier::new(provider)))
         .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(Arc::clone(key))));
     config.enable_sni = false;
-    if !mutant("tls-resumption") {
-        config.resumption = Resumption::disabled();
-    }
+    plant!("tls-resumption", return Ok(config));
+    config.resumption = Resumption::disabled();
     Ok(config)
 }
 
@@ -93,10 +92,9 @@ fn server_config(
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(RawKeyVerifier::new(provider)))
         .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::clone(key))));
-    if !mutant("tls-resumption") {
-        config.send_tls13_tickets = 0;
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-    }
+    plant!("tls-resumption", return Ok(config));
+    config.send_tls13_tickets = 0;
+    config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(config)
 }
 

@@ -16,6 +16,7 @@ use holdfast_backend::catalog::{self, Catalog};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::{Mount, MountClass, uuid_text};
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -199,11 +200,10 @@ fn new_mount(core: &Core, namespace: NamespaceId, request: &Request, class: Moun
         resolve_engine_type(core.mounts.catalog, class, kind, request.text_map("options")?.unwrap_or_default())?;
     let entropy = &core.runtime.entropy;
     let class_prefix = if class == MountClass::Auth { "auth_" } else { "" };
+    let uuid = entropy.bytes();
+    plant!("mount-keeps-its-data", let uuid = std::array::from_fn(|at| blake3::hash(path.as_bytes()).as_bytes()[at]));
     Ok(Mount {
-        uuid: match holdfast_base::runtime::failpoint::mutant("mount-keeps-its-data") {
-            true => std::array::from_fn(|at| blake3::hash(path.as_bytes()).as_bytes()[at]),
-            false => entropy.bytes(),
-        },
+        uuid,
         class,
         accessor: format!("{class_prefix}{kind}_{}", hex::encode(entropy.bytes::<4>())),
         path,

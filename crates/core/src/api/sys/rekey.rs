@@ -20,6 +20,7 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain::SealConfig;
 use holdfast_base::records::{codec, schema};
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::seal::pgp::{PgpError, Recipients};
 use holdfast_node::seal::{self, ShareParams, UnsealProgress};
 use holdfast_node::state::UnsealedKeys;
@@ -747,9 +748,8 @@ async fn replace_seal(core: &Core, unsealed: &UnsealedKeys, term: u64, new: &Sea
     let Some(config) = config else {
         return Err(Error::invalid("the unseal shares were replaced in the meantime: start again"));
     };
-    if !holdfast_base::runtime::failpoint::mutant("old-shares-stay") {
-        txn.raw_txn().put_plain(key, codec::encode(&config));
-    }
+    plant!("old-shares-stay", let config = core.node.seal_config().await?.unwrap_or(config));
+    txn.raw_txn().put_plain(key, codec::encode(&config));
     let secret = |name: &[u8]| schema::key(schema::Kind::ClusterSecret, name);
     if let Some(challenge_key) = &new.seal.challenge_key {
         txn.put(secret(schema::CHALLENGE_KEY), &seal::init::encode(challenge_key.danger_expose()));

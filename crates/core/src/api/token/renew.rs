@@ -9,7 +9,7 @@ use crate::request::login::build_auth;
 use crate::request::login::login_policies;
 use holdfast_backend::token::{Role, ttl};
 use holdfast_backend::{Call, Login};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::token_store;
 
@@ -155,7 +155,7 @@ fn renew_by_role(
 ) -> Result<Response> {
     let now = core.runtime.clock.now();
     let (life, warning) = ttl_bounds(core, context).renew(old, role, now, increment);
-    let life = if mutant("renewed-beyond-maximum") { old.last_ttl() } else { life };
+    plant!("renewed-beyond-maximum", let life = old.last_ttl());
     store_renewal(core, context, hash, old, life, warning, id)
 }
 

@@ -7,7 +7,7 @@ use crate::request::pipeline::dispatch::AttemptResult;
 use crate::request::pipeline::election::linearize_after_election;
 use crate::request::pipeline::progress::RequestState;
 use holdfast_backend::logical::{Error, Operation, Request, Result};
-use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 use holdfast_raft::barrier::BarrierTxn;
 
 /// Proof that a request has seen all writes that were acknowledged before it.
@@ -44,11 +44,13 @@ pub(super) async fn acquire_read_index(core: &Core, term: Option<u64>, progress:
         core.node.require_unsealed().await?;
         return Ok(ReadProof::ByReadIndex);
     }
-    match core.state.linearize().await {
+    let linearized = core.state.linearize().await;
+    plant!("deposed-node-serves-read", let term = core.node.active_term());
+    match linearized {
         // In an emergency, a node must be able to seal itself without a quorum, based on its own state.
         _ if progress.target.is_for_this_node() => {}
         // A deposed node gets the index from its successor. It must start again, with the keys and the seal of that index.
-        Ok(()) if core.node.active_term() != term && !mutant("deposed-node-serves-read") => {
+        Ok(()) if core.node.active_term() != term => {
             return Err(Error::Conflict);
         }
         linearized => linearized?,
@@ -83,7 +85,8 @@ pub(super) fn explain_if_replaced(
     error: Error,
 ) -> Error {
     let Error::Internal(cause) = &error else { return error };
-    if !core.raft.state().is_replaced_since(epoch) || mutant("copy-causes-internal-error") {
+    plant!("copy-causes-internal-error", return error);
+    if !core.raft.state().is_replaced_since(epoch) {
         return error;
     }
     let text = "replication or a restore replaced this node's data during the request";
@@ -142,13 +145,11 @@ pub(super) async fn check_reads(
     error: Option<&Error>,
     progress: &mut RequestState,
 ) -> Result<()> {
+    plant!("reads-not-checked", return Ok(()));
     // A read of a record that changes all the time must get its answer in the end, unless that is an internal error.
     let has_failed = matches!(error, Some(Error::Internal(_)));
     let may_repeat = has_failed || progress.outdated_attempts < core.runtime.limits.conflict_retries;
-    if may_repeat
-        && !holdfast_base::runtime::failpoint::mutant("reads-not-checked")
-        && txn.raw_txn().is_outdated().await?
-    {
+    if may_repeat && txn.raw_txn().is_outdated().await? {
         mark("torn-read");
         progress.outdated_attempts += 1;
         return Err(Error::Conflict);

@@ -18,8 +18,8 @@ use crate::request::pipeline::standby::check_standby_may_serve;
 use crate::request::wrap::consumes_caller_token;
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Error, Operation, Request, Result, snapshot};
-use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::telemetry::{Metric, RequestStep};
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::replication::secondary_error;
@@ -36,7 +36,7 @@ pub(super) async fn authorize_and_dispatch(
     progress: &mut RequestState,
 ) -> Result<AttemptResult> {
     // The read index may have brought a demotion.
-    if mark_if("demoted-during-request", !core.replication.is_serving() && !progress.target.is_for_secondary(request)) {
+    if mark_if("demoted-during-request", !core.replication.is_serving() && !progress.target.is_for_secondary()) {
         return Err(secondary_error());
     }
     let began = core.runtime.clock.boot();
@@ -73,13 +73,13 @@ pub(super) async fn authorize_and_dispatch(
     }
     progress.is_refused = authorized.is_err();
     ensure_audited(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
-    let free = authorized.is_err() && mutant("free-denied-use");
     // An allowed unwrap needs no separate count of uses: its commit deletes the token together with the wrapped answer.
     let ends_with_it =
         |caller: &Caller| progress.target.wrapping_use() != WrappingUse::None && consumes_caller_token(caller, request);
-    let free =
-        free || progress.target.needs_no_policy() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
-    let is_counted = progress.use_consumed && !mutant("use-taken-each-attempt");
+    let free = progress.target.needs_no_policy() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
+    plant!("free-denied-use" if authorized.is_err(), let free = true);
+    let is_counted = progress.use_consumed;
+    plant!("use-taken-each-attempt", let is_counted = false);
     let seals = authorized.is_ok() && request.path == SEAL_PATH;
     if !is_counted
         && !free
@@ -91,9 +91,9 @@ pub(super) async fn authorize_and_dispatch(
         *txn = core.state.begin_in(unsealed, progress.namespace.id());
         (_, authorized) = check_access(core, unsealed, txn, request, routed.as_ref(), progress).await?;
         // Before the check this bug would only cause a conflict, because the root lacks the mount's record.
-        if !progress.namespace.is_root() && mutant("second-transaction-in-root") {
-            *txn = core.state.begin_in(unsealed, NamespaceId::ROOT);
-        }
+        plant!("second-transaction-in-root" if !progress.namespace.is_root(), {
+            *txn = core.state.begin_in(unsealed, holdfast_base::records::namespace::NamespaceId::ROOT);
+        });
         progress.is_refused &= authorized.is_err();
         ensure_audited(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
     }
@@ -250,8 +250,9 @@ async fn consume_token_use(
     _audited: &AuditReceipt,
     proof: &mut ReadProof,
 ) -> Result<bool> {
+    plant!("uses-not-taken", return Ok(false));
     match caller {
-        Some(caller) if caller.entry.num_uses > 0 && !mutant("uses-not-taken") => {
+        Some(caller) if caller.entry.num_uses > 0 => {
             ensure_linearizable(core, proof).await?;
             Box::pin(core.access.consume_token_use(unsealed, caller, seals)).await?;
             Ok(true)

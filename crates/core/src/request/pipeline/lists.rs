@@ -24,7 +24,7 @@ use holdfast_backend::logical::{Error, Operation, RawBody, Request, Response, Re
 use holdfast_backend::{Call, Effect, fields};
 use holdfast_base::limits::PAGE_BYTES;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, mutant};
+use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::text::json::{memory_of, memory_of_text};
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::state::UnsealedKeys;
@@ -162,9 +162,7 @@ pub(super) async fn serve_long(
 
 /// Returns whether two records of a mount differ at most in settings that no list depends on.
 fn has_same_data(now: &Mount, before: &Mount) -> bool {
-    if mutant("tune-ends-list") {
-        return now == before;
-    }
+    plant!("tune-ends-list", return now == before);
     let with_old_settings = || Mount {
         description: before.description.clone(),
         default_lease_ttl: before.default_lease_ttl,
@@ -336,7 +334,9 @@ impl ListSource {
     /// memory.
     async fn read(&self, unsealed: &UnsealedKeys, txn: Option<&mut BarrierTxn>, cursor: &mut Cursor) -> Result<Page> {
         cursor.prepare_request();
-        let mut own = match snapshot::read_id(&self.request).filter(|_| !mutant("snapshot-pages-are-live")) {
+        let snapshot = snapshot::read_id(&self.request);
+        plant!("snapshot-pages-are-live", let snapshot = None);
+        let mut own = match snapshot {
             Some(id) => loaded::find(&self.core, id)?.begin(&self.core, unsealed, self.authorized.namespace.id())?,
             None => self.core.state.begin_in(unsealed, self.authorized.namespace.id()),
         };

@@ -67,7 +67,7 @@ use holdfast_backend::policy::lists::CLUSTER_VERSION as SCAN_VERSION;
 use holdfast_base::limits;
 use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 use holdfast_base::telemetry::{RequestStep, RequestTimes};
 use holdfast_config::initialize::RequestName;
 use holdfast_node::replication::secondary_error;
@@ -210,7 +210,7 @@ async fn run_and_audit(core: &Core, request: &Request, progress: &mut RequestSta
         Some(_) if needs_entry && progress.audit_receipt.is_none() => {
             Some(Err(core.node.require_unsealed().await.err().unwrap_or(Error::Standby)))
         }
-        Some(_) if !core.replication.is_serving() && !progress.target.is_for_secondary(request) => {
+        Some(_) if !core.replication.is_serving() && !progress.target.is_for_secondary() => {
             Some(Err(secondary_error()))
         }
         Some(_) if snapshot::any_id(request).is_some() => Some(Err(recovery::unsupported_error(None))),
@@ -293,7 +293,7 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
     if progress.init_name.is_none() {
         core.node.self_init.require_finished()?;
     }
-    if !core.replication.confirm_serving().await && !progress.target.is_for_secondary(request) {
+    if !core.replication.confirm_serving().await && !progress.target.is_for_secondary() {
         return Err(secondary_error());
     }
     // A standby must not forward an operation that an older leader cannot decode.
@@ -331,8 +331,8 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
     if has_no_effect(&txn, request, &done, progress) {
         checked = check_reads(core, &mut txn, done.as_ref().err(), progress).await;
     }
-    let skips_proof = done.is_err() && mutant("refusal-without-proof");
-    if (done.is_err() || txn.is_read_only()) && !skips_proof {
+    plant!("refusal-without-proof" if done.is_err(), proof = ReadProof::ByReadIndex);
+    if done.is_err() || txn.is_read_only() {
         let proven = ensure_linearizable(core, &mut proof).await;
         progress.record_time(core, RequestStep::Quorum);
         proven?;
@@ -342,10 +342,11 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestS
     let AttemptResult { authorized, next } = done?;
     let response = match next {
         NextStep::Respond(response) => {
-            if let Some(name) = &progress.init_name
+            let init_name = progress.init_name.as_ref();
+            plant!("init-progress-after-commit", let init_name = None);
+            if let Some(name) = init_name
                 && !txn.is_read_only()
                 && response.partial.is_none()
-                && !mutant("init-progress-after-commit")
             {
                 Box::pin(put_exchange(&mut txn, name, &init_exchange(request, Some(&response)))).await?;
             }

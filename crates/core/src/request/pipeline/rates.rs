@@ -13,7 +13,7 @@ use crate::request::pipeline::progress::RequestState;
 use crate::request::rate_limits::{Allowance, CountMode, QuotaId, QuotaRules, RateDecision, RateLimit};
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::runtime::box_in_place;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 use holdfast_raft::divergence;
@@ -37,7 +37,8 @@ pub(super) async fn check_rate_limits(
     if progress.on_standby {
         return Err(Error::Standby);
     }
-    let counted = core.limits.recent_counts.take(&request.id).filter(|_| !mutant("forwarded-read-counted-twice"));
+    let counted = core.limits.recent_counts.take(&request.id);
+    plant!("forwarded-read-counted-twice", let counted = None);
     let allowance = counted.or_else(|| core.limits.count_for_rules(request, &rules, CountMode::Always));
     apply_allowance(&all, request, allowance, progress)
 }
@@ -115,7 +116,8 @@ async fn count_reads(core: &Core, message: &[u8]) -> Result<Bytes> {
         let mut txn = core.state.begin_in(&unsealed, namespace.id());
         let routed = core.mounts.route_in(&unsealed, namespace.id(), &request).await?;
         let rules = find_rules(core, &all, &unsealed, &mut txn, &request, routed.as_ref()).await?;
-        let counting = if mutant("standby-reads-not-counted") { CountMode::OnlyIfRefused } else { CountMode::Always };
+        let counting = CountMode::Always;
+        plant!("standby-reads-not-counted", let counting = CountMode::OnlyIfRefused);
         let allowance = core.limits.count_for_rules(&request, &rules, counting);
         if let Some(allowance) = allowance.filter(|allowance| allowance.allowed) {
             core.limits.recent_counts.insert(id, allowance);

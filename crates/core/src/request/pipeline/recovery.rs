@@ -15,7 +15,7 @@ use holdfast_backend::logical::{Error, Operation, Request, Response, Result, sna
 use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{AclRequest, EndpointTerms};
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::namespace::{Namespace, descend_in_txn};
 use holdfast_node::state::UnsealedKeys;
@@ -91,7 +91,9 @@ pub(super) async fn recover(
     target: &Target,
     id: &str,
 ) -> Result<Response> {
-    if !request.flag(snapshot::DRY_RUN)?.unwrap_or(false) || mutant("dry-run-recovers") {
+    let is_dry_run = request.flag(snapshot::DRY_RUN)?.unwrap_or(false);
+    plant!("dry-run-recovers", let is_dry_run = false);
+    if !is_dry_run {
         return write_object(core, unsealed, txn, authorized, request, target, id).await;
     }
     let mut dropped = core.state.begin_in(unsealed, authorized.namespace.id());
@@ -128,11 +130,11 @@ async fn write_object(
         let (caller, kept) = (authorized.caller()?, core.mounts.mount_cache(mount));
         let mut view = core.view_for_caller(txn, mount, Some(caller)).await?;
         let mut old_view = core.view_for_caller(&mut old, mount, Some(caller)).await?;
-        let written = if mutant("recovery-writes-other-key") { "data/k0" } else { path };
+        plant!("recovery-writes-other-key", let path = "data/k0");
         let call = Call {
             caller: Some(&caller.entry),
             cubbyhole: Some(&caller.hash),
-            ..core.mounts.call_context(request, mount, written, &mut view, &kept)
+            ..core.mounts.call_context(request, mount, path, &mut view, &kept)
         };
         backend.recover(call, source, &mut old_view).await?;
     } else {

@@ -15,7 +15,7 @@ use crate::request::pipeline::guards::{authorize_and_dispatch, check_access};
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::rates::{apply_allowance, find_rules};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result, snapshot};
-use holdfast_base::runtime::failpoint::{mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::telemetry::RequestStep;
 use holdfast_node::state::UnsealedKeys;
 
@@ -35,18 +35,14 @@ pub(super) async fn read_on_standby(
     if !can_any_node_serve(core, unsealed, request, progress).await? {
         return Err(Error::Standby);
     }
-    let index = match mutant("standbys-ask-nobody") {
-        true => 0,
-        false => tokio::time::timeout(PATIENCE, take_read_index(core, unsealed, request, progress))
-            .await
-            .map_err(|_| Error::Standby)??,
-    };
+    let index = tokio::time::timeout(PATIENCE, take_read_index(core, unsealed, request, progress))
+        .await
+        .map_err(|_| Error::Standby)??;
     progress.record_time(core, RequestStep::Quorum);
     // The log entries that were applied in the meantime may have sealed the cluster.
-    let unsealed = match mutant("standby-misses-seal") {
-        true => UnsealedKeys::clone(unsealed),
-        false => core.node.require_unsealed().await?,
-    };
+    let present = core.node.require_unsealed().await;
+    plant!("standby-misses-seal", let present = Ok(UnsealedKeys::clone(unsealed)));
+    let unsealed = present?;
     if !can_any_node_serve(core, &unsealed, request, progress).await? {
         return Err(Error::Standby);
     }
@@ -61,7 +57,8 @@ pub(super) async fn read_on_standby(
     if has_no_effect(&txn, request, &done, progress) {
         check_reads(core, &mut txn, done.as_ref().err(), progress).await?;
     }
-    if mark_if("standby-ahead-of-read-index", core.raft.state().observed_index() > index) && !mutant("standbys-ahead") {
+    plant!("standbys-ahead", let index = u64::MAX);
+    if mark_if("standby-ahead-of-read-index", core.raft.state().observed_index() > index) {
         // The answer may contain writes that the leader has not applied yet, so it must wait for the leader.
         core.state.linearize().await?;
         progress.record_time(core, RequestStep::Quorum);
@@ -92,6 +89,7 @@ async fn take_read_index(
     request: &Request,
     progress: &mut RequestState,
 ) -> Result<u64> {
+    plant!("standbys-ask-nobody", return Ok(0));
     let all = core.limits.quota_rules(unsealed).await?;
     if !progress.rate_counted && all.may_limit(request) {
         let routed = core.mounts.route_in(unsealed, progress.namespace.id(), request).await?;

@@ -9,6 +9,7 @@ use crate::request::authorize::RouteMatch;
 use holdfast_backend::endpoint;
 use holdfast_backend::logical::route::{AccessRule, AuditMode, OperationSpec, ServingNode, WrappingUse};
 use holdfast_backend::logical::{Operation, Request};
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::Mount;
 
 /// The endpoint and operation of a request.
@@ -113,10 +114,11 @@ impl Target {
     }
 
     /// Returns whether a DR secondary serves the request.
-    pub(super) fn is_for_secondary(&self, request: &Request) -> bool {
-        let reads = request.operation == Operation::Read;
+    pub(super) fn is_for_secondary(&self) -> bool {
+        plant!("secondary-serves-reads" if self.operation_spec.is_some_and(|verb| verb.operation == Operation::Read), {
+            return true;
+        });
         self.operation_spec.is_some_and(|verb| verb.on_secondary)
-            || reads && holdfast_base::runtime::failpoint::mutant("secondary-serves-reads")
     }
 
     pub(super) fn audit_mode(&self) -> AuditMode {

@@ -15,7 +15,7 @@ use crate::snapshots::retention::object_store_error;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::runtime::disk::{DirEntry, Disk, FileOptions};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::object_store::{Store, find_object, is_held};
 
 /// Maximum number of files in the archive of one cluster. The active node keeps their names in memory.
@@ -49,7 +49,8 @@ impl BackupFolder {
     /// it neither continues nor deletes the archive of its original.
     pub(crate) async fn of_archive(core: &Core, schedule: &Schedule) -> Result<BackupFolder> {
         let unsealed = core.node.require_unsealed().await?;
-        let id = if mutant("archive-shared-by-copies") { "all" } else { unsealed.secrets.cluster.cluster_id.as_str() };
+        let id = unsealed.secrets.cluster.cluster_id.as_str();
+        plant!("archive-shared-by-copies", let id = "all");
         Ok(match BackupFolder::of_schedule(core, schedule).await? {
             BackupFolder::Directory(disk, root) => BackupFolder::Directory(disk, root.join("archive").join(id)),
             BackupFolder::Bucket(store, prefix) => BackupFolder::Bucket(store, format!("{prefix}archive/{id}/")),
@@ -69,9 +70,8 @@ impl BackupFolder {
         // Another node may have stored entries, or used a key, that this one has not applied yet.
         core.state.linearize().await?;
         let unsealed = core.node.require_unsealed().await?;
-        if !mutant("archive-advertises-lost-key") {
-            inventory.restrict_to_keys(&unsealed.keyring.fingerprints());
-        }
+        plant!("archive-advertises-lost-key", return Ok(inventory));
+        inventory.restrict_to_keys(&unsealed.keyring.fingerprints());
         Ok(inventory)
     }
 
@@ -229,9 +229,11 @@ impl BackupFolder {
     pub(super) async fn remove_timeline_if_empty(&self, timeline: &str) {
         let BackupFolder::Directory(disk, root) = self else { return };
         let directory = root.join(timeline);
-        if mutant("archive-takes-error-for-empty") && disk.list(&directory).await.unwrap_or_default().is_empty() {
-            let _ = disk.remove_all(&directory).await;
-        }
+        plant!("archive-takes-error-for-empty", {
+            if disk.list(&directory).await.unwrap_or_default().is_empty() {
+                let _ = disk.remove_all(&directory).await;
+            }
+        });
         // The disk refuses if the directory has a file. After another error, an empty directory does no harm.
         let _ = disk.remove(&directory).await;
     }

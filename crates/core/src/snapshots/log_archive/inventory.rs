@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::snapshots::records::Schedule;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// Random bytes in the name of a timeline.
 pub(super) const TIMELINE_BYTES: usize = 8;
@@ -351,8 +351,8 @@ impl Inventory {
             let needed = files.snapshots.keys().rfind(|snapshot| snapshot.time <= start).map_or(0, |one| one.index);
             let has_ended = files.segments.keys().all(|segment| segment.until < start)
                 && files.snapshots.keys().all(|snapshot| snapshot.time < start);
+            plant!("archive-expires-early" if timeline == current, let needed = u64::MAX);
             let kept_from = match timeline == current {
-                true if mutant("archive-expires-early") => newest.index,
                 true => needed.min(newest.index),
                 false if has_ended => u64::MAX,
                 false => needed,

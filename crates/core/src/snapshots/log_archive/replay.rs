@@ -20,7 +20,7 @@ use crate::Core;
 use crate::snapshots::records::Schedule;
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::sites::ReplicatedStep;
 
@@ -143,8 +143,9 @@ impl Replay {
     async fn find_point(&self, cluster_id: &str) -> Result<RestorePoint> {
         for file in self.plan.segments.iter().rev() {
             let points = self.read_segment(*file, cluster_id).await?.points;
-            let is_reached = |point: &RestorePoint| point.time <= self.plan.time || mutant("replays-whole-segment");
-            if let Some(point) = points.into_iter().rfind(is_reached) {
+            let until = self.plan.time;
+            plant!("replays-whole-segment", let until = points.last().map_or(until, |last| last.time));
+            if let Some(point) = points.into_iter().rfind(|point| point.time <= until) {
                 return Ok(point);
             }
         }

@@ -19,7 +19,7 @@ use crate::snapshots::retention::read_meta;
 use crate::snapshots::schedule::{OUTGOING, verify_snapshot, write_snapshot};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::barrier::Keyring;
@@ -230,9 +230,8 @@ impl ArchiveWriter {
         let file = core.runtime.offload.compute(bytes, move || segment.encode(&keyring, &entropy)).await;
         let size = file.len() as u64;
         let stored = self.folder.put(&name.path(&timeline), file).await;
-        if !mutant("archive-skips-failed-upload") {
-            stored?;
-        }
+        plant!("archive-skips-failed-upload", let stored = Ok(()));
+        stored?;
         self.update_files(|files| {
             files.insert(&timeline, name, size);
             files.last_segment = Some(EndHint { timeline: timeline.clone(), after });
@@ -343,13 +342,25 @@ async fn read_segment(core: &Core, cursor: &LogCursor, head: u64) -> Result<(Seg
         if entries.is_empty() {
             return Ok((segment, SegmentEnd::EndOfTimeline));
         }
-        for mut entry in entries {
+        for entry in entries {
             let Some(points) = find_points(&entry, &unsealed.keyring, segment.name.until) else {
                 return Ok((segment, SegmentEnd::EndOfTimeline));
             };
-            if mutant("archive-holds-plaintext") {
-                decrypt_values(&mut entry, &unsealed.keyring);
-            }
+            // Each value in plain text comes before its real write, so that a replay still succeeds.
+            plant!("archive-holds-plaintext", let entry = {
+                let mut entry = entry;
+                for step in &mut entry.steps {
+                    let ReplicatedStep::Write { writes, .. } = step else { continue };
+                    for write in writes.clone() {
+                        if let Write::Put { key, value } = write
+                            && let Ok(plain) = unsealed.keyring.open(&key, &value)
+                        {
+                            writes.insert(0, Write::Put { key, value: plain.to_vec().into() });
+                        }
+                    }
+                }
+                entry
+            });
             let until = points.last().map_or(segment.name.until, |point| point.time);
             segment.name = SegmentName { last: entry.index, term: entry.term, until, ..segment.name };
             bytes += entry_bytes(&entry);
@@ -392,18 +403,4 @@ pub(super) fn entry_bytes(entry: &EntryEffects) -> usize {
         ReplicatedStep::DeletePrefix { prefix, .. } => ITEM_BYTES + prefix.len(),
     };
     ITEM_BYTES + entry.steps.iter().map(step_bytes).sum::<usize>()
-}
-
-/// A planted bug: writes each value in plain text before its real write, so that a replay still succeeds.
-fn decrypt_values(entry: &mut EntryEffects, keyring: &Keyring) {
-    for step in &mut entry.steps {
-        let ReplicatedStep::Write { writes, .. } = step else { continue };
-        for write in writes.clone() {
-            if let Write::Put { key, value } = write
-                && let Ok(plain) = keyring.open(&key, &value)
-            {
-                writes.insert(0, Write::Put { key, value: plain.to_vec().into() });
-            }
-        }
-    }
 }

@@ -21,7 +21,7 @@ use holdfast_backend::logical::Error;
 use holdfast_backend::{Call, json};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 
 /// Time in which a client must prove control of the names and fetch the certificate.
 const LIFE: Duration = Duration::from_secs(24 * 3600);
@@ -242,9 +242,10 @@ pub(super) async fn finalize(
     let csr = payload.and_then(|payload| payload.get("csr")).and_then(Value::as_str);
     let csr = jws::decode_base64url("csr", csr.ok_or_else(|| malformed_error("missing csr in payload"))?)?;
     let csr = verify_csr(csr, call.offload).await?;
-    match order.status(call, account).await? {
+    let status = order.status(call, account).await?;
+    plant!("acme-order-issues-twice" if status == "valid", let status = "ready");
+    match status {
         "ready" => {}
-        "valid" if mutant("acme-order-issues-twice") => {}
         // The client repeats its request, because the first response was lost.
         "valid" => return Ok(order.to_response(place, 200, "valid")),
         status => {

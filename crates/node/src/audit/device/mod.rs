@@ -23,6 +23,7 @@ use super::{chain, entry, jsonx};
 use chain_state::{ChainState, SignerSlot};
 use file::LogFile;
 use holdfast_base::limits;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::{Share, ShareTable, TenantId};
 use holdfast_base::runtime::{Offload, Pool, Runtime, UnixTime};
 use holdfast_base::sync::Mutex;
@@ -497,11 +498,8 @@ impl Writer {
                 Err(error) => {
                     self.shared.metrics.add(Metric::AuditWriteFailures, 1);
                     for line in &mut batch {
-                        let vote = line
-                            .ack
-                            .take()
-                            .filter(|_| holdfast_base::runtime::failpoint::mutant("failed-write-is-accepted"));
-                        vote.iter().for_each(WriteAck::accept);
+                        plant!("failed-write-is-accepted", line.ack.iter().for_each(WriteAck::accept));
+                        line.ack = None;
                     }
                     self.shared.mark_failed(error.to_string());
                     if self.shared.lock().closed {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::sites::{DrState, Mode};
 
 /// A primary that has sent nothing for this time counts as lost.
@@ -182,19 +182,23 @@ impl<'a> RoleInputs<'a> {
 
     pub fn role(&self) -> SiteRole {
         let standing = self.dr_state;
+        let news = self.contact.news;
+        plant!("follows-replaced-primary", let news = news.filter(|news| {
+            standing.followed.is_some_and(|followed| news.reign <= followed.position.reign)
+        }));
         match (standing.mode, standing.source, standing.followed) {
             (Mode::Disabled, ..) => SiteRole::Disabled,
             (Mode::Primary, ..) if self.claimed.is_some() => SiteRole::Overruled,
             (Mode::Primary, ..) => SiteRole::Primary,
             _ if !standing.has_copy => SiteRole::Empty,
-            (_, Some(_), _) if mutant("overruled-site-promotable") => SiteRole::Demoted,
-            (_, Some(source), _) if self.latest_reign() > source.start.position.reign => SiteRole::Superseded,
+            (_, Some(source), _) if self.latest_reign() > source.start.position.reign => {
+                plant!("overruled-site-promotable", return SiteRole::Demoted);
+                SiteRole::Superseded
+            }
             (_, Some(_), _) => SiteRole::Demoted,
             // The stored reign does not count here: after a rehearsal it is higher than that of the primary.
-            (_, None, Some(followed)) => match self.contact.news {
-                Some(news) if news.reign > followed.position.reign && !mutant("follows-replaced-primary") => {
-                    SiteRole::Superseded
-                }
+            (_, None, Some(followed)) => match news {
+                Some(news) if news.reign > followed.position.reign => SiteRole::Superseded,
                 _ if followed.is_final => SiteRole::Final,
                 Some(news) if news.reign == followed.position.reign && news.is_demoted => SiteRole::Draining,
                 _ if self.link == PrimaryLink::Known => SiteRole::Following,
@@ -214,8 +218,9 @@ impl<'a> RoleInputs<'a> {
 
     /// Returns the later reign to which this site yields, if the claim of `rival` is news of one.
     pub fn superseding_reign(&self, rival: RivalClaim) -> Option<u64> {
+        plant!("rehearsal-stops-primary", let rival = RivalClaim { is_serving: true, ..rival });
         // A site that was promoted and demoted again has rehearsed. If it stopped this one, no site would serve.
-        if !rival.is_serving && !mutant("rehearsal-stops-primary") {
+        if !rival.is_serving {
             return None;
         }
         // Two sites that were promoted without knowing of each other have the same reign: the former secondary wins.
@@ -277,7 +282,8 @@ impl<'a> RoleInputs<'a> {
                 PromotionVerdict::NeedsForce("its data differs from the primary's, and is not mended yet")
             }
             _ if self.faults.has_retired_shares => PromotionVerdict::NeedsForce(RETIRED_SHARES),
-            SiteRole::Following if is_receiving && !mutant("switch-does-not-wait") => {
+            SiteRole::Following if is_receiving => {
+                plant!("switch-does-not-wait", return PromotionVerdict::Allowed);
                 PromotionVerdict::AwaitsSilence("the primary still sends to this secondary and has not been demoted")
             }
             _ => PromotionVerdict::Allowed,
@@ -286,8 +292,8 @@ impl<'a> RoleInputs<'a> {
 
     /// Returns what a promotion may lose now; `None` if it is proved that it loses nothing.
     pub fn possible_loss(&self, others: SiteReplies) -> Option<WriteLoss> {
+        plant!("overruled-site-promotable" if self.role() == SiteRole::Demoted, return None);
         Some(match self.role() {
-            SiteRole::Demoted if mutant("overruled-site-promotable") => return None,
             _ if self.is_superseded(others) => WriteLoss::Reign(
                 "Another promotion had begun a later reign than that of this site's data. All writes of that reign \
                  may be missing here.",

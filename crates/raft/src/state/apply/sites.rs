@@ -13,7 +13,7 @@ use crate::types::LogId;
 use holdfast_base::records::codec;
 use holdfast_base::records::plain::EncryptionCount;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::{mark, mark_if, mutant};
+use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 
 /// A result of an entry that matters for replication.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +78,8 @@ impl Applier<'_> {
 
     pub(super) fn apply_follow(&mut self, id: LogId, follow: FollowSteps) -> io::Result<Outcome> {
         let standing = &self.site.standing;
-        let continues = standing.has_copy && (follow.from == standing.position() || mutant("follow-twice"));
+        let continues = standing.has_copy && follow.from == standing.position();
+        plant!("follow-twice", let continues = standing.has_copy);
         let is_site_changed = follow.site.as_ref().is_some_and(|site| site.before != self.site.own);
         if standing.mode != Mode::Secondary || follow.turn != standing.turn || !continues || is_site_changed {
             mark("steps-outdated");
@@ -96,7 +97,8 @@ impl Applier<'_> {
             self.apply_writes(id.index, &site.writes, &[])?;
         }
         let (before, content) = (self.site.standing.followed, self.content_hash());
-        let differs = follow.content.filter(|_| !mutant("content-not-compared")).map(|theirs| theirs != content);
+        let differs = follow.content.map(|theirs| theirs != content);
+        plant!("content-not-compared", let differs = None);
         let followed = FollowProgress {
             position: follow.upto,
             is_final: follow.is_final,

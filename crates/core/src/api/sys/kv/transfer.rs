@@ -11,7 +11,7 @@ use holdfast_backend::policy::Acl;
 use holdfast_backend::policy::path::MAX_PATH_BYTES;
 use holdfast_backend::token::Entry;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_kv::kv2::transfer::{CheckedSecret, Transfer};
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -186,11 +186,11 @@ impl Options<'_> {
     ) -> Result<()> {
         let transfer = self.transfer(source, destination);
         transfer.write_destination(&mut destination.view(context.txn), secret);
-        if mutant("move-in-two-commits") {
+        plant!("move-in-two-commits", {
             core.state
                 .commit(std::mem::replace(context.txn, core.state.begin_in(context.unsealed, context.namespace())))
                 .await?;
-        }
+        });
         if self.removes_source {
             transfer.remove_source(&mut source.view(context.txn), secret);
         }

@@ -25,7 +25,7 @@ use holdfast_backend::policy::template::TemplateBudget;
 use holdfast_backend::redirect_uri::matches_redirect_uri;
 use holdfast_backend::token::Hash;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::mutant;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 use holdfast_node::identity::resolve::Identity;
 
@@ -285,10 +285,9 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
     let grant = found.filter(|grant| grant.client_id == client.id && grant.provider == context.param());
     let grant = grant.ok_or_else(|| no_grant("the code is unknown or was already used"))?;
     let mut data = context.mount_view();
-    if !mutant("oidc-code-reused") {
-        data.delete(&format!("{CODES}{place}"));
-    }
     data.delete(&expiry_index_key(grant.until, &place));
+    plant!("oidc-code-reused", let place = String::new());
+    data.delete(&format!("{CODES}{place}"));
     if grant.until <= context.now {
         return Err(no_grant("the code has expired"));
     }
