@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::Core;
 use crate::api::BuiltinEndpoint;
-use crate::api::sys::{RowScope, row_scope};
+use crate::api::marks::Marks;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
 use holdfast_backend::endpoint::{clear_null_collections, refuse_dropped_fields};
@@ -22,6 +22,7 @@ use holdfast_node::mounts::view::MountView;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
+pub(crate) use crate::api::marks::{Recovery, RowScope, Subject};
 pub(crate) use holdfast_backend::logical::endpoint::{delete, list, patch, read, update};
 use holdfast_backend::logical::route::{AccessRule, Params};
 
@@ -35,30 +36,7 @@ pub(crate) struct HandlerFunctions {
     pub checked: Option<AuthorizedHandler>,
     /// Serves a request without a check of its token.
     pub open: Option<AnonymousHandler>,
-    /// See [`HandlerFunctions::read_only`].
-    pub is_read_only: bool,
-    /// See [`HandlerFunctions::urgent`].
-    pub is_urgent: bool,
-    /// See [`HandlerFunctions::with_sudo_for_recovery`].
-    pub recovery_needs_sudo: bool,
-}
-
-impl HandlerFunctions {
-    /// Marks a POST of `sys/` that changes nothing. Like a read, it runs again if a restore or a failover interrupts it.
-    pub const fn read_only(self) -> HandlerFunctions {
-        HandlerFunctions { is_read_only: true, ..self }
-    }
-
-    /// Marks an operation that needs no place among its tenant's requests, so that a stolen token cannot prevent its own
-    /// revocation. It must wait for no other service.
-    pub const fn urgent(self) -> HandlerFunctions {
-        HandlerFunctions { is_urgent: true, ..self }
-    }
-
-    /// Marks an update that needs sudo if it recovers its object from a loaded snapshot.
-    pub const fn with_sudo_for_recovery(self) -> HandlerFunctions {
-        HandlerFunctions { recovery_needs_sudo: true, ..self }
-    }
+    pub marks: Marks,
 }
 
 /// A function that serves a request in the request's transaction.
@@ -90,7 +68,7 @@ pub(crate) enum AnonymousAccess {
 impl AnonymousHandler {
     /// Runs the function with the fields that its endpoint declares.
     pub async fn run(self, endpoint: Option<&Endpoint>, core: &Core, request: &Request) -> Result<Option<Response>> {
-        let endpoint = endpoint.filter(|row| request.namespace().is_empty() || row_scope(row.path) == RowScope::All);
+        let endpoint = endpoint.filter(|row| request.namespace().is_empty() || RowScope::of(row) == RowScope::All);
         let contract = endpoint.ok_or_else(Error::unsupported_path)?.contract();
         let admitted = contract.filter_request(request)?;
         contract.run_with_field_check(&admitted, (self.serve)(core, &admitted)).await
@@ -169,18 +147,14 @@ macro_rules! serve {
     };
     ($checked:path $(, value($more:expr))*) => {
         $crate::api::endpoint::HandlerFunctions {
-            is_read_only: false,
-            is_urgent: false,
-            recovery_needs_sudo: false,
+            marks: $crate::api::marks::Marks::NONE,
             checked: $crate::api::endpoint::serve!(@checked $checked $(, $more)*),
             open: None,
         }
     };
     (anonymous = $open:path $(, value($more:expr))*) => {
         $crate::api::endpoint::HandlerFunctions {
-            is_read_only: false,
-            is_urgent: false,
-            recovery_needs_sudo: false,
+            marks: $crate::api::marks::Marks::NONE,
             checked: None,
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::Always,
@@ -190,9 +164,7 @@ macro_rules! serve {
     };
     ($checked:path $(, value($more:expr))*, anonymous(HandlerDecides) = $open:path) => {
         $crate::api::endpoint::HandlerFunctions {
-            is_read_only: false,
-            is_urgent: false,
-            recovery_needs_sudo: false,
+            marks: $crate::api::marks::Marks::NONE,
             checked: $crate::api::endpoint::serve!(@checked $checked $(, $more)*),
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::HandlerDecides,
@@ -202,9 +174,7 @@ macro_rules! serve {
     };
     ($checked:path, anonymous($access:ident) = $open:path) => {
         $crate::api::endpoint::HandlerFunctions {
-            is_read_only: false,
-            is_urgent: false,
-            recovery_needs_sudo: false,
+            marks: $crate::api::marks::Marks::NONE,
             checked: $crate::api::endpoint::serve!(@checked $checked),
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::$access,
@@ -235,7 +205,7 @@ pub(crate) async fn call_builtin(
     }
     let endpoint = found.endpoint().ok_or_else(Error::unsupported_path)?;
     // The pipeline has refused closed rows. This check holds even if a later step has changed the path.
-    if matches!(found, BuiltinEndpoint::System(_)) && !row_scope(endpoint.path).includes(core, &authorized.namespace) {
+    if matches!(found, BuiltinEndpoint::System(_)) && !RowScope::of(endpoint).includes(core, &authorized.namespace) {
         return Err(Error::unsupported_path());
     }
     let served = endpoint.find_handler(operation).ok_or_else(|| match found {

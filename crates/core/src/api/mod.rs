@@ -4,6 +4,7 @@
 
 pub(crate) mod endpoint;
 pub(crate) mod identity;
+pub(crate) mod marks;
 pub(crate) mod path_case;
 pub(crate) mod path_target;
 pub(crate) mod snapshot_rows;
@@ -11,8 +12,8 @@ pub mod sys;
 pub(crate) mod token;
 pub(crate) mod visibility;
 
+use crate::api::marks::{Marks, Recovery};
 use holdfast_backend::logical::Operation;
-
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_backend::logical::route::OperationSpec;
@@ -62,9 +63,13 @@ impl BuiltinEndpoint {
         endpoint
     }
 
+    /// Returns the marks of an operation; none if the endpoint lacks it.
+    pub fn marks(self, operation: Operation) -> Marks {
+        self.endpoint().and_then(|row| row.find_handler(operation)).map_or(Marks::NONE, |served| served.serve.marks)
+    }
+
     pub fn recovery_needs_sudo(self) -> bool {
-        let update = self.endpoint().and_then(|row| row.find_handler(Operation::Update));
-        update.is_some_and(|served| served.serve.recovery_needs_sudo)
+        self.marks(Operation::Update).recovery == Some(Recovery::Mount)
     }
 
     pub fn contract(self) -> Option<EndpointContract> {

@@ -57,8 +57,9 @@ impl PathTarget {
     }
 
     pub fn is_recoverable(&self, core: &Core) -> bool {
-        let found = self.routed.as_ref().zip(self.contract);
-        found.is_some_and(|(routed, row)| snapshot_rows::is_recoverable(core, &routed.mount, row.path))
+        self.routed
+            .as_ref()
+            .is_some_and(|routed| snapshot_rows::is_recoverable(core, &routed.mount, self.builtin, self.row))
     }
 
     pub fn fields(&self) -> &'static [Field] {

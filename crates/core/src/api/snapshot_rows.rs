@@ -1,18 +1,24 @@
-//! The rows that can be read in a loaded snapshot, or recovered from it. All others refuse such requests.
+//! Tells which rows can be read in a loaded snapshot, or recovered from it. All others refuse such requests.
 
 use crate::Core;
+use crate::api::BuiltinEndpoint;
+use crate::api::marks::Recovery;
+use holdfast_backend::endpoint::Endpoint;
+use holdfast_backend::logical::Operation;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::mounts::table::Mount;
 
-const POLICY_LIST_ROW: &str = "policies/acl";
-const POLICY_ROW: &str = "policies/acl/{name...}";
-pub(crate) const MOUNT_ROW: &str = "mounts/{path...}";
-
-/// `row` is the path of a row of the mount.
-pub(crate) fn is_readable(core: &Core, mount: &Mount, row: &str) -> bool {
-    match mount.kind.as_str() {
-        "system" => [POLICY_LIST_ROW, POLICY_ROW].contains(&row),
-        _ => core.mounts.backend(mount).is_some_and(|backend| backend.snapshot_rows().contains(&row)),
+/// A path has either a `builtin` endpoint or a `row` of its mount's backend.
+pub(crate) fn is_readable(
+    core: &Core,
+    mount: &Mount,
+    builtin: Option<BuiltinEndpoint>,
+    row: Option<&Endpoint>,
+    operation: Operation,
+) -> bool {
+    match (builtin, row.zip(core.mounts.backend(mount))) {
+        (Some(builtin), _) => builtin.marks(operation).reads_snapshots,
+        (None, found) => found.is_some_and(|(row, backend)| backend.snapshot_rows().contains(&row.path)),
     }
 }
 
@@ -21,9 +27,18 @@ pub(crate) fn recovers_whole_mounts(namespace: NamespaceId) -> bool {
     namespace.is_root()
 }
 
-pub(crate) fn is_recoverable(core: &Core, mount: &Mount, row: &str) -> bool {
-    match mount.kind.as_str() {
-        "system" => row == POLICY_ROW || row == MOUNT_ROW && recovers_whole_mounts(NamespaceId::new(mount.namespace)),
-        _ => core.mounts.backend(mount).is_some_and(|backend| backend.recovery_rows().contains(&row)),
+pub(crate) fn is_recoverable(
+    core: &Core,
+    mount: &Mount,
+    builtin: Option<BuiltinEndpoint>,
+    row: Option<&Endpoint>,
+) -> bool {
+    match builtin.map(|builtin| builtin.marks(Operation::Update).recovery) {
+        Some(Some(Recovery::Policy)) => true,
+        Some(Some(Recovery::Mount)) => recovers_whole_mounts(NamespaceId::new(mount.namespace)),
+        Some(None) => false,
+        None => row
+            .zip(core.mounts.backend(mount))
+            .is_some_and(|(row, backend)| backend.recovery_rows().contains(&row.path)),
     }
 }

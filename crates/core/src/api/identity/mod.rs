@@ -35,9 +35,13 @@ enum LookupBy {
 
 static TABLES: &[&[Endpoint]] = &[routes::ENDPOINTS, oidc::ENDPOINTS, oidc::PROVIDER_ENDPOINTS, mfa::ENDPOINTS];
 
+pub(crate) fn rows() -> impl Iterator<Item = &'static Endpoint> {
+    TABLES.iter().copied().flatten()
+}
+
 /// Returns all endpoints of the identity mount, without their functions.
 pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
-    TABLES.iter().copied().flatten().map(Endpoint::to_info)
+    rows().map(Endpoint::to_info)
 }
 
 /// Finds the endpoint for a path within the identity mount.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use crate::Core;
-use crate::api::endpoint::{Endpoint, EndpointContext, delete, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, RowScope, delete, read, serve, update};
 use crate::request::audit::{DEVICES, HEADERS, StoredDevices, StoredHeaders, device_salt};
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
@@ -51,9 +51,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("local", FieldKind::Flag, "Stored and returned, but has no effect: there is only one cluster."),
         ],
         verbs: &[
-            update("Enables the audit device after it has accepted a test entry.", serve!(enable_device))
+            update("Enables the audit device after it has accepted a test entry.", serve!(enable_device).journaled())
                 .with_audit_mode(AuditMode::Devices),
-            delete("Disables the audit device and keeps its log.", serve!(disable_device))
+            delete("Disables the audit device and keeps its log.", serve!(disable_device).journaled())
                 .with_audit_mode(AuditMode::Devices),
         ],
     },
@@ -64,9 +64,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("path", FieldKind::Text, "Path of the audit device."),
             Field::new("input", FieldKind::Text, "The text to hash.").user_data().required(),
         ],
-        verbs: &[update("Returns the hash of the text.", serve!(compute_audit_hash).read_only())
-            .with_response_fields(&[Field::new("hash", FieldKind::Text, "The hash as it is in the audit log.")])
-            .with_top_level_data()],
+        verbs: &[update(
+            "Returns the hash of the text.",
+            serve!(compute_audit_hash).scope(RowScope::Administrative).read_only(),
+        )
+        .with_response_fields(&[Field::new("hash", FieldKind::Text, "The hash as it is in the audit log.")])
+        .with_top_level_data()],
     },
     Endpoint {
         path: "config/auditing/request-headers",

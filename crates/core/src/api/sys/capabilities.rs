@@ -29,19 +29,19 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "capabilities",
         about: "Capabilities of a token on the given paths.",
         fields: &[PATHS, PATH, Field::new("token", FieldKind::Text, "The token.").required().secret()],
-        verbs: &capability_operations(serve!(read_for_token)),
+        verbs: &capability_operations(serve!(read_for_token).in_namespaces()),
     },
     Endpoint {
         path: "capabilities-accessor",
         about: "Capabilities of the token with this accessor on the given paths.",
         fields: &[PATHS, PATH, Field::new("accessor", FieldKind::Text, "Accessor of the token.").required()],
-        verbs: &capability_operations(serve!(read_for_accessor)),
+        verbs: &capability_operations(serve!(read_for_accessor).in_namespaces()),
     },
     Endpoint {
         path: "capabilities-self",
         about: "Capabilities of the caller's token on the given paths.",
         fields: &[PATHS, PATH, Field::new("token", FieldKind::Text, "Ignored: the caller's token is always used.")],
-        verbs: &capability_operations(serve!(read_for_caller)),
+        verbs: &capability_operations(serve!(read_for_caller).in_namespaces()),
     },
 ];
 

@@ -28,7 +28,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "`node` seals only the node that gets the request; by default all nodes are sealed.",
         )
         .one_of(&["cluster", "node"])],
-        verbs: &[update("Seals the cluster, or only this node.", serve!(seal))
+        verbs: &[update("Seals the cluster, or only this node.", serve!(seal).journaled().in_rehearsal())
             .risky("Sealed nodes serve no secrets until they are unsealed.")
             .this_node()
             .with_audit_mode(AuditMode::Later)
@@ -39,7 +39,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "step-down",
         about: "Change of the active node.",
         fields: &[],
-        verbs: &[update("Makes the active node a standby, and another node active.", serve!(step_down))
+        verbs: &[update("Makes the active node a standby, and another node active.", serve!(step_down).journaled())
             .risky("Requests wait until another node is active.")
             .with_duration_metrics(&[Metric::StepDown])
             .for_dr_operators()],
@@ -48,7 +48,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "ha-status",
         about: "Members of the cluster, as the active node sees them.",
         fields: &[],
-        verbs: &[read("Returns the members of the cluster.", serve!(ha_status))
+        verbs: &[read("Returns the members of the cluster.", serve!(ha_status).in_namespaces())
             .with_response_fields(&[Field::new("nodes", FieldKind::Any, "One object for each member.")])
             .with_top_level_data()
             .for_dr_operators()],
@@ -74,7 +74,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "storage/raft/remove-peer",
         about: "Permanent removal of a member from the cluster.",
         fields: MEMBER,
-        verbs: &[update("Removes the member from the cluster.", serve!(remove_peer))
+        verbs: &[update("Removes the member from the cluster.", serve!(remove_peer).journaled())
             .risky("The node stops serving. It can join again after you move its data directory aside.")
             .for_dr_operators()],
     },
@@ -82,13 +82,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "storage/raft/promote",
         about: "Promotion of a non-voter to a voter.",
         fields: MEMBER,
-        verbs: &[update("Makes the member a voter.", serve!(promote)).for_dr_operators()],
+        verbs: &[update("Makes the member a voter.", serve!(promote).journaled()).for_dr_operators()],
     },
     Endpoint {
         path: "storage/raft/demote",
         about: "Demotion of a voter: it keeps all data and serves requests, but the quorum does not depend on it.",
         fields: MEMBER,
-        verbs: &[update("Makes the member a non-voter.", serve!(demote)).for_dr_operators()],
+        verbs: &[update("Makes the member a non-voter.", serve!(demote).journaled()).for_dr_operators()],
     },
 ];
 

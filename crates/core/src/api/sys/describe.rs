@@ -1,6 +1,6 @@
 //! Endpoints and descriptions of mounts, for help and the OpenAPI document.
 
-use crate::api::sys::{RowScope, row_scope};
+use crate::api::endpoint::{Endpoint, RowScope};
 use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::mounts::Mounts;
@@ -10,7 +10,9 @@ use holdfast_node::mounts::table::Mount;
 pub(super) fn endpoint_rows(mounts: &Mounts, mount: &Mount) -> Vec<EndpointInfo> {
     match mount.kind.as_str() {
         "system" if NamespaceId::new(mount.namespace).is_root() => crate::api::sys::endpoint_rows().collect(),
-        "system" => crate::api::sys::endpoint_rows().filter(|row| row_scope(row.path) == RowScope::All).collect(),
+        "system" => {
+            crate::api::sys::rows().filter(|row| RowScope::of(row) == RowScope::All).map(Endpoint::to_info).collect()
+        }
         "token" => crate::api::token::endpoint_rows().collect(),
         "identity" => crate::api::identity::endpoint_rows().collect(),
         _ => mounts.backend(mount).map_or_else(Vec::new, |backend| backend.rows()),

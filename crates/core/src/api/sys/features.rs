@@ -4,7 +4,7 @@
 use serde_json::json;
 
 use crate::Core;
-use crate::api::endpoint::{Endpoint, EndpointContext, list, read, serve};
+use crate::api::endpoint::{Endpoint, EndpointContext, RowScope, list, read, serve};
 use holdfast_backend::fields::KEYS;
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
@@ -39,12 +39,15 @@ pub(super) static ENDPOINTS: &[Endpoint] =
             path: "internal/ui/feature-flags",
             about: "Flags that change the behaviour of a user interface. This server sets none.",
             fields: &[],
-            verbs: &[read("Returns null for the flags.", serve!(anonymous = read_feature_flags))
-                .on_secondary()
-                .with_audit_mode(AuditMode::Silent)
-                .with_response_fields(&[Field::new("feature_flags", FieldKind::List, "Names of the flags, or null.")])
-                .without_authentication()
-                .without_envelope()],
+            verbs: &[read(
+                "Returns null for the flags.",
+                serve!(anonymous = read_feature_flags).scope(RowScope::IgnoresNamespace),
+            )
+            .on_secondary()
+            .with_audit_mode(AuditMode::Silent)
+            .with_response_fields(&[Field::new("feature_flags", FieldKind::List, "Names of the flags, or null.")])
+            .without_authentication()
+            .without_envelope()],
         },
     ];
 

@@ -21,7 +21,7 @@ mod locked_users;
 mod mfa;
 mod monitor;
 pub(crate) mod mounts;
-pub(crate) mod namespace_lock;
+mod namespace_lock;
 mod namespaces;
 mod node;
 mod openapi;
@@ -35,7 +35,6 @@ pub(crate) mod raft_snapshot;
 mod rekey;
 mod remount;
 mod replication;
-mod scope;
 mod share_backup;
 pub(crate) mod snapshot_auto;
 mod snapshot_export;
@@ -47,7 +46,7 @@ mod ui;
 pub(crate) mod ui_headers;
 mod wrapping;
 
-pub use scope::{RowScope, row_scope};
+pub use crate::api::marks::RowScope;
 
 use crate::api::endpoint::Endpoint;
 use holdfast_backend::logical::endpoint::EndpointInfo;
@@ -100,9 +99,18 @@ static TABLES: &[&[Endpoint]] = &[
     public::ENDPOINTS,
 ];
 
+pub(crate) fn rows() -> impl Iterator<Item = &'static Endpoint> {
+    TABLES.iter().copied().flatten()
+}
+
+/// Returns the scope of the row with this pattern, without `sys/`.
+pub fn row_scope(pattern: &str) -> RowScope {
+    rows().find(|row| row.path == pattern).map_or(RowScope::Root, RowScope::of)
+}
+
 /// Returns all endpoints of the system mount, without their functions.
 pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
-    TABLES.iter().copied().flatten().map(Endpoint::to_info)
+    rows().map(Endpoint::to_info)
 }
 
 /// Returns the properties of an operation on a path of the system mount (with `sys/`).
@@ -112,7 +120,7 @@ pub fn find_operation_spec(path: &str, operation: Operation) -> Option<&'static 
 
 /// Finds the endpoint for a path within the system mount (without `sys/`).
 pub(crate) fn find_endpoint(path: &str) -> Option<&'static Endpoint> {
-    let (endpoint, params) = Endpoint::find(TABLES.iter().copied().flatten(), path)?;
+    let (endpoint, params) = Endpoint::find(rows(), path)?;
     // The path `mounts/` names no mount. It is not the endpoint `mounts` either: a policy that denies `mounts` does not
     // deny `mounts/`.
     let is_named = params.first() != Some(&"") || endpoint.find_handler(Operation::List).is_some();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use crate::Core;
-use crate::api::endpoint::{Endpoint, EndpointContext, delete, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Recovery, delete, read, serve, update};
 use crate::api::sys::leases::revoke_mount_leases;
 use crate::api::sys::tune::tune_new_mount;
 use crate::jobs::leases::revocation_cutoff;
@@ -74,27 +74,30 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "mounts",
         about: "All mounts of secret engines.",
         fields: &[],
-        verbs: &[read("Returns all mounts of secret engines by path.", serve!(list_mounts, value(MountClass::Secret)))
-            .with_response_fields(BY_PATH)
-            .with_top_level_data()],
+        verbs: &[read(
+            "Returns all mounts of secret engines by path.",
+            serve!(list_mounts, value(MountClass::Secret)).in_namespaces(),
+        )
+        .with_response_fields(BY_PATH)
+        .with_top_level_data()],
     },
     Endpoint {
         path: "mounts/{path...}",
         about: "One mount of a secret engine.",
         fields: ENABLE,
         verbs: &[
-            read("Returns the mount at the path.", serve!(read_mount, value(MountClass::Secret)))
+            read("Returns the mount at the path.", serve!(read_mount, value(MountClass::Secret)).in_namespaces())
                 .with_response_fields(SHOWN)
                 .with_top_level_data(),
             // A recovered mount has all its secrets.
             update(
                 "Enables a secret engine at the path.",
-                serve!(enable_mount, value(MountClass::Secret)).with_sudo_for_recovery(),
+                serve!(enable_mount, value(MountClass::Secret)).in_namespaces().recovers(Recovery::Mount),
             )
             .with_top_level_data(),
             delete(
                 "Disables the mount at the path and deletes its data.",
-                serve!(disable_mount, value(MountClass::Secret)),
+                serve!(disable_mount, value(MountClass::Secret)).in_namespaces(),
             )
             .risky("All data of the engine is deleted, and its leases are revoked.")
             .with_top_level_data(),
@@ -108,23 +111,29 @@ pub(super) static AUTH_ENDPOINTS: &[Endpoint] = &[
         path: "auth",
         about: "All mounts of auth methods.",
         fields: &[],
-        verbs: &[read("Returns all mounts of auth methods by path.", serve!(list_mounts, value(MountClass::Auth)))
-            .with_response_fields(BY_PATH)
-            .with_top_level_data()],
+        verbs: &[read(
+            "Returns all mounts of auth methods by path.",
+            serve!(list_mounts, value(MountClass::Auth)).in_namespaces(),
+        )
+        .with_response_fields(BY_PATH)
+        .with_top_level_data()],
     },
     Endpoint {
         path: "auth/{path...}",
         about: "One mount of an auth method.",
         fields: ENABLE,
         verbs: &[
-            read("Returns the mount at the path.", serve!(read_mount, value(MountClass::Auth)))
+            read("Returns the mount at the path.", serve!(read_mount, value(MountClass::Auth)).in_namespaces())
                 .with_response_fields(SHOWN)
                 .with_top_level_data(),
-            update("Enables an auth method at the path.", serve!(enable_mount, value(MountClass::Auth)))
-                .with_top_level_data(),
+            update(
+                "Enables an auth method at the path.",
+                serve!(enable_mount, value(MountClass::Auth)).in_namespaces(),
+            )
+            .with_top_level_data(),
             delete(
                 "Disables the mount at the path and deletes its data.",
-                serve!(disable_mount, value(MountClass::Auth)),
+                serve!(disable_mount, value(MountClass::Auth)).in_namespaces(),
             )
             .risky("All users and roles of the auth method are deleted, and its tokens are revoked.")
             .with_top_level_data(),

@@ -16,9 +16,6 @@ use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::namespace::{Namespace, NamespaceRecord};
 
-/// The beginning of the only rows that a locked namespace serves.
-pub(crate) const UNLOCK_ROW: &str = "namespaces/api-lock/unlock";
-
 /// Characters of an unlock key.
 const KEY_LENGTH: usize = 24;
 
@@ -28,14 +25,17 @@ const NO_KEY: &str = "(not set)";
 const PATH: Field = Field::new("path", FieldKind::Text, "Path of a namespace below that of the request.");
 const KEY: Field = Field::new("unlock_key", FieldKind::Text, "The key that the lock has returned.").secret();
 
-const LOCK: &[OperationHandler<HandlerFunctions>] = &[update("Locks the namespace.", serve!(lock).urgent())
-    .risky("All requests to the namespace and those below it fail.")
-    .frees_space()
-    .with_response_fields(&[KEY])];
+const LOCK: &[OperationHandler<HandlerFunctions>] =
+    &[update("Locks the namespace.", serve!(lock).in_namespaces().urgent())
+        .risky("All requests to the namespace and those below it fail.")
+        .frees_space()
+        .with_response_fields(&[KEY])];
 
-const UNLOCK: &[OperationHandler<HandlerFunctions>] =
-    &[update("Unlocks the namespace. A token from above with sudo needs no key.", serve!(unlock).urgent())
-        .frees_space()];
+const UNLOCK: &[OperationHandler<HandlerFunctions>] = &[update(
+    "Unlocks the namespace. A token from above with sudo needs no key.",
+    serve!(unlock).in_namespaces().while_locked().urgent(),
+)
+.frees_space()];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint { path: "namespaces/api-lock/lock", about: "Lock of the request's namespace.", fields: &[], verbs: LOCK },
@@ -45,7 +45,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[PATH],
         verbs: LOCK,
     },
-    Endpoint { path: UNLOCK_ROW, about: "End of the lock of the request's namespace.", fields: &[KEY], verbs: UNLOCK },
+    Endpoint {
+        path: "namespaces/api-lock/unlock",
+        about: "End of the lock of the request's namespace.",
+        fields: &[KEY],
+        verbs: UNLOCK,
+    },
     Endpoint {
         path: "namespaces/api-lock/unlock/{path...}",
         about: "End of the lock of a namespace.",

@@ -82,14 +82,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "version-history",
         about: "Server versions that have been active in the cluster.",
         fields: &[],
-        verbs: &[list("Lists the versions, the oldest first.", serve!(version_history)).with_response_fields(&[
-            Field::new("keys", FieldKind::List, "The versions."),
-            Field::new(
-                "key_info",
-                FieldKind::Any,
-                "For each version, when it was first active and the version before it.",
-            ),
-        ])],
+        verbs: &[list("Lists the versions, the oldest first.", serve!(version_history).in_namespaces())
+            .with_response_fields(&[
+                Field::new("keys", FieldKind::List, "The versions."),
+                Field::new(
+                    "key_info",
+                    FieldKind::Any,
+                    "For each version, when it was first active and the version before it.",
+                ),
+            ])],
     },
     Endpoint {
         path: "pprof/{profile...}",
@@ -110,13 +111,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "internal/counters/tokens",
         about: "Number of service tokens.",
         fields: &[],
-        verbs: &[read("Counts the service tokens.", serve!(count_tokens)).with_response_fields(COUNTERS)],
+        verbs: &[
+            read("Counts the service tokens.", serve!(count_tokens).in_namespaces()).with_response_fields(COUNTERS)
+        ],
     },
     Endpoint {
         path: "internal/counters/entities",
         about: "Number of entities.",
         fields: &[],
-        verbs: &[read("Counts the entities.", serve!(count_entities)).with_response_fields(COUNTERS)],
+        verbs: &[read("Counts the entities.", serve!(count_entities).in_namespaces()).with_response_fields(COUNTERS)],
     },
     Endpoint {
         path: "internal/counters/requests",

@@ -36,7 +36,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .for_dr_operators(),
             update(
                 "Replaces the whole state with that of an archive from this cluster.",
-                serve!(restore, value(false)),
+                serve!(restore, value(false)).journaled(),
             )
             .risky("All changes since the archive was made are lost.")
             .with_response_fields(CHANGES)
@@ -50,7 +50,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: DRY_RUN,
         verbs: &[update(
             "Restores the archive and seals all nodes. Unseal them with the keys of the archive.",
-            serve!(restore, value(true)),
+            serve!(restore, value(true)).journaled(),
         )
         .risky("All changes since the archive was made are lost.")
         .with_response_fields(CHANGES)

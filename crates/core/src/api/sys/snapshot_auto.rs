@@ -115,8 +115,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: FIELDS,
         verbs: &[
             read("Returns the schedule.", serve!(read_schedule)).with_response_fields(FIELDS),
-            update("Writes the schedule.", serve!(write_schedule)),
-            delete("Deletes the schedule and keeps its snapshots.", serve!(delete_schedule)),
+            update("Writes the schedule.", serve!(write_schedule).journaled()),
+            delete("Deletes the schedule and keeps its snapshots.", serve!(delete_schedule).journaled()),
         ],
     },
     Endpoint {
@@ -174,7 +174,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("time", FieldKind::Text, "Instead of `url`: a time in the log archive (RFC 3339), or `latest`."),
             Field::new("timeline", FieldKind::Text, "Name of the timeline, if several have that time."),
         ],
-        verbs: &[update("Begins to load this state beside the live data.", serve!(load_snapshot))
+        verbs: &[update("Begins to load this state beside the live data.", serve!(load_snapshot).journaled())
             .with_response_fields(super::snapshot_load::STATUS)],
     },
     Endpoint {
@@ -184,7 +184,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("name", FieldKind::Text, "Name of the schedule."),
             Field::new("dry_run", FieldKind::Flag, "Whether to return only the names of these snapshots."),
         ],
-        verbs: &[update("Lets the schedule treat these snapshots as its own.", serve!(adopt_snapshots))
+        verbs: &[update("Lets the schedule treat these snapshots as its own.", serve!(adopt_snapshots).journaled())
             .risky("The next snapshot deletes those beyond the schedule's limits, and replaces `latest.snap`.")
             .with_response_fields(&[Field::new("snapshots", FieldKind::List, "Names of the snapshots.")])],
     },

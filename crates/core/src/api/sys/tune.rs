@@ -69,8 +69,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Settings of a mount of a secret engine.",
         fields: CONFIG,
         verbs: &tune_operations(
-            serve!(read_tune, value(MountClass::Secret)),
-            serve!(write_tune, value(MountClass::Secret)),
+            serve!(read_tune, value(MountClass::Secret)).in_namespaces(),
+            serve!(write_tune, value(MountClass::Secret)).in_namespaces(),
         ),
     },
     Endpoint {
@@ -78,8 +78,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Settings of a mount of an auth method.",
         fields: CONFIG,
         verbs: &tune_operations(
-            serve!(read_tune, value(MountClass::Auth)),
-            serve!(write_tune, value(MountClass::Auth)),
+            serve!(read_tune, value(MountClass::Auth)).in_namespaces(),
+            serve!(write_tune, value(MountClass::Auth)).in_namespaces(),
         ),
     },
 ];

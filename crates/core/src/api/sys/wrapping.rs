@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::Core;
-use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Subject, read, serve, update};
 use holdfast_backend::fields;
 use holdfast_backend::logical::route::{Field, FieldKind, WrappingUse};
 use holdfast_backend::logical::{Error, Request, Response, Result};
@@ -16,7 +16,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[fields::FREE],
         verbs: &[update(
             "Wraps the body and returns a wrapping token with the TTL in the header X-Vault-Wrap-TTL.",
-            serve!(wrap),
+            serve!(wrap).in_namespaces().in_rehearsal(),
         )
         .daily("Wrap")],
     },
@@ -25,13 +25,19 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Details of a wrapping token. No other token is needed.",
         fields: &[TOKEN],
         verbs: &[
-            update("Returns the origin and TTL of the wrapping token.", serve!(anonymous = look_up_wrapping_token))
-                .daily("Look up a wrapping token")
-                .with_response_fields(LOOKED_UP)
-                .without_authentication(),
+            update(
+                "Returns the origin and TTL of the wrapping token.",
+                serve!(anonymous = look_up_wrapping_token)
+                    .in_namespaces()
+                    .in_rehearsal()
+                    .acts_on(Subject::WrappingCaller),
+            )
+            .daily("Look up a wrapping token")
+            .with_response_fields(LOOKED_UP)
+            .without_authentication(),
             read(
                 "Returns the origin and TTL of the wrapping token that the caller uses as its token.",
-                serve!(anonymous = look_up_wrapping_token),
+                serve!(anonymous = look_up_wrapping_token).in_namespaces().acts_on(Subject::WrappingCaller),
             )
             .with_response_fields(LOOKED_UP)
             .without_authentication(),
@@ -41,17 +47,23 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "wrapping/unwrap",
         about: "Unwrapping of an answer, which is possible only once: it ends the wrapping token.",
         fields: &[TOKEN],
-        verbs: &[update("Returns the wrapped answer.", serve!(unwrap))
-            .daily("Unwrap")
-            .ends_wrapping(WrappingUse::Unwraps)],
+        verbs: &[update(
+            "Returns the wrapped answer.",
+            serve!(unwrap).in_namespaces().in_rehearsal().acts_on(Subject::WrappingCaller),
+        )
+        .daily("Unwrap")
+        .ends_wrapping(WrappingUse::Unwraps)],
     },
     Endpoint {
         path: "wrapping/rewrap",
         about: "Move of a wrapped answer to a new wrapping token with the same TTL.",
         fields: &[TOKEN],
-        verbs: &[update("Returns the new wrapping token; the old one ends.", serve!(rewrap))
-            .daily("Rewrap")
-            .ends_wrapping(WrappingUse::Rewraps)],
+        verbs: &[update(
+            "Returns the new wrapping token; the old one ends.",
+            serve!(rewrap).in_namespaces().in_rehearsal().acts_on(Subject::WrappingCaller),
+        )
+        .daily("Rewrap")
+        .ends_wrapping(WrappingUse::Rewraps)],
     },
 ];
 

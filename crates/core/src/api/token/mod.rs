@@ -28,9 +28,13 @@ use holdfast_node::mounts::table::Mount;
 use holdfast_node::token_store::{self, batch};
 use holdfast_raft::barrier::BarrierTxn;
 
+pub(crate) fn rows() -> impl Iterator<Item = &'static Endpoint> {
+    routes::ENDPOINTS.iter()
+}
+
 /// Returns all endpoints of the token mount, without their functions.
 pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
-    routes::ENDPOINTS.iter().map(Endpoint::to_info)
+    rows().map(Endpoint::to_info)
 }
 
 /// Finds the endpoint for a path within the token mount.

@@ -4,31 +4,7 @@ use std::time::Duration;
 
 use crate::Core;
 use crate::request::pipeline::target::Target;
-use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
-
-/// Beginnings of the rows below `sys/` whose writes can cause or end an outage.
-const COMMANDS: &[&str] = &[
-    "audit/",
-    "generate-root",
-    "init",
-    "leases/revoke-force",
-    "leases/revoke-prefix",
-    "rekey",
-    "remount",
-    "replication/",
-    "revoke-force",
-    "revoke-prefix",
-    "rotate",
-    "seal",
-    "step-down",
-    "storage/raft/autopilot/",
-    "storage/raft/demote",
-    "storage/raft/join",
-    "storage/raft/promote",
-    "storage/raft/remove-peer",
-    "storage/raft/snapshot",
-    "unseal",
-];
+use holdfast_backend::logical::{Error, Request, Response, Result};
 
 /// Records a command that had an effect, or may have had one. Its name comes from the row, never from the request.
 pub(super) fn record_command(
@@ -38,12 +14,11 @@ pub(super) fn record_command(
     began: Duration,
     outcome: &Result<Response>,
 ) {
-    let is_change = request.operation.writes() || request.operation == Operation::Delete;
-    if !is_change || !matches!(outcome, Ok(_) | Err(Error::Unknown(_))) {
+    if !matches!(outcome, Ok(_) | Err(Error::Unknown(_))) {
         return;
     }
     let name = match (target.system_endpoint(), target.backend_endpoint) {
-        (Some(row), _) if COMMANDS.iter().any(|command| row.path.starts_with(command)) => {
+        (Some(row), _) if target.marks().is_journaled => {
             if row.fields.iter().any(|field| field.name == "dry_run")
                 && matches!(request.flag("dry_run"), Ok(Some(true)))
             {
@@ -51,7 +26,12 @@ pub(super) fn record_command(
             }
             format!("sys/{}", row.path)
         }
-        (_, Some(row)) if row.path.trim_start_matches("config/").starts_with("rotate-root") => "rotate-root".into(),
+        // The rows of backends have no marks.
+        (_, Some(row))
+            if request.operation.writes() && row.path.trim_start_matches("config/").starts_with("rotate-root") =>
+        {
+            "rotate-root".into()
+        }
         _ => return,
     };
     core.journal.record_command(name, core.runtime.clock.boot().saturating_sub(began), outcome.is_ok());

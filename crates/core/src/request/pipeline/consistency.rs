@@ -72,7 +72,7 @@ pub(super) async fn ensure_linearizable(core: &Core, proof: &mut ReadProof) -> R
 /// Returns whether an attempt whose transaction has no writes can be repeated. This includes POSTs that only read, such as
 /// a decryption. Other writes to `sys/`, such as a restore, may have commits of their own.
 pub(super) fn is_repeatable(request: &Request, progress: &RequestState) -> bool {
-    is_read(request) || is_single_commit(request, progress.target.endpoint) || progress.target.is_read_only(request)
+    is_read(request) || is_single_commit(request, progress.target.endpoint) || progress.target.is_read_only()
 }
 
 /// Replaces an internal error if a copy or a restore has replaced the state since `epoch`. The new state may have other
@@ -107,16 +107,16 @@ pub(super) fn has_no_effect(
     done: &Result<AttemptResult>,
     progress: &RequestState,
 ) -> bool {
-    let reads = is_read(request) || progress.target.endpoint.is_some() && progress.target.is_read_only(request);
+    let reads = is_read(request) || progress.target.endpoint.is_some() && progress.target.is_read_only();
     match done {
         // A backend's response, such as an error document of ACME, counts no failed login.
         Ok(AttemptResult { next: NextStep::Respond(_), .. })
-            if progress.target.endpoint.is_none() && progress.target.is_login(request) =>
+            if progress.target.endpoint.is_none() && progress.target.is_login() =>
         {
             txn.is_read_only()
         }
         // Failed logins are counted, and the audit log has the refusal.
-        _ if progress.target.is_login(request) || progress.is_refused => false,
+        _ if progress.target.is_login() || progress.is_refused => false,
         Ok(AttemptResult { next: NextStep::Respond(_), .. }) => {
             txn.is_read_only()
                 && (reads

@@ -16,6 +16,7 @@ use holdfast_backend::{Call, Effect, endpoint};
 use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::offload::on_behalf_of;
 use holdfast_base::telemetry::RequestStep;
+use holdfast_node::mounts::table::MountClass;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -41,7 +42,7 @@ pub(super) async fn dispatch_and_wrap(
     let began = core.runtime.clock.boot();
     let tenant = tenants::limited_tenant(&authorized);
     if tenant.is_some() {
-        tenants::take_request_share(core, request, progress)?;
+        tenants::take_request_share(core, progress)?;
     }
     let done = match tenant {
         None => call_endpoint(core, unsealed, txn, &authorized, request, progress, progress.audit_receipt()?).await,
@@ -107,9 +108,8 @@ async fn call_endpoint(
     let in_snapshot = snapshot_txn.is_some();
     let txn = snapshot_txn.as_deref_mut().unwrap_or(txn);
     // A request may reach a new active node before its jobs have loaded the lockouts.
-    let uses_lockouts = request.path.starts_with("auth/") && progress.target.is_login(request)
-        || request.path.starts_with("sys/mfa/")
-        || request.path.starts_with("sys/locked-users");
+    let uses_lockouts =
+        progress.target.marks().uses_lockouts || mount.class == MountClass::Auth && progress.target.is_login();
     if uses_lockouts && let Some(term) = core.node.active_term() {
         Box::pin(core.limits.load_lockouts(unsealed, term)).await?;
     }
@@ -123,7 +123,7 @@ async fn call_endpoint(
     let next = match progress.target.endpoint {
         Some(found) => {
             if core.runtime.is_rehearsal() {
-                rehearsal::check_builtin(request)?;
+                rehearsal::check_builtin(request, &progress.target)?;
             }
             Box::pin(api::endpoint::call_builtin(core, found, unsealed, txn, authorized, request, service_answer, ""))
                 .await?
@@ -155,7 +155,7 @@ async fn call_endpoint(
             };
             let effect = endpoint::run(row, call).await?;
             if core.runtime.is_rehearsal() {
-                rehearsal::check_effect(request, mount, progress.target.is_login(request), txn, &effect)?;
+                rehearsal::check_effect(request, mount, progress.target.is_login(), txn, &effect)?;
             }
             match effect {
                 Effect::Answer(response) => NextStep::Respond(response),

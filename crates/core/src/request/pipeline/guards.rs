@@ -52,7 +52,7 @@ pub(super) async fn authorize_and_dispatch(
     if let Some(refusal) = progress.namespace_refusal {
         return Err(Box::pin(refuse_in_namespace(core, unsealed, txn, request, routed, refusal, progress)).await?);
     }
-    if let Some(routed) = routed.as_ref().filter(|_| progress.target.is_login(request)) {
+    if let Some(routed) = routed.as_ref().filter(|_| progress.target.is_login()) {
         let (authorized, mount) =
             (Ok(core.authorize_anonymous(txn, &progress.namespace, routed, request)), Some(&routed.mount));
         ensure_audited(core, unsealed, request, None, mount, &authorized, progress).await?;

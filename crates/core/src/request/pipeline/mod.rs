@@ -252,7 +252,7 @@ async fn retry_on_conflict(core: &Core, request: &Request, progress: &mut Reques
     loop {
         if line.is_none() && (writes || conflicts > 0) && core.traffic.conflicts.has_requests_for(&path) {
             // The queue may wait for the tenant's database.
-            tenants::take_request_share(core, request, progress)?;
+            tenants::take_request_share(core, progress)?;
             // The future is boxed, because few requests need space for it.
             Box::pin(core.traffic.conflicts.wait_for_queued(&path)).await;
             progress.record_time(core, RequestStep::Queue);

@@ -8,11 +8,11 @@ use std::borrow::Cow;
 
 use crate::Core;
 use crate::api::endpoint::needs_no_token;
-use crate::api::sys::{self, RowScope, row_scope};
+use crate::api::sys::{self, RowScope};
 use crate::request::authorize::{Caller, missing_caller_error};
 use crate::request::pipeline::election::linearize_after_election;
 use crate::request::pipeline::progress::RequestState;
-use crate::request::pipeline::subject::Subject;
+use crate::request::pipeline::subject::{Named, RequestSubject};
 use holdfast_backend::logical::namespace::{HEADER, ID_HEADER, PATH_HEADER, is_reserved, not_found_error, parse_path};
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::snapshot::SOURCE_HEADER;
@@ -46,7 +46,7 @@ pub(super) fn is_for_root(core: &Core, request: &Request) -> bool {
     let path = request.path.as_str();
     !request.headers.keys().any(|name| [HEADER, PATH_HEADER, ID_HEADER].contains(&name.as_str()))
         && match path.split_once('/') {
-            Some((first, _)) if is_reserved(first) => Subject::of_path(path).is_none(),
+            Some((first, _)) if is_reserved(first) => RequestSubject::of_path(path).is_none(),
             Some(_) => core.mounts.is_root_path(path),
             None => true,
         }
@@ -59,10 +59,10 @@ pub(super) fn is_for_root(core: &Core, request: &Request) -> bool {
 pub(super) async fn resolve(core: &Core, request: &Request, path: &str) -> Result<Resolution> {
     let header = request.headers.get(HEADER).map(|text| parse_path(text)).transpose()?.unwrap_or_default();
     let row = path.strip_prefix("sys/").and_then(sys::find_endpoint);
-    let scope = row.map(|row| row_scope(row.path));
+    let scope = row.map(RowScope::of);
     let in_root = || Ok(Resolution { namespace: Namespace::ROOT, path: path.to_string(), refusal: None });
     if header.is_empty() || scope == Some(RowScope::IgnoresNamespace) {
-        let stays = row.is_some() && Subject::of_path(path).is_none();
+        let stays = row.is_some() && RequestSubject::of_path(path).is_none();
         if stays || !core.replication.is_serving() || matches!(core.mounts.namespaces.is_empty().await, Ok(true)) {
             return in_root();
         }
@@ -100,10 +100,10 @@ async fn resolve_names(
         "" => core.mounts.split_path(unsealed, top, path).await?,
         _ => (top, path),
     };
-    let elsewhere = match Subject::of_path(inner) {
-        Some(subject) => {
-            subject.find(core, unsealed, request, unknown.is_empty().then_some(&named), inner != path).await?
-        }
+    let elsewhere = match RequestSubject::of_path(inner) {
+        Some(subject) if !unknown.is_empty() => subject.find(core, unsealed, request, Named::Unknown).await?,
+        Some(subject) if inner == path => subject.find(core, unsealed, request, Named::ByHeader(&named)).await?,
+        Some(subject) => subject.find(core, unsealed, request, Named::ByPath(&named)).await?,
         None => None,
     };
     let (namespace, path) = match elsewhere {
@@ -121,11 +121,12 @@ fn find_refusal(core: &Core, namespace: &Namespace, path: &str) -> Option<Namesp
     if namespace.is_root() {
         return None;
     }
-    let row = path.strip_prefix("sys/").and_then(sys::find_endpoint).map(|row| row.path);
-    if namespace.locked_by().is_some() && !row.is_some_and(|row| row.starts_with(sys::namespace_lock::UNLOCK_ROW)) {
+    let row = path.strip_prefix("sys/").and_then(sys::find_endpoint);
+    let unlocks = row.is_some_and(|row| row.verbs.iter().all(|served| served.serve.marks.while_locked));
+    if namespace.locked_by().is_some() && !unlocks {
         return Some(NamespaceRefusal::Locked);
     }
-    (!row_scope(row?).includes(core, namespace)).then_some(NamespaceRefusal::RootOnly)
+    (!RowScope::of(row?).includes(core, namespace)).then_some(NamespaceRefusal::RootOnly)
 }
 
 /// Returns the namespace of a request as this node knows it, and the request within it.

@@ -3,7 +3,8 @@
 use serde_json::{Map, json};
 
 use crate::Core;
-use crate::api::snapshot_rows::{MOUNT_ROW, is_readable, is_recoverable, recovers_whole_mounts};
+use crate::api::marks::Recovery;
+use crate::api::snapshot_rows::{is_readable, is_recoverable, recovers_whole_mounts};
 use crate::api::sys::{mounts, policies};
 use crate::api::{path_case, recovery_needs_sudo};
 use crate::request::authorize::{AuthorizedRequest, MOUNT_RECOVERY_IN_CHILD, mount_aliases, mount_type};
@@ -30,7 +31,7 @@ pub(super) async fn begin_read(
     target: &Target,
     id: &str,
 ) -> Result<Box<BarrierTxn>> {
-    if !row_path(target).is_some_and(|row| is_readable(core, &authorized.mount, row)) {
+    if !is_readable(core, &authorized.mount, target.endpoint, target.backend_endpoint, authorized.operation) {
         return Err(unsupported_error(Some(&authorized.mount)));
     }
     let loaded = loaded::find(core, id)?;
@@ -45,7 +46,8 @@ pub(super) async fn authorize(
     request: &Request,
     target: &Target,
 ) -> Result<()> {
-    let (AuthorizedRequest { mount, acl, .. }, is_mount) = (authorized, system_row(target) == Some(MOUNT_ROW));
+    let (AuthorizedRequest { mount, acl, .. }, is_mount) =
+        (authorized, target.marks().recovery == Some(Recovery::Mount));
     let Some(path) = snapshot::recovery_source(request) else { return Ok(()) };
     let rest = source_in_mount(authorized, request)?;
     let contract = path_case::find_contract(&core.mounts, path, mount, rest);
@@ -112,8 +114,8 @@ async fn write_object(
     id: &str,
 ) -> Result<Response> {
     let (mount, path) = (&authorized.mount, authorized.rest.as_str());
-    let (source, is_mount) = (source_in_mount(authorized, request)?, system_row(target) == Some(MOUNT_ROW));
-    let is_supported = row_path(target).is_some_and(|row| is_recoverable(core, mount, row));
+    let (source, is_mount) = (source_in_mount(authorized, request)?, target.marks().recovery == Some(Recovery::Mount));
+    let is_supported = is_recoverable(core, mount, target.endpoint, target.backend_endpoint);
     if !is_supported || request.operation != Operation::Update {
         return Err(unsupported_error(Some(mount)));
     }
@@ -199,14 +201,6 @@ fn source_in_mount<'a>(authorized: &'a AuthorizedRequest, request: &'a Request) 
     let Some(path) = snapshot::recovery_source(request) else { return Ok(&authorized.rest) };
     path.strip_prefix(authorized.mount.path.as_str())
         .ok_or_else(|| Error::invalid("the source of a recovery must be in the same mount as its destination"))
-}
-
-fn row_path(target: &Target) -> Option<&'static str> {
-    target.backend_endpoint.map(|row| row.path).or_else(|| system_row(target))
-}
-
-fn system_row(target: &Target) -> Option<&'static str> {
-    target.system_endpoint().map(|row| row.path)
 }
 
 fn object_name<'a>(target: &Target, path: &'a str) -> Result<&'a str> {

@@ -1,35 +1,16 @@
 //! The requests that a rehearsal serves: reads and logins. A client that reaches it by mistake must not get the
 //! acknowledgement of a write. The runtime, not this file, protects other services.
 
+use crate::request::pipeline::target::Target;
 use holdfast_backend::Effect;
 use holdfast_backend::logical::{Error, Operation, Request, Result};
 use holdfast_node::REHEARSAL;
 use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_raft::barrier::BarrierTxn;
 
-/// Prefixes of the built-in paths that take a POST to read, or to get a token.
-const SERVED_PREFIXES: &[&str] = &[
-    "auth/token/create",
-    "auth/token/lookup",
-    "auth/token/renew-self",
-    "auth/token/revoke-self",
-    "identity/lookup/",
-    "sys/audit-hash/",
-    "sys/capabilities",
-    "sys/generate-root",
-    "sys/kv/search",
-    "sys/leases/lookup",
-    "sys/mfa/validate",
-    "sys/policies/explain",
-    "sys/policies/who",
-    "sys/seal",
-    "sys/tools/",
-    "sys/wrapping/",
-];
-
 /// Checks a request before its built-in endpoint runs, since such an endpoint may commit by itself.
-pub(super) fn check_builtin(request: &Request) -> Result<()> {
-    allow_if(is_read(request) || SERVED_PREFIXES.iter().any(|prefix| request.path.starts_with(prefix)))
+pub(super) fn check_builtin(request: &Request, target: &Target) -> Result<()> {
+    allow_if(is_read(request) || target.is_read_only() || target.marks().in_rehearsal)
 }
 
 /// Checks the result of a backend before the commit. A POST that stores nothing, such as a decryption, is a read.

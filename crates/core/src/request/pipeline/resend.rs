@@ -63,5 +63,5 @@ async fn route_if_read_only<'a>(
     progress.select_target(core, &inner);
     let unsealed = core.node.require_unsealed().await?;
     let routed = progress.route(core, &unsealed, &inner).await?;
-    Ok(routed.filter(|_| progress.target.is_read_only(request)).map(|routed| (inner, routed)))
+    Ok(routed.filter(|_| progress.target.is_read_only()).map(|routed| (inner, routed)))
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::Core;
+use crate::api::{self, marks::Subject};
 use crate::request::namespaces::namespace_suffix;
 use crate::request::wrap;
 use holdfast_backend::logical::{Request, Result};
@@ -14,59 +15,56 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::UnsealedKeys;
 
-const MOUNT_LOOKUP: &str = "sys/internal/ui/mounts/";
-
-/// The object that decides about the namespace. A text is the end of the path, and may be empty.
+/// The subject of a request, with the parameter of its path, which may be empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Subject<'a> {
-    OwnToken,
-    /// The caller's token, if it is a wrapping token or cannot act in the named namespace.
-    WrappingCaller,
-    Token(&'a str),
-    Lease(&'a str),
-    /// The mount of a path, which may begin with the names of namespaces.
-    Mount(&'a str),
+pub(super) struct RequestSubject<'a> {
+    kind: Subject,
+    /// The path in front of the parameter.
+    prefix: &'a str,
+    parameter: &'a str,
 }
 
-impl<'a> Subject<'a> {
+/// The namespace that the client has named.
+#[derive(Clone, Copy)]
+pub(super) enum Named<'a> {
+    Unknown,
+    ByHeader(&'a Namespace),
+    /// The path names it, or its lower levels.
+    ByPath(&'a Namespace),
+}
+
+impl<'a> RequestSubject<'a> {
     /// Returns the subject for a path within a namespace.
-    pub(super) fn of_path(path: &'a str) -> Option<Subject<'a>> {
-        let split = |rest: &'a str| rest.split_once('/').unwrap_or((rest, ""));
-        if let Some(rest) = path.strip_prefix("auth/token/") {
-            return match split(rest) {
-                ("lookup-self" | "renew-self" | "revoke-self", "") => Some(Subject::OwnToken),
-                ("lookup" | "renew" | "revoke" | "revoke-orphan", id) => Some(Subject::Token(id)),
-                _ => None,
-            };
-        }
-        let rest = path.strip_prefix("sys/")?;
-        match rest {
-            "wrapping/lookup" | "wrapping/unwrap" | "wrapping/rewrap" => Some(Subject::WrappingCaller),
-            "leases/lookup" => Some(Subject::Lease("")),
-            _ => match split(rest.strip_prefix("leases/").unwrap_or(rest)) {
-                ("renew" | "revoke", id) => Some(Subject::Lease(id)),
-                _ => path.strip_prefix(MOUNT_LOOKUP).map(Subject::Mount),
-            },
-        }
+    pub(super) fn of_path(path: &'a str) -> Option<RequestSubject<'a>> {
+        let rest = path.strip_prefix("sys/").or_else(|| path.strip_prefix("auth/token/"))?;
+        let row = api::find_endpoint(path)?.endpoint()?;
+        let kind = row.verbs.iter().find_map(|served| served.serve.marks.subject)?;
+        let parameter = row.params(rest)?.first().copied().unwrap_or_default();
+        // With a slash at its end, the path is that of a list, which has no subject.
+        let prefix = path.strip_suffix(parameter).filter(|_| !parameter.is_empty() || !path.ends_with('/'))?;
+        Some(RequestSubject { kind, prefix, parameter })
     }
 
-    /// Returns the subject's namespace, with the request's path there if that differs. `named` is the namespace that the
-    /// client has named, if it exists; `is_in_path` says whether the path names a part of it.
+    /// Returns the subject's namespace, with the request's path there if that differs.
     pub(super) async fn find(
         self,
         core: &Core,
         unsealed: &UnsealedKeys,
         request: &Request,
-        named: Option<&Namespace>,
-        is_in_path: bool,
+        named: Named<'_>,
     ) -> Result<Option<(Namespace, Option<String>)>> {
+        let (named, is_in_path) = match named {
+            Named::Unknown => (None, false),
+            Named::ByHeader(named) => (Some(named), false),
+            Named::ByPath(named) => (Some(named), true),
+        };
         let registry = &core.mounts.namespaces;
-        if let Subject::Mount(path) = self {
+        if self.kind == Subject::Mount {
             let Some(named) = named else { return Ok(None) };
-            let (namespace, rest) = core.mounts.split_path(unsealed, named.clone(), path).await?;
-            return Ok(Some((namespace, Some(format!("{MOUNT_LOOKUP}{rest}")))));
+            let (namespace, rest) = core.mounts.split_path(unsealed, named.clone(), self.parameter).await?;
+            return Ok(Some((namespace, Some([self.prefix, rest].concat()))));
         }
-        let own_id = match self {
+        let own_id = match self.kind {
             Subject::WrappingCaller => wrap::caller_token(&unsealed.secrets.salt, request),
             _ => request.token.clone(),
         };
@@ -78,12 +76,12 @@ impl<'a> Subject<'a> {
         if is_in_path && !is_inside {
             return Ok(None);
         }
-        let id = match self {
-            Subject::Token(in_path) => {
-                let token = find_token(core, unsealed, path_or_field(in_path, request, "token")).await?;
+        let id = match self.kind {
+            Subject::Token => {
+                let token = find_token(core, unsealed, self.parameter_or_field(request, "token")).await?;
                 token.map(|token| NamespaceId::new(token.namespace))
             }
-            Subject::Lease(in_path) => match namespace_suffix(path_or_field(in_path, request, "lease_id")) {
+            Subject::Lease => match namespace_suffix(self.parameter_or_field(request, "lease_id")) {
                 Some(suffix) => registry.number_of(unsealed, suffix).await?,
                 None => None,
             },
@@ -93,12 +91,12 @@ impl<'a> Subject<'a> {
         let Some(id) = id else { return Ok(None) };
         Ok(registry.get(unsealed, id).await?.map(|namespace| (namespace, None)))
     }
-}
 
-fn path_or_field<'a>(in_path: &'a str, request: &'a Request, field: &str) -> &'a str {
-    match in_path {
-        "" => request.data.get(field).and_then(Value::as_str).unwrap_or_default(),
-        _ => in_path,
+    fn parameter_or_field(self, request: &'a Request, field: &str) -> &'a str {
+        match self.parameter {
+            "" => request.data.get(field).and_then(Value::as_str).unwrap_or_default(),
+            parameter => parameter,
+        }
     }
 }
 
@@ -121,16 +119,18 @@ mod tests {
     #[test]
     fn old_and_new_paths_have_the_same_subject() {
         for (path, subject) in [
-            ("sys/revoke/db/1.a", Some(Subject::Lease("db/1.a"))),
-            ("sys/leases/revoke/db/1.a", Some(Subject::Lease("db/1.a"))),
-            ("sys/renew", Some(Subject::Lease(""))),
+            ("sys/revoke/db/1.a", Some((Subject::Lease, "db/1.a"))),
+            ("sys/leases/revoke/db/1.a", Some((Subject::Lease, "db/1.a"))),
+            ("sys/renew", Some((Subject::Lease, ""))),
             ("sys/leases/revoke-prefix/db", None),
+            ("sys/leases/lookup/", None),
             ("sys/leases/lookup/db/", None),
-            ("auth/token/revoke-orphan/t", Some(Subject::Token("t"))),
+            ("sys/internal/ui/mounts/a/kv/", Some((Subject::Mount, "a/kv/"))),
+            ("auth/token/revoke-orphan/t", Some((Subject::Token, "t"))),
             ("auth/token/revoke-accessor/t", None),
             ("sys/capabilities-self", None),
         ] {
-            assert_eq!(Subject::of_path(path), subject, "{path}");
+            assert_eq!(RequestSubject::of_path(path).map(|found| (found.kind, found.parameter)), subject, "{path}");
         }
         assert_eq!([namespace_suffix("db/1.a"), namespace_suffix("db.a/1")], [Some("a"), None]);
     }

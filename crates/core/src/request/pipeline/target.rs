@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::Core;
-use crate::api::endpoint::{AnonymousHandler, needs_no_token};
+use crate::api::endpoint::{AnonymousHandler, HandlerFunctions, needs_no_token};
+use crate::api::marks::Marks;
 use crate::api::{self, BuiltinEndpoint};
 use crate::request::authorize::RouteMatch;
 use holdfast_backend::endpoint;
@@ -23,6 +24,8 @@ pub(super) struct Target {
     mount: Option<Arc<Mount>>,
     /// Properties of the operation on the endpoint.
     pub(super) operation_spec: Option<&'static OperationSpec>,
+    /// Functions of the operation, if the endpoint is one of the server's own.
+    handler: Option<&'static HandlerFunctions>,
     /// Whether this node answers with its own view, because the cluster has no quorum.
     is_alone: bool,
 }
@@ -31,9 +34,10 @@ impl Target {
     /// Finds the endpoint of a request to the server's own mounts. [`Target::resolve_backend_endpoint`] finds that of a backend.
     pub(super) fn from_request(core: &Core, request: &Request) -> Target {
         let endpoint = api::find_endpoint(&request.path);
-        let verb = endpoint.and_then(|endpoint| endpoint.operation_spec(request.operation));
+        let served = endpoint.and_then(|builtin| builtin.endpoint()?.find_handler(request.operation));
+        let (verb, handler) = (served.map(|served| &served.verb), served.map(|served| &served.serve));
         let is_alone = verb.is_some_and(|verb| verb.alone_too) && core.node.quorum_loss_reason().is_some();
-        Target { endpoint, operation_spec: verb, is_alone, ..Target::default() }
+        Target { endpoint, operation_spec: verb, handler, is_alone, ..Target::default() }
     }
 
     /// Finds the endpoint of a request to a backend. Later calls for the same mount do nothing.
@@ -59,15 +63,13 @@ impl Target {
     }
 
     /// Returns whether the row says that the operation only reads, unless it has to create its object.
-    pub(super) fn is_read_only(&self, request: &Request) -> bool {
-        let served = self.system_endpoint().and_then(|endpoint| endpoint.find_handler(request.operation));
-        self.is_for_any_node() || served.is_some_and(|served| served.serve.is_read_only)
+    pub(super) fn is_read_only(&self) -> bool {
+        self.is_for_any_node() || self.marks().is_read_only
     }
 
-    /// Returns whether the row exempts the operation from its tenant's limit for running requests.
-    pub(super) fn is_urgent(&self, request: &Request) -> bool {
-        let served = self.endpoint.and_then(|builtin| builtin.endpoint()?.find_handler(request.operation));
-        served.is_some_and(|served| served.serve.is_urgent)
+    /// Returns the marks of the operation. The rows of backends have none.
+    pub(super) fn marks(&self) -> Marks {
+        self.handler.map_or(Marks::NONE, |handler| handler.marks)
     }
 
     /// Returns whether the request reads information that only this node has.
@@ -85,7 +87,7 @@ impl Target {
 
     /// Returns the function that serves the request without a check of its token, if there is one.
     pub(super) fn anonymous_handler(&self, request: &Request) -> Option<AnonymousHandler> {
-        self.system_endpoint()?.find_handler(request.operation)?.serve.open.filter(|open| open.accepts_request(request))
+        self.handler?.open.filter(|open| open.accepts_request(request))
     }
 
     /// Returns whether all operations of the path work without a token. Then an unsupported operation is refused
@@ -95,9 +97,8 @@ impl Target {
     }
 
     /// Returns whether the request needs no token but runs in a transaction, like a login.
-    pub(super) fn is_login(&self, request: &Request) -> bool {
-        let served = self.system_endpoint().and_then(|endpoint| endpoint.find_handler(request.operation));
-        let has_function = served.is_some_and(|served| served.serve.open.is_some());
+    pub(super) fn is_login(&self) -> bool {
+        let has_function = self.handler.is_some_and(|handler| handler.open.is_some());
         self.operation_spec.is_some_and(|verb| verb.access == AccessRule::Open) && !has_function
     }
 

@@ -21,8 +21,8 @@ pub(super) fn limited_tenant(authorized: &AuthorizedRequest) -> Option<TenantId>
 
 /// Counts the request for its tenant until its end. It never waits, because a waiting request would keep its place at
 /// the listener.
-pub(super) fn take_request_share(core: &Core, request: &Request, progress: &mut RequestState) -> Result<()> {
-    if progress.target.is_urgent(request) {
+pub(super) fn take_request_share(core: &Core, progress: &mut RequestState) -> Result<()> {
+    if progress.target.marks().is_urgent {
         return Ok(());
     }
     let Some(tenant) = progress.namespace.tenant().filter(|_| progress.tenant_share.is_none()) else { return Ok(()) };

@@ -118,7 +118,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             Field::new("token", FieldKind::Text, "The token.").required(),
             Field::new("client_id", FieldKind::Text, "Client id that the token must have in its `aud` claim."),
         ],
-        verbs: &[update("Returns whether the token is valid.", serve!(tokens::introspect))
+        verbs: &[update("Returns whether the token is valid.", serve!(tokens::introspect).read_only())
             .with_response_fields(&[
                 Field::new("active", FieldKind::Flag, "Whether the token is valid."),
                 Field::new("error", FieldKind::Text, "Why the token is not valid."),

@@ -40,7 +40,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[update(
             "Explains the decision. The request is not carried out.",
-            serve!(explain::explain).read_only(),
+            serve!(explain::explain).in_namespaces().read_only(),
         )
         .with_response_fields(&[
             Field::new("allowed", FieldKind::Any, "The decision; null if it depends on objects that are hidden."),
@@ -71,12 +71,15 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             Field::new("after", FieldKind::Text, "The field `next` of the previous page."),
             Field::new("limit", FieldKind::Integer, "Number of objects to examine, at most and by default 500."),
         ],
-        verbs: &[update("Examines one page of objects, and returns those with access.", serve!(who::who).read_only())
-            .with_response_fields(&[
-                Field::new("holders", FieldKind::Any, "The objects with their operations and the granting policies."),
-                Field::new("next", FieldKind::Text, "The `after` of the next page; empty on the last page."),
-                COMPLETE,
-            ])],
+        verbs: &[update(
+            "Examines one page of objects, and returns those with access.",
+            serve!(who::who).in_namespaces().read_only(),
+        )
+        .with_response_fields(&[
+            Field::new("holders", FieldKind::Any, "The objects with their operations and the granting policies."),
+            Field::new("next", FieldKind::Text, "The `after` of the next page; empty on the last page."),
+            COMPLETE,
+        ])],
     },
 ];
 

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::path_target::PathTarget;
-use crate::api::sys::{RowScope, find_endpoint, row_scope};
+use crate::api::sys::{RowScope, find_endpoint};
 use crate::request::authorize::Caller;
 use crate::request::policies::PolicyBudget;
 use holdfast_backend::logical::{Error, Operation, Result};
@@ -135,7 +135,7 @@ impl<'a> Viewer<'a> {
 
     /// Returns a warning if no endpoint has the path. Policies may allow such a path, but a request would fail.
     pub async fn path_warning(&mut self, target: &PathTarget) -> Result<Option<String>> {
-        let scope = target.path.strip_prefix("sys/").and_then(find_endpoint).map(|row| row_scope(row.path));
+        let scope = target.path.strip_prefix("sys/").and_then(find_endpoint).map(RowScope::of);
         if scope.is_some_and(|scope| {
             scope != RowScope::IgnoresNamespace && !scope.includes(self.core, &self.path_namespace)
         }) {
