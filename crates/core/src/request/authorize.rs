@@ -10,11 +10,12 @@ use crate::request::cors::{self, CorsView};
 use crate::request::imported_tokens::{self, ImportedKeysView};
 use crate::request::policies::PolicyBudget;
 use crate::request::revocations::{self, RevokedPrefixes, RevokedPrefixesView};
+use crate::request::source::Source;
 use crate::request::source_entities::SourceEntities;
 use crate::request::wrap;
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::route::{Field, OperationSpec, WrappingUse};
-use holdfast_backend::logical::{Error, Operation, Request, Result, snapshot};
+use holdfast_backend::logical::{Error, Operation, Request, Result};
 use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{Acl, AclRequest, EndpointTerms, MountType, Policy, PolicyLayer, name};
 use holdfast_backend::token::ttl::TtlBounds;
@@ -132,6 +133,7 @@ pub(crate) struct AuthorizedRequest {
     pub sudo: bool,
     /// Rules of all policies of the caller.
     pub acl: Arc<Acl>,
+    pub source: Source,
 }
 
 impl AuthorizedRequest {
@@ -144,6 +146,7 @@ impl AuthorizedRequest {
 /// A request as the policies see it.
 pub(crate) struct AccessRequest<'a> {
     pub request: &'a Request,
+    pub source: &'a Source,
     pub namespace: &'a Namespace,
     /// The request's operation; a write is a create or an update.
     pub operation: Operation,
@@ -282,9 +285,9 @@ impl AccessControl {
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         target: &Namespace,
-        caller: Option<&mut Caller>,
+        caller: &mut Caller,
     ) -> Result<()> {
-        if let Some(caller) = caller.filter(|caller| caller.namespace() != target.id() && !caller.entry.is_root()) {
+        if caller.namespace() != target.id() && !caller.entry.is_root() {
             let (home, identity) = (caller.namespace(), Arc::clone(&caller.identity));
             caller.lower_groups =
                 Box::pin(self.entities.load_lower_groups(unsealed, txn, home, target, &identity)).await?;
@@ -442,6 +445,7 @@ impl AccessControl {
     ) -> Result<AuthorizedRequest> {
         let AccessRequest {
             request,
+            source,
             namespace,
             operation,
             operation_spec: verb,
@@ -471,19 +475,19 @@ impl AccessControl {
         let with_aliases = routed.filter(|routed| operation.lists() || routed.mount.kind != "kv");
         let aliases = with_aliases.map(|routed| mount_aliases(&self.mounts, &routed.mount)).unwrap_or_default();
         let fields = contract.map(|row| row.fields).unwrap_or_default();
-        let recovery = snapshot::recovery_id(request);
-        plant!("update-allows-recovery", let recovery = None);
-        let verdict = match recovery {
-            Some(_) => acl.decide_recovery(&ask, &terms, recovery_needs_sudo, aliases),
-            None => acl.decide_with_fields(&ask, &terms, fields, aliases),
+        let is_recovery = source.is_recovery();
+        plant!("update-allows-recovery", let is_recovery = false);
+        let verdict = match is_recovery {
+            true => acl.decide_recovery(&ask, &terms, recovery_needs_sudo, aliases),
+            false => acl.decide_with_fields(&ask, &terms, fields, aliases),
         };
         let is_allowed = verdict.allowed;
-        plant!("snapshot-read-unchecked" if snapshot::read_id(request).is_some(), let is_allowed = true);
+        plant!("snapshot-read-unchecked" if source.snapshot_id().is_some(), let is_allowed = true);
         if !is_allowed {
             let of_templates = |error| Error::Forbidden(format!("permission denied: in the token's policies, {error}"));
-            return Err(acl.template_error().map_or_else(|| denial_error(request), of_templates));
+            return Err(acl.template_error().map_or_else(|| denial_error(source), of_templates));
         }
-        let RouteMatch { mount, revision, rest } = routed.ok_or_else(|| no_route_error(request))?;
+        let RouteMatch { mount, revision, rest } = routed.ok_or_else(|| no_route_error(request, source))?;
         txn.expect_revision(&mount.key(), *revision);
         if acl.has_denials()
             && !aliases.table.is_empty()
@@ -503,6 +507,7 @@ impl AccessControl {
             sudo: verdict.sudo,
             caller: Some(caller),
             acl,
+            source: source.clone(),
         })
     }
 
@@ -779,6 +784,7 @@ impl Core {
         namespace: &Namespace,
         routed: &RouteMatch,
         request: &Request,
+        source: &Source,
     ) -> AuthorizedRequest {
         expect_namespace(txn, namespace);
         let RouteMatch { mount, revision, rest } = routed;
@@ -791,25 +797,26 @@ impl Core {
             sudo: false,
             caller: None,
             acl: Arc::new(Acl::new(&[], self.runtime.clock.now())),
+            source: source.clone(),
         }
     }
 }
 
 /// Older admin policies lack `recover`, so the error names it. The text depends only on the request.
-fn denial_error(request: &Request) -> Error {
-    match snapshot::recovery_id(request) {
-        Some(_) => {
+fn denial_error(source: &Source) -> Error {
+    match source {
+        Source::Recovery(_) => {
             Error::Denied(vec!["a recovery needs the capability recover on its path, and for a mount also sudo".into()])
         }
-        None => Error::denied(),
+        Source::Live | Source::Snapshot(_) => Error::denied(),
     }
 }
 
 /// Returns the error for a path that no mount serves.
-fn no_route_error(request: &Request) -> Error {
+fn no_route_error(request: &Request, source: &Source) -> Error {
     let path = &request.path;
     // Clients would take a 404 for a secret that the snapshot lacks.
-    if snapshot::any_id(request).is_some() {
+    if !source.is_live() {
         let remedy = match request.namespace() {
             "" => "recover a deleted mount from the loaded snapshot as a whole, at sys/mounts/PATH",
             _ => MOUNT_RECOVERY_IN_CHILD,

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use crate::Core;
 use crate::request::authorize::{AuthorizedRequest, RouteMatch, mount_aliases};
+use crate::request::source::Source;
 use crate::request::tenant_storage::admit_intent;
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
@@ -255,7 +256,9 @@ impl Core {
                     .ok_or_else(Error::no_token)?,
             ),
         };
-        self.access.add_lower_groups(unsealed, txn, &namespace, caller.as_mut()).await?;
+        if let Some(caller) = &mut caller {
+            self.access.add_lower_groups(unsealed, txn, &namespace, caller).await?;
+        }
         let (operation, sudo, acl) = (before.operation, before.sudo, Arc::clone(&before.acl));
         if let Some(caller) = &caller {
             let asked = AclRequest { operation, path: &request.path, data: &request.data, wrap_ttl: request.wrap_ttl };
@@ -272,6 +275,6 @@ impl Core {
                 )
                 .await?;
         }
-        Ok(AuthorizedRequest { caller, namespace, mount, rest, operation, sudo, acl })
+        Ok(AuthorizedRequest { caller, namespace, mount, rest, operation, sudo, acl, source: Source::Live })
     }
 }

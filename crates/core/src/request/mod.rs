@@ -30,6 +30,7 @@ pub(crate) mod related_paths;
 pub(crate) mod revocations;
 pub(crate) mod second_factor;
 pub(crate) mod slow_log;
+pub(crate) mod source;
 pub(crate) mod source_entities;
 pub(crate) mod tenant_storage;
 pub(crate) mod upgrades;

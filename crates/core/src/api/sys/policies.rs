@@ -11,7 +11,7 @@ use crate::api::visibility::allows_request;
 use holdfast_backend::fields;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::route::{Field, FieldKind};
-use holdfast_backend::logical::{Error, Operation, Request, Response, Result, snapshot};
+use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::aliases::find_denial;
 use holdfast_backend::policy::parse::REPEATED_KEYS_SINCE;
 use holdfast_backend::policy::{self, Policy, lists};
@@ -170,7 +170,7 @@ async fn list_policies_legacy(core: &Core, context: &mut EndpointContext<'_>) ->
 /// Returns the sorted names of the policies that begin with `prefix`, followed by `root` if that begins with it too.
 async fn policy_names(core: &Core, context: &mut EndpointContext<'_>, prefix: &str) -> Result<Vec<String>> {
     let from = key(prefix);
-    let keys = match snapshot::read_id(context.request) {
+    let keys = match context.authorized.source.snapshot_id() {
         Some(_) => context.txn.scan_keys(&from, &schema::prefix_end(&from), u32::MAX).await?,
         None => core.state.reader(context.namespace()).all_keys(&from).await?,
     };
@@ -219,7 +219,7 @@ fn may_list_text(context: &EndpointContext<'_>, name: &str) -> bool {
 /// top level.
 async fn read_policy(core: &Core, context: &mut EndpointContext<'_>, text: &'static str) -> Result<Response> {
     let name = requested_name(context);
-    let record = match snapshot::read_id(context.request) {
+    let record = match context.authorized.source.snapshot_id() {
         Some(_) => Arc::new(policy_in_snapshot(context.txn, &name, context.now).await?),
         None => core.access.policy(context.unsealed, context.namespace(), &name).await?.ok_or(Error::Absent)?.record,
     };

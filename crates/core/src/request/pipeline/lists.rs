@@ -14,13 +14,14 @@ use crate::api::visibility::{NameFilter, SubfolderLimits};
 use crate::api::{BuiltinEndpoint, path_case};
 use crate::request::authorize::{AuthorizedRequest, mount_aliases};
 use crate::request::external::NextStep;
-use crate::request::pipeline::target::Target;
+use crate::request::pipeline::dispatch::Dispatch;
+use crate::request::pipeline::progress::RequestState;
 use crate::request::upgrades::upgrading_error;
 use crate::snapshots::loaded;
 use holdfast_backend::endpoint::{self, Endpoint};
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::list_page::POSITION;
-use holdfast_backend::logical::{Error, Operation, RawBody, Request, Response, Result, envelope, snapshot};
+use holdfast_backend::logical::{Error, Operation, RawBody, Request, Response, Result, envelope};
 use holdfast_backend::{Call, Effect, fields};
 use holdfast_base::limits::PAGE_BYTES;
 use holdfast_base::runtime::delay::hold_point;
@@ -91,73 +92,74 @@ struct ElementWriter {
     needs_comma: bool,
 }
 
-/// Serves a scan, or a list whose rule limits the answer. Returns `None` for other lists.
-pub(super) async fn serve_checked(
-    core: &Core,
-    unsealed: &UnsealedKeys,
-    txn: &mut BarrierTxn,
-    authorized: &AuthorizedRequest,
-    request: &Request,
-    target: &Target,
-) -> Result<Option<Response>> {
-    let (mount, is_scan) = (&authorized.mount, request.operation == Operation::Scan);
-    let contract = path_case::find_contract(&core.mounts, &request.path, mount, &authorized.rest);
-    let Some(row) = contract.filter(|_| target.operation_spec.is_some()) else { return Ok(None) };
-    let caseless = path_case::caseless_segments(&core.mounts, txn, contract, mount, &authorized.rest).await?;
-    let (acl, path) = authorized.acl.ignoring_case(&request.path, &caseless);
-    let aliases = mount_aliases(&core.mounts, mount);
-    let hides_objects =
-        acl.has_denials() && aliases.primary_paths(&path, &[]).any(|primary| primary.alias.lists_objects);
-    let Some(rules) = acl.list_rules(&path).cloned().or_else(|| (is_scan || hides_objects).then(Default::default))
-    else {
-        return Ok(None);
-    };
-    if mount.upgrading {
-        return Err(upgrading_error(mount));
-    }
-    let mut cursor = Cursor::new(core, request, row)?;
-    cursor.remaining = cursor.remaining.min(rules.pagination_limit.unwrap_or(usize::MAX));
-    // The levels in a scan of `sys/namespaces` are no folders with rules of their own.
-    let is_tree = is_scan && target.endpoint.is_none();
-    cursor.filter = match is_tree {
-        true => Some(
-            NameFilter::for_tree(authorized, &request.path, request.wrap_ttl)?.in_snapshot(snapshot::read_id(request)),
-        ),
-        false if hides_objects => {
-            Some(NameFilter::for_folder(authorized, &request.path, request.wrap_ttl, rules.filters))
+impl Dispatch<'_> {
+    /// Serves a scan, or a list whose rule limits the answer. Returns `None` for other lists.
+    pub async fn serve_checked_list(&mut self) -> Result<Option<Response>> {
+        let Dispatch { core, request, state: RequestState { target, .. }, unsealed, authorized, .. } = *self;
+        let (mount, is_scan) = (&authorized.mount, request.operation == Operation::Scan);
+        let contract = target.contract();
+        let Some(row) = contract.filter(|_| target.operation_spec.is_some()) else { return Ok(None) };
+        let caseless = path_case::caseless_segments(&core.mounts, self.txn, contract, mount, &authorized.rest).await?;
+        let (acl, path) = authorized.acl.ignoring_case(&request.path, &caseless);
+        let aliases = mount_aliases(&core.mounts, mount);
+        let hides_objects =
+            acl.has_denials() && aliases.primary_paths(&path, &[]).any(|primary| primary.alias.lists_objects);
+        let Some(rules) = acl.list_rules(&path).cloned().or_else(|| (is_scan || hides_objects).then(Default::default))
+        else {
+            return Ok(None);
+        };
+        if mount.upgrading {
+            return Err(upgrading_error(mount));
         }
-        false => NameFilter::for_list(authorized, &request.path, request.wrap_ttl, rules.filters),
-    };
-    if hides_objects {
-        cursor.filter = cursor.filter.map(|filter| filter.with_aliases(aliases));
+        let mut cursor = Cursor::new(core, request, row)?;
+        cursor.remaining = cursor.remaining.min(rules.pagination_limit.unwrap_or(usize::MAX));
+        // The levels in a scan of `sys/namespaces` are no folders with rules of their own.
+        let is_tree = is_scan && target.endpoint.is_none();
+        cursor.filter = match is_tree {
+            true => Some(
+                NameFilter::for_tree(authorized, &request.path, request.wrap_ttl)?
+                    .in_snapshot(authorized.source.snapshot_id()),
+            ),
+            false if hides_objects => {
+                Some(NameFilter::for_folder(authorized, &request.path, request.wrap_ttl, rules.filters))
+            }
+            false => NameFilter::for_list(authorized, &request.path, request.wrap_ttl, rules.filters),
+        };
+        if hides_objects {
+            cursor.filter = cursor.filter.map(|filter| filter.with_aliases(aliases));
+        }
+        if is_tree {
+            cursor.subfolder_limits = Some(SubfolderLimits::new(authorized, &request.path, request.wrap_ttl)?);
+        }
+        let source = self.list_source();
+        let first = source.read(unsealed, source.builtin.and(Some(self.txn)), &mut cursor).await?;
+        match source.respond(unsealed, cursor, first).await {
+            // As in OpenBao, only an empty list has status 404.
+            Err(Error::Absent) if is_scan => Ok(Some(Response::data(Map::new().into()))),
+            response => response.map(Some),
+        }
     }
-    if is_tree {
-        cursor.subfolder_limits = Some(SubfolderLimits::new(authorized, &request.path, request.wrap_ttl)?);
-    }
-    let source = ListSource::new(core, authorized, request, target);
-    let first = source.read(unsealed, source.builtin.and(Some(txn)), &mut cursor).await?;
-    match source.respond(unsealed, cursor, first).await {
-        // As in OpenBao, only an empty list has status 404.
-        Err(Error::Absent) if is_scan => Ok(Some(Response::data(Map::new().into()))),
-        response => response.map(Some),
-    }
-}
 
-/// Returns a response that starts with the page `first` of an unrestricted list, and continues with the next pages.
-pub(super) async fn serve_long(
-    core: &Core,
-    unsealed: &UnsealedKeys,
-    authorized: &AuthorizedRequest,
-    request: &Request,
-    target: &Target,
-    first: Response,
-) -> Result<Response> {
-    let row = path_case::find_contract(&core.mounts, &request.path, &authorized.mount, &authorized.rest);
-    let row = row.ok_or_else(not_a_list_error)?;
-    // An endpoint without the fields of a page ignores them, whatever the length of its list.
-    let mut cursor = Cursor::new(core, &*row.filter_request(request)?, row)?;
-    let first = cursor.accept(core, unsealed, Ok(first)).await?;
-    ListSource::new(core, authorized, request, target).respond(unsealed, cursor, first).await
+    /// Returns a response that starts with the page `first` of an unrestricted list, and continues with the next pages.
+    pub async fn serve_long_list(&mut self, first: Response) -> Result<Response> {
+        let Dispatch { core, request, unsealed, .. } = *self;
+        let row = self.state.target.contract().ok_or_else(not_a_list_error)?;
+        // An endpoint without the fields of a page ignores them, whatever the length of its list.
+        let mut cursor = Cursor::new(core, &*row.filter_request(request)?, row)?;
+        let first = cursor.accept(core, unsealed, Ok(first)).await?;
+        self.list_source().respond(unsealed, cursor, first).await
+    }
+
+    fn list_source(&self) -> ListSource {
+        ListSource {
+            core: self.core.clone(),
+            builtin: self.state.target.endpoint,
+            row: self.state.target.backend_endpoint,
+            authorized: self.authorized.clone(),
+            request: self.request.clone(),
+            epoch: self.core.raft.state().epoch(),
+        }
+    }
 }
 
 /// Returns whether two records of a mount differ at most in settings that no list depends on.
@@ -295,17 +297,6 @@ impl Page {
 }
 
 impl ListSource {
-    fn new(core: &Core, authorized: &AuthorizedRequest, request: &Request, target: &Target) -> ListSource {
-        ListSource {
-            core: core.clone(),
-            builtin: target.endpoint,
-            row: target.backend_endpoint,
-            authorized: authorized.clone(),
-            request: request.clone(),
-            epoch: core.raft.state().epoch(),
-        }
-    }
-
     /// Adds the next pages to `all`, until the list ends or is long enough to be sent while it is read.
     async fn respond(self, unsealed: &UnsealedKeys, mut cursor: Cursor, mut all: Page) -> Result<Response> {
         // Among pages without an order, the last one may have the first name.
@@ -334,7 +325,7 @@ impl ListSource {
     /// memory.
     async fn read(&self, unsealed: &UnsealedKeys, txn: Option<&mut BarrierTxn>, cursor: &mut Cursor) -> Result<Page> {
         cursor.prepare_request();
-        let snapshot = snapshot::read_id(&self.request);
+        let snapshot = self.authorized.source.snapshot_id();
         plant!("snapshot-pages-are-live", let snapshot = None);
         let mut own = match snapshot {
             Some(id) => loaded::find(&self.core, id)?.begin(&self.core, unsealed, self.authorized.namespace.id())?,
@@ -368,7 +359,7 @@ impl ListSource {
         }
         let (mount, caller) = (&authorized.mount, authorized.caller()?);
         let mut view = core.view_for_caller(txn, mount, Some(caller)).await?;
-        let kept = if snapshot::read_id(request).is_some() { Arc::default() } else { core.mounts.mount_cache(mount) };
+        let kept = if authorized.source.is_live() { core.mounts.mount_cache(mount) } else { Arc::default() };
         let call = Call {
             caller: Some(&caller.entry),
             cubbyhole: Some(&caller.hash),

@@ -142,17 +142,17 @@ pub(super) async fn locate<'a>(core: &Core, request: &'a Request) -> Result<(Nam
 /// Repeats the resolution of a request that is within its namespace, and keeps the present records of that.
 ///
 /// # Errors
-/// [`Error::Conflict`] if the request must start again; `progress` says so then.
-pub(super) async fn confirm(core: &Core, request: &Request, progress: &mut RequestState) -> Result<()> {
-    let now = resolve(core, request, progress.client_path.as_deref().unwrap_or(&request.path)).await?;
+/// [`Error::Conflict`] if the request must start again; `state` says so then.
+pub(super) async fn confirm(core: &Core, request: &Request, state: &mut RequestState) -> Result<()> {
+    let now = resolve(core, request, state.client_path.as_deref().unwrap_or(&request.path)).await?;
     let uuid = |namespace: &Namespace| namespace.record().map(|record| record.uuid);
-    progress.is_misrouted = uuid(&now.namespace) != uuid(&progress.namespace)
-        || now.refusal != progress.namespace_refusal
+    state.is_misrouted = uuid(&now.namespace) != uuid(&state.namespace)
+        || now.refusal != state.namespace_refusal
         || now.path.trim_end_matches('/') != request.path.trim_end_matches('/');
-    if progress.is_misrouted {
+    if state.is_misrouted {
         return Err(Error::Conflict);
     }
-    progress.namespace = now.namespace;
+    state.namespace = now.namespace;
     Ok(())
 }
 

@@ -56,11 +56,9 @@ pub(super) struct RequestState {
     /// Number of attempts whose reads were outdated before their answer.
     pub(super) outdated_attempts: u32,
 
-    // State of the latest attempt.
+    // Results of the latest attempt.
     /// Whether this node serves the request as a standby.
     pub(super) on_standby: bool,
-    /// Whether the check of the token and its policies has refused the request. The reads were checked then.
-    pub(super) is_refused: bool,
     /// Whether the resolution of the namespace was outdated, so that the request must start again.
     pub(super) is_misrouted: bool,
 }
@@ -78,7 +76,7 @@ impl RequestState {
         // A refused request has no endpoint, so no function without a token serves it.
         self.target = match self.namespace_refusal {
             None => Target::from_request(core, request),
-            Some(_) => Target::default(),
+            Some(_) => Target::without_endpoint(request),
         };
     }
 
@@ -100,6 +98,10 @@ impl RequestState {
             self.target.resolve_backend_endpoint(core, routed, request.operation);
         }
         Ok(routed)
+    }
+
+    pub(super) fn service_answer(&self) -> Option<&Value> {
+        self.external_answer.as_ref().map(|(answer, _)| answer)
     }
 
     /// Returns the proof that an audit device has accepted the request's entry.

@@ -8,82 +8,73 @@ use crate::Core;
 use crate::api::path_case;
 use crate::request::authorize::RouteMatch;
 use crate::request::counted_reads::{CountReply, CountedRead};
+use crate::request::pipeline::attempt::Attempt;
+use crate::request::pipeline::consistency::ReadProof;
 use crate::request::pipeline::namespace::locate;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::rate_limits::{Allowance, CountMode, QuotaId, QuotaRules, RateDecision, RateLimit};
-use holdfast_backend::logical::{Error, Request, Result};
+use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_node::state::UnsealedKeys;
-use holdfast_raft::barrier::BarrierTxn;
+
 use holdfast_raft::divergence;
 use holdfast_raft::transport::MessageType;
 
-/// Counts the request for the rate limits, and refuses it if it exceeds one.
-pub(super) async fn check_rate_limits(
-    core: &Core,
-    unsealed: &UnsealedKeys,
-    txn: &mut BarrierTxn,
-    request: &Request,
-    routed: Option<&RouteMatch>,
-    progress: &mut RequestState,
-) -> Result<()> {
-    let all = core.limits.quota_rules(unsealed).await?;
-    let rules = find_rules(core, &all, unsealed, txn, request, routed).await?;
-    if rules.is_empty() {
-        return Ok(());
-    }
-    // The standby has learnt of this rule only with its read index, so the active node has not counted the request.
-    if progress.on_standby {
-        return Err(Error::Standby);
-    }
-    let counted = core.limits.recent_counts.take(&request.id);
-    plant!("forwarded-read-counted-twice", let counted = None);
-    let allowance = counted.or_else(|| core.limits.count_for_rules(request, &rules, CountMode::Always));
-    apply_allowance(&all, request, allowance, progress)
-}
-
-/// Notes the headers for a request that was counted, or returns its refusal.
-pub(super) fn apply_allowance(
-    all: &QuotaRules,
-    request: &Request,
-    allowance: Option<Allowance>,
-    progress: &mut RequestState,
-) -> Result<()> {
-    match allowance.map(|allowance| all.decide(request, allowance)) {
-        None => Ok(()),
-        Some(RateDecision::Allowed(headers)) => {
-            progress.rate_headers = headers;
-            Ok(())
+impl Attempt<'_> {
+    /// Counts the request for the rate limits, once in all its attempts, and refuses it if it exceeds one.
+    pub async fn check_rate_limits(&mut self, routed: Option<&RouteMatch>) -> Result<()> {
+        if self.state.rate_counted {
+            return Ok(());
         }
-        // The active node audits all refusals.
-        Some(RateDecision::Refused { audited: true, .. }) if progress.on_standby => Err(Error::Standby),
-        Some(RateDecision::Refused { error, audited }) => {
-            progress.skips_audit = !audited;
-            Err(error)
+        let (limits, request) = (&self.core.limits, self.request);
+        let all = limits.quota_rules(self.unsealed).await?;
+        let rules = self.find_rate_limits(&all, routed).await?;
+        if !rules.is_empty() {
+            // The standby has learnt of this rule only with its read index, so the active node has not counted the request.
+            if self.state.on_standby {
+                return Err(Error::Standby);
+            }
+            let counted = limits.recent_counts.take(&request.id);
+            plant!("forwarded-read-counted-twice", let counted = None);
+            self.apply_allowance(&all, counted.or_else(|| limits.count_for_rules(request, &rules, CountMode::Always)))?;
         }
+        self.state.rate_counted = true;
+        Ok(())
     }
-}
 
-/// Returns the rules that count a request.
-pub(super) async fn find_rules<'a>(
-    core: &Core,
-    all: &'a QuotaRules,
-    unsealed: &UnsealedKeys,
-    txn: &mut BarrierTxn,
-    request: &Request,
-    routed: Option<&RouteMatch>,
-) -> Result<Vec<&'a (QuotaId, RateLimit)>> {
-    if !all.may_limit(request) {
-        return Ok(Vec::new());
+    /// Notes the headers for a request that was counted, or returns its refusal.
+    pub fn apply_allowance(&mut self, all: &QuotaRules, allowance: Option<Allowance>) -> Result<()> {
+        match allowance.map(|allowance| all.decide(self.request, allowance)) {
+            None => {}
+            Some(RateDecision::Allowed(headers)) => self.state.rate_headers = headers,
+            // The active node audits all refusals.
+            Some(RateDecision::Refused { audited: true, .. }) if self.state.on_standby => return Err(Error::Standby),
+            Some(RateDecision::Refused { error, audited }) => {
+                self.state.skips_audit = !audited;
+                return Err(error);
+            }
+        }
+        Ok(())
     }
-    // Most requests do not come here, so their future need not have room for these calls.
-    let mut caseless = Vec::new();
-    if let Some(RouteMatch { mount, rest, .. }) = routed {
-        let contract = path_case::find_contract(&core.mounts, &request.path, mount, rest);
-        caseless = box_in_place(|| path_case::caseless_segments(&core.mounts, txn, contract, mount, rest)).await?;
+
+    /// Returns the rules that count the request.
+    pub async fn find_rate_limits<'a>(
+        &mut self,
+        all: &'a QuotaRules,
+        routed: Option<&RouteMatch>,
+    ) -> Result<Vec<&'a (QuotaId, RateLimit)>> {
+        let Attempt { core, request, unsealed, .. } = *self;
+        if !all.may_limit(request) {
+            return Ok(Vec::new());
+        }
+        // Most requests do not come here, so their future need not have room for these calls.
+        let (txn, mut caseless) = (&mut self.txn, Vec::new());
+        if let Some(RouteMatch { mount, rest, .. }) = routed {
+            let contract = path_case::find_contract(&core.mounts, &request.path, mount, rest);
+            caseless = box_in_place(|| path_case::caseless_segments(&core.mounts, txn, contract, mount, rest)).await?;
+        }
+        box_in_place(|| core.limits.find_rules(all, unsealed, txn, request, routed, &caseless)).await
     }
-    box_in_place(|| core.limits.find_rules(all, unsealed, txn, request, routed, &caseless)).await
 }
 
 /// Counts the reads of standbys whenever this node is active.
@@ -113,9 +104,11 @@ async fn count_reads(core: &Core, message: &[u8]) -> Result<Bytes> {
     for read in reads {
         let (id, request) = (read.id, read.into_request());
         let (namespace, request) = locate(core, &request).await?;
-        let mut txn = core.state.begin_in(&unsealed, namespace.id());
+
         let routed = core.mounts.route_in(&unsealed, namespace.id(), &request).await?;
-        let rules = find_rules(core, &all, &unsealed, &mut txn, &request, routed.as_ref()).await?;
+        let mut state = RequestState { namespace, ..RequestState::default() };
+        let mut trial = Attempt::begin(core, &request, &mut state, &unsealed, ReadProof::ByReadIndex);
+        let rules = trial.find_rate_limits(&all, routed.as_ref()).await?;
         let counting = CountMode::Always;
         plant!("standby-reads-not-counted", let counting = CountMode::OnlyIfRefused);
         let allowance = core.limits.count_for_rules(&request, &rules, counting);

@@ -8,6 +8,8 @@ use crate::api::snapshot_rows::{is_readable, is_recoverable, recovers_whole_moun
 use crate::api::sys::{mounts, policies};
 use crate::api::{path_case, recovery_needs_sudo};
 use crate::request::authorize::{AuthorizedRequest, MOUNT_RECOVERY_IN_CHILD, mount_aliases, mount_type};
+use crate::request::pipeline::dispatch::Dispatch;
+use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::target::Target;
 use crate::request::upgrades::upgrading_error;
 use crate::snapshots::loaded::{self, LoadedSnapshot};
@@ -22,21 +24,6 @@ use holdfast_node::namespace::{Namespace, descend_in_txn};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 use holdfast_raft::barrier::BarrierTxn;
-
-/// Begins the transaction in which the function of the row reads the snapshot `id`.
-pub(super) async fn begin_read(
-    core: &Core,
-    unsealed: &UnsealedKeys,
-    authorized: &AuthorizedRequest,
-    target: &Target,
-    id: &str,
-) -> Result<Box<BarrierTxn>> {
-    if !is_readable(core, &authorized.mount, target.endpoint, target.backend_endpoint, authorized.operation) {
-        return Err(unsupported_error(Some(&authorized.mount)));
-    }
-    let loaded = loaded::find(core, id)?;
-    begin_in_mount(core, unsealed, authorized, &loaded).await.map(Box::new)
-}
 
 /// Makes the checks that a recovery needs if it reads another path than its own.
 pub(super) async fn authorize(
@@ -83,79 +70,82 @@ fn authorize_mount_of_child(authorized: &AuthorizedRequest, request: &Request, n
     }
 }
 
-/// Serves a recovery from the snapshot `id`, without the commit.
-pub(super) async fn recover(
-    core: &Core,
-    unsealed: &UnsealedKeys,
-    txn: &mut BarrierTxn,
-    authorized: &AuthorizedRequest,
-    request: &Request,
-    target: &Target,
-    id: &str,
-) -> Result<Response> {
-    let is_dry_run = request.flag(snapshot::DRY_RUN)?.unwrap_or(false);
-    plant!("dry-run-recovers", let is_dry_run = false);
-    if !is_dry_run {
-        return write_object(core, unsealed, txn, authorized, request, target, id).await;
-    }
-    let mut dropped = core.state.begin_in(unsealed, authorized.namespace.id());
-    let response = write_object(core, unsealed, &mut dropped, authorized, request, target, id).await;
-    txn.raw_txn().expect_reads_of(dropped.raw_txn());
-    response.map(|_| changed_response(!dropped.is_read_only()))
-}
-
-async fn write_object(
-    core: &Core,
-    unsealed: &UnsealedKeys,
-    txn: &mut BarrierTxn,
-    authorized: &AuthorizedRequest,
-    request: &Request,
-    target: &Target,
-    id: &str,
-) -> Result<Response> {
-    let (mount, path) = (&authorized.mount, authorized.rest.as_str());
-    let (source, is_mount) = (source_in_mount(authorized, request)?, target.marks().recovery == Some(Recovery::Mount));
-    let is_supported = is_recoverable(core, mount, target.endpoint, target.backend_endpoint);
-    if !is_supported || request.operation != Operation::Update {
-        return Err(unsupported_error(Some(mount)));
-    }
-    let fields: &[&str] = if is_mount { &[snapshot::DRY_RUN, snapshot::FORCE] } else { &[snapshot::DRY_RUN] };
-    if request.data.keys().any(|name| !fields.contains(&name.as_str())) {
-        return Err(Error::invalid(format!("a recovery from a loaded snapshot takes only {}", fields.join(" and "))));
-    }
-    if !is_mount && [path, source].iter().any(|path| path.is_empty() || path.ends_with('/')) {
-        return Err(Error::invalid("a request recovers one object: for a folder, use `holdfast recover -recursive`"));
-    }
-    let loaded = loaded::find(core, id)?;
-    let mut old = begin_in_mount(core, unsealed, authorized, &loaded).await?;
-    if let Some(backend) = target.backend_endpoint.and(core.mounts.backend(mount)) {
-        let (caller, kept) = (authorized.caller()?, core.mounts.mount_cache(mount));
-        let mut view = core.view_for_caller(txn, mount, Some(caller)).await?;
-        let mut old_view = core.view_for_caller(&mut old, mount, Some(caller)).await?;
-        plant!("recovery-writes-other-key", let path = "data/k0");
-        let call = Call {
-            caller: Some(&caller.entry),
-            cubbyhole: Some(&caller.hash),
-            ..core.mounts.call_context(request, mount, path, &mut view, &kept)
-        };
-        backend.recover(call, source, &mut old_view).await?;
-    } else {
-        let (name, source) = (object_name(target, path)?, object_name(target, source)?);
-        if is_mount {
-            let force = request.flag(snapshot::FORCE)?.unwrap_or(false);
-            let (owner, inner) = descend_in_txn(&mut old, source).await?;
-            if !owner.is_root() {
-                let names = &source[..source.len() - inner.len()];
-                authorize_mount_of_child(authorized, request, names, inner)?;
-                let root = Namespace::ROOT;
-                core.mounts.namespaces.descend(unsealed, &root, names).await?.0.require_unlocked()?;
-            }
-            let mut old = old.in_namespace(owner);
-            return mounts::recover_mount(core, txn, name, &mut old, inner, id, force).await;
+impl Dispatch<'_> {
+    /// Begins the transaction in which the function of the row reads the snapshot `id`.
+    pub async fn begin_in_snapshot(&mut self, id: &str) -> Result<Box<BarrierTxn>> {
+        let Dispatch { core, state: RequestState { target, .. }, unsealed, authorized, .. } = *self;
+        if !is_readable(core, &authorized.mount, target.endpoint, target.backend_endpoint, authorized.operation) {
+            return Err(unsupported_error(Some(&authorized.mount)));
         }
-        policies::recover_policy(core, unsealed, txn, name, &mut old, source).await?;
+        begin_in_mount(core, unsealed, authorized, &*loaded::find(core, id)?).await.map(Box::new)
     }
-    Ok(changed_response(!txn.is_read_only()))
+
+    /// Serves a recovery from the snapshot `id`, without the commit.
+    pub async fn recover(&mut self, id: &str) -> Result<Response> {
+        let is_dry_run = self.request.flag(snapshot::DRY_RUN)?.unwrap_or(false);
+        plant!("dry-run-recovers", let is_dry_run = false);
+        if !is_dry_run {
+            return self.write_object(id).await;
+        }
+        let mut dropped = self.core.state.begin_in(self.unsealed, self.authorized.namespace.id());
+        let response = Dispatch { txn: &mut dropped, ..*self }.write_object(id).await;
+        self.txn.raw_txn().expect_reads_of(dropped.raw_txn());
+        response.map(|_| changed_response(!dropped.is_read_only()))
+    }
+
+    async fn write_object(&mut self, id: &str) -> Result<Response> {
+        let Dispatch { core, request, state: RequestState { target, .. }, unsealed, authorized, .. } = *self;
+        let txn = &mut *self.txn;
+        let (mount, path) = (&authorized.mount, authorized.rest.as_str());
+        let (source, is_mount) =
+            (source_in_mount(authorized, request)?, target.marks().recovery == Some(Recovery::Mount));
+        let is_supported = is_recoverable(core, mount, target.endpoint, target.backend_endpoint);
+        if !is_supported || request.operation != Operation::Update {
+            return Err(unsupported_error(Some(mount)));
+        }
+        let fields: &[&str] = if is_mount { &[snapshot::DRY_RUN, snapshot::FORCE] } else { &[snapshot::DRY_RUN] };
+        if request.data.keys().any(|name| !fields.contains(&name.as_str())) {
+            return Err(Error::invalid(format!(
+                "a recovery from a loaded snapshot takes only {}",
+                fields.join(" and ")
+            )));
+        }
+        if !is_mount && [path, source].iter().any(|path| path.is_empty() || path.ends_with('/')) {
+            return Err(Error::invalid(
+                "a request recovers one object: for a folder, use `holdfast recover -recursive`",
+            ));
+        }
+        let loaded = loaded::find(core, id)?;
+        let mut old = begin_in_mount(core, unsealed, authorized, &loaded).await?;
+        if let Some(backend) = target.backend_endpoint.and(core.mounts.backend(mount)) {
+            let (caller, kept) = (authorized.caller()?, core.mounts.mount_cache(mount));
+            let mut view = core.view_for_caller(txn, mount, Some(caller)).await?;
+            let mut old_view = core.view_for_caller(&mut old, mount, Some(caller)).await?;
+            plant!("recovery-writes-other-key", let path = "data/k0");
+            let call = Call {
+                caller: Some(&caller.entry),
+                cubbyhole: Some(&caller.hash),
+                ..core.mounts.call_context(request, mount, path, &mut view, &kept)
+            };
+            backend.recover(call, source, &mut old_view).await?;
+        } else {
+            let (name, source) = (object_name(target, path)?, object_name(target, source)?);
+            if is_mount {
+                let force = request.flag(snapshot::FORCE)?.unwrap_or(false);
+                let (owner, inner) = descend_in_txn(&mut old, source).await?;
+                if !owner.is_root() {
+                    let names = &source[..source.len() - inner.len()];
+                    authorize_mount_of_child(authorized, request, names, inner)?;
+                    let root = Namespace::ROOT;
+                    core.mounts.namespaces.descend(unsealed, &root, names).await?.0.require_unlocked()?;
+                }
+                let mut old = old.in_namespace(owner);
+                return mounts::recover_mount(core, txn, name, &mut old, inner, id, force).await;
+            }
+            policies::recover_policy(core, unsealed, txn, name, &mut old, source).await?;
+        }
+        Ok(changed_response(!txn.is_read_only()))
+    }
 }
 
 /// Begins a transaction on the snapshot, if the data of the request's mount has the same owner and layout there.

@@ -6,12 +6,13 @@ use futures_util::future::BoxFuture;
 
 use crate::Core;
 use crate::request::authorize::RouteMatch;
+use crate::request::pipeline::attempt::Attempt;
+use crate::request::pipeline::consistency::ReadProof;
 use crate::request::pipeline::election::linearize_after_election;
-use crate::request::pipeline::guards::check_access;
 use crate::request::pipeline::namespace::resolve;
 use crate::request::pipeline::progress::RequestState;
-use crate::request::pipeline::standby::check_standby_may_serve;
-use holdfast_backend::logical::{Operation, Request, Result, snapshot};
+use crate::request::pipeline::standby;
+use holdfast_backend::logical::{Operation, Request, Result};
 use holdfast_base::runtime::failpoint::plant;
 
 /// Returns whether the request only reads, and takes no use of its token. `is_plain_read` says that its HTTP method
@@ -32,36 +33,34 @@ pub fn may_resend<'a>(core: &'a Core, request: &'a Request, is_plain_read: bool)
 
 async fn is_read_only_post(core: &Core, request: &Request) -> Result<bool> {
     plant!("read-only-post-not-resent", return Ok(false));
-    let is_plain =
-        request.operation == Operation::Update && request.wrap_ttl.is_none() && snapshot::any_id(request).is_none();
+    let is_plain = request.operation == Operation::Update && request.wrap_ttl.is_none();
     // A setting of the mount decides which row serves a path with a slash at its end.
     if !is_plain || request.path.ends_with('/') {
         return Ok(false);
     }
-    let mut progress = RequestState::default();
-    let Some((_, known)) = route_if_read_only(core, request, &mut progress).await? else { return Ok(false) };
+    let mut state = RequestState::default();
+    let Some((_, known)) = route_if_read_only(core, request, &mut state).await? else { return Ok(false) };
     // The old leader may have known another namespace or mount at this path, or a newer token.
     linearize_after_election(core).await?;
-    let Some((inner, routed)) = route_if_read_only(core, request, &mut progress).await? else { return Ok(false) };
+    let Some((inner, routed)) = route_if_read_only(core, request, &mut state).await? else { return Ok(false) };
     if routed.mount.uuid != known.mount.uuid || routed.rest != known.rest {
         return Ok(false);
     }
     let unsealed = core.node.require_unsealed().await?;
-    let mut txn = core.state.begin_in(&unsealed, progress.namespace.id());
-    let (_, authorized) = check_access(core, &unsealed, &mut txn, &inner, Some(&routed), &progress).await?;
-    Ok(check_standby_may_serve(&authorized).is_ok())
+    let mut trial = Attempt::begin(core, &inner, &mut state, &unsealed, ReadProof::ByReadIndex);
+    Ok(standby::check_may_serve(&trial.check_access(Some(&routed)).await?).is_ok())
 }
 
 /// Returns the request within its namespace and its mount, if its row only reads.
 async fn route_if_read_only<'a>(
     core: &Core,
     request: &'a Request,
-    progress: &mut RequestState,
+    state: &mut RequestState,
 ) -> Result<Option<(Cow<'a, Request>, RouteMatch)>> {
     let resolution = resolve(core, request, &request.path).await?;
-    let inner = progress.enter(resolution, request);
-    progress.select_target(core, &inner);
+    let inner = state.enter(resolution, request);
+    state.select_target(core, &inner);
     let unsealed = core.node.require_unsealed().await?;
-    let routed = progress.route(core, &unsealed, &inner).await?;
-    Ok(routed.filter(|_| progress.target.is_read_only()).map(|routed| (inner, routed)))
+    let routed = state.route(core, &unsealed, &inner).await?;
+    Ok(routed.filter(|_| state.target.is_read_only() && state.target.source.is_live()).map(|routed| (inner, routed)))
 }

@@ -7,7 +7,9 @@ use crate::api::endpoint::{AnonymousHandler, HandlerFunctions, needs_no_token};
 use crate::api::marks::Marks;
 use crate::api::{self, BuiltinEndpoint};
 use crate::request::authorize::RouteMatch;
+use crate::request::source::Source;
 use holdfast_backend::endpoint;
+use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::route::{AccessRule, AuditMode, OperationSpec, ServingNode, WrappingUse};
 use holdfast_backend::logical::{Operation, Request};
 use holdfast_base::runtime::failpoint::plant;
@@ -16,6 +18,7 @@ use holdfast_node::mounts::table::Mount;
 /// The endpoint and operation of a request.
 #[derive(Default)]
 pub(super) struct Target {
+    pub(super) source: Source,
     /// Endpoint, if it is one of the server's own.
     pub(super) endpoint: Option<BuiltinEndpoint>,
     /// Endpoint, if it belongs to a backend. It is known as soon as the mount is known.
@@ -37,7 +40,11 @@ impl Target {
         let served = endpoint.and_then(|builtin| builtin.endpoint()?.find_handler(request.operation));
         let (verb, handler) = (served.map(|served| &served.verb), served.map(|served| &served.serve));
         let is_alone = verb.is_some_and(|verb| verb.alone_too) && core.node.quorum_loss_reason().is_some();
-        Target { endpoint, operation_spec: verb, handler, is_alone, ..Target::default() }
+        Target { endpoint, operation_spec: verb, handler, is_alone, ..Target::without_endpoint(request) }
+    }
+
+    pub(super) fn without_endpoint(request: &Request) -> Target {
+        Target { source: Source::of(request), ..Target::default() }
     }
 
     /// Finds the endpoint of a request to a backend. Later calls for the same mount do nothing.
@@ -65,6 +72,10 @@ impl Target {
     /// Returns whether the row says that the operation only reads, unless it has to create its object.
     pub(super) fn is_read_only(&self) -> bool {
         self.is_for_any_node() || self.marks().is_read_only
+    }
+
+    pub(super) fn contract(&self) -> Option<EndpointContract> {
+        self.endpoint.map_or(self.backend_endpoint.map(|row| row.contract()), BuiltinEndpoint::contract)
     }
 
     /// Returns the marks of the operation. The rows of backends have none.

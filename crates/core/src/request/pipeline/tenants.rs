@@ -4,6 +4,8 @@ use futures_util::future::BoxFuture;
 
 use crate::Core;
 use crate::request::authorize::AuthorizedRequest;
+use crate::request::external::NextStep;
+use crate::request::pipeline::attempt::{Attempt, AttemptResult};
 use crate::request::pipeline::namespace::locate;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::related_paths::is_transfer;
@@ -21,36 +23,39 @@ pub(super) fn limited_tenant(authorized: &AuthorizedRequest) -> Option<TenantId>
 
 /// Counts the request for its tenant until its end. It never waits, because a waiting request would keep its place at
 /// the listener.
-pub(super) fn take_request_share(core: &Core, progress: &mut RequestState) -> Result<()> {
-    if progress.target.marks().is_urgent {
+pub(super) fn take_request_share(core: &Core, state: &mut RequestState) -> Result<()> {
+    if state.target.marks().is_urgent {
         return Ok(());
     }
-    let Some(tenant) = progress.namespace.tenant().filter(|_| progress.tenant_share.is_none()) else { return Ok(()) };
+    let Some(tenant) = state.namespace.tenant().filter(|_| state.tenant_share.is_none()) else { return Ok(()) };
     let most = tenant.limits.requests;
     let share = core.traffic.tenant_requests.try_take(tenant.id, 1, most).ok_or_else(|| Error::TooMany {
         message: format!("namespace quota exceeded: {most} requests are running, which is its max_requests"),
         headers: vec![("Retry-After", "1".to_string())],
     })?;
-    progress.tenant_share = Some(share);
+    state.tenant_share = Some(share);
     Ok(())
 }
 
-/// Checks a request that is about to commit this number of bytes.
-pub(super) fn admit_commit(
-    core: &Core,
-    authorized: &AuthorizedRequest,
-    request: &Request,
-    progress: &RequestState,
-    bytes: usize,
-) -> Result<()> {
-    // Nothing may stop a request that takes access away. A wrapped answer is new data, whatever the request does.
-    if bytes == 0 || progress.target.frees_space() && request.wrap_ttl.is_none() {
-        return Ok(());
+impl Attempt<'_> {
+    /// Checks that the tenant has space for what the attempt is about to commit.
+    pub fn admit_commit(&self, AttemptResult { authorized, next }: &AttemptResult) -> Result<()> {
+        let (request, target) = (self.request, &self.state.target);
+        let bytes = match next {
+            NextStep::Respond(_) => self.txn.written_bytes(),
+            NextStep::QueryExternal(..) => 0,
+            // The result of the change cannot be refused any more, so the largest lease counts now.
+            NextStep::ChangeExternal(_) => self.txn.written_bytes() + holdfast_base::limits::LEASE_SECRET_BYTES,
+        };
+        // Nothing may stop a request that takes access away. A wrapped answer is new data, whatever the request does.
+        if bytes == 0 || target.frees_space() && request.wrap_ttl.is_none() {
+            return Ok(());
+        }
+        let is_engine = target.backend_endpoint.is_some() && authorized.mount.class == MountClass::Secret;
+        // A read that rebuilds a CRL must still work in a full tenant.
+        let is_for_engine = request.operation.writes() && is_engine || is_transfer(&request.path);
+        admit_write(self.core, &authorized.namespace, StorageRequest { bytes, is_for_engine })
     }
-    let is_engine = progress.target.backend_endpoint.is_some() && authorized.mount.class == MountClass::Secret;
-    // A read that rebuilds a CRL must still work in a full tenant.
-    let is_for_engine = request.operation.writes() && is_engine || is_transfer(&request.path);
-    admit_write(core, &authorized.namespace, StorageRequest { bytes, is_for_engine })
 }
 
 /// Returns the tenant for which the memory of a request's body counts: that of its token, or else that of its path.

@@ -1,0 +1,89 @@
+//! One attempt of a request, from the start of its transaction to the commit.
+
+use crate::Core;
+use crate::request::authorize::AuthorizedRequest;
+use crate::request::external::NextStep;
+use crate::request::init_exchange;
+use crate::request::pipeline::consistency::ReadProof;
+use crate::request::pipeline::progress::RequestState;
+use crate::request::upgrades::await_upgrades;
+use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_base::limits;
+use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::telemetry::RequestStep;
+use holdfast_node::self_init::progress::put_exchange;
+use holdfast_node::state::UnsealedKeys;
+use holdfast_raft::barrier::BarrierTxn;
+
+/// All that ends with a conflict. `state` has what survives it.
+pub(super) struct Attempt<'a> {
+    pub core: &'a Core,
+    pub request: &'a Request,
+    pub state: &'a mut RequestState,
+    pub unsealed: &'a UnsealedKeys,
+    pub txn: BarrierTxn,
+    /// Whether the check of the token and its policies has refused the request. The reads were checked then.
+    pub is_refused: bool,
+    pub proof: ReadProof,
+}
+
+/// Result of an attempt before its commit.
+pub(super) struct AttemptResult {
+    pub authorized: AuthorizedRequest,
+    pub next: NextStep,
+}
+
+impl<'a> Attempt<'a> {
+    pub fn begin(
+        core: &'a Core,
+        request: &'a Request,
+        state: &'a mut RequestState,
+        unsealed: &'a UnsealedKeys,
+        proof: ReadProof,
+    ) -> Attempt<'a> {
+        let mut txn = core.state.begin_in(unsealed, state.namespace.id());
+        if let ReadProof::ByCommit { term } = proof {
+            txn.raw_txn().bind_to_term(term);
+        }
+        Attempt { core, request, state, unsealed, txn, is_refused: false, proof }
+    }
+
+    /// Takes the next step. Returns `None` if another service was asked: the next attempt then has its answer.
+    pub async fn finish(self, AttemptResult { authorized, next }: AttemptResult) -> Result<Option<Response>> {
+        let Attempt { core, request, state, unsealed, mut txn, .. } = self;
+        // The rare steps are boxed, so that the future of most requests needs no space for them.
+        let response = match next {
+            NextStep::Respond(response) => {
+                let init_name = state.init_name.as_ref().filter(|_| !txn.is_read_only() && response.partial.is_none());
+                plant!("init-progress-after-commit", let init_name = None);
+                if let Some(name) = init_name {
+                    Box::pin(put_exchange(&mut txn, name, &init_exchange(request, Some(&response)))).await?;
+                }
+                let committed = core.state.commit(txn).await;
+                state.record_time(core, RequestStep::Raft);
+                committed.map(|()| response)?
+            }
+            NextStep::QueryExternal(mount, question) => {
+                state.external_questions += 1;
+                if state.external_questions > limits::QUESTIONS_MAX {
+                    // A backend asks again if its settings have changed while it waited for the answer.
+                    return Err(Error::Unavailable("the mount's settings changed too often during the request".into()));
+                }
+                let service_answer = Box::pin(core.query_external(unsealed, &mount, &question)).await;
+                state.record_time(core, RequestStep::Outside);
+                state.external_answer = Some(service_answer?);
+                return Ok(None);
+            }
+            NextStep::ChangeExternal(intent) => {
+                let done = Box::pin(core.run_external_change(unsealed, txn, request, &authorized, intent)).await;
+                state.record_time(core, RequestStep::Outside);
+                done?
+            }
+        };
+        if response.upgrades {
+            Box::pin(await_upgrades(core, unsealed, state.namespace.id())).await;
+            state.record_time(core, RequestStep::Raft);
+        }
+        Ok(Some(response))
+    }
+}
