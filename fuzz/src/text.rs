@@ -84,7 +84,7 @@ pub fn fuzz_config(data: &[u8]) {
     block_on(async move {
         let file = PathBuf::from("/fuzz.hcl");
         if disk.replace(&file, text.into()).await.is_ok() {
-            let _ = holdfast_config::load(&disk, &[file], &BTreeMap::new()).await;
+            let _ = holdfast_config::load(&disk, &[file], &BTreeMap::new(), &[]).await;
         }
     });
 }

@@ -6,10 +6,9 @@
 //! command line to the one form that clap cannot misread (`--flag=value ... -- positional ...`).
 
 use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser};
+use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser};
 
-use super::commands::Command;
-use super::commands::added::AddedCommand;
+use super::commands::ProgramCommand;
 use super::context::GlobalFlags;
 use super::{output, suggest};
 
@@ -24,16 +23,16 @@ pub use crate::compat::program::cli_args::*;
     disable_version_flag = true,
     args_override_self = true
 )]
-pub struct Cli {
+pub(crate) struct CommandLine {
     #[command(flatten)]
     pub global: GlobalFlags,
     #[command(subcommand)]
-    pub command: Command,
+    pub command: ProgramCommand,
 }
 
+/// The text that the program prints if the command line runs no command.
 #[derive(Debug)]
-pub enum Invocation {
-    Run(Box<Cli>),
+pub(crate) enum Usage {
     /// Print the help of the command with these words.
     Help(Vec<String>),
     /// A group of commands, without a command or with an unknown one.
@@ -46,27 +45,16 @@ pub enum Invocation {
     Failed(String),
 }
 
-/// Parses `args`, which must not contain the program's name.
-/// It refuses the commands that [`Command`] cannot hold.
-pub fn parse(args: Vec<String>) -> Invocation {
-    match parse_any(args) {
-        AnyInvocation::Released(invocation) => invocation,
-        AnyInvocation::Added(..) => Invocation::Failed("only `run_program` can run this command".into()),
-    }
-}
-
-/// An [`Invocation`], or a command that is newer than the released enums, which cannot grow.
-pub(super) enum AnyInvocation {
-    Released(Invocation),
-    Added(Box<GlobalFlags>, AddedCommand),
-}
-
-/// Returns all commands, including those that [`Command`] cannot hold.
 pub(super) fn command_tree() -> clap::Command {
-    AddedCommand::extend_tree(Cli::command())
+    CommandLine::command()
 }
 
-pub(super) fn parse_any(args: Vec<String>) -> AnyInvocation {
+/// Parses `args`, which must not contain the program's name.
+pub(super) fn parse_command_line(args: Vec<String>) -> Result<CommandLine, Usage> {
+    CommandLine::from_arg_matches(&match_arguments(args)?).map_err(|error| Usage::Failed(describe_clap_error(&error)))
+}
+
+pub(crate) fn match_arguments(args: Vec<String>) -> Result<ArgMatches, Usage> {
     let mut root = command_tree();
     root.build();
     let args = match args.first().map(String::as_str) {
@@ -75,20 +63,11 @@ pub(super) fn parse_any(args: Vec<String>) -> AnyInvocation {
         Some("-autocomplete-uninstall" | "--autocomplete-uninstall") => words("completion -uninstall"),
         _ => args,
     };
-    let plain = match rewrite_for_clap(&root, args) {
-        Ok(plain) => plain,
-        Err(invocation) => return AnyInvocation::Released(invocation),
-    };
-    let parsed = root.try_get_matches_from_mut(plain).and_then(|matches| {
-        Ok(match AddedCommand::from_matches(&matches)? {
-            Some(added) => AnyInvocation::Added(Box::new(GlobalFlags::from_arg_matches(&matches)?), added),
-            None => AnyInvocation::Released(Invocation::Run(Box::new(Cli::from_arg_matches(&matches)?))),
-        })
-    });
-    parsed.unwrap_or_else(|error| AnyInvocation::Released(Invocation::Failed(describe_clap_error(&error))))
+    let plain = rewrite_for_clap(&root, args)?;
+    root.try_get_matches_from_mut(plain).map_err(|error| Usage::Failed(describe_clap_error(&error)))
 }
 
-fn rewrite_for_clap(root: &clap::Command, args: Vec<String>) -> Result<Vec<String>, Invocation> {
+fn rewrite_for_clap(root: &clap::Command, args: Vec<String>) -> Result<Vec<String>, Usage> {
     let mut command = root;
     let mut path = Vec::new();
     // `-help` counts anywhere before "--".
@@ -103,15 +82,15 @@ fn rewrite_for_clap(root: &clap::Command, args: Vec<String>) -> Result<Vec<Strin
                 continue;
             }
             let flag = arg.strip_prefix("--").unwrap_or(&arg[1..]);
-            plain.extend(rewrite_flag(command, flag, &mut args).map_err(Invocation::Failed)?);
+            plain.extend(rewrite_flag(command, flag, &mut args).map_err(Usage::Failed)?);
         } else if let Some(sub) = command.find_subcommand(&arg) {
             command = sub;
             path.push(sub.get_name().to_string());
             plain.push(sub.get_name().to_string());
         } else if is_group(command) && (arg == "help" || helps) {
-            return Err(Invocation::Help(help_path(command, path, args)));
+            return Err(Usage::Help(help_path(command, path, args)));
         } else if is_group(command) {
-            return Err(Invocation::Incomplete { path, unknown: Some(arg) });
+            return Err(Usage::Incomplete { path, unknown: Some(arg) });
         } else if helps {
             break;
         } else {
@@ -126,10 +105,10 @@ fn rewrite_for_clap(root: &clap::Command, args: Vec<String>) -> Result<Vec<Strin
         }
     }
     if helps {
-        return Err(Invocation::Help(path));
+        return Err(Usage::Help(path));
     }
     if is_group(command) {
-        return Err(Invocation::Incomplete { path, unknown: None });
+        return Err(Usage::Incomplete { path, unknown: None });
     }
     Ok(plain)
 }
@@ -338,8 +317,8 @@ mod tests {
         assert_eq!(rewrite_line("read -- -h"), "read -- -h");
         let near = |line: &str| rewrite_line(line).contains("Did you mean");
         assert!(near("read -fromat=json x") && near("kv put -case=1 a b=c") && !near("read -xyz a"));
-        let failed = |line: &str| match parse(words(line)) {
-            Invocation::Failed(message) => message,
+        let failed = |line: &str| match parse_command_line(words(line)) {
+            Err(Usage::Failed(message)) => message,
             other => format!("{other:?}"),
         };
         let text = "invalid value \"foo\" for flag -ttl: time: invalid duration \"foo\"";
@@ -356,7 +335,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn never_panics(args in proptest::collection::vec("-{0,2}(kv|put|cas|=|[a-z]{0,3}|.{0,4}){0,3}", 0..6)) {
-            let _ = parse(args);
+            let _ = parse_command_line(args);
         }
     }
 }

@@ -26,7 +26,8 @@ pub mod value;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use args::{AnyInvocation, Invocation};
+use args::{CommandLine, Usage};
+use commands::ProgramCommand;
 use context::Context;
 use env::{Brand, Env};
 
@@ -57,36 +58,27 @@ fn run_with(args: &mut dyn Iterator<Item = OsString>) -> ExitCode {
             0
         });
     }
-    let invocation = match args.map(OsString::into_string).collect::<Result<Vec<String>, _>>() {
-        Ok(args) => match args::parse_any(args) {
-            AnyInvocation::Released(invocation) => invocation,
-            AnyInvocation::Added(global, added) => {
-                let command = async move |context: &Context| added.run(context).await;
-                return block_on(run_client(brand, env, *global, command));
-            }
-        },
-        Err(bad) => Invocation::Failed(format!("an argument is not UTF-8: {}", bad.to_string_lossy())),
-    };
-    let cli = match invocation {
-        Invocation::Run(cli) => *cli,
-        Invocation::Help(path) => {
+    let args = args.map(OsString::into_string).collect::<Result<Vec<String>, _>>();
+    let args = args.map_err(|bad| Usage::Failed(format!("an argument is not UTF-8: {}", bad.to_string_lossy())));
+    let CommandLine { global, command } = match args.and_then(args::parse_command_line) {
+        Ok(line) => line,
+        Err(Usage::Help(path)) => {
             output::print_line(&help::command_help(&path, &brand));
             return ExitCode::SUCCESS;
         }
-        Invocation::Incomplete { path, unknown } => {
+        Err(Usage::Incomplete { path, unknown }) => {
             output::print_error(&help::incomplete_command_help(&path, unknown.as_deref(), &brand));
             return ExitCode::from(if path.is_empty() { EXIT_NO_COMMAND } else { EXIT_LOCAL });
         }
-        Invocation::Failed(message) => {
+        Err(Usage::Failed(message)) => {
             output::print_error(&message);
             return ExitCode::from(EXIT_LOCAL);
         }
     };
-    if let commands::Command::Server(server) = cli.command {
-        return server.run(&brand, &env);
+    match command {
+        ProgramCommand::Server(server) => server.run(&brand, &env),
+        command => block_on(run_client(brand, env, global, command)),
     }
-    let args::Cli { global, command } = cli;
-    block_on(run_client(brand, env, global, async move |context: &Context| commands::run(context, command).await))
 }
 
 fn block_on(work: impl Future<Output = u8>) -> ExitCode {
@@ -103,16 +95,11 @@ fn block_on(work: impl Future<Output = u8>) -> ExitCode {
     ExitCode::from(code)
 }
 
-async fn run_client(
-    brand: Brand,
-    env: Env,
-    global: context::GlobalFlags,
-    command: impl AsyncFnOnce(&Context) -> Outcome,
-) -> u8 {
+async fn run_client(brand: Brand, env: Env, global: context::GlobalFlags, command: ProgramCommand) -> u8 {
     let curl = global.output_curl_string;
     let policy = global.output_policy;
     let result = match Context::new(Runtime::real(), brand, env, global) {
-        Ok(context) => command(&context).await,
+        Ok(context) => commands::execute(&context, command).await,
         Err(failure) => Err(failure),
     };
     match result {

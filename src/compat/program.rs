@@ -32,6 +32,7 @@ pub mod cli_args {
         find_flag as find, parse_boolean as boolean, parse_duration as duration, parse_integer as integer,
         parse_pair as pair, parse_unsigned as unsigned,
     };
+    pub use crate::compat::commands::{Cli, Invocation, parse};
 }
 
 #[cfg(not(madsim))]
@@ -40,6 +41,7 @@ pub mod cli_commands {
         exact_args as exactly, exact_args_alt_message as incorrect, kv_path as kv_place, optional_arg as at_most_one,
         split_first_arg as first,
     };
+    pub use crate::compat::commands::{Command, run};
 }
 
 #[cfg(not(madsim))]
@@ -82,6 +84,17 @@ pub mod cli_mount {
 #[cfg(not(madsim))]
 pub mod cli_operator {
     pub use crate::cli::commands::operator::read_pgp_keys as pgp_keys;
+    pub use crate::compat::commands::{Operator, run_operator as run};
+}
+
+#[cfg(not(madsim))]
+pub mod cli_raft {
+    pub use crate::compat::commands::{Raft, run_raft as run};
+}
+
+#[cfg(not(madsim))]
+pub mod cli_snapshot {
+    pub use crate::compat::commands::{Snapshot, run_snapshot as run};
 }
 
 #[cfg(not(madsim))]

@@ -16,9 +16,9 @@ use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::secret::Secret;
 use holdfast_base::telemetry::{self, Metrics};
+use holdfast_config::Config;
 use holdfast_config::listener::Tls;
 use holdfast_config::storage::Pem;
-use holdfast_config::{Config, ServerConfig};
 use holdfast_core::request::pipeline;
 use holdfast_raft::state::EngineKind;
 
@@ -30,12 +30,12 @@ const KEY_FILE: &str = "vault-key.pem";
 /// Runs the development server.
 pub(super) async fn serve(
     args: ServerArgs,
-    settings: ServerConfig,
+    mut config: Config,
     runtime: Runtime,
     hang_up: Signal,
 ) -> Result<(), String> {
-    let (requests_level, administrative) = (settings.log_requests_level, settings.administrative_namespace.clone());
-    let mut config = super::node_headers::add(settings);
+    let (requests_level, administrative) = (config.log_requests_level, config.administrative_namespace.clone());
+    super::node_headers::add(&mut config);
     let metrics = Metrics::new(runtime.clock.clone());
     let log = telemetry::log::init(&config.log, &runtime, &metrics).await;
     let log = log.map_err(|error| error.to_string())?;
@@ -69,8 +69,7 @@ pub(super) async fn serve(
     first.accept_clients();
     let mut nodes = vec![first];
     for (config, own) in others {
-        let node =
-            Node::start_with(config, own, dev_tuning(environment.clone()), Metrics::new(runtime.clock.clone())).await;
+        let node = Node::launch(config, own, dev_tuning(environment.clone())).await;
         nodes.push(node.map_err(|error| error.to_string())?);
     }
     for node in &nodes[1..] {

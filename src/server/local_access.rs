@@ -23,8 +23,8 @@ pub(crate) async fn answer_challenge(
     challenge: &AccessChallenge,
 ) -> Result<(AccessProof, SealKey), String> {
     let interfaces = runtime.net.interfaces().unwrap_or_default();
-    let config = holdfast_config::load_server(&runtime.disk, files, &environment, &interfaces).await;
-    let mut config = config.map_err(|error| error.to_string())?.node;
+    let config = holdfast_config::load(&runtime.disk, files, &environment, &interfaces).await;
+    let mut config = config.map_err(|error| error.to_string())?;
     if rehearsal::find_directory(&config, runtime).await?.is_some() {
         rehearsal::strip_config(&mut config);
     }

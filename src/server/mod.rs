@@ -99,18 +99,8 @@ pub enum ServerError {
 
 impl Node {
     /// Starts a node: Raft first, then the core, and the listeners last.
-    pub async fn start(config: Config, runtime: Runtime, tuning: Tuning) -> std::result::Result<Node, ServerError> {
+    pub async fn launch(config: Config, runtime: Runtime, tuning: Tuning) -> std::result::Result<Node, ServerError> {
         let metrics = Metrics::new(runtime.clock.clone());
-        Node::start_with(config, runtime, tuning, metrics).await
-    }
-
-    /// Starts a node with existing metrics.
-    pub async fn start_with(
-        config: Config,
-        runtime: Runtime,
-        tuning: Tuning,
-        metrics: Metrics,
-    ) -> std::result::Result<Node, ServerError> {
         Node::start_boxed(config, runtime, tuning, metrics, holdfast_http::Server::accept, || {}).await
     }
 
@@ -129,7 +119,7 @@ impl Node {
     /// The future is boxed so that this crate compiles it. Otherwise the simulator and each test program would compile
     /// most of the server again.
     #[inline(never)]
-    fn start_boxed(
+    pub(crate) fn start_boxed(
         config: Config,
         runtime: Runtime,
         tuning: Tuning,
@@ -296,7 +286,7 @@ impl Node {
     ///
     /// # Errors
     /// The error names the listener and the header.
-    pub fn set_headers(&self, config: &Config) -> Result<(), holdfast_http::ListenError> {
+    pub(crate) fn apply_headers(&self, config: &Config) -> Result<(), holdfast_http::ListenError> {
         let headers: Vec<_> = config.listeners.iter().map(|listener| listener.response_headers.as_slice()).collect();
         self.http.set_headers(&headers)
     }
@@ -307,7 +297,7 @@ impl Node {
     }
 
     /// Sets the audit devices of a configuration that was read again.
-    pub async fn reload_audit(&self, config: &Config) {
+    pub(crate) async fn apply_audit(&self, config: &Config) {
         if self.runtime.is_rehearsal() {
             return;
         }
@@ -316,7 +306,7 @@ impl Node {
     }
 
     /// Sets the `initialize` stanzas of a configuration that was read again. They have no effect on a finished cluster.
-    pub fn set_initialize(&self, config: &Config) {
+    pub(crate) fn apply_initialize(&self, config: &Config) {
         self.self_init.set_stanzas(config);
     }
 
@@ -324,7 +314,7 @@ impl Node {
     ///
     /// # Errors
     /// The error names the stanza. The current seals stay.
-    pub async fn set_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
+    pub async fn apply_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
         self.core.node.set_seals(build::build_seals(config, &self.runtime, &self.environment).await?);
         Ok(())
     }

@@ -13,7 +13,7 @@ use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::net::Interface;
 use holdfast_base::runtime::{Pool, Runtime};
 use holdfast_base::telemetry::{self, LogHandle, Metrics};
-use holdfast_config::{BindAddress, Config, Pem, ServerConfig};
+use holdfast_config::{BindAddress, Config, Pem};
 use holdfast_raft::start;
 
 /// Stack of a runtime thread. With locked memory a whole stack counts as soon as it is used.
@@ -67,7 +67,7 @@ pub(super) fn build_tokio_runtime() -> Result<tokio::runtime::Runtime, String> {
 
 /// Reads the configuration, and prevents this process from writing outside of the server's own directories if the
 /// configuration says so. The files are read only once, because one of them may be a pipe.
-fn load_and_confine(args: &ServerArgs) -> Result<ServerConfig, String> {
+fn load_and_confine(args: &ServerArgs) -> Result<Config, String> {
     let tokio =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let read = tokio.block_on(async {
@@ -75,9 +75,7 @@ fn load_and_confine(args: &ServerArgs) -> Result<ServerConfig, String> {
         let config = load(args, &runtime).await?;
         let places = match args.dev {
             true => None,
-            false => {
-                writable_directories(&config.node, &runtime).await.map_err(|error| format!("landlock: {error}"))?
-            }
+            false => writable_directories(&config, &runtime).await.map_err(|error| format!("landlock: {error}"))?,
         };
         Ok::<_, String>((config, places))
     });
@@ -119,7 +117,7 @@ async fn writable_directories(config: &Config, runtime: &Runtime) -> Result<Opti
     Ok(Some(places))
 }
 
-async fn serve(args: ServerArgs, mut settings: ServerConfig, rehearses: bool) -> Result<ExitCode, String> {
+async fn serve(args: ServerArgs, mut config: Config, rehearses: bool) -> Result<ExitCode, String> {
     if args.migrate {
         print_line(
             "-migrate is not needed here: start the server, then give the shares with `operator unseal -migrate`.",
@@ -128,10 +126,9 @@ async fn serve(args: ServerArgs, mut settings: ServerConfig, rehearses: bool) ->
     let hang_up = install_signal_handlers()?;
     let runtime = Runtime::real();
     if args.dev {
-        return dev::serve(args, settings, runtime, hang_up).await.map(|()| ExitCode::SUCCESS);
+        return dev::serve(args, config, runtime, hang_up).await.map(|()| ExitCode::SUCCESS);
     }
-    let config = &mut settings.node;
-    let rehearses = rehearses || rehearsal::find_directory(config, &runtime).await?.is_some();
+    let rehearses = rehearses || rehearsal::find_directory(&config, &runtime).await?.is_some();
     if rehearses {
         // Production may run on this machine with the same files.
         (config.log.file, config.pid_file) = (args.log.file.clone(), None);
@@ -154,16 +151,16 @@ async fn serve(args: ServerArgs, mut settings: ServerConfig, rehearses: bool) ->
         check_owner(path, args.restore.is_some(), &runtime).await?;
     }
     if rehearses {
-        let marked = rehearsal::mark_directory(config, &runtime, args.restore.as_deref()).await;
+        let marked = rehearsal::mark_directory(&config, &runtime, args.restore.as_deref()).await;
         marked.map_err(|error| format!("-rehearsal: {error}"))?;
     }
-    harden(config)?;
-    log_config_warnings(config);
-    warn_of_readable_keys(config, &runtime).await;
-    ensure_node_id(config, &runtime).await?;
-    let (tls_auto_reload, requests_level) = (settings.tls_auto_reload.clone(), settings.log_requests_level);
-    let (shutdown_delay, administrative) = (settings.shutdown_delay, settings.administrative_namespace.clone());
-    let config = node_headers::add(settings);
+    harden(&config)?;
+    log_config_warnings(&config);
+    warn_of_readable_keys(&config, &runtime).await;
+    ensure_node_id(&mut config, &runtime).await?;
+    let (tls_auto_reload, requests_level) = (config.tls_auto_reload.clone(), config.log_requests_level);
+    let (shutdown_delay, administrative) = (config.shutdown_delay, config.administrative_namespace.clone());
+    node_headers::add(&mut config);
     let (pid_file, directory) = (config.pid_file.clone(), config.storage.path.clone());
     let tuning = Tuning { environment: environment(), restore: args.restore.clone(), ..Tuning::default() };
     // `systemctl start` must return while the node waits for the nodes that a script starts next.
@@ -277,32 +274,32 @@ pub fn install_signal_handlers() -> Result<Signal, String> {
 }
 
 /// Returns the configuration that the arguments name, with the settings of the arguments.
-pub(super) async fn load(args: &ServerArgs, runtime: &Runtime) -> Result<ServerConfig, String> {
+pub(super) async fn load(args: &ServerArgs, runtime: &Runtime) -> Result<Config, String> {
     let environment = environment_variables();
     let interfaces = interfaces(runtime);
     let config = match args.dev {
         true => {
-            holdfast_config::load_dev_server(&runtime.disk, &args.config, &environment, &interfaces, args.dev_address())
-                .await
+            holdfast_config::load_dev(&runtime.disk, &args.config, &environment, &interfaces, args.dev_address()).await
         }
-        false => holdfast_config::load_server(&runtime.disk, &args.config, &environment, &interfaces).await,
+        false => holdfast_config::load(&runtime.disk, &args.config, &environment, &interfaces).await,
     };
     let mut config = config.map_err(|error| error.to_string())?;
-    let warnings = super::build::check_audit(&config.node).map_err(|error| error.to_string())?;
-    config.node.warnings.extend(warnings);
-    args.log.apply_to(&mut config.node.log)?;
+    let warnings = super::build::check_audit(&config).map_err(|error| error.to_string())?;
+    config.warnings.extend(warnings);
+    args.log.apply_to(&mut config.log)?;
     Ok(config)
 }
 
 /// Like [`load`], for a reload. Applies the settings of the process to `node`.
 pub(super) async fn load_for_reload(args: &ServerArgs, node: &Node, runtime: &Runtime) -> Result<Config, String> {
     check_rereadable(&args.config)?;
-    let mut settings = load(args, runtime).await?;
-    if settings.node_id_header {
-        ensure_node_id(&mut settings.node, runtime).await?;
+    let mut config = load(args, runtime).await?;
+    if config.node_id_header {
+        ensure_node_id(&mut config, runtime).await?;
     }
-    node.http.set_request_log(settings.log_requests_level);
-    Ok(node_headers::add(settings))
+    node.http.set_request_log(config.log_requests_level);
+    node_headers::add(&mut config);
+    Ok(config)
 }
 
 /// Checks that no file is a pipe. Reading a pipe again would return nothing, or wait forever.
@@ -505,12 +502,12 @@ async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {
     match config {
         Ok(config) => {
             log.set_level(config.log.level);
-            node.reload_audit(&config).await;
-            node.set_initialize(&config);
-            if let Err(error) = node.set_headers(&config) {
+            node.apply_audit(&config).await;
+            node.apply_initialize(&config);
+            if let Err(error) = node.apply_headers(&config) {
                 tracing::error!(%error, "could not reload custom_response_headers: the old headers stay");
             }
-            if let Err(error) = node.set_seals(&config).await {
+            if let Err(error) = node.apply_seals(&config).await {
                 tracing::error!(%error, "could not reload the seal stanzas: the old seals stay");
             }
         }

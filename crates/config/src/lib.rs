@@ -21,7 +21,8 @@ pub mod agent;
 pub mod audit;
 pub mod auto_join;
 mod check;
-mod compat;
+#[doc(hidden)]
+pub mod compat;
 mod error;
 pub mod initialize;
 pub mod kubeconfig;
@@ -29,16 +30,16 @@ pub mod listener;
 pub mod lockout;
 pub mod logging;
 pub mod options;
+mod process;
 mod registration;
 mod response_headers;
 pub mod seal;
 mod section;
-mod server;
 pub mod storage;
 pub mod telemetry;
 pub mod template;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -49,7 +50,6 @@ pub use listener::{BindAddress, Listener, ServedPaths, Tls};
 pub use logging::Log;
 pub use registration::ServiceRegistration;
 pub use seal::{SealKind, SealStanza};
-pub use server::ServerConfig;
 pub use storage::{Autopilot, Pem, RetryJoin, Storage, StorageKind};
 pub use telemetry::Telemetry;
 
@@ -58,8 +58,9 @@ use holdfast_base::runtime::Disk;
 use holdfast_base::runtime::net::Interface;
 use section::{ConfigWarnings, Environment, Section, Source};
 
-/// The server's checked configuration.
+/// The server's checked configuration. A new key is a field here and a line in `read`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Config {
     pub storage: Storage,
     /// Listeners for the API; never empty.
@@ -106,6 +107,18 @@ pub struct Config {
     /// True to serve the web console.
     pub ui: bool,
     pub telemetry: Telemetry,
+    /// Positions in [`Config::listeners`] of the listeners that load changed TLS files without a signal.
+    pub tls_auto_reload: BTreeSet<usize>,
+    /// True if responses name this machine.
+    pub hostname_header: bool,
+    /// True if responses name this node.
+    pub node_id_header: bool,
+    /// The level at which completed requests are logged; `None` if they are not.
+    pub log_requests_level: Option<logging::Level>,
+    /// Time for which a stopping server keeps serving while its health check fails.
+    pub shutdown_delay: Duration,
+    /// The namespace that may also read the server's log and compute the hashes of audit devices.
+    pub administrative_namespace: Option<String>,
     /// Known keys without an effect.
     pub later: Vec<String>,
     /// Warnings to log at the start.
@@ -115,59 +128,56 @@ pub struct Config {
 /// Reads files, and the `*.hcl` and `*.json` files of directories in the order of their names, then the variable
 /// `LOCAL_CONFIG`. If several files have the same key, the last one counts; listeners are added up. `env` is the
 /// environment of the process: variables with the prefix `HOLDFAST_`, `BAO_` or `VAULT_` (in this order) override the
-/// files.
+/// files. Templates in addresses choose one of `interfaces`.
 ///
 /// # Errors
 /// The first problem, with file, line and key.
-pub async fn load(disk: &Disk, paths: &[PathBuf], env: &BTreeMap<String, String>) -> Result<Config, ConfigError> {
-    load_with_interfaces(disk, paths, env, &[]).await
-}
-
-/// Like [`load`], for a machine with these interfaces: templates in addresses choose one of them.
-///
-/// # Errors
-/// Like [`load`].
-pub async fn load_with_interfaces(
+pub async fn load(
     disk: &Disk,
     paths: &[PathBuf],
     env: &BTreeMap<String, String>,
     interfaces: &[Interface],
 ) -> Result<Config, ConfigError> {
-    load_with_sources(disk, paths, env, interfaces).await.map(|(config, _)| config)
-}
-
-/// Like [`load_with_interfaces`], with the settings of the process.
-///
-/// # Errors
-/// Like [`load`].
-pub async fn load_server(
-    disk: &Disk,
-    paths: &[PathBuf],
-    env: &BTreeMap<String, String>,
-    interfaces: &[Interface],
-) -> Result<ServerConfig, ConfigError> {
-    let (config, sources) = load_with_sources(disk, paths, env, interfaces).await?;
-    server::with_shutdown_delay(server::read(&sources, config)?, &sources, &Environment(env))
-}
-
-async fn load_with_sources(
-    disk: &Disk,
-    paths: &[PathBuf],
-    env: &BTreeMap<String, String>,
-    interfaces: &[Interface],
-) -> Result<(Config, Vec<Source>), ConfigError> {
-    let mut sources = load_sources(disk, paths, env).await?;
-    if sources.is_empty() {
-        return Err(match paths.first() {
-            Some(directory) => {
-                ConfigError::Whole(format!("{}: no *.hcl or *.json file in this directory", directory.display()))
-            }
-            None => ConfigError::Whole("no configuration: give -config=FILE, or -dev to try it out".to_string()),
-        });
-    }
-    let mut config = config_from_sources(&mut sources, env, interfaces)?;
+    let mut config = config_from_sources(&mut require_sources(disk, paths, env).await?, env, interfaces)?;
     check::check(&mut config)?;
-    Ok((config, sources))
+    Ok(config)
+}
+
+async fn require_sources(
+    disk: &Disk,
+    paths: &[PathBuf],
+    env: &BTreeMap<String, String>,
+) -> Result<Vec<Source>, ConfigError> {
+    let sources = load_sources(disk, paths, env).await?;
+    match paths.first() {
+        _ if !sources.is_empty() => Ok(sources),
+        Some(directory) => {
+            Err(ConfigError::Whole(format!("{}: no *.hcl or *.json file in this directory", directory.display())))
+        }
+        None => Err(ConfigError::Whole("no configuration: give -config=FILE, or -dev to try it out".to_string())),
+    }
+}
+
+/// Reads the sources for a program that neither delays its stop nor watches its TLS files.
+fn read_unsupervised(
+    sources: &mut [Source],
+    env: &BTreeMap<String, String>,
+    interfaces: &[Interface],
+) -> Result<Config, ConfigError> {
+    let top = Section::top_level(sources);
+    let mut ignored = top.given_keys(&[process::SHUTDOWN_DELAY]);
+    for (_, listener) in top.labelled_blocks("listener")? {
+        ignored.extend(listener.given_keys(&[process::AUTO_RELOAD]));
+    }
+    for source in &mut *sources {
+        source.body.items.retain(|item| item.key() != process::SHUTDOWN_DELAY);
+    }
+    let mut env = env.clone();
+    env.retain(|variable, _| !variable.ends_with("_SHUTDOWN_DELAY"));
+    let mut config = config_from_sources(sources, &env, interfaces)?;
+    config.tls_auto_reload.clear();
+    config.later.extend(ignored);
+    Ok(config)
 }
 
 /// Keeps a single listener at the development server's address. A listener of the files replaces the development
@@ -204,33 +214,16 @@ pub async fn load_dev(
     interfaces: &[Interface],
     listen: &str,
 ) -> Result<Config, ConfigError> {
-    load_dev_with_sources(disk, paths, env, interfaces, listen).await.map(|(config, _)| config)
+    read_dev(load_sources(disk, paths, env).await?, env, interfaces, listen)
 }
 
-/// Like [`load_dev`], with the settings of the process. A development server does not watch its TLS files.
-///
-/// # Errors
-/// Like [`load`].
-pub async fn load_dev_server(
-    disk: &Disk,
-    paths: &[PathBuf],
+fn read_dev(
+    mut sources: Vec<Source>,
     env: &BTreeMap<String, String>,
     interfaces: &[Interface],
     listen: &str,
-) -> Result<ServerConfig, ConfigError> {
-    let (config, sources) = load_dev_with_sources(disk, paths, env, interfaces, listen).await?;
-    server::read_top_level(&sources, config)
-}
-
-async fn load_dev_with_sources(
-    disk: &Disk,
-    paths: &[PathBuf],
-    env: &BTreeMap<String, String>,
-    interfaces: &[Interface],
-    listen: &str,
-) -> Result<(Config, Vec<Source>), ConfigError> {
+) -> Result<Config, ConfigError> {
     let dev = Config::dev(listen)?;
-    let mut sources = load_sources(disk, paths, env).await?;
     let mut left_out = Vec::new();
     for Source { file, body, .. } in &mut sources {
         let is_storage = |key: &str| matches!(key, "storage" | "backend" | "ha_storage");
@@ -247,7 +240,7 @@ async fn load_dev_with_sources(
         "storage \"inmem\" {{}}\ndisable_mlock = true\nlistener \"tcp\" {{ address = \"{listen}\" tls_disable = true }}"
     );
     sources.insert(0, parse_source("-dev".to_string(), &own)?);
-    let mut config = config_from_sources(&mut sources, env, interfaces)?;
+    let mut config = read_unsupervised(&mut sources, env, interfaces)?;
     config.storage = dev.storage;
     if std::mem::take(&mut config.initialize) != initialize::Initialize::Absent {
         config.warnings.push("the initialize stanzas are left out: a development server sets itself up".to_string());
@@ -255,7 +248,7 @@ async fn load_dev_with_sources(
     config.warnings.extend(left_out);
     keep_dev_listener(&mut config);
     check::check(&mut config)?;
-    Ok((config, sources))
+    Ok(config)
 }
 
 /// Parses the files, directories and the variable of [`load`].
@@ -342,6 +335,14 @@ fn expand_address_templates(file: &str, body: &mut Body, interfaces: &[Interface
 const TEMPLATED: &[&str] = &["address", "api_addr", "cluster_addr", "cluster_address", "redirect_addr"];
 
 impl Config {
+    /// Returns the values that `read` gives the keys which a configuration leaves out.
+    fn defaults() -> Config {
+        let text = "storage \"inmem\" {}\nlistener \"tcp\" { tls_disable = true }";
+        let config =
+            parse_source(String::new(), text).and_then(|source| read(&[source], &Environment(&BTreeMap::new())));
+        Config { tls_auto_reload: BTreeSet::new(), directories: Vec::new(), ..config.expect("a constant text") }
+    }
+
     /// Returns the configuration of `-dev`: one node in memory that serves the API in plain text at `listen`
     /// (`HOST:PORT`).
     ///
@@ -356,28 +357,8 @@ impl Config {
             api_addr: Url { tls: false, at: reachable_address(&address) },
             cluster_addr: reachable_address(&cluster_addr),
             listeners: vec![Listener::plain(BindAddress::Tcp { address, cluster_address: cluster_addr })],
-            cluster_name: None,
-            node_key_path: None,
-            log: Log::default(),
-            log_slow_requests: Some(SLOW_REQUEST),
-            pid_file: None,
-            landlock: None,
-            user_lockout: lockout::Lockouts::new(),
             disable_mlock: true,
-            standby_reads: true,
-            default_lease_ttl: DEFAULT_LEASE_TTL,
-            max_lease_ttl: DEFAULT_LEASE_TTL,
-            seals: Vec::new(),
-            initialize: initialize::Initialize::Absent,
-            audit: Vec::new(),
-            audit_allowed_dirs: Vec::new(),
-            allow_audit_log_prefixing: false,
-            directories: Vec::new(),
-            service_registration: None,
-            ui: false,
-            telemetry: Telemetry::default(),
-            later: Vec::new(),
-            warnings: Vec::new(),
+            ..Config::defaults()
         })
     }
 
@@ -444,7 +425,7 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
     let mut notes = ConfigWarnings::default();
     notes.warnings.extend(sources.iter().filter_map(|source| source.warning.clone()));
     let storage = storage::read(&top, env, &mut notes)?;
-    let listeners = read_listeners(&top, &mut notes)?;
+    let (listeners, tls_auto_reload) = read_listeners(&top, &mut notes)?;
     let seals = seal::read(&top, env, &mut notes)?;
     let initialize = initialize::read(&top, env, &storage, &seals, &mut notes)?;
     let audit = audit::read(&top, &mut notes)?;
@@ -506,6 +487,12 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
         service_registration,
         ui: top.flag("ui")?.unwrap_or(false),
         telemetry,
+        tls_auto_reload,
+        hostname_header: top.flag("enable_response_header_hostname")?.unwrap_or(false),
+        node_id_header: top.flag("enable_response_header_raft_node_id")?.unwrap_or(false),
+        log_requests_level: process::read_requests_level(&top, &mut notes),
+        shutdown_delay: process::read_shutdown_delay(&top, env, &mut notes)?,
+        administrative_namespace: process::read_administrative_namespace(&top, &mut notes),
         later: Vec::new(),
         warnings: Vec::new(),
     };
@@ -517,17 +504,22 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
     Ok(config)
 }
 
-fn read_listeners(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Vec<Listener>, ConfigError> {
+/// Returns the listeners, and the positions of those that reload their TLS files.
+fn read_listeners(
+    top: &Section<'_>,
+    notes: &mut ConfigWarnings,
+) -> Result<(Vec<Listener>, BTreeSet<usize>), ConfigError> {
     let default_duration = top.duration("default_max_request_duration")?;
-    let mut listeners = Vec::new();
+    let (mut listeners, mut reloading) = (Vec::new(), BTreeSet::new());
     for (label, section) in top.labelled_blocks("listener")? {
+        reloading.extend(process::reloads_tls(&section, notes).then_some(listeners.len()));
         listeners.push(listener::read(label, section, default_duration, notes)?);
     }
     restrict_unauthenticated_access(top, &mut listeners, notes)?;
     if listeners.is_empty() {
         return Err(ConfigError::Whole("no listener stanza: add listener \"tcp\" { address = \"...\" }".to_string()));
     }
-    Ok(listeners)
+    Ok((listeners, reloading))
 }
 
 /// Reads `enable_unauthenticated_access`. If it is set, all listeners refuse the endpoints that it does not name.
@@ -588,7 +580,6 @@ const SLOW_REQUEST: Duration = Duration::from_millis(500);
 /// Known keys of the top level without an effect.
 const LATER: &[&str] = &[
     "adaptive_overload_protection",
-    "administrative_namespace_path",
     "allow_unauthenticated_workflows",
     "cache_size",
     "cloud",
@@ -603,7 +594,6 @@ const LATER: &[&str] = &[
     "ha_storage",
     "kms_library",
     "license_path",
-    "log_requests_level",
     "observations",
     "plugin",
     "plugin_oci_auth",
@@ -620,7 +610,6 @@ const LATER: &[&str] = &[
     "reporting",
     "request_limiter",
     "sentinel",
-    "shutdown_delay",
     "unsafe_cross_namespace_identity",
     "unsafe_relative_paths",
 ];
@@ -635,8 +624,6 @@ const LATER_FLAGS: &[&str] = &[
     "disable_sentinel_trace",
     "enable_multiseal",
     "enable_post_unseal_trace",
-    "enable_response_header_hostname",
-    "enable_response_header_raft_node_id",
     "imprecise_lease_role_tracking",
     "introspection_endpoint",
     "plugin_auto_download",
@@ -650,4 +637,7 @@ mod tests;
 
 // Programs written for 0.2.0 have this module in their paths.
 #[doc(hidden)]
-pub use crate as config;
+pub mod config {
+    pub use crate::compat::{Config, load, load_dev, load_with_interfaces};
+    pub use crate::*;
+}

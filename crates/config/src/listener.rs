@@ -493,7 +493,6 @@ const LATER: &[&str] = &[
     "tls_acme_http_challenge_port",
     "tls_acme_key_type",
     "tls_acme_test_ca_directory",
-    "tls_auto_reload",
     "tls_auto_reload_interval",
     "tls_key_exchange_preferences",
     "x_forwarded_for_client_cert_decoders",

@@ -329,15 +329,13 @@ impl<'a> Section<'a> {
 
     /// Adds all of these keys that are present to the list of known keys without an effect.
     pub fn ignore_keys(&self, keys: &[&'static str]) {
-        for key in keys {
-            if self.get(key).is_some() {
-                self.ignored_keys.borrow_mut().insert(if self.name.is_empty() {
-                    (*key).to_string()
-                } else {
-                    format!("{}: {key}", self.name)
-                });
-            }
-        }
+        self.ignored_keys.borrow_mut().extend(self.given_keys(keys));
+    }
+
+    /// Returns the names, for messages, of those of these keys that the section has.
+    pub fn given_keys(&self, keys: &[&'static str]) -> Vec<String> {
+        let name = |key: &&str| if self.name.is_empty() { (*key).to_string() } else { format!("{}: {key}", self.name) };
+        keys.iter().filter(|key| self.get(key).is_some()).map(name).collect()
     }
 
     /// Like [`Section::ignore_keys`], for values that are true or false.

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Map;
 
 use holdfast_backend::logical::envelope;
-use holdfast_backend::logical::namespace::{self, builtin_suffix};
+use holdfast_backend::logical::namespace::builtin_suffix;
 use holdfast_backend::logical::{Client, Error, Operation, Request};
 use holdfast_base::runtime::Offload;
 use holdfast_base::runtime::failpoint::plant;

@@ -29,15 +29,13 @@ impl Deployment {
             let (runtime, paths) = (Runtime::real(), [path.to_path_buf()]);
             let interfaces = runtime.net.interfaces().unwrap_or_default();
             let mut variables = holdfast::server::environment_variables();
-            if let Ok(config) =
-                holdfast_config::load_with_interfaces(&runtime.disk, &paths, &variables, &interfaces).await
-            {
+            if let Ok(config) = holdfast_config::load(&runtime.disk, &paths, &variables, &interfaces).await {
                 return Ok(config);
             }
             // Many nodes get their own addresses from variables, which only the server's process has.
             variables.insert("VAULT_API_ADDR".into(), "https://node.invalid:8200".into());
             variables.insert("VAULT_CLUSTER_ADDR".into(), "https://node.invalid:8201".into());
-            holdfast_config::load_with_interfaces(&runtime.disk, &paths, &variables, &interfaces).await
+            holdfast_config::load(&runtime.disk, &paths, &variables, &interfaces).await
         });
         config.map(|config| Deployment::from_config(&config)).map_err(|error| format!("--from-config: {error}"))
     }

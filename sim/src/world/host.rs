@@ -75,7 +75,7 @@ pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
         environment: Environment(Arc::new(environment)),
         ..Tuning::default()
     };
-    let node = Node::start(config, runtime.clone(), tuning).await.map_err(|error| error.to_string())?;
+    let node = Node::launch(config, runtime.clone(), tuning).await.map_err(|error| error.to_string())?;
     loop {
         tokio::select! {
             biased;
@@ -84,7 +84,7 @@ pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
             () = trace_health(&node, &spec.gate, &runtime) => {}
         }
         let config = load_config(&spec, &tls, &runtime).await?;
-        node.set_seals(&config).await.map_err(|error| error.to_string())?;
+        node.apply_seals(&config).await.map_err(|error| error.to_string())?;
     }
     runtime.trace.event(true_health::EVENT, format_args!("{}", Verdict::Absent.name()));
     node.shutdown().await;
@@ -119,7 +119,7 @@ const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 async fn load_config(spec: &ProcessSpec, tls: &Tls, runtime: &Runtime) -> Result<holdfast_config::Config, String> {
     install_files(spec, tls).await.map_err(|error| error.to_string())?;
     let files = [Path::new(ETC).join(CONFIG_FILE)];
-    holdfast_config::load(&runtime.disk, &files, &BTreeMap::new()).await.map_err(|error| error.to_string())
+    holdfast_config::load(&runtime.disk, &files, &BTreeMap::new(), &[]).await.map_err(|error| error.to_string())
 }
 
 /// Writes the files that an operator would write: the configuration and the certificates.

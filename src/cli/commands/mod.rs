@@ -1,6 +1,5 @@
 //! One file for each command or group of commands.
 
-pub(super) mod added;
 pub mod agent;
 pub mod audit;
 mod audit_entry;
@@ -63,7 +62,7 @@ pub use crate::compat::program::cli_commands::*;
 
 /// The commands of the program.
 #[derive(Debug, clap::Subcommand)]
-pub enum Command {
+pub(crate) enum ProgramCommand {
     /// Read data and retrieve secrets.
     Read(data::Read),
     /// Write data, configuration, and secrets.
@@ -101,7 +100,7 @@ pub enum Command {
     Migrate(migrate::Migrate),
     /// Perform operator-specific tasks.
     #[command(subcommand)]
-    Operator(operator::Operator),
+    Operator(operator::OperatorCommand),
     /// Print the log of a server as it is written.
     Monitor(monitor::Monitor),
     /// Patch data, configuration, and secrets.
@@ -138,6 +137,10 @@ pub enum Command {
     Version(version::Version),
     /// Print which versions the server has run.
     VersionHistory(version::VersionHistory),
+    /// Interact with namespaces.
+    Namespace(namespace::Namespace),
+    /// Recover secrets, a policy or a mount from a loaded snapshot.
+    Recover(recover::Recover),
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -152,40 +155,42 @@ pub struct PrintToken {
     args: Vec<String>,
 }
 
-pub async fn run(context: &Context, command: Command) -> Outcome {
+pub(crate) async fn execute(context: &Context, command: ProgramCommand) -> Outcome {
     match command {
-        Command::Read(args) => data::read(context, args).await,
-        Command::Write(args) => data::write(context, args).await,
-        Command::Delete(args) => data::delete(context, args).await,
-        Command::List(args) => data::list(context, args).await,
-        Command::Unwrap(args) => data::unwrap(context, args).await,
-        Command::Login(args) => login::run(context, args).await,
-        Command::Agent(args) => agent::run(context, args).await,
-        Command::Status(args) => status::run(context, args).await,
-        Command::Patch(args) => data::patch(context, args).await,
-        Command::Scan(args) => data::scan(context, args).await,
-        Command::Audit(audit) => audit::run(context, audit).await,
-        Command::Auth(auth) => auth::run(context, auth).await,
-        Command::Debug(args) => debug::run(context, *args).await,
-        Command::Kv(kv) => kv::run(context, kv).await,
-        Command::Lease(lease) => lease::run(context, lease).await,
-        Command::Migrate(migrate) => migrate::run(context, migrate).await,
-        Command::PathHelp(args) => path_help::run(context, args).await,
-        Command::Operator(operator) => operator::run(context, operator).await,
-        Command::Monitor(args) => monitor::run(context, args).await,
-        Command::Pki(pki) => pki::run(context, pki).await,
-        Command::Proxy(flags) => agent::run_proxy(context, flags).await,
-        Command::Policy(policy) => policy::run(context, policy).await,
-        Command::Secrets(secrets) => secrets::run(context, secrets).await,
-        Command::Ssh(args) => ssh::run(context, *args).await,
-        Command::Token(token) => token::run(context, token).await,
-        Command::Transit(transit) => transit::run(context, transit).await,
-        Command::Completion(args) => completion::run(context, args).await,
-        Command::Version(args) => version::run(context, args),
-        Command::VersionHistory(args) => version::run_history(context, args).await,
-        Command::Print(Print::Token(_)) => print_token(context).await,
+        ProgramCommand::Read(args) => data::read(context, args).await,
+        ProgramCommand::Write(args) => data::write(context, args).await,
+        ProgramCommand::Delete(args) => data::delete(context, args).await,
+        ProgramCommand::List(args) => data::list(context, args).await,
+        ProgramCommand::Unwrap(args) => data::unwrap(context, args).await,
+        ProgramCommand::Login(args) => login::run(context, args).await,
+        ProgramCommand::Agent(args) => agent::run(context, args).await,
+        ProgramCommand::Status(args) => status::run(context, args).await,
+        ProgramCommand::Patch(args) => data::patch(context, args).await,
+        ProgramCommand::Scan(args) => data::scan(context, args).await,
+        ProgramCommand::Audit(audit) => audit::run(context, audit).await,
+        ProgramCommand::Auth(auth) => auth::run(context, auth).await,
+        ProgramCommand::Debug(args) => debug::run(context, *args).await,
+        ProgramCommand::Kv(kv) => kv::run(context, kv).await,
+        ProgramCommand::Lease(lease) => lease::run(context, lease).await,
+        ProgramCommand::Migrate(migrate) => migrate::run(context, migrate).await,
+        ProgramCommand::PathHelp(args) => path_help::run(context, args).await,
+        ProgramCommand::Operator(operator) => operator::execute(context, operator).await,
+        ProgramCommand::Monitor(args) => monitor::run(context, args).await,
+        ProgramCommand::Pki(pki) => pki::run(context, pki).await,
+        ProgramCommand::Proxy(flags) => agent::run_proxy(context, flags).await,
+        ProgramCommand::Policy(policy) => policy::run(context, policy).await,
+        ProgramCommand::Secrets(secrets) => secrets::run(context, secrets).await,
+        ProgramCommand::Ssh(args) => ssh::run(context, *args).await,
+        ProgramCommand::Token(token) => token::run(context, token).await,
+        ProgramCommand::Transit(transit) => transit::run(context, transit).await,
+        ProgramCommand::Completion(args) => completion::run(context, args).await,
+        ProgramCommand::Version(args) => version::run(context, args),
+        ProgramCommand::VersionHistory(args) => version::run_history(context, args).await,
+        ProgramCommand::Print(Print::Token(_)) => print_token(context).await,
         // Unreachable: a server starts its own runtime.
-        Command::Server(_) => Err(Failure::local("the server is started elsewhere")),
+        ProgramCommand::Server(_) => Err(Failure::local("the server is started elsewhere")),
+        ProgramCommand::Namespace(args) => namespace::run(context, args).await,
+        ProgramCommand::Recover(args) => recover::run(context, args).await,
     }
 }
 

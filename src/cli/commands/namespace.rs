@@ -11,7 +11,7 @@ use crate::client::{ApiRequest, ApiSecret};
 const PATH: &str = "sys/namespaces";
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Namespace {
+pub(crate) struct Namespace {
     #[command(subcommand)]
     command: NamespaceCommand,
 }

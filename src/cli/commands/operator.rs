@@ -5,7 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{audit_override, bench, diagnose, exact_args, generate_root, key_share, optional_arg, raft, rekey, status};
+use super::{
+    audit_override, bench, diagnose, exact_args, generate_root, incident, key_share, optional_arg, raft, rekey, status,
+};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{EXIT_SERVER, Failure, Outcome, data, prompt, table, value};
@@ -18,7 +20,7 @@ pub use crate::compat::program::cli_operator::*;
 /// This command groups the subcommands for a cluster: initialize it, seal and unseal its nodes, manage its keys and
 /// its peers.
 #[derive(Debug, clap::Subcommand)]
-pub enum Operator {
+pub(crate) enum OperatorCommand {
     /// Use an audit device on this node instead of the cluster's.
     AuditOverride(Box<audit_override::AuditOverride>),
     /// Measure the latency of syncs and commits on a disk.
@@ -35,7 +37,7 @@ pub enum Operator {
     Members(NoArgs),
     /// Interact with the Raft cluster.
     #[command(subcommand)]
-    Raft(raft::Raft),
+    Raft(raft::RaftCommand),
     /// Create new unseal keys, without a token.
     Rekey(Box<rekey::Rekey>),
     /// Rotate the key that data is encrypted with.
@@ -48,6 +50,8 @@ pub enum Operator {
     StepDown(NoArgs),
     /// Unseal a node.
     Unseal(Unseal),
+    /// Collect the nodes' journals after an outage.
+    Incident(incident::Incident),
 }
 
 #[derive(Debug, clap::Args)]
@@ -107,22 +111,23 @@ pub struct Unseal {
     args: Vec<String>,
 }
 
-pub async fn run(context: &Context, operator: Operator) -> Outcome {
+pub(crate) async fn execute(context: &Context, operator: OperatorCommand) -> Outcome {
     match operator {
-        Operator::AuditOverride(args) => audit_override::run(context, *args).await,
-        Operator::Bench(args) => bench::run(context, args).await,
-        Operator::Diagnose(args) => diagnose::run(context, args).await,
-        Operator::GenerateRoot(args) => generate_root::run(context, *args).await,
-        Operator::Init(args) => init(context, *args).await,
-        Operator::KeyStatus(args) => key_status(context, args).await,
-        Operator::Members(args) => members(context, args).await,
-        Operator::Raft(raft) => raft::run(context, raft).await,
-        Operator::Rekey(args) => rekey::run(context, &rekey::REKEY, *args).await,
-        Operator::Rotate(args) => rotate(context, args).await,
-        Operator::RotateKeys(args) => rekey::run(context, &rekey::ROTATE, *args).await,
-        Operator::Seal(args) => seal(context, args).await,
-        Operator::StepDown(args) => step_down(context, args).await,
-        Operator::Unseal(args) => unseal(context, args).await,
+        OperatorCommand::AuditOverride(args) => audit_override::run(context, *args).await,
+        OperatorCommand::Bench(args) => bench::run(context, args).await,
+        OperatorCommand::Diagnose(args) => diagnose::run(context, args).await,
+        OperatorCommand::GenerateRoot(args) => generate_root::run(context, *args).await,
+        OperatorCommand::Init(args) => init(context, *args).await,
+        OperatorCommand::KeyStatus(args) => key_status(context, args).await,
+        OperatorCommand::Members(args) => members(context, args).await,
+        OperatorCommand::Raft(raft) => raft::execute(context, raft).await,
+        OperatorCommand::Rekey(args) => rekey::run(context, &rekey::REKEY, *args).await,
+        OperatorCommand::Rotate(args) => rotate(context, args).await,
+        OperatorCommand::RotateKeys(args) => rekey::run(context, &rekey::ROTATE, *args).await,
+        OperatorCommand::Seal(args) => seal(context, args).await,
+        OperatorCommand::StepDown(args) => step_down(context, args).await,
+        OperatorCommand::Unseal(args) => unseal(context, args).await,
+        OperatorCommand::Incident(args) => incident::run(context, args).await,
     }
 }
 

@@ -14,9 +14,11 @@ use crate::client::ApiRequest;
 use crate::client::api::RaftPeer;
 use crate::server::recover::RecoveryOutcome;
 
+pub use crate::compat::program::cli_raft::*;
+
 /// This command groups the subcommands for a Raft cluster: join a node, list and remove peers.
 #[derive(Debug, clap::Subcommand)]
-pub enum Raft {
+pub(crate) enum RaftCommand {
     /// Show and configure autopilot, which monitors the members.
     #[command(subcommand)]
     Autopilot(autopilot::Autopilot),
@@ -34,7 +36,7 @@ pub enum Raft {
     RemovePeer(RemovePeer),
     /// Save and restore the whole state of the cluster.
     #[command(subcommand)]
-    Snapshot(snapshot::Snapshot),
+    Snapshot(snapshot::SnapshotCommand),
 }
 
 #[derive(Debug, clap::Args)]
@@ -95,16 +97,16 @@ pub struct Recover {
     args: Vec<String>,
 }
 
-pub async fn run(context: &Context, raft: Raft) -> Outcome {
+pub(crate) async fn execute(context: &Context, raft: RaftCommand) -> Outcome {
     match raft {
-        Raft::Autopilot(args) => autopilot::run(context, args).await,
-        Raft::Demote(args) => set_voter_status(context, args, "demote").await,
-        Raft::Join(args) => join(context, args).await,
-        Raft::ListPeers(args) => list_peers(context, args).await,
-        Raft::Promote(args) => set_voter_status(context, args, "promote").await,
-        Raft::Recover(args) => recover(context, args).await,
-        Raft::RemovePeer(args) => remove_peer(context, args).await,
-        Raft::Snapshot(args) => snapshot::run(context, args).await,
+        RaftCommand::Autopilot(args) => autopilot::run(context, args).await,
+        RaftCommand::Demote(args) => set_voter_status(context, args, "demote").await,
+        RaftCommand::Join(args) => join(context, args).await,
+        RaftCommand::ListPeers(args) => list_peers(context, args).await,
+        RaftCommand::Promote(args) => set_voter_status(context, args, "promote").await,
+        RaftCommand::Recover(args) => recover(context, args).await,
+        RaftCommand::RemovePeer(args) => remove_peer(context, args).await,
+        RaftCommand::Snapshot(args) => snapshot::execute(context, args).await,
     }
 }
 

@@ -15,7 +15,7 @@ use crate::client::{ApiRequest, ApiSecret, Client, ClientError};
 use holdfast_backend::logical::snapshot::{READ_PARAMETER, RECOVER_PARAMETER, SOURCE_HEADER};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Recover {
+pub(crate) struct Recover {
     /// Id of the loaded snapshot. Required.
     #[arg(long, value_name = "string", default_value = "")]
     snapshot_id: String,

@@ -20,9 +20,11 @@ use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, WITH_TEXT_
 use holdfast_base::records::key_text;
 use holdfast_base::runtime::disk::{File, FileOptions};
 
+pub use crate::compat::program::cli_snapshot::*;
+
 /// This command groups the subcommands for snapshots of a cluster's whole state.
 #[derive(Debug, clap::Subcommand)]
-pub enum Snapshot {
+pub(crate) enum SnapshotCommand {
     /// Show and configure snapshots that the active node takes by schedule.
     #[command(subcommand)]
     Auto(snapshot_auto::Auto),
@@ -32,6 +34,10 @@ pub enum Snapshot {
     Restore(Restore),
     /// Save the state of the cluster into a file.
     Save(Save),
+    /// Load a snapshot beside the live data, to recover from it.
+    Load(snapshot_load::Load),
+    /// Unload the loaded snapshot.
+    Unload(snapshot_load::Unload),
 }
 
 #[derive(Debug, clap::Args)]
@@ -75,12 +81,14 @@ pub struct Save {
     args: Vec<String>,
 }
 
-pub async fn run(context: &Context, snapshot: Snapshot) -> Outcome {
+pub(crate) async fn execute(context: &Context, snapshot: SnapshotCommand) -> Outcome {
     match snapshot {
-        Snapshot::Auto(auto) => snapshot_auto::run(context, auto).await,
-        Snapshot::Inspect(args) => inspect(context, args).await,
-        Snapshot::Restore(args) => restore(context, args).await,
-        Snapshot::Save(args) => save(context, args).await,
+        SnapshotCommand::Auto(auto) => snapshot_auto::run(context, auto).await,
+        SnapshotCommand::Inspect(args) => inspect(context, args).await,
+        SnapshotCommand::Restore(args) => restore(context, args).await,
+        SnapshotCommand::Save(args) => save(context, args).await,
+        SnapshotCommand::Load(args) => snapshot_load::load(context, args).await,
+        SnapshotCommand::Unload(args) => snapshot_load::unload(context, args).await,
     }
 }
 

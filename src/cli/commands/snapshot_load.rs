@@ -17,7 +17,7 @@ pub(in crate::cli) const PATH: &str = "sys/storage/raft/snapshot-load";
 pub(super) const POLL_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Load {
+pub(crate) struct Load {
     /// Load from the folder or bucket of this schedule, with -time or -url.
     #[arg(long, value_name = "string")]
     schedule: Option<String>,
@@ -35,7 +35,7 @@ pub(in crate::cli) struct Load {
 }
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Unload {
+pub(crate) struct Unload {
     /// Also cancel the recovery of a mount.
     #[arg(long)]
     force: bool,

@@ -485,7 +485,7 @@ const PROGRAM: &[CommandHelp] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::{AnyInvocation, Invocation, command_tree, parse_any};
+    use crate::cli::args::{command_tree, parse_command_line};
 
     fn walk(command: &clap::Command, path: &mut Vec<String>, seen: &mut impl FnMut(&clap::Command, String)) {
         seen(command, path.join(" "));
@@ -535,9 +535,8 @@ mod tests {
             for (what, line) in text.examples {
                 assert!(line.starts_with(text.path), "{line}");
                 assert!(what.starts_with(char::is_uppercase) && !what.ends_with('.'), "{what}");
-                if let AnyInvocation::Released(parsed) = parse_any(split_like_shell(line)) {
-                    assert!(matches!(parsed, Invocation::Run(_)), "{line}: {parsed:?}");
-                }
+                let parsed = parse_command_line(split_like_shell(line));
+                assert!(parsed.is_ok(), "{line}: {parsed:?}");
             }
         }
     }

@@ -1,9 +1,10 @@
 //! The released paths below `holdfast::config`.
 
+pub use holdfast_config::compat::{Config, load, load_dev, load_with_interfaces, load_with_interfaces as load_on};
 pub use holdfast_config::{
-    AuditStanza, Autopilot, BindAddress, BindAddress as Bind, Config, ConfigError, DEFAULT_LEASE_TTL, HostPort,
-    Listener, Log, Pem, RetryJoin, SealKind, SealStanza, ServedPaths, ServedPaths as Serves, ServiceRegistration,
-    Storage, StorageKind, Telemetry, Tls, Url, load, load_dev, load_with_interfaces, load_with_interfaces as load_on,
+    AuditStanza, Autopilot, BindAddress, BindAddress as Bind, ConfigError, DEFAULT_LEASE_TTL, HostPort, Listener, Log,
+    Pem, RetryJoin, SealKind, SealStanza, ServedPaths, ServedPaths as Serves, ServiceRegistration, Storage,
+    StorageKind, Telemetry, Tls, Url,
 };
 
 pub mod address {

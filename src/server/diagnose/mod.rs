@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::server::self_init::lint::lint_plan;
 use crate::server::self_init::sources::find_unreadable_sources;
 use holdfast_base::runtime::Runtime;
-use holdfast_config::{Config, ServerConfig};
+use holdfast_config::Config;
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,8 +134,8 @@ async fn check_configuration(
     report: &mut Report,
 ) -> Option<Config> {
     let interfaces = runtime.net.interfaces().unwrap_or_default();
-    match holdfast_config::load_server(&runtime.disk, files, environment, &interfaces).await {
-        Ok(ServerConfig { node: config, .. }) => {
+    match holdfast_config::load(&runtime.disk, files, environment, &interfaces).await {
+        Ok(config) => {
             report.success("config", "the configuration is valid");
             for warning in &config.warnings {
                 report.warning("config", warning, "change the configuration accordingly, unless this is intended");

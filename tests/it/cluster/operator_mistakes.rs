@@ -186,9 +186,8 @@ fn sign_challenge(node: &Node, seal_key: Option<SealKey>) -> Value {
         serde_json::from_value(node.get(LOCAL, "").ok()["data"].take()).expect("a challenge");
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
         let (runtime, environment) = (Runtime::real(), std::sync::Arc::new(std::collections::BTreeMap::new()));
-        let config = holdfast_config::load_server(&runtime.disk, &[node.config_path()], &environment, &[]).await;
-        let kms =
-            holdfast_node::seal::kms::create_kms(&config.expect("valid").node.seals[0], &runtime, &environment).await;
+        let config = holdfast_config::load(&runtime.disk, &[node.config_path()], &environment, &[]).await;
+        let kms = holdfast_node::seal::kms::create_kms(&config.expect("valid").seals[0], &runtime, &environment).await;
         let auto = AutoSeal::from_config(&challenge.seal_config).expect("valid").expect("auto-unseal");
         let plain = kms.expect("valid").expect("a KMS").unwrap(&auto.copies[0].wrapped()).await.expect("its key");
         let seal_key = seal_key.unwrap_or_else(|| auto.verify_seal_key(&plain).expect("the seal key"));

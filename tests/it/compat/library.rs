@@ -18,6 +18,13 @@ mod release_9ed32c6 {
     }
 }
 
+#[test]
+fn old_and_new_names_are_the_same_types() {
+    use std::any::TypeId;
+    assert_eq!(TypeId::of::<holdfast::storage::Sealed>(), TypeId::of::<holdfast::storage::EncryptedValue>());
+    assert_eq!(TypeId::of::<holdfast::lease::claims::Claims>(), TypeId::of::<holdfast::lease::locks::LeaseLocks>());
+}
+
 /// The generated programs use neither macros nor the inner crates.
 mod rows_and_crates_of_0b31eeeb {
     use holdfast::backend::endpoint::{Serve, argument, serve};

@@ -9,8 +9,6 @@ mod engine_options;
 mod field_forms;
 mod generated;
 mod library;
-mod library_members;
-mod library_paths;
 mod pki_chains;
 mod releases;
 mod scripts_and_probes;

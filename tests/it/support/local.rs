@@ -78,7 +78,7 @@ impl LocalNode {
             ..Tuning::default()
         };
         adjust(&mut config, &mut tuning);
-        let node = Node::start(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
+        let node = Node::launch(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
         let mut local = LocalNode { node, root: String::new(), share: String::new(), config, tuning, _ports: ports };
         let made = local.write_unauthenticated("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await;
         local.root = made["root_token"].as_str().expect("a token").to_string();
@@ -98,7 +98,7 @@ impl LocalNode {
         config.storage.performance_multiplier = self.config.storage.performance_multiplier;
         let runtime = Runtime { limits: self.node.core().runtime.limits, ..Runtime::real() };
         let (root, share, tuning) = (self.root.clone(), self.share.clone(), self.tuning.clone());
-        let node = Node::start(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
+        let node = Node::launch(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
         let standby = LocalNode { node, root, share, config, tuning, _ports: ports };
         let unseal =
             async || standby.call(Operation::Update, "sys/unseal", "", json!({ "key": self.share })).await.is_ok();
@@ -119,7 +119,7 @@ impl LocalNode {
         old.node.shutdown().await;
         let mut tuning = old.tuning.clone();
         adjust(&mut tuning);
-        let node = Node::start(old.config.clone(), Runtime::real(), tuning).await.expect("the node starts");
+        let node = Node::launch(old.config.clone(), Runtime::real(), tuning).await.expect("the node starts");
         let local = LocalNode { node, ..old };
         local.unseal().await;
         Arc::new(local)

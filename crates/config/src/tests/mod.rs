@@ -33,12 +33,14 @@ const INMEM: &str = "storage \"inmem\" {}\nlistener \"tcp\" { tls_disable = true
 fn tls_auto_reload_is_on_unless_a_listener_restricts_it() {
     let lines = ["", "tls_auto_reload = false", "tls_auto_reload = true", "tls_auto_reload = \"never\""];
     let listeners = lines.map(|line| format!("listener \"tcp\" {{\ntls_disable = true\n{line}\n}}\n"));
-    let sources =
-        [parse_source("vault.hcl".into(), &format!("storage \"inmem\" {{}}\n{}", listeners.concat())).unwrap()];
-    let config = server::read(&sources, read(&sources, &Environment(&no_env())).unwrap()).unwrap();
+    let config = read(
+        &[parse_source("vault.hcl".into(), &format!("storage \"inmem\" {{}}\n{}", listeners.concat())).unwrap()],
+        &Environment(&no_env()),
+    )
+    .unwrap();
     assert_eq!(Vec::from_iter(config.tls_auto_reload), [0, 2]);
-    assert_eq!(config.node.later, Vec::<String>::new());
-    assert_eq!(config.node.warnings.iter().filter(|text| text.contains("only SIGHUP")).count(), 1);
+    assert_eq!(config.later, Vec::<String>::new());
+    assert_eq!(config.warnings.iter().filter(|text| text.contains("only SIGHUP")).count(), 1);
 }
 
 #[test]
@@ -46,10 +48,9 @@ fn shutdown_delay_comes_from_the_file_or_the_environment() {
     let load = |line: &str, variable: &str| {
         let sources = [parse_source("vault.hcl".into(), &format!("{INMEM}{line}")).unwrap()];
         let env = BTreeMap::from([("HOLDFAST_SHUTDOWN_DELAY".to_string(), variable.to_string())]);
-        let node = read(&sources, &Environment(&env)).unwrap();
-        let config = server::with_shutdown_delay(node.into(), &sources, &Environment(&env)).ok()?;
-        assert_eq!(config.node.later, Vec::<String>::new());
-        Some((config.shutdown_delay.as_secs(), config.node.warnings.iter().any(|text| text.contains("overrides"))))
+        let config = read(&sources, &Environment(&env)).ok()?;
+        assert_eq!(config.later, Vec::<String>::new());
+        Some((config.shutdown_delay.as_secs(), config.warnings.iter().any(|text| text.contains("overrides"))))
     };
     assert_eq!(load("", ""), Some((0, false)));
     assert_eq!(load("", "10s"), Some((10, false)));
@@ -459,10 +460,10 @@ async fn a_file_counts_once_and_may_have_any_text_encoding() {
     for bytes in [text.clone().into_bytes(), utf16, text.replace('\n', "\r").into_bytes()] {
         disk.replace(&file, Bytes::from(bytes)).await.unwrap();
         let paths = [directory.path().to_path_buf(), directory.path().join("./vault.hcl")];
-        assert_eq!(load(&disk, &paths, &no_env()).await.unwrap().listeners.len(), 1);
+        assert_eq!(load(&disk, &paths, &no_env(), &[]).await.unwrap().listeners.len(), 1);
     }
     disk.replace(&file, Bytes::from_static(b"a = 1\nb = \"\xe9\"")).await.unwrap();
-    let error = load(&disk, &[file], &no_env()).await.unwrap_err().to_string();
+    let error = load(&disk, &[file], &no_env(), &[]).await.unwrap_err().to_string();
     assert!(error.contains("vault.hcl:2: the byte 0xe9") && error.contains("Windows-1252"), "{error}");
 }
 
@@ -526,27 +527,31 @@ async fn files_directories_and_the_local_config_are_merged() {
         disk.replace(&directory.path().join(name), Bytes::from_static(text.as_bytes())).await.unwrap();
     }
     let paths = [directory.path().to_path_buf()];
-    let config = load(&disk, &paths, &no_env()).await.unwrap();
+    let config = load(&disk, &paths, &no_env(), &[]).await.unwrap();
     assert_eq!(config.cluster_name.as_deref(), Some("second"));
     let local = env(&[("VAULT_LOCAL_CONFIG", r#"{"cluster_name": "third"}"#)]);
-    assert_eq!(load(&disk, &paths, &local).await.unwrap().cluster_name.as_deref(), Some("third"));
+    assert_eq!(load(&disk, &paths, &local, &[]).await.unwrap().cluster_name.as_deref(), Some("third"));
     // Vault's container writes the variable to a file as well.
     let listener = r#"{"listener": {"tcp": {"tls_disable": 1}}, "cluster_name": "second"}"#;
-    assert_eq!(load(&disk, &paths, &env(&[("VAULT_LOCAL_CONFIG", listener)])).await.unwrap().listeners.len(), 1);
+    assert_eq!(load(&disk, &paths, &env(&[("VAULT_LOCAL_CONFIG", listener)]), &[]).await.unwrap().listeners.len(), 1);
     // The storage of the last file is used.
     let storage = env(&[("VAULT_LOCAL_CONFIG", r#"{"storage": {"file": {"path": "/d"}}}"#)]);
-    assert_eq!(load(&disk, &paths, &storage).await.unwrap().storage.kind, StorageKind::File);
-    let wrong = load(&disk, &paths, &env(&[("VAULT_LOCAL_CONFIG", "{\"u\": 1}")])).await.unwrap_err().to_string();
+    assert_eq!(load(&disk, &paths, &storage, &[]).await.unwrap().storage.kind, StorageKind::File);
+    let wrong = load(&disk, &paths, &env(&[("VAULT_LOCAL_CONFIG", "{\"u\": 1}")]), &[]).await.unwrap_err().to_string();
     assert_eq!(wrong, "VAULT_LOCAL_CONFIG:1: unknown key \"u\" (did you mean \"ui\"?)");
-    assert!(load(&disk, &[], &no_env()).await.unwrap_err().to_string().starts_with("no configuration"));
+    assert!(load(&disk, &[], &no_env(), &[]).await.unwrap_err().to_string().starts_with("no configuration"));
     let missing = directory.path().join("missing.hcl");
     assert!(
-        load(&disk, std::slice::from_ref(&missing), &no_env()).await.unwrap_err().to_string().contains("missing.hcl")
+        load(&disk, std::slice::from_ref(&missing), &no_env(), &[])
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("missing.hcl")
     );
     let empty = tempfile::tempdir().unwrap();
     let empty = empty.path().to_path_buf();
-    assert!(load(&disk, std::slice::from_ref(&empty), &no_env()).await.is_err());
-    assert!(load(&disk, &[empty, paths[0].clone()], &no_env()).await.is_ok());
+    assert!(load(&disk, std::slice::from_ref(&empty), &no_env(), &[]).await.is_err());
+    assert!(load(&disk, &[empty, paths[0].clone()], &no_env(), &[]).await.is_ok());
 }
 
 #[test]

@@ -104,8 +104,7 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
     };
     let (mut summary, converted) = run_step(context, "Converting the records", size, convert).await?;
     if !args.config.is_empty() {
-        let loaded = holdfast_config::load_server(disk, &args.config, &environment, &interfaces).await;
-        let loaded = loaded.map(|config| config.node);
+        let loaded = holdfast_config::load(disk, &args.config, &environment, &interfaces).await;
         report_config(&mut summary.report, loaded);
     }
     match context.format {

@@ -223,7 +223,7 @@ impl Server {
         ));
         let tuning = Tuning { disk_engine, segment_bytes: 1 << 20, environment, ..Tuning::default() };
         let mut server = Server {
-            node: Node::start(config, runtime, tuning).await.expect("the node starts"),
+            node: Node::launch(config, runtime, tuning).await.expect("the node starts"),
             root: String::new(),
             namespace: "",
             has_tokens_above: false,

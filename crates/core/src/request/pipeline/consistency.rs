@@ -25,7 +25,7 @@ pub(super) enum ReadProof {
     /// A quorum has confirmed a read index.
     ByReadIndex,
     /// The leader has applied this read index, and so has this standby.
-    ByLeader { index: u64 },
+    OnStandby { index: u64 },
     /// The commit of the transaction, which is bound to this term, will be the proof.
     ByCommit { term: u64 },
 }
@@ -135,7 +135,7 @@ impl Attempt<'_> {
         match self.proof {
             ReadProof::ByReadIndex => {}
             // The answer may contain writes that the leader has not applied yet, so it must wait for the leader.
-            ReadProof::ByLeader { index } => {
+            ReadProof::OnStandby { index } => {
                 plant!("standbys-ahead", let index = u64::MAX);
                 if mark_if("standby-ahead-of-read-index", core.raft.state().observed_index() > index) {
                     core.state.linearize().await?;

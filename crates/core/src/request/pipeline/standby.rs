@@ -35,11 +35,11 @@ pub(super) async fn catch_up(
     let index = tokio::time::timeout(PATIENCE, take_read_index(core, request, state, unsealed)).await;
     let index = index.map_err(|_| Error::Standby)??;
     state.record_time(core, RequestStep::Quorum);
-    plant!("standby-misses-seal", return Ok(ReadProof::ByLeader { index }));
+    plant!("standby-misses-seal", return Ok(ReadProof::OnStandby { index }));
     // The log entries that were applied in the meantime may have sealed the cluster, or changed the mount.
     *unsealed = core.node.require_unsealed().await?;
     require_any_node(core, request, state, unsealed).await?;
-    Ok(ReadProof::ByLeader { index })
+    Ok(ReadProof::OnStandby { index })
 }
 
 /// Gets a read index and waits until it is applied. If a rate limit matches the request, the active node also counts it.

@@ -21,7 +21,7 @@ async fn read(lines: &str, variables: &[(&str, &str)]) -> Result<HsmOptions, Str
     );
     disk.replace(&file, text.into()).await.unwrap();
     let env = BTreeMap::from_iter(variables.iter().map(|(name, value)| (name.to_string(), value.to_string())));
-    let config = holdfast_config::load(&disk, &[file], &env).await.unwrap();
+    let config = holdfast_config::load(&disk, &[file], &env, &[]).await.unwrap();
     assert!(config.warnings.is_empty() && !format!("{config:?}").contains("secret-pin"), "{config:?}");
     HsmOptions::read(&config.seals[0].options, &Arc::new(env)).map_err(|error| error.to_string())
 }

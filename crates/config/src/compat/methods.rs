@@ -2,15 +2,7 @@
 
 use crate::options::Options;
 use crate::template::{CallerFunctions, Function, Syntax, Template, Value};
-use crate::{Config, ConfigError, HostPort};
-
-#[doc(hidden)]
-impl Config {
-    #[deprecated(note = "use `cluster_listen_addresses`")]
-    pub fn cluster_listen(&self) -> Vec<HostPort> {
-        self.cluster_listen_addresses()
-    }
-}
+use crate::{ConfigError, HostPort};
 
 #[doc(hidden)]
 impl Function {
