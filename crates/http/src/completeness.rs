@@ -1,7 +1,9 @@
 //! Decides whether a body that is sent in parts is complete. Its status has been sent by then, so only a broken transfer
 //! can show a client that the server has failed.
 
-/// What the parts so far say about the end of a body.
+use holdfast_base::text::json::JsonPosition;
+
+/// Tells whether a body may end after the parts that were sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Completeness {
     /// The body may end now. A log always may.
@@ -10,15 +12,6 @@ pub(crate) enum Completeness {
     AwaitsEndMark,
     /// The body may end after an object or a list. The sender cannot forget to report a failure.
     Json(JsonPosition),
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct JsonPosition {
-    has_begun: bool,
-    /// Number of open objects and lists.
-    depth: usize,
-    in_text: bool,
-    after_backslash: bool,
 }
 
 impl Completeness {
@@ -43,21 +36,7 @@ impl Completeness {
         match self {
             Completeness::Complete => true,
             Completeness::AwaitsEndMark => false,
-            Completeness::Json(position) => position.has_begun && position.depth == 0 && !position.in_text,
-        }
-    }
-}
-
-impl JsonPosition {
-    fn advance(&mut self, byte: u8) {
-        self.has_begun = true;
-        match (self.in_text, byte) {
-            _ if self.after_backslash => self.after_backslash = false,
-            (true, b'\\') => self.after_backslash = true,
-            (_, b'"') => self.in_text = !self.in_text,
-            (false, b'{' | b'[') => self.depth += 1,
-            (false, b'}' | b']') => self.depth = self.depth.saturating_sub(1),
-            _ => {}
+            Completeness::Json(position) => position.has_begun() && position.is_at_top(),
         }
     }
 }

@@ -60,28 +60,28 @@ impl Verdict {
     }
 }
 
-/// What a call shows about the verdict at its start.
-enum Finding {
+/// The relation between the outcome of a call and the verdict at its start.
+enum Agreement {
     Confirms,
     Contradicts,
     Nothing,
 }
 
-fn judge(op: &KvOp, verdict: Verdict) -> Finding {
+fn judge(op: &KvOp, verdict: Verdict) -> Agreement {
     match (verdict, &op.outcome) {
-        (Verdict::Absent, _) => Finding::Nothing,
-        (Verdict::Unready, KvOutcome::Written { .. }) => Finding::Contradicts,
+        (Verdict::Absent, _) => Agreement::Nothing,
+        (Verdict::Unready, KvOutcome::Written { .. }) => Agreement::Contradicts,
         // The status 400 is a failed check-and-set.
         (Verdict::Unready, KvOutcome::Read { .. } | KvOutcome::Missing | KvOutcome::Rejected { status: 400 }) => {
-            Finding::Nothing
+            Agreement::Nothing
         }
-        (Verdict::Unready, _) => Finding::Confirms,
-        (Verdict::ReadOnly, KvOutcome::Unknown { .. }) if op.call != KvCall::Get => Finding::Nothing,
+        (Verdict::Unready, _) => Agreement::Confirms,
+        (Verdict::ReadOnly, KvOutcome::Unknown { .. }) if op.call != KvCall::Get => Agreement::Nothing,
         (_, KvOutcome::Unknown { why }) => {
             let has_timed_out = why == TIMED_OUT && op.end_ns.saturating_sub(op.start_ns) >= PATIENCE;
-            if has_timed_out || why.starts_with(SERVER_ERROR) { Finding::Contradicts } else { Finding::Nothing }
+            if has_timed_out || why.starts_with(SERVER_ERROR) { Agreement::Contradicts } else { Agreement::Nothing }
         }
-        _ => Finding::Confirms,
+        _ => Agreement::Confirms,
     }
 }
 
@@ -103,9 +103,9 @@ fn check_node(evidence: &Evidence, node: usize) -> Option<Violation> {
             verdict = next;
         }
         match judge(op, verdict) {
-            Finding::Nothing => {}
-            Finding::Confirms => series = None,
-            Finding::Contradicts => {
+            Agreement::Nothing => {}
+            Agreement::Confirms => series = None,
+            Agreement::Contradicts => {
                 let unbroken = series.filter(|(_, end)| op.start_ns <= end.saturating_add(GAP_MAX));
                 let (first, end) = unbroken.unwrap_or((op, op.end_ns));
                 // A call that hangs shows only the state at its start.

@@ -14,8 +14,10 @@ use crate::scenario::NodeSelector;
 /// Longest time until a site has a leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
 
-/// Longest time for which a leader without a quorum stays active, with the highest `performance_multiplier`.
-const DEPOSED_WITHIN: Duration = Duration::from_secs(6);
+/// Returns the longest time for which a leader without a quorum stays active, with the highest `performance_multiplier`.
+fn deposed_within() -> Duration {
+    holdfast_raft::settings::Timing::new(u32::MAX).max_leaderless_time()
+}
 
 impl Driver {
     /// Returns the nodes that `who` names now. Fails if there is no leader in time, or no node to choose from.
@@ -80,7 +82,7 @@ impl Driver {
     /// A node reports that it is active until it learns of its successor, but steps such as `recover` need the node with
     /// all writes. If the node stays active, the higher term is that of another cluster.
     async fn newest_active_node(&self, site: Site) -> Result<usize, Violation> {
-        let end = tokio::time::Instant::now() + DEPOSED_WITHIN;
+        let end = tokio::time::Instant::now() + deposed_within();
         loop {
             let found = self.wait_active(LEADER_WITHIN).await;
             let active = found.map_err(|what| Violation::liveness("serves-again", what))?;

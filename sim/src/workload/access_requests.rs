@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::http::{HttpError, HttpResponse};
 use crate::history::access::{AccessCall, AccessOutcome, TokenParams};
+use crate::history::kv::TIMED_OUT;
 
 /// The request of a call.
 pub(super) struct ApiRequest {
@@ -104,7 +105,7 @@ pub(super) fn classify_response(
         Ok(Ok(answer)) => answer,
         Ok(Err(HttpError::Connect(_))) => return AccessOutcome::Unsent,
         Ok(Err(error)) => return unknown(error.to_string()),
-        Err(_) => return unknown("deadline".to_string()),
+        Err(_) => return unknown(TIMED_OUT.to_string()),
     };
     match (deed, answer.status) {
         (AccessCall::Load { .. }, 200) => match answer.body["data"]["data"]["serial"].as_u64() {

@@ -1,4 +1,4 @@
-//! Who may set and end the lock of a namespace.
+//! Tests the permissions that a caller needs to set and to end the lock of a namespace.
 
 use super::groups::{create_group, log_in};
 use super::tree::{ALL, Tree, text};

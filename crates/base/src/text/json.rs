@@ -22,6 +22,39 @@ pub enum JsonError {
     Syntax(#[from] serde_json::Error),
 }
 
+/// The place that a reader has reached in a text of JSON, which may arrive in parts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct JsonPosition {
+    has_begun: bool,
+    /// Number of open objects and lists.
+    depth: usize,
+    in_text: bool,
+    after_backslash: bool,
+}
+
+impl JsonPosition {
+    pub fn advance(&mut self, byte: u8) {
+        self.has_begun = true;
+        match (self.in_text, byte) {
+            _ if self.after_backslash => self.after_backslash = false,
+            (true, b'\\') => self.after_backslash = true,
+            (_, b'"') => self.in_text = !self.in_text,
+            (false, b'{' | b'[') => self.depth += 1,
+            (false, b'}' | b']') => self.depth = self.depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+
+    pub fn has_begun(&self) -> bool {
+        self.has_begun
+    }
+
+    /// Returns whether no object, list or text is open.
+    pub fn is_at_top(&self) -> bool {
+        self.depth == 0 && !self.in_text
+    }
+}
+
 /// Parses JSON of any length.
 ///
 /// # Errors

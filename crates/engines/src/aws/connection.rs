@@ -286,11 +286,16 @@ pub(super) fn confirm_deletion(deleted: CallResult<()>, name: &str, age: Duratio
     });
     match deleted {
         Err(failure) if !failure.is("NoSuchEntity") => Err(failure.into()),
-        Err(_) if age < PROPAGATION => {
+        Err(_) if may_still_appear(age) => {
             Err(Error::Unavailable(format!("AWS IAM does not find {name:?}, which is so new that it may still appear")))
         }
         _ => Ok(()),
     }
+}
+
+/// Returns whether IAM may answer `NoSuchEntity` for an existing object of this age.
+pub(super) fn may_still_appear(age: Duration) -> bool {
+    age < PROPAGATION
 }
 
 impl CallError {

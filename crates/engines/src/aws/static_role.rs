@@ -17,7 +17,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::connection::{CallError, Connection, PROPAGATION};
+use super::connection::{CallError, Connection, may_still_appear};
 use super::{Intent, Question, config, decode};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{
@@ -317,7 +317,7 @@ impl StaticRole {
         // The present key goes last: if IAM refuses a deletion, the role stays with a key that works.
         match aws.call("DeleteAccessKey", &[("UserName", self.username.as_str()), ("AccessKeyId", present)]).await {
             Err(failure) if failure.is("NoSuchEntity") => {
-                Ok((outside.now.since(self.rotated) < PROPAGATION).then_some(present))
+                Ok(may_still_appear(outside.now.since(self.rotated)).then_some(present))
             }
             Err(failure) => Err(failure.into()),
             Ok(_) => Ok(None),

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::redact::Redactor;
 use holdfast_backend::logical::envelope::write_json;
+use holdfast_base::text::json::JsonPosition;
 
 /// The objects whose fields the server chooses. Each of their fields is a part of its own, so that padding in one field
 /// removes no other.
@@ -92,8 +93,8 @@ fn replacement_of(json: &[u8]) -> Vec<u8> {
 fn find_large_parts(entry: &[u8], start: usize, pointer: &str, parts: &mut Vec<Part>) {
     let mut at = start + 1;
     while entry.get(at) == Some(&b'"') {
-        let colon = end_of_string(entry, at);
-        let value = colon + 1..end_of_value(entry, colon + 1);
+        let colon = find_after(entry, at, b":");
+        let value = colon + 1..find_after(entry, colon + 1, b",}]");
         if value.len() > SMALL_BYTES {
             let pointer = format!("{pointer}/{}", String::from_utf8_lossy(&entry[at + 1..colon - 1]));
             if SPLIT.contains(&pointer.as_str()) {
@@ -109,34 +110,14 @@ fn find_large_parts(entry: &[u8], start: usize, pointer: &str, parts: &mut Vec<P
     }
 }
 
-/// Returns the position after the string at `start`.
-fn end_of_string(json: &[u8], start: usize) -> usize {
-    let mut at = start + 1;
-    while at < json.len() {
-        match json[at] {
-            b'"' => return at + 1,
-            b'\\' => at += 2,
-            _ => at += 1,
+/// Returns the position of the first of `marks` after the name or value at `start`.
+fn find_after(json: &[u8], start: usize, marks: &[u8]) -> usize {
+    let mut position = JsonPosition::default();
+    for (at, byte) in json.iter().enumerate().skip(start) {
+        if position.is_at_top() && marks.contains(byte) {
+            return at;
         }
-    }
-    json.len()
-}
-
-/// Returns the position of the comma or the brace after the value at `start`.
-fn end_of_value(json: &[u8], start: usize) -> usize {
-    let (mut at, mut depth) = (start, 0_usize);
-    while at < json.len() {
-        match json[at] {
-            b'"' => {
-                at = end_of_string(json, at);
-                continue;
-            }
-            b',' | b'}' | b']' if depth == 0 => return at,
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' => depth -= 1,
-            _ => {}
-        }
-        at += 1;
+        position.advance(*byte);
     }
     json.len()
 }

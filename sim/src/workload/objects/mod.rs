@@ -57,6 +57,7 @@ use crate::base::rng::SeededRng;
 use crate::cluster::http::{HttpClient, HttpError, HttpResponse};
 use crate::cluster::{ClusterHandle, ProcessStatus};
 use crate::history::SKEW;
+use crate::history::kv::TIMED_OUT;
 use crate::history::namespaces::{CallScope, find_labels, marked_value};
 use crate::history::objects::{ObjectCall, ObjectRound, Reply};
 
@@ -385,7 +386,7 @@ impl WorkloadInner {
             }
             Ok(Err(HttpError::Connect(_))) => return None,
             Ok(Err(error)) => unknown(error.to_string()),
-            Err(_) => unknown("deadline".into()),
+            Err(_) => unknown(TIMED_OUT.into()),
         };
         let by = request.token.as_ref().map_or(String::new(), |token| format!(" by {token:?}"));
         let text = format!("n{} {} {place}{}{by} {}", node + 1, request.method, request.path, request.body);

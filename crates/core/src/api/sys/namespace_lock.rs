@@ -59,7 +59,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-/// Says who has locked a namespace. Older nodes neither write nor delete it, so it names the lock that it belongs to.
+/// The level from which a namespace was locked. Older nodes neither write nor delete it, so it names the lock that it belongs to.
 #[derive(Serialize, Deserialize)]
 struct LockOwner {
     lock: Option<[u8; 32]>,
@@ -123,10 +123,12 @@ pub(super) async fn check_may_end_lock(
 
 async fn lock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (namespace, mut record) = find_target(core, context, "lock").await?;
-    let (level, sudo_level) = (level(core, context, false).await?, level(core, context, true).await?);
     // Otherwise a tenant could prevent an operator's lock with one of its own, whose key it has.
-    let may_replace =
-        context.authorized.sudo && owner_level(context, &record).await?.is_some_and(|owner| owner > sudo_level);
+    let may_replace = match owner_level(context, &record).await? {
+        Some(owner) if context.authorized.sudo => owner > level(core, context, true).await?,
+        _ => false,
+    };
+    let level = level(core, context, false).await?;
     if let Some(locked) = namespace.locked_by().filter(|_| !may_replace) {
         let which = match locked.number == record.number {
             true => String::new(),
@@ -191,7 +193,7 @@ async fn find_target(
 }
 
 /// Each namespace on the way down to the target has a path for the same lock. A `deny` on one of them counts only if it
-/// names the lock: an operator who may not look into a tenant must still be able to lock it.
+/// names the lock: an operator must be able to lock a tenant without the right to read it.
 fn check_other_paths(context: &EndpointContext<'_>, target: &Namespace, action: &str) -> Result<()> {
     let (request, own) = (context.request, &context.authorized.namespace);
     for record in target.lineage().skip(own.lineage().count()) {

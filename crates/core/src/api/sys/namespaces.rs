@@ -191,7 +191,7 @@ async fn delete_namespace(core: &Core, context: &mut EndpointContext<'_>) -> Res
 /// Returns the parent and the name of the namespace to delete. A locked namespace serves no request, so the path may lead
 /// through it. Otherwise an operator would have to unlock a tenant to remove it.
 async fn locate_for_deletion<'a>(core: &Core, context: &mut EndpointContext<'a>) -> Result<(Namespace, &'a str)> {
-    let (own, path) = (&context.authorized.namespace, context.param().strip_suffix('/').unwrap_or(context.param()));
+    let (own, path) = (&context.authorized.namespace, requested_path(context));
     let (parent, name) = core.mounts.namespaces.descend(context.unsealed, own, path).await?;
     check_name(name)?;
     if parent.id() == own.id() {
@@ -262,8 +262,12 @@ async fn find_child_of(
     Ok(child.and_then(|child| child.record().cloned()))
 }
 
+fn requested_path<'a>(context: &EndpointContext<'a>) -> &'a str {
+    context.param().strip_suffix('/').unwrap_or(context.param())
+}
+
 fn requested_name<'a>(context: &EndpointContext<'a>) -> Result<&'a str> {
-    let name = context.param().strip_suffix('/').unwrap_or(context.param());
+    let name = requested_path(context);
     check_name(name).map(|()| name)
 }
 

@@ -13,7 +13,6 @@ use crate::journal::peers::fetch_journal;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
-use holdfast_backend::policy::aliases::find_denial;
 use holdfast_base::records::schema;
 use holdfast_base::telemetry::LogHandle;
 use holdfast_config::logging::Level;
@@ -143,14 +142,11 @@ async fn read_sanitized_config(core: &Core, _: &mut EndpointContext<'_>) -> Resu
 
 async fn read_journal(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     // The journal includes the configuration.
-    let (acl, request) = (&context.authorized.acl, context.request);
-    if find_denial(acl, request.operation, "sys/config/state/sanitized", &[], &request.path).is_some() {
-        return Err(Error::denied());
-    }
-    if request.requested_wrap_ttl().is_some() {
+    context.check_path_not_denied("sys/config/state/sanitized", &[])?;
+    if context.request.requested_wrap_ttl().is_some() {
         return Err(Error::invalid("the journal is a binary file, which cannot be wrapped: read it without wrapping"));
     }
-    let node_id = request.text("node_id")?.unwrap_or_default();
+    let node_id = context.request.text("node_id")?.unwrap_or_default();
     let raw = RawBody { content_type: JOURNAL_MEDIA_TYPE, body: fetch_journal(core, &node_id).await?, status: 200 };
     Ok(Response { raw: Some(raw), ..Response::default() })
 }
