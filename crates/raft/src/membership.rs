@@ -233,15 +233,17 @@ mod tests {
     async fn a_voter_is_listed_only_when_its_change_is_complete() {
         let [a, b] = cluster().await;
         a.raft.demote(b.id()).await.unwrap();
-        let listed = async {
-            while !a.raft.members().iter().all(|member| member.voter) {
-                tokio::task::yield_now().await;
+        let (raft, mut changes) = (a.raft.clone(), a.raft.watch_metrics());
+        // A task of its own wakes at the first entry of the change, before the follower can answer.
+        let listed = tokio::spawn(async move {
+            while !raft.members().iter().all(|member| member.voter) {
+                changes.changed().await;
             }
-            assert!(a.raft.is_joint_config());
-            assert!(a.raft.settled_members().await.iter().all(|member| member.voter));
-            assert!(!a.raft.is_joint_config());
-        };
-        let (promoted, ()) = futures_util::future::join(a.raft.promote(b.id(), BTreeSet::new()), listed).await;
-        promoted.unwrap();
+            assert!(raft.is_joint_config());
+            assert!(raft.settled_members().await.iter().all(|member| member.voter));
+            assert!(!raft.is_joint_config());
+        });
+        a.raft.promote(b.id(), BTreeSet::new()).await.unwrap();
+        listed.await.unwrap();
     }
 }

@@ -135,7 +135,9 @@ fn public_fields(sources: &BTreeMap<String, String>, types: &BTreeSet<&str>) -> 
     let definition = pattern(r"\n(?:#\[.*\n)*pub struct (\w+).*\{(?:\n .*|\n)*");
     let (open, field) = (pattern(r"non_exhaustive|\n    (pub\(.*?\) )?\w+:"), pattern(r"\n    pub (\w+):"));
     let mut fields = BTreeSet::new();
-    for found in sources.values().flat_map(|text| definition.captures_iter(text)) {
+    // Programs know only the frozen copy of this configuration, which has the same name.
+    let exported = sources.iter().filter(|(path, _)| *path != "crates/config/src/lib.rs");
+    for found in exported.flat_map(|(_, text)| definition.captures_iter(text)) {
         if types.contains(&found[1]) && open.is_match(&found[0]) {
             fields.extend(field.captures_iter(&found[0]).map(|name| format!("{}.{}", &found[1], &name[1])));
         }

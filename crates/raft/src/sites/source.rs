@@ -38,6 +38,7 @@ impl StepBatch {
     /// effect.
     pub(crate) fn from_entries(after: Position, entries: &[Entry], voids: &BTreeSet<CommandId>) -> StepBatch {
         let mut found = StepBatch { steps: Vec::new(), upto: after, content: None, seal: Vec::new() };
+        plant!("ships-void-entries", let voids = &BTreeSet::new());
         let mut deletions = 0;
         for entry in entries {
             found.upto = Position::from_log_id(after.reign, entry.log_id);
@@ -121,7 +122,6 @@ impl Raft {
             // The voids are read after the log, so that a purge or a restore in between is noticed.
             let voids = self.state().no_op_indexes(after.index, last.log_id.index).filter(|_| continues);
             plant!("log-gap-skipped", let voids = voids.or(Some(BTreeSet::new())));
-            plant!("ships-void-entries", let voids = voids.and(Some(BTreeSet::new())));
             let Some(voids) = voids else {
                 mark("log-purged-during-read");
                 return Ok(None);

@@ -83,8 +83,11 @@ impl RecentValues {
         pairs.generation += 1;
         let mut replaced = Vec::new();
         for (key, change) in changes {
-            plant!("recent-value-stays" if key.starts_with(&[holdfast_base::records::schema::Kind::Data as u8]), {
-                continue;
+            plant!("recent-value-stays", {
+                use holdfast_base::records::schema;
+                if key.starts_with(&schema::key(schema::Kind::Data, b"")) {
+                    continue;
+                }
             });
             if pairs.remove(key) {
                 replaced.push((key, change));

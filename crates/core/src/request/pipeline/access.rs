@@ -9,16 +9,16 @@ use holdfast_backend::logical::{Operation, Result};
 
 pub(super) struct Access {
     /// The valid token of the request, also if the request is refused.
-    pub caller: Option<Caller>,
-    pub authorized: Result<AuthorizedRequest>,
+    pub(super) caller: Option<Caller>,
+    pub(super) authorized: Result<AuthorizedRequest>,
     /// False if the row needs no token, or if the namespace refuses all callers.
-    pub is_by_token: bool,
+    pub(super) is_by_token: bool,
 }
 
 impl Attempt<'_> {
     /// # Errors
     /// If the check itself fails. A refusal is part of the result.
-    pub async fn check_access(&mut self, routed: Option<&RouteMatch>) -> Result<Access> {
+    pub(super) async fn check_access(&mut self, routed: Option<&RouteMatch>) -> Result<Access> {
         let Attempt { core, request, unsealed, .. } = *self;
         let (target, namespace, txn) = (&self.state.target, &self.state.namespace, &mut self.txn);
         if let Some(routed) = routed.filter(|_| target.is_login()) {

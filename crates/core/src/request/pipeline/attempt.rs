@@ -17,24 +17,24 @@ use holdfast_raft::barrier::BarrierTxn;
 
 /// All that ends with a conflict. `state` has what survives it.
 pub(super) struct Attempt<'a> {
-    pub core: &'a Core,
-    pub request: &'a Request,
-    pub state: &'a mut RequestState,
-    pub unsealed: &'a UnsealedKeys,
-    pub txn: BarrierTxn,
+    pub(super) core: &'a Core,
+    pub(super) request: &'a Request,
+    pub(super) state: &'a mut RequestState,
+    pub(super) unsealed: &'a UnsealedKeys,
+    pub(super) txn: BarrierTxn,
     /// Whether the check of the token and its policies has refused the request. The reads were checked then.
-    pub is_refused: bool,
-    pub proof: ReadProof,
+    pub(super) is_refused: bool,
+    pub(super) proof: ReadProof,
 }
 
 /// Result of an attempt before its commit.
 pub(super) struct AttemptResult {
-    pub authorized: AuthorizedRequest,
-    pub next: NextStep,
+    pub(super) authorized: AuthorizedRequest,
+    pub(super) next: NextStep,
 }
 
 impl<'a> Attempt<'a> {
-    pub fn begin(
+    pub(super) fn begin(
         core: &'a Core,
         request: &'a Request,
         state: &'a mut RequestState,
@@ -49,7 +49,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Takes the next step. Returns `None` if another service was asked: the next attempt then has its answer.
-    pub async fn finish(self, AttemptResult { authorized, next }: AttemptResult) -> Result<Option<Response>> {
+    pub(super) async fn finish(self, AttemptResult { authorized, next }: AttemptResult) -> Result<Option<Response>> {
         let Attempt { core, request, state, unsealed, mut txn, .. } = self;
         // The rare steps are boxed, so that the future of most requests needs no space for them.
         let response = match next {

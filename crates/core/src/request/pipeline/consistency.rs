@@ -107,7 +107,7 @@ pub(super) fn is_read(request: &Request) -> bool {
 
 impl Attempt<'_> {
     /// Checks the reads behind the outcome of an attempt that began in `epoch`, unless its commit will do that.
-    pub async fn verify_reads(&mut self, epoch: u64, done: &Result<AttemptResult>) -> Result<()> {
+    pub(super) async fn verify_reads(&mut self, epoch: u64, done: &Result<AttemptResult>) -> Result<()> {
         // After a restore during the request, the old state allowed it, but the answer contains the new state.
         let is_restored = self.core.raft.state().is_replaced_since(epoch);
         let must_repeat = match self.state.on_standby {
@@ -130,7 +130,7 @@ impl Attempt<'_> {
 
     /// Ensures that the request has seen all writes that were acknowledged before it began, and no write that a later
     /// request could miss.
-    pub async fn ensure_linearizable(&mut self) -> Result<()> {
+    pub(super) async fn ensure_linearizable(&mut self) -> Result<()> {
         let core = self.core;
         match self.proof {
             ReadProof::ByReadIndex => {}
@@ -186,7 +186,7 @@ impl Attempt<'_> {
     ///
     /// # Errors
     /// [`Error::Conflict`] if one of the records has changed.
-    pub async fn check_reads(&mut self, error: Option<&Error>) -> Result<()> {
+    pub(super) async fn check_reads(&mut self, error: Option<&Error>) -> Result<()> {
         plant!("reads-not-checked", return Ok(()));
         // A read of a record that changes all the time must get its answer in the end, unless that is an internal error.
         let has_failed = matches!(error, Some(Error::Internal(_)));

@@ -25,18 +25,18 @@ use holdfast_raft::barrier::BarrierTxn;
 
 /// A request that has passed the guards, with the transaction in which its endpoint runs.
 pub(super) struct Dispatch<'a> {
-    pub core: &'a Core,
-    pub request: &'a Request,
-    pub state: &'a RequestState,
-    pub unsealed: &'a UnsealedKeys,
-    pub txn: &'a mut BarrierTxn,
-    pub authorized: &'a AuthorizedRequest,
-    pub _audited: &'a AuditReceipt,
+    pub(super) core: &'a Core,
+    pub(super) request: &'a Request,
+    pub(super) state: &'a RequestState,
+    pub(super) unsealed: &'a UnsealedKeys,
+    pub(super) txn: &'a mut BarrierTxn,
+    pub(super) authorized: &'a AuthorizedRequest,
+    pub(super) _audited: &'a AuditReceipt,
 }
 
 impl Attempt<'_> {
     /// Serves an authorized request and wraps its answer, without the commit.
-    pub async fn dispatch(&mut self, authorized: AuthorizedRequest) -> Result<AttemptResult> {
+    pub(super) async fn dispatch(&mut self, authorized: AuthorizedRequest) -> Result<AttemptResult> {
         let Attempt { core, request, unsealed, .. } = *self;
         let (state, txn) = (&mut *self.state, &mut self.txn);
         holdfast_base::runtime::failpoint::panic_at(&request.path);

@@ -62,7 +62,7 @@ async fn require_service(core: &Core, request: &Request, state: &RequestState) -
     if state.init_name.is_none() {
         core.node.self_init.require_finished()?;
     }
-    if !core.replication.confirm_serving().await && !state.target.is_for_secondary() {
+    if !core.replication.confirm_serving().await && !state.target.is_for_secondary {
         return Err(secondary_error());
     }
     // A standby must not forward an operation that an older leader cannot decode.
@@ -75,7 +75,7 @@ async fn require_service(core: &Core, request: &Request, state: &RequestState) -
 impl Attempt<'_> {
     /// Finds the mount in the state of the read index.
     async fn route(&mut self) -> Result<Option<RouteMatch>> {
-        let is_demoted = !self.core.replication.is_serving() && !self.state.target.is_for_secondary();
+        let is_demoted = !self.core.replication.is_serving() && !self.state.target.is_for_secondary;
         if mark_if("demoted-during-request", is_demoted) {
             return Err(secondary_error());
         }

@@ -94,7 +94,7 @@ struct ElementWriter {
 
 impl Dispatch<'_> {
     /// Serves a scan, or a list whose rule limits the answer. Returns `None` for other lists.
-    pub async fn serve_checked_list(&mut self) -> Result<Option<Response>> {
+    pub(super) async fn serve_checked_list(&mut self) -> Result<Option<Response>> {
         let Dispatch { core, request, state: RequestState { target, .. }, unsealed, authorized, .. } = *self;
         let (mount, is_scan) = (&authorized.mount, request.operation == Operation::Scan);
         let contract = target.contract();
@@ -141,7 +141,7 @@ impl Dispatch<'_> {
     }
 
     /// Returns a response that starts with the page `first` of an unrestricted list, and continues with the next pages.
-    pub async fn serve_long_list(&mut self, first: Response) -> Result<Response> {
+    pub(super) async fn serve_long_list(&mut self, first: Response) -> Result<Response> {
         let Dispatch { core, request, unsealed, .. } = *self;
         let row = self.state.target.contract().ok_or_else(not_a_list_error)?;
         // An endpoint without the fields of a page ignores them, whatever the length of its list.

@@ -195,7 +195,7 @@ async fn run_and_audit(core: &Core, request: &Request, state: &mut RequestState)
         Some(_) if needs_entry && state.audit_receipt.is_none() => {
             Some(Err(core.node.require_unsealed().await.err().unwrap_or(Error::Standby)))
         }
-        Some(_) if !core.replication.is_serving() && !state.target.is_for_secondary() => Some(Err(secondary_error())),
+        Some(_) if !core.replication.is_serving() && !state.target.is_for_secondary => Some(Err(secondary_error())),
         Some(_) if !state.target.source.is_live() => Some(Err(recovery::unsupported_error(None))),
         Some(open) => Box::pin(open.run(state.target.system_endpoint(), core, request)).await.transpose(),
         None if state.target.operation_spec.is_none() && state.target.path_needs_no_token(request) => {

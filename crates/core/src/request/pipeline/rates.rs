@@ -22,7 +22,7 @@ use holdfast_raft::transport::MessageType;
 
 impl Attempt<'_> {
     /// Counts the request for the rate limits, once in all its attempts, and refuses it if it exceeds one.
-    pub async fn check_rate_limits(&mut self, routed: Option<&RouteMatch>) -> Result<()> {
+    pub(super) async fn check_rate_limits(&mut self, routed: Option<&RouteMatch>) -> Result<()> {
         if self.state.rate_counted {
             return Ok(());
         }
@@ -43,7 +43,7 @@ impl Attempt<'_> {
     }
 
     /// Notes the headers for a request that was counted, or returns its refusal.
-    pub fn apply_allowance(&mut self, all: &QuotaRules, allowance: Option<Allowance>) -> Result<()> {
+    pub(super) fn apply_allowance(&mut self, all: &QuotaRules, allowance: Option<Allowance>) -> Result<()> {
         match allowance.map(|allowance| all.decide(self.request, allowance)) {
             None => {}
             Some(RateDecision::Allowed(headers)) => self.state.rate_headers = headers,
@@ -58,7 +58,7 @@ impl Attempt<'_> {
     }
 
     /// Returns the rules that count the request.
-    pub async fn find_rate_limits<'a>(
+    pub(super) async fn find_rate_limits<'a>(
         &mut self,
         all: &'a QuotaRules,
         routed: Option<&RouteMatch>,

@@ -72,7 +72,7 @@ fn authorize_mount_of_child(authorized: &AuthorizedRequest, request: &Request, n
 
 impl Dispatch<'_> {
     /// Begins the transaction in which the function of the row reads the snapshot `id`.
-    pub async fn begin_in_snapshot(&mut self, id: &str) -> Result<Box<BarrierTxn>> {
+    pub(super) async fn begin_in_snapshot(&mut self, id: &str) -> Result<Box<BarrierTxn>> {
         let Dispatch { core, state: RequestState { target, .. }, unsealed, authorized, .. } = *self;
         if !is_readable(core, &authorized.mount, target.endpoint, target.backend_endpoint, authorized.operation) {
             return Err(unsupported_error(Some(&authorized.mount)));
@@ -81,7 +81,7 @@ impl Dispatch<'_> {
     }
 
     /// Serves a recovery from the snapshot `id`, without the commit.
-    pub async fn recover(&mut self, id: &str) -> Result<Response> {
+    pub(super) async fn recover(&mut self, id: &str) -> Result<Response> {
         let is_dry_run = self.request.flag(snapshot::DRY_RUN)?.unwrap_or(false);
         plant!("dry-run-recovers", let is_dry_run = false);
         if !is_dry_run {

@@ -10,13 +10,13 @@ use holdfast_node::mounts::table::MountClass;
 
 impl Dispatch<'_> {
     /// Checks a request before its built-in endpoint runs, since such an endpoint may commit by itself.
-    pub fn check_builtin_in_rehearsal(&self) -> Result<()> {
+    pub(super) fn check_builtin_in_rehearsal(&self) -> Result<()> {
         let target = &self.state.target;
         self.allow_in_rehearsal_if(is_read(self.request) || target.is_read_only() || target.marks().in_rehearsal)
     }
 
     /// Checks the result of a backend before the commit. A POST that stores nothing, such as a decryption, is a read.
-    pub fn check_effect_in_rehearsal(&self, effect: &Effect) -> Result<()> {
+    pub(super) fn check_effect_in_rehearsal(&self, effect: &Effect) -> Result<()> {
         let is_auth = self.authorized.mount.class == MountClass::Auth;
         self.allow_in_rehearsal_if(match effect {
             Effect::Login(_) | Effect::Refuse { .. } | Effect::RefuseUnknown { .. } => true,

@@ -29,6 +29,8 @@ pub(super) struct Target {
     pub(super) operation_spec: Option<&'static OperationSpec>,
     /// Functions of the operation, if the endpoint is one of the server's own.
     handler: Option<&'static HandlerFunctions>,
+    /// Whether a DR secondary serves the request.
+    pub(super) is_for_secondary: bool,
     /// Whether this node answers with its own view, because the cluster has no quorum.
     is_alone: bool,
 }
@@ -40,7 +42,16 @@ impl Target {
         let served = endpoint.and_then(|builtin| builtin.endpoint()?.find_handler(request.operation));
         let (verb, handler) = (served.map(|served| &served.verb), served.map(|served| &served.serve));
         let is_alone = verb.is_some_and(|verb| verb.alone_too) && core.node.quorum_loss_reason().is_some();
-        Target { endpoint, operation_spec: verb, handler, is_alone, ..Target::without_endpoint(request) }
+        let is_for_secondary = verb.is_some_and(|verb| verb.on_secondary);
+        plant!("secondary-serves-reads" if request.operation == Operation::Read, let is_for_secondary = true);
+        Target {
+            endpoint,
+            operation_spec: verb,
+            handler,
+            is_for_secondary,
+            is_alone,
+            ..Target::without_endpoint(request)
+        }
     }
 
     pub(super) fn without_endpoint(request: &Request) -> Target {
@@ -123,14 +134,6 @@ impl Target {
     pub(super) fn wrapping_use(&self) -> WrappingUse {
         let served = self.system_endpoint().and_then(|endpoint| endpoint.find_handler(Operation::Update));
         served.map_or(WrappingUse::None, |served| served.wrapping)
-    }
-
-    /// Returns whether a DR secondary serves the request.
-    pub(super) fn is_for_secondary(&self) -> bool {
-        plant!("secondary-serves-reads" if self.operation_spec.is_some_and(|verb| verb.operation == Operation::Read), {
-            return true;
-        });
-        self.operation_spec.is_some_and(|verb| verb.on_secondary)
     }
 
     pub(super) fn audit_mode(&self) -> AuditMode {

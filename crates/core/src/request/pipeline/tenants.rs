@@ -39,7 +39,7 @@ pub(super) fn take_request_share(core: &Core, state: &mut RequestState) -> Resul
 
 impl Attempt<'_> {
     /// Checks that the tenant has space for what the attempt is about to commit.
-    pub fn admit_commit(&self, AttemptResult { authorized, next }: &AttemptResult) -> Result<()> {
+    pub(super) fn admit_commit(&self, AttemptResult { authorized, next }: &AttemptResult) -> Result<()> {
         let (request, target) = (self.request, &self.state.target);
         let bytes = match next {
             NextStep::Respond(_) => self.txn.written_bytes(),
