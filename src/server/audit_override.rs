@@ -44,7 +44,7 @@ async fn override_file_path(
     environment: &BTreeMap<String, String>,
 ) -> Result<PathBuf, String> {
     let interfaces = runtime.net.interfaces().unwrap_or_default();
-    let config = holdfast_config::load(&runtime.disk, files, environment, &interfaces).await;
+    let config = holdfast_config::load_unsupervised(&runtime.disk, files, environment, &interfaces).await;
     let config = config.map_err(|error| error.to_string())?;
     let data = config.storage.path.ok_or("the configuration has no data directory")?;
     match runtime.disk.list(&data).await {

@@ -31,7 +31,7 @@ pub async fn recover(
     environment: &BTreeMap<String, String>,
 ) -> Result<RecoveryOutcome, String> {
     let interfaces = runtime.net.interfaces().unwrap_or_default();
-    let config = holdfast_config::load(&runtime.disk, files, environment, &interfaces).await;
+    let config = holdfast_config::load_unsupervised(&runtime.disk, files, environment, &interfaces).await;
     let mut config = config.map_err(|error| error.to_string())?;
     let path = match (config.storage.kind, config.storage.path.clone()) {
         (StorageKind::Raft, Some(path)) => path,

@@ -143,6 +143,21 @@ pub async fn load(
     Ok(config)
 }
 
+/// Like [`load`], for a command that repairs or inspects a server. It ignores `shutdown_delay` and `tls_auto_reload`.
+///
+/// # Errors
+/// Like [`load`].
+pub async fn load_unsupervised(
+    disk: &Disk,
+    paths: &[PathBuf],
+    env: &BTreeMap<String, String>,
+    interfaces: &[Interface],
+) -> Result<Config, ConfigError> {
+    let mut config = read_unsupervised(&mut require_sources(disk, paths, env).await?, env, interfaces)?;
+    check::check(&mut config)?;
+    Ok(config)
+}
+
 async fn require_sources(
     disk: &Disk,
     paths: &[PathBuf],

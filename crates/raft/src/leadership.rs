@@ -108,19 +108,24 @@ impl Raft {
             };
         };
         self.wait_for_catch_up(target).await?;
-        // From here on openraft accepts no write until another node is elected.
+        let (term, ..) = self.term_and_indexes();
+        // From here on openraft accepts no write until the next election.
         self.start_transfer(target).await?;
         let timing = self.inner().options.timing;
-        if self.wait_for_new_leader(timing.election_min).await {
-            return Ok(());
+        let mut elected = self.wait_for_leader_after(term, timing.election_min).await;
+        if elected.is_none() {
+            if let Some(other) = self.fallback_successor(target).await {
+                tracing::warn!(lost = target, other, "leadership transfer failed, trying another voter");
+                self.start_transfer(other).await?;
+            }
+            elected = self.wait_for_leader_after(term, timing.max_leaderless_time() * 2).await;
         }
-        if let Some(other) = self.fallback_successor(target).await {
-            tracing::warn!(lost = target, other, "leadership transfer failed, trying another voter");
-            self.start_transfer(other).await?;
-        }
-        match self.wait_for_new_leader(timing.max_leaderless_time() * 2).await {
-            true => Ok(()),
-            false => {
+        match elected {
+            Some(leader) if leader == self.inner().identity.incarnation() => {
+                Err("no other node took over, so this node was elected again".into())
+            }
+            Some(_) => Ok(()),
+            None => {
                 self.abort_transfer(target).await;
                 Err("no other node became leader in time".into())
             }
@@ -150,15 +155,19 @@ impl Raft {
         self.inner().openraft.trigger().transfer_leader(to).await.map_err(|error| error.to_string())
     }
 
-    async fn wait_for_new_leader(&self, patience: Duration) -> bool {
+    /// Returns the leader that follows this node's `term`, which may be this node.
+    async fn wait_for_leader_after(&self, term: u64, patience: Duration) -> Option<Incarnation> {
         let own = self.inner().identity.incarnation();
         let mut changes = self.watch_leadership();
-        let succeeded = async {
-            while self.leader().is_none_or(|leader| leader == own) {
-                changes.changed().await;
+        let elected = async {
+            loop {
+                match self.leader() {
+                    Some(leader) if leader != own || self.leader_term().is_some_and(|now| now > term) => return leader,
+                    _ => changes.changed().await,
+                }
             }
         };
-        tokio::time::timeout(patience, succeeded).await.is_ok()
+        tokio::time::timeout(patience, elected).await.ok()
     }
 
     /// Waits until all proposals in flight are answered and `target` has the whole log. The gate must be closed.
@@ -321,6 +330,16 @@ mod tests {
         assert!(raft.is_leader());
         assert_eq!(raft.propose(CommandBody::Noop).await.map(|_| ()), Err(ProposeError::NotLeader));
         raft.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_is_elected_again_during_its_hand_over_keeps_leading() {
+        let [a, _b, _c] = cluster().await;
+        let term = a.raft.leader_term().unwrap();
+        let error = a.raft.hand_over_leadership(a.id() ^ 1).await.unwrap_err();
+        assert!(error.contains("elected again"), "{error}");
+        assert_eq!(a.raft.leader_term(), Some(term + 1));
+        a.raft.propose(CommandBody::Noop).await.unwrap();
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
-//! Changes the membership. Each change of voters takes two log entries: the first contains the old and the new
-//! voters, the second only the new ones.
+//! Changes the membership. A change takes one log entry if each majority of the old voters overlaps each majority of
+//! the new ones. Otherwise, as in a replacement among three voters, it takes two: the first contains the old and the
+//! new voters, the second only the new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -81,8 +82,8 @@ impl Raft {
             .await
     }
 
-    /// Returns the changes that remove these members. openraft removes voters from the node list only after the joint
-    /// membership has ended, and refuses to do so earlier.
+    /// Returns the changes that remove these members. openraft removes voters from the node list when they lose their
+    /// vote, and refuses to do so earlier.
     fn removal_changes(&self, gone: BTreeSet<Incarnation>) -> Vec<ChangeMembers<Incarnation, Member>> {
         let metrics = self.inner().openraft.metrics();
         let metrics = metrics.borrow_watched();
@@ -231,19 +232,19 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_voter_is_listed_only_when_its_change_is_complete() {
-        let [a, b] = cluster().await;
-        a.raft.demote(b.id()).await.unwrap();
+        let [a, _b, c, d] = cluster().await;
+        a.raft.demote(d.id()).await.unwrap();
         let (raft, mut changes) = (a.raft.clone(), a.raft.watch_metrics());
-        // A task of its own wakes at the first entry of the change, before the follower can answer.
+        // A task of its own wakes at the first entry of the change, before the followers can answer.
         let listed = tokio::spawn(async move {
             while !raft.members().iter().all(|member| member.voter) {
                 changes.changed().await;
             }
             assert!(raft.is_joint_config());
-            assert!(raft.settled_members().await.iter().all(|member| member.voter));
+            assert_eq!(raft.settled_members().await.len(), 3);
             assert!(!raft.is_joint_config());
         });
-        a.raft.promote(b.id(), BTreeSet::new()).await.unwrap();
+        a.raft.promote(d.id(), BTreeSet::from([c.id()])).await.unwrap();
         listed.await.unwrap();
     }
 }

@@ -52,6 +52,8 @@ pub(crate) struct RaftInner {
     pub(crate) identity: Identity,
     pub(crate) options: Options,
     pub(crate) fit: AtomicBool,
+    /// True from the beginning of [`Raft::stop`] on.
+    pub(crate) is_stopping: AtomicBool,
     /// End of the log at the check before the last one of [`Raft::compact_log`]; the maximum until there were two checks.
     pub(crate) past_end: AtomicU64,
     /// The highest version of the cluster that this node has seen.
@@ -70,7 +72,7 @@ pub(crate) struct RaftInner {
 /// Locks around work that only one task may do at a time.
 #[derive(Default)]
 pub(crate) struct WorkLocks {
-    /// Locked during a change of the membership, which takes two entries.
+    /// Locked during a change of the membership, which may take two entries.
     pub(crate) changing: TaskLock,
     /// This lock is held during a restore. Meanwhile no file of a restore is removed.
     pub(crate) restoring: TaskLock,
@@ -185,6 +187,7 @@ impl Raft {
             identity,
             options,
             fit: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             past_end: AtomicU64::new(u64::MAX),
             version: AtomicU32::default(),
             gate: ProposalGate::default(),
@@ -483,7 +486,10 @@ impl Raft {
         let metrics = self.0.openraft.metrics();
         let metrics = metrics.borrow_watched();
         match &metrics.running_state {
-            Ok(()) | Err(Fatal::Stopped) => None,
+            Ok(()) => None,
+            Err(Fatal::Stopped) if self.0.is_stopping.load(Ordering::SeqCst) => None,
+            // openraft reports a panic of the state machine like a normal stop.
+            Err(Fatal::Stopped) => Some("Raft has stopped unexpectedly".into()),
             Err(end) => Some(end.to_string()),
         }
     }
@@ -626,7 +632,7 @@ fn membership_index(metrics: &RaftMetrics<TypeConfig>) -> u64 {
 pub struct LeadershipWatcher {
     raft: Raft,
     all: MetricsWatcher,
-    /// Changes only with the vote, the role or the membership, not with each message.
+    /// At the leader, changes only with the vote, the role or the membership, not with each message.
     role: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     seen: Option<(Option<u64>, Option<Incarnation>, u64)>,
 }

@@ -197,6 +197,7 @@ impl Raft {
 
     /// Stops Raft and the cluster port.
     pub async fn stop(&self) {
+        self.inner().is_stopping.store(true, Ordering::SeqCst);
         self.abort_tasks();
         // openraft would report each request after its end as an error, so decline the requests first.
         self.transport().decline_all();
@@ -305,7 +306,8 @@ pub(crate) async fn lock_data_dir(runtime: &Runtime, data_dir: &Path) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::cluster;
+    use crate::command::CommandBody;
+    use crate::testing::{cluster, wait_until};
     use holdfast_base::runtime::mem_disk::MemDisk;
 
     #[tokio::test]
@@ -334,6 +336,17 @@ mod tests {
         let raft = Raft::start(&a.runtime, a.setup.clone()).await.unwrap();
         assert_eq!((raft.has_members(), raft.is_voter(), raft.is_alone()), (true, true, false));
         assert_eq!(raft.initialize(&a.setup.advertise).await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_panic_of_the_state_machine_is_a_fault_and_a_stop_is_none() {
+        let [a, b, c] = cluster().await;
+        let openraft = &c.raft.inner().openraft;
+        openraft.external_state_machine_request(|_| panic!("a bug in apply")).await.unwrap();
+        a.raft.propose(CommandBody::Noop).await.unwrap();
+        wait_until("the node reports the fault", || c.raft.fault().is_some()).await;
+        b.raft.stop().await;
+        assert_eq!(b.raft.fault(), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -222,7 +222,7 @@ async fn collect_journals(
 async fn read_config(context: &Context, files: &[PathBuf]) -> Result<holdfast_config::Config, Failure> {
     let (runtime, environment) = (&context.runtime, crate::server::environment_variables());
     let interfaces = runtime.net.interfaces().unwrap_or_default();
-    let config = holdfast_config::load(&runtime.disk, files, &environment, &interfaces).await;
+    let config = holdfast_config::load_unsupervised(&runtime.disk, files, &environment, &interfaces).await;
     config.map_err(|error| Failure::local(format!("-config: {error}")))
 }
 

@@ -198,6 +198,17 @@ async fn a_trimmed_slash_opens_no_row_of_the_root() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_with_a_trimmed_slash_reaches_the_namespace_of_its_token() {
+    let tree = Tree::start().await;
+    for name in ["root", "a"] {
+        tree.ok(&format!(r#"[{name}] POST sys/auth/token/tune {{"trim_request_trailing_slashes":true}}"#)).await;
+    }
+    let token = tree.admin("a").await;
+    tree.check(&tree.root, &format!(r#"POST auth/token/revoke/ {{"token":"{token}"}} => 204 <a>"#)).await;
+    tree.check(&token, "[a] GET auth/token/lookup-self => 403").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_post_is_resent_only_if_it_reads_in_its_own_namespace() {
     let tree = Tree::start().await;
     for (name, kind) in [("root", "transit"), ("a", "transit"), ("a/x", "transit"), ("b", "kv")] {

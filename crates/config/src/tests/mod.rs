@@ -57,6 +57,10 @@ fn shutdown_delay_comes_from_the_file_or_the_environment() {
     assert_eq!(load("shutdown_delay = \"10m\"", ""), Some((600, false)));
     assert_eq!(load("shutdown_delay = \"5s\"", "0"), Some((0, true)));
     assert_eq!([load("shutdown_delay = \"11m\"", ""), load("", "soon")], [None, None]);
+    // A command that repairs a server must work in spite of a wrong value.
+    let mut sources = [parse_source("vault.hcl".into(), &format!("{INMEM}shutdown_delay = \"1h\"")).unwrap()];
+    let env = BTreeMap::from([("VAULT_SHUTDOWN_DELAY".to_string(), "soon".to_string())]);
+    assert_eq!(read_unsupervised(&mut sources, &env, &[]).unwrap().shutdown_delay, Duration::ZERO);
 }
 
 #[test]

@@ -252,6 +252,17 @@ impl Log {
         (memory.end_index().saturating_sub(next), bytes)
     }
 
+    /// Returns the bytes on disk of the committed entries after `applied`.
+    pub(crate) fn committed_bytes_after(&self, applied: Option<LogId>) -> u64 {
+        let memory = self.shared.memory();
+        let start_after = |id| {
+            let next = memory.entry_location(memory::next_index(id).max(memory.first_index()));
+            // An entry that is not written yet has the highest position.
+            next.map_or(memory.end, |slot| slot.position.min(memory.end))
+        };
+        start_after(memory.committed).saturating_sub(start_after(applied))
+    }
+
     /// Returns the index of the entry before the last ones that take at most `bytes` together.
     pub fn index_before_tail(&self, bytes: u64) -> u64 {
         self.shared.memory().index_before_tail(bytes)

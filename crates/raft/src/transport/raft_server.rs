@@ -24,6 +24,8 @@ use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
 
+const APPLY_BACKLOG_BYTES_MAX: u64 = 64 << 20;
+
 /// Data about answered RPCs that openraft's metrics do not contain.
 #[derive(Clone, Debug, Default)]
 pub struct RpcActivity(Arc<RpcCounters>);
@@ -86,6 +88,9 @@ where
                 let entries = append.entries.iter().map(|entry| entry.log_id);
                 guard.check(&peer, &append.vote, entries.chain(append.prev_log_id).chain(append.leader_commit))?;
                 served.record_leader(&append.vote);
+                if !append.entries.is_empty() {
+                    check_apply_backlog(&raft, &log)?;
+                }
                 let answer = match kind {
                     // A heartbeat without a commit index only asks whether this node follows the leader. openraft's own
                     // heartbeats contain a commit index. They also renew the leader's lease, so openraft must handle
@@ -292,6 +297,16 @@ fn check_running<SM: RaftStateMachine<TypeConfig>>(raft: &Raft<TypeConfig, SM>) 
     if state { Ok(()) } else { Err("this node no longer takes part in the cluster: its disk has failed".into()) }
 }
 
+/// Declines more entries while too many committed ones wait for the state. openraft reads them into memory
+/// by their number, whatever their size. The leader sends the declined entries again.
+fn check_apply_backlog<SM: RaftStateMachine<TypeConfig>>(raft: &Raft<TypeConfig, SM>, log: &Log) -> Result<(), String> {
+    let applied = WatchReceiver::borrow_watched(&raft.metrics()).last_applied;
+    match log.committed_bytes_after(applied) <= APPLY_BACKLOG_BYTES_MAX {
+        true => Ok(()),
+        false => Err("this node takes more entries when it has applied the committed ones".into()),
+    }
+}
+
 fn register_handler<F>(
     transport: &Transport,
     kind: MessageType,
@@ -305,4 +320,31 @@ fn register_handler<F>(
 
 fn format_error(error: impl std::fmt::Display) -> String {
     error.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Batch, CommandBody, Write};
+    use crate::testing::{cluster, wait_until};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_that_cannot_apply_takes_a_limited_number_of_bytes() {
+        const VALUE_BYTES: u64 = 512 << 10;
+        let [a, _b, c] = cluster().await;
+        let (release, released) = tokio::sync::oneshot::channel::<()>();
+        let openraft = &c.raft.inner().openraft;
+        openraft.external_state_machine_request(|_| Box::pin(async { released.await.unwrap() })).await.unwrap();
+        let (_, start, _) = c.raft.term_and_indexes();
+        let put = Write::Put { key: "k".into(), value: vec![7; VALUE_BYTES as usize].into() };
+        let allowed = APPLY_BACKLOG_BYTES_MAX / VALUE_BYTES;
+        for _ in 0..allowed + 16 {
+            let batch = Batch { writes: vec![put.clone()], ..Batch::default() };
+            a.raft.propose(CommandBody::Batch(batch)).await.unwrap();
+        }
+        let taken = c.raft.term_and_indexes().1 - start;
+        assert!((allowed..allowed + 8).contains(&taken), "it took {taken} entries");
+        release.send(()).unwrap();
+        wait_until("it catches up", || c.raft.term_and_indexes() == a.raft.term_and_indexes()).await;
+    }
 }

@@ -9,7 +9,7 @@ use crate::Core;
 use crate::api::{self, marks::Subject};
 use crate::request::namespaces::namespace_suffix;
 use crate::request::wrap;
-use holdfast_backend::logical::{Request, Result};
+use holdfast_backend::logical::{Operation, Request, Result};
 use holdfast_backend::token::Entry;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::namespace::Namespace;
@@ -36,12 +36,18 @@ pub(super) enum Named<'a> {
 impl<'a> RequestSubject<'a> {
     /// Returns the subject for a path within a namespace.
     pub(super) fn of_path(path: &'a str) -> Option<RequestSubject<'a>> {
-        let rest = path.strip_prefix("sys/").or_else(|| path.strip_prefix("auth/token/"))?;
-        let row = api::find_endpoint(path)?.endpoint()?;
+        // The mount may trim a slash at the end, which happens after the namespace is chosen.
+        let bare = path.trim_end_matches('/');
+        let rest = bare.strip_prefix("sys/").or_else(|| bare.strip_prefix("auth/token/"))?;
+        let row = api::find_endpoint(bare)?.endpoint()?;
         let kind = row.verbs.iter().find_map(|served| served.serve.marks.subject)?;
+        // A list has no subject.
+        if bare != path && row.find_handler(Operation::List).is_some() {
+            return None;
+        }
         let parameter = row.params(rest)?.first().copied().unwrap_or_default();
-        // With a slash at its end, the path is that of a list, which has no subject.
-        let prefix = path.strip_suffix(parameter).filter(|_| !parameter.is_empty() || !path.ends_with('/'))?;
+        let prefix = bare.strip_suffix(parameter)?;
+        let parameter = if kind == Subject::Mount { &path[prefix.len()..] } else { parameter };
         Some(RequestSubject { kind, prefix, parameter })
     }
 
@@ -127,6 +133,9 @@ mod tests {
             ("sys/leases/lookup/db/", None),
             ("sys/internal/ui/mounts/a/kv/", Some((Subject::Mount, "a/kv/"))),
             ("auth/token/revoke-orphan/t", Some((Subject::Token, "t"))),
+            ("auth/token/revoke/", Some((Subject::Token, ""))),
+            ("auth/token/revoke/t/", Some((Subject::Token, "t"))),
+            ("sys/leases/revoke/", Some((Subject::Lease, ""))),
             ("auth/token/revoke-accessor/t", None),
             ("sys/capabilities-self", None),
         ] {
