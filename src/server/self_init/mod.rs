@@ -205,6 +205,7 @@ impl SelfInit {
             return Ok(());
         }
         // The first round claims nothing, so that a node that is lost while it waits for others holds nobody up.
+        #[allow(unused_variables, reason = "only the planted bug needs this count")]
         let node_count = self.ask_nodes(plan, None).await?;
         // For the same reason, the KMS is asked before the claim.
         let (keys, claim) = founding::create_keys_and_claim(node).await?;

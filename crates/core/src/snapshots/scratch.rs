@@ -129,6 +129,7 @@ impl ScratchSnapshot {
 }
 
 /// Stores the output of a [`StateValidator`].
+#[allow(unused_variables, reason = "only the planted bug needs `core`")]
 async fn store_records(core: &Core, state: &mut ScratchState, records: Vec<u8>) -> Result<()> {
     let (mut pairs, mut writes) = (PairReader::default(), Vec::new());
     pairs.push(&records);

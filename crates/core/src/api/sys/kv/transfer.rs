@@ -176,6 +176,7 @@ impl Options<'_> {
         transfer.check_destination(&mut destination.view(txn), secret).await
     }
 
+    #[allow(unused_variables, reason = "only the planted bug needs `core`")]
     async fn write(
         &self,
         core: &Core,
