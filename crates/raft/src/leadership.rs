@@ -293,6 +293,7 @@ mod tests {
     #[cfg(feature = "mutants")]
     use crate::node::ProposeError;
     use crate::testing::{cluster, seeded_cluster, setup, wait_until};
+    use crate::transport::Fitness;
     use holdfast_base::runtime::Runtime;
     use holdfast_base::runtime::mem_disk::MemDisk;
 
@@ -334,7 +335,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_that_is_elected_again_during_its_hand_over_keeps_leading() {
-        let [a, _b, _c] = cluster().await;
+        let [a, b, c] = cluster().await;
+        // They still vote, but neither can take the place of the lost successor.
+        for voter in [&b, &c] {
+            voter.raft.transport().set_fitness(Fitness { sealed: true, auditless: false, faulted: false, full: true });
+        }
+        wait_until("the leader knows this", || !a.raft.transport().peers().iter().any(PeerStatus::can_write)).await;
         let term = a.raft.leader_term().unwrap();
         let error = a.raft.hand_over_leadership(a.id() ^ 1).await.unwrap_err();
         assert!(error.contains("elected again"), "{error}");

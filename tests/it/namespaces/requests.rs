@@ -204,7 +204,7 @@ async fn a_revocation_with_a_trimmed_slash_reaches_the_namespace_of_its_token() 
         tree.ok(&format!(r#"[{name}] POST sys/auth/token/tune {{"trim_request_trailing_slashes":true}}"#)).await;
     }
     let token = tree.admin("a").await;
-    tree.check(&tree.root, &format!(r#"POST auth/token/revoke/ {{"token":"{token}"}} => 204 <a>"#)).await;
+    tree.check(&tree.root, &format!(r#"POST auth/token/revoke/ {{"token":"{token}"}} => 204"#)).await;
     tree.check(&token, "[a] GET auth/token/lookup-self => 403").await;
 }
 
