@@ -163,7 +163,7 @@ mod tests {
     use crate::api::{identity, sys, token};
     use holdfast_backend::logical::route::{AccessRule, ServingNode};
 
-    /// The overview for reviewers: a change of this file changes who may call what, and where.
+    /// The snapshot lists the access rule and the marks of each row, so a reviewer sees each change of them.
     #[test]
     fn the_marks_of_all_rows_are_as_reviewed() {
         let mut table = String::new();

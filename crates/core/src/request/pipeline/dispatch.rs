@@ -106,8 +106,8 @@ impl Dispatch<'_> {
         let next = match (target.endpoint, target.backend_endpoint) {
             (Some(found), _) => {
                 self.check_builtin_in_rehearsal()?;
-                let told = state.service_answer();
-                Box::pin(call_builtin(core, found, unsealed, self.txn, authorized, request, told, "")).await?
+                let answer = state.service_answer();
+                Box::pin(call_builtin(core, found, unsealed, self.txn, authorized, request, answer, "")).await?
             }
             (None, Some(row)) => {
                 let effect = self.call_backend(row).await?;

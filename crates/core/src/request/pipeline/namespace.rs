@@ -12,7 +12,7 @@ use crate::api::sys::{self, RowScope};
 use crate::request::authorize::{Caller, missing_caller_error};
 use crate::request::pipeline::election::linearize_after_election;
 use crate::request::pipeline::progress::RequestState;
-use crate::request::pipeline::subject::{Named, RequestSubject};
+use crate::request::pipeline::subject::{NamespaceSource, RequestSubject};
 use holdfast_backend::logical::namespace::{HEADER, ID_HEADER, PATH_HEADER, is_reserved, not_found_error, parse_path};
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::snapshot::SOURCE_HEADER;
@@ -101,9 +101,11 @@ async fn resolve_names(
         _ => (top, path),
     };
     let elsewhere = match RequestSubject::of_path(inner) {
-        Some(subject) if !unknown.is_empty() => subject.find(core, unsealed, request, Named::Unknown).await?,
-        Some(subject) if inner == path => subject.find(core, unsealed, request, Named::ByHeader(&named)).await?,
-        Some(subject) => subject.find(core, unsealed, request, Named::ByPath(&named)).await?,
+        Some(subject) if !unknown.is_empty() => subject.find(core, unsealed, request, NamespaceSource::Unknown).await?,
+        Some(subject) if inner == path => {
+            subject.find(core, unsealed, request, NamespaceSource::Header(&named)).await?
+        }
+        Some(subject) => subject.find(core, unsealed, request, NamespaceSource::Path(&named)).await?,
         None => None,
     };
     let (namespace, path) = match elsewhere {

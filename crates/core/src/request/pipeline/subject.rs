@@ -24,13 +24,13 @@ pub(super) struct RequestSubject<'a> {
     parameter: &'a str,
 }
 
-/// The namespace that the client has named.
+/// The part of a request that names its namespace.
 #[derive(Clone, Copy)]
-pub(super) enum Named<'a> {
+pub(super) enum NamespaceSource<'a> {
     Unknown,
-    ByHeader(&'a Namespace),
+    Header(&'a Namespace),
     /// The path names it, or its lower levels.
-    ByPath(&'a Namespace),
+    Path(&'a Namespace),
 }
 
 impl<'a> RequestSubject<'a> {
@@ -57,12 +57,12 @@ impl<'a> RequestSubject<'a> {
         core: &Core,
         unsealed: &UnsealedKeys,
         request: &Request,
-        named: Named<'_>,
+        named: NamespaceSource<'_>,
     ) -> Result<Option<(Namespace, Option<String>)>> {
         let (named, is_in_path) = match named {
-            Named::Unknown => (None, false),
-            Named::ByHeader(named) => (Some(named), false),
-            Named::ByPath(named) => (Some(named), true),
+            NamespaceSource::Unknown => (None, false),
+            NamespaceSource::Header(named) => (Some(named), false),
+            NamespaceSource::Path(named) => (Some(named), true),
         };
         let registry = &core.mounts.namespaces;
         if self.kind == Subject::Mount {
