@@ -10,6 +10,9 @@ imagePullSecrets: []
 # Three or five: each on a machine of its own.
 replicas: 3
 
+# `RollingUpdate`: an upgrade restarts the pods, and is refused if that would lose the quorum. `OnDelete`: you delete the pods yourself.
+updateStrategy: RollingUpdate
+
 # Further stanzas of the configuration, such as the seal:
 #   seal "awskms" { region = "eu-central-1" kms_key_id = "alias/vault" }
 config: ""

@@ -10,6 +10,9 @@ spec:
   # A new node is not ready before it is unsealed; the others must not wait for it. An update does wait: it goes on with the
   # next pod when the last one has been unsealed.
   podManagementPolicy: Parallel
+  # A rolling update would restart the last pod even while another one is down. Delete the pods yourself: README.md, "Upgrade".
+  updateStrategy:
+    type: OnDelete
   selector:
     matchLabels:
       app.kubernetes.io/name: vault

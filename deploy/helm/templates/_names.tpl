@@ -61,3 +61,38 @@ capabilities: { drop: [ALL] }
 true
 {{- end }}
 {{- end }}
+
+{{- /*
+A rolling update begins with the last pod, and ignores both the disruption budget and earlier pods that are down. So this refuses an
+upgrade whose first restart of a ready pod would end the quorum. Pods that are down after that one are repaired first, and a cluster
+without a quorum has nothing to lose.
+*/}}
+{{- define "updateStrategy" -}}
+{{- $strategy := .Values.updateStrategy | default "RollingUpdate" }}
+{{- if not (has $strategy (list "RollingUpdate" "OnDelete")) }}
+{{- fail "updateStrategy must be RollingUpdate or OnDelete" }}
+{{- end }}
+{{- $count := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name | default dict) | int }}
+{{- $ready := 0 }}
+{{- $down := list }}
+{{- $blocking := list }}
+{{- range until $count }}
+{{- $name := printf "%s-%d" $.Release.Name . }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace $name | default dict }}
+{{- $isReady := false }}
+{{- range dig "status" "conditions" list $pod }}
+{{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- if and $isReady (not (dig "metadata" "deletionTimestamp" "" $pod)) }}
+{{- $ready = add1 $ready }}
+{{- $blocking = $down }}
+{{- else }}
+{{- $down = append $down $name }}
+{{- end }}
+{{- end }}
+{{- $quorum := add1 (div $count 2) }}
+{{- if and (eq $strategy "RollingUpdate") $blocking (ge $ready $quorum) (le (sub $count (len $blocking)) $quorum) }}
+{{- fail (printf "not ready: %s. A rolling update would restart another pod and lose the quorum: repair these pods first, or set updateStrategy=OnDelete and delete the pods yourself" (join ", " $blocking)) }}
+{{- end }}
+{{- $strategy }}
+{{- end }}

@@ -10,6 +10,10 @@ spec:
   # A new node is not ready before it is unsealed; the others must not wait for it. An update does wait: it goes on with the
   # next pod when the last one has been unsealed.
   podManagementPolicy: Parallel
+  updateStrategy:
+    type: {{ include "updateStrategy" . }}
+  # A restarted node needs a moment to catch up, and a bad value may end it soon after its start.
+  minReadySeconds: 10
   selector:
     matchLabels:
       {{- include "server" . | nindent 6 }}

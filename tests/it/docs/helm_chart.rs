@@ -74,6 +74,42 @@ fn the_cluster_initializes_itself_only_with_an_auto_unseal() {
     }
 }
 
+#[test]
+fn an_upgrade_that_would_lose_the_quorum_is_refused() {
+    let Some(helm) = find_program("helm") else { return };
+    let tokio = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let Some(api) = tokio.block_on(KubernetesApi::start()) else { return };
+    tokio.block_on(api.create("/api/v1/namespaces", json!({ "metadata": { "name": "vault" } })));
+    let chart = root().join("deploy/helm").display().to_string();
+    api.run_helm(&helm, &["install", "vault", &chart, "--namespace=vault"]);
+    // No controller runs, so the test creates the pods and sets their states.
+    let pods = "/api/v1/namespaces/vault/pods";
+    for number in 0..3 {
+        let spec = json!({ "serviceAccountName": "vault", "containers": [{ "name": "vault", "image": "holdfast" }] });
+        tokio.block_on(api.create(pods, json!({ "metadata": { "name": format!("vault-{number}") }, "spec": spec })));
+    }
+    for (ready, strategy, refusal) in [
+        ([true, true, true], "RollingUpdate", None),
+        ([false, true, true], "RollingUpdate", Some("not ready: vault-0.")),
+        ([true, false, true], "RollingUpdate", Some("not ready: vault-1.")),
+        ([true, false, true], "OnDelete", None),
+        ([true, true, false], "RollingUpdate", None),
+        ([false, false, true], "RollingUpdate", None),
+    ] {
+        for (number, is_ready) in ready.into_iter().enumerate() {
+            let (name, status) = (format!("vault-{number}"), if is_ready { "True" } else { "False" });
+            let pod = json!({ "metadata": { "name": name }, "status": { "conditions": [{ "type": "Ready", "status": status }] } });
+            tokio.block_on(api.ask(http::Method::PUT, &format!("{pods}/{name}/status"), &pod));
+        }
+        let setting = format!("--set=image.tag=next,updateStrategy={strategy}");
+        match (api.try_helm(&helm, &["upgrade", "vault", &chart, "--namespace=vault", &setting]), refusal) {
+            (Ok(_), None) => {}
+            (Err(errors), Some(words)) => assert_contains_all(&errors, &[words, "lose the quorum"]),
+            (result, _) => panic!("{ready:?} {strategy}: {result:?}"),
+        }
+    }
+}
+
 /// Only the paths, names and addresses of a pod are replaced.
 #[test]
 fn the_configuration_of_the_chart_gives_a_cluster_with_an_administrator_and_backups() {

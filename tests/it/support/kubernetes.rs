@@ -114,6 +114,12 @@ impl KubernetesApi {
 
     /// Runs Helm as `admin` against this server, which must succeed.
     pub fn run_helm(&self, helm: &Path, args: &[&str]) {
+        let errors = self.try_helm(helm, args).unwrap_or_else(|errors| panic!("{errors}"));
+        assert!(!errors.contains("Warning"), "{errors}");
+    }
+
+    /// Returns the error output of Helm, as an error if it fails.
+    pub fn try_helm(&self, helm: &Path, args: &[&str]) -> Result<String, String> {
         let folder = self.folder.path();
         let done = Command::new(helm)
             .args(["--kube-apiserver", &self.url(), "--kube-token=admin", "--kube-ca-file=ca.crt"])
@@ -123,8 +129,8 @@ impl KubernetesApi {
             .env("HOME", folder)
             .output()
             .expect("it runs");
-        let errors = String::from_utf8_lossy(&done.stderr);
-        assert!(done.status.success() && !errors.contains("Warning"), "{errors}");
+        let errors = String::from_utf8_lossy(&done.stderr).into_owned();
+        if done.status.success() { Ok(errors) } else { Err(errors) }
     }
 
     async fn is_ready(&self) -> bool {
