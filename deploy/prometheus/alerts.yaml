@@ -1,5 +1,92 @@
 # Alerts on a Holdfast cluster. `ci/rules` checks them against alerts.test.yaml.
+# Each runbook_url is a page of the manual that the package installs. For a copy on a web server, give Prometheus the external
+# label holdfast_manual with its URL.
 groups:
+  # What clients get. These alerts fire whatever the cause is.
+  - name: vault-clients
+    rules:
+      - record: job_result:vault_http_answers:ratio_rate2m
+        expr: sum by (job, result) (rate(vault_http_answers[2m])) / on (job) group_left () (sum by (job) (rate(vault_http_answers[2m])) > 0)
+
+      # The share of a result has jumped: at least five answers, three times the usual share or 25 points more, and 3 points beyond that.
+      - record: job_result:vault_http_answers:jump
+        expr: >-
+          job_result:vault_http_answers:ratio_rate2m > 0.03
+          and sum by (job, result) (increase(vault_http_answers[2m])) >= 5
+          unless (
+            job_result:vault_http_answers:ratio_rate2m < 0.03 + 3 * avg_over_time(job_result:vault_http_answers:ratio_rate2m[1d] offset 5m)
+            and job_result:vault_http_answers:ratio_rate2m < 0.28 + avg_over_time(job_result:vault_http_answers:ratio_rate2m[1d] offset 5m)
+          )
+
+      # For each node, because the others may hide one that serves nothing.
+      - alert: VaultRequestsFailing
+        expr: >-
+          sum by (job, instance) (rate(vault_http_answers{result=~"5xx|abandoned"}[2m])) / sum by (job, instance) (rate(vault_http_answers[2m])) > 0.05
+          and sum by (job, instance) (increase(vault_http_answers{result=~"5xx|abandoned"}[2m])) >= 5
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Requests fail"
+          description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} get a status 5xx, or no answer in time."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/clients-get-errors.html#requests-fail-with-5xx-or-time-out'
+
+      - alert: VaultRequestsDenied
+        expr: job_result:vault_http_answers:jump{result="403"}
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Far more requests than usual are denied"
+          description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} get status 403."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/clients-get-errors.html#requests-are-denied-with-403'
+
+      - alert: VaultRequestsThrottled
+        expr: job_result:vault_http_answers:jump{result="429"}
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Far more requests than usual exceed a quota"
+          description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} get status 429."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/clients-get-errors.html#requests-are-throttled-with-429'
+
+      - alert: VaultRequestsRejected
+        expr: job_result:vault_http_answers:jump{result=~"400|404|other_4xx"}
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Far more requests than usual are invalid, or find nothing"
+          description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} have the result {{ $labels.result }}."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/clients-get-errors.html#requests-get-400-or-404'
+
+      # Scanners and some health checks break off their handshakes all day.
+      - alert: VaultHandshakesFailing
+        expr: >-
+          increase(vault_http_handshake_failures[2m]) >= 5
+          unless rate(vault_http_handshake_failures[2m]) < 3 * avg_over_time(rate(vault_http_handshake_failures[2m])[1d:2m] offset 5m)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Clients get no TLS connection"
+          description: "{{ $value | humanize }} handshakes with {{ $labels.instance }} have failed in two minutes ({{ $labels.reason }})."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/clients-get-errors.html#tls-handshakes-fail'
+
+      # Only for clients that have sent requests in each of the ten minutes before.
+      - alert: VaultRequestsStopped
+        expr: >-
+          sum by (job) (rate(vault_http_answers[1m])) == 0
+          and min_over_time(sum by (job) (rate(vault_http_answers[1m]))[10m:30s] offset 5m) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No requests arrive any more"
+          description: "The nodes of {{ $labels.job }} answer Prometheus, but get no reads or writes. Check the load balancer, DNS and firewalls."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/clients-get-errors.html#no-requests-arrive'
+
   - name: vault
     rules:
       - alert: VaultDown
@@ -10,6 +97,7 @@ groups:
         annotations:
           summary: "A node does not answer"
           description: "{{ $labels.instance }} has not answered Prometheus for a minute."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#the-server-does-not-start-or-is-slow'
 
       - alert: VaultSealed
         expr: vault_core_unsealed == 0
@@ -18,7 +106,8 @@ groups:
           severity: critical
         annotations:
           summary: "A node is sealed"
-          description: "{{ $labels.instance }} has been sealed for more than a minute. See docs/operations/unseal.md."
+          description: "{{ $labels.instance }} has been sealed for more than a minute."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/unseal.html#unseal-a-node-after-a-restart'
 
       - alert: VaultNoActiveNode
         expr: max by (job) (vault_core_active) == 0
@@ -28,6 +117,17 @@ groups:
         annotations:
           summary: "No node is active"
           description: "No node of {{ $labels.job }} has served requests for a minute: there is no quorum, or all nodes are sealed."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/errors.html#503-there-is-currently-no-active-node-no-leader'
+
+      - alert: VaultNodeNotReady
+        expr: vault_core_ready == 0 and on (job, instance) vault_core_unsealed == 1 unless on (job, instance) vault_core_replication_dr_secondary == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "An unsealed node cannot serve requests"
+          description: "The health probes of {{ $labels.instance }} fail. `reason` in its sys/health says why."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/health-checks.html#how-a-node-checks-its-health'
 
       - alert: VaultStorageFailed
         expr: vault_raft_faulted == 1
@@ -36,6 +136,7 @@ groups:
         annotations:
           summary: "A node's storage has failed"
           description: "{{ $labels.instance }} takes no part any more. `reason` in its sys/health says why."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/replace-a-node.html#replace-a-failed-node'
 
       - alert: VaultReplicaDiverged
         expr: vault_raft_diverged == 1
@@ -43,7 +144,8 @@ groups:
           severity: critical
         annotations:
           summary: "A node's data differs from the leader's"
-          description: "{{ $labels.instance }} has stopped, and may have writes that the cluster has lost. See docs/operations/replace-a-node.md."
+          description: "{{ $labels.instance }} has stopped, and may have writes that the cluster has lost."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/replace-a-node.html#a-node-has-diverged'
 
       - alert: VaultCopyRunning
         expr: vault_core_copy_running == 1
@@ -52,6 +154,7 @@ groups:
         annotations:
           summary: "A restored copy of this cluster runs"
           description: "{{ $labels.instance }} found the copy at a retry_join target. Its log has the address."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#if-the-old-cluster-still-runs-or-returns'
 
       - alert: VaultOriginalRunning
         expr: vault_core_original_running == 1
@@ -61,6 +164,7 @@ groups:
         annotations:
           summary: "This cluster is a restored copy, and its original still runs"
           description: "An unsealed node of the original contacts {{ $labels.instance }}. Stop one of the two clusters."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#if-the-old-cluster-still-runs-or-returns'
 
       - alert: VaultRaftLeaderLost
         expr: vault_raft_leader_lastContact_seconds > 0.5
@@ -70,6 +174,7 @@ groups:
         annotations:
           summary: "A node lacks contact with its quorum or its leader"
           description: "{{ $labels.instance }} last heard from its quorum, or from a leader, {{ $value }} s ago."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#frequent-leader-elections'
 
       - alert: VaultLeaderFlapping
         expr: sum by (job) (increase(vault_raft_state_leader[15m])) > 3
@@ -78,6 +183,7 @@ groups:
         annotations:
           summary: "The active node changes often"
           description: "{{ $value }} changes in 15 minutes. Slow disks and lost packets are the usual causes."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#frequent-leader-elections'
 
       - alert: VaultHighLatency
         expr: histogram_quantile(0.99, rate(vault_core_handle_request_duration_seconds_bucket[5m])) > 0.5
@@ -87,6 +193,7 @@ groups:
         annotations:
           summary: "Requests are slow"
           description: "p99 of a request on {{ $labels.instance }} is {{ $value }} s."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#the-server-does-not-start-or-is-slow'
 
       - alert: VaultDiskSlow
         expr: histogram_quantile(0.99, rate(vault_raft_log_fsync_duration_seconds_bucket[5m])) > 0.1
@@ -96,6 +203,7 @@ groups:
         annotations:
           summary: "The disk of the Raft log is slow"
           description: "p99 of a sync on {{ $labels.instance }} is {{ $value }} s. Every write waits for it."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#the-server-does-not-start-or-is-slow'
 
       - alert: VaultCommitSlow
         expr: histogram_quantile(0.99, rate(vault_raft_commit_duration_seconds_bucket[5m])) > 0.1
@@ -105,6 +213,7 @@ groups:
         annotations:
           summary: "Commits are slow"
           description: "p99 of a commit at {{ $labels.instance }} is {{ $value }} s: look at the disks of all nodes and the network between them."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#the-server-does-not-start-or-is-slow'
 
       - alert: VaultStorageSlow
         expr: histogram_quantile(0.99, rate(vault_barrier_get_duration_seconds_bucket[5m])) > 0.05
@@ -114,6 +223,7 @@ groups:
         annotations:
           summary: "Reads of stored values are slow"
           description: "p99 of a stored value's read on {{ $labels.instance }} is {{ $value }} s. The data does not fit into memory, or the disk is busy."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#the-server-does-not-start-or-is-slow'
 
       - alert: VaultAuditDeviceSlow
         expr: histogram_quantile(0.99, rate(vault_audit_log_response_duration_seconds_bucket[5m])) > 0.1
@@ -123,6 +233,7 @@ groups:
         annotations:
           summary: "An audit device is slow"
           description: "p99 of an audit entry on {{ $labels.instance }} is {{ $value }} s. Every request waits for it."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/audit.html#blocked-or-failed-audit-devices'
 
       - alert: VaultAuditDeviceFailing
         expr: vault_audit_devices_degraded > 0
@@ -132,6 +243,7 @@ groups:
         annotations:
           summary: "An audit device does not take entries"
           description: "{{ $value }} audit devices of {{ $labels.instance }} fail. When the last one does, nothing is served."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/audit.html#blocked-or-failed-audit-devices'
 
       - alert: VaultSealUnreachable
         expr: vault_core_seals_healthy == 0
@@ -141,6 +253,7 @@ groups:
         annotations:
           summary: "A node could not unseal itself"
           description: "A seal of {{ $labels.instance }} has failed for 5 minutes: a restart would leave the node sealed."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/auto-unseal.html#kms-outage'
 
       - alert: VaultCertificateEnds
         expr: vault_http_certificate_end - time() < 7 * 86400
@@ -149,6 +262,7 @@ groups:
         annotations:
           summary: "A certificate ends soon"
           description: "That of {{ $labels.listener }} on {{ $labels.instance }} ends within a week. Then no client connects."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/clients-get-errors.html#tls-handshakes-fail'
 
       - alert: VaultMemberUnhealthy
         expr: vault_autopilot_healthy == 0
@@ -158,6 +272,7 @@ groups:
         annotations:
           summary: "A member of the cluster is not well"
           description: "{{ $labels.instance }} sees members that are away, sealed or far behind: holdfast operator raft autopilot state"
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/replace-a-node.html#replace-a-failed-node'
 
       - alert: VaultBackupFailed
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_failing) == 1
@@ -165,7 +280,8 @@ groups:
           severity: warning
         annotations:
           summary: "An automated snapshot failed"
-          description: "The last one of the schedule {{ $labels.snapshot_config_name }} is not there. Its status says why: see docs/operations/back-up-and-restore.md."
+          description: "The last one of the schedule {{ $labels.snapshot_config_name }} is not there. Its status says why."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#monitor-failed-backups'
 
       # For a snapshot every six hours that a job of yours takes; schedules of the server have the rule below. One that was taken before
       # all nodes were restarted is forgotten.
@@ -177,7 +293,8 @@ groups:
           severity: warning
         annotations:
           summary: "Nobody takes snapshots"
-          description: "No node of {{ $labels.job }} has handed a whole snapshot out for twelve hours. See docs/operations/back-up-and-restore.md."
+          description: "No node of {{ $labels.job }} has handed a whole snapshot out for twelve hours."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#schedule-automated-snapshots'
 
       # Not at once: a cluster that was sealed for long, or has a shorter interval now, takes one first.
       - alert: VaultBackupLate
@@ -188,6 +305,29 @@ groups:
         annotations:
           summary: "There is no recent snapshot"
           description: "The last good one of the schedule {{ $labels.snapshot_config_name }} is {{ $value }} s old."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#monitor-failed-backups'
+
+      # A new snapshot often repairs the damage within a minute, so the alert stays for an hour.
+      - alert: VaultBackupDamaged
+        expr: >-
+          max by (job, snapshot_config_name) (vault_autosnapshots_verify_failing) == 1
+          or time() - max by (job, snapshot_config_name) (vault_autosnapshots_verify_last_failure_time) < 3600
+        labels:
+          severity: critical
+        annotations:
+          summary: "A self-check could not restore the newest backup"
+          description: "`last_verify_failure` in the status of the schedule {{ $labels.snapshot_config_name }} names the file."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#the-self-check-of-backups'
+
+      - alert: VaultBackupNotVerified
+        expr: max by (job, snapshot_config_name) (vault_autosnapshots_verify_blocked) == 1
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The self-check of a backup cannot run"
+          description: "`verify_error` in the status of the schedule {{ $labels.snapshot_config_name }} says why."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#the-self-check-of-backups'
 
       - alert: VaultBackupLatestStale
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_latest_stale) > 0
@@ -196,6 +336,7 @@ groups:
         annotations:
           summary: "latest.snap is not the newest snapshot"
           description: "The schedule {{ $labels.snapshot_config_name }} did not replace it. The warning in its status says why."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#monitor-failed-backups'
 
       # The lag of a working archive falls below this limit after each upload, also with the longest archive_interval.
       - alert: VaultArchiveLagging
@@ -206,6 +347,7 @@ groups:
         annotations:
           summary: "The log archive lacks recent writes"
           description: "A loss of the cluster would lose {{ $value }} s of writes. See the status of the schedule {{ $labels.snapshot_config_name }}."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/log-archive.html#turn-the-log-archive-on'
 
       - alert: VaultArchiveFailing
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_archive_failing) > 0
@@ -215,6 +357,7 @@ groups:
         annotations:
           summary: "The log archive cannot store or delete its files"
           description: "The status of the schedule {{ $labels.snapshot_config_name }} has the reason."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/log-archive.html#turn-the-log-archive-on'
 
       - alert: VaultBackupForeign
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_foreign) > 0
@@ -222,7 +365,8 @@ groups:
           severity: warning
         annotations:
           summary: "A schedule finds snapshots that this cluster has not recorded"
-          description: "The schedule {{ $labels.snapshot_config_name }} never deletes them. See docs/operations/back-up-and-restore.md."
+          description: "The schedule {{ $labels.snapshot_config_name }} never deletes them."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#adopt-snapshots-of-another-cluster'
 
       # It ends a day after the old cluster was last seen. Each cluster needs its own job, including a second site.
       - alert: VaultClusterIdChanged
@@ -232,6 +376,7 @@ groups:
         annotations:
           summary: "Another cluster answers"
           description: "The nodes of {{ $labels.job }} have reported several cluster ids within a day. If nobody restored a snapshot, the new cluster is empty."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#restore-a-backup-into-a-new-cluster'
 
       - alert: VaultRecoveryKeysMissing
         expr: max by (job) (vault_core_recovery_keys_missing) == 1
@@ -241,6 +386,7 @@ groups:
         annotations:
           summary: "The cluster has no recovery keys"
           description: "The holder of the seal of {{ $labels.job }} can get a root token, and a restart lifts an emergency seal."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/auto-unseal.html#recovery-keys'
 
       - alert: VaultDataDiskFilling
         expr: vault_raft_free_bytes < 1073741824
@@ -250,6 +396,7 @@ groups:
         annotations:
           summary: "The disk of the data directory is nearly full"
           description: "{{ $labels.instance }} has less than 1 GiB left. Writes are refused below 64 MiB."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/health-checks.html#disk-full'
 
       - alert: VaultAuditDiskFilling
         expr: vault_audit_free_bytes < 1073741824
@@ -259,6 +406,7 @@ groups:
         annotations:
           summary: "The disk of an audit log is nearly full"
           description: "{{ $labels.instance }} has less than 1 GiB left for it. When no audit device takes entries, nothing is served."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/audit.html#rotate-the-audit-log-logrotate'
 
       - alert: VaultLeaseAccumulation
         expr: vault_expire_num_leases > 50000
@@ -268,6 +416,7 @@ groups:
         annotations:
           summary: "Leases accumulate"
           description: "{{ $labels.instance }} has {{ $value }} active leases."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/audit.html#find-the-client-or-role-that-causes-load'
 
       - alert: VaultTokenAccumulation
         expr: vault_token_count > 50000
@@ -277,6 +426,7 @@ groups:
         annotations:
           summary: "Tokens accumulate"
           description: "{{ $labels.instance }} has {{ $value }} tokens."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/audit.html#find-the-client-or-role-that-causes-load'
 
       - alert: VaultWritePressure
         expr: rate(vault_raft_apply[5m]) > 1000
@@ -286,6 +436,7 @@ groups:
         annotations:
           summary: "Abnormally many writes"
           description: "{{ $labels.instance }} has applied more than 1000 changes a second for a quarter of an hour."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/audit.html#find-the-client-or-role-that-causes-load'
 
       # A cache that fills comes to an end; what would double in six hours, and has said so for one, may not.
       - alert: VaultMemoryGrows
@@ -296,6 +447,7 @@ groups:
         annotations:
           summary: "The server takes more and more memory"
           description: "{{ $labels.instance }} has grown for an hour, and will take twice as much in six hours if it goes on."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#collect-a-debug-bundle'
 
       - alert: VaultLogLinesLost
         expr: increase(vault_log_lines_dropped[5m]) > 0
@@ -304,6 +456,7 @@ groups:
         annotations:
           summary: "The server's log has gaps"
           description: "{{ $labels.instance }} could not write {{ $value }} lines in time."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#view-the-server-logs-and-change-the-log-level'
 
       - alert: VaultReplicationLag
         expr: vault_replication_lag_seconds > 60
@@ -313,6 +466,7 @@ groups:
         annotations:
           summary: "The DR secondary is behind"
           description: "{{ $labels.instance }} lacks the writes of the last {{ $value }} s, which a failover would lose."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/disaster-recovery.html#replication-status-and-lag'
 
       - alert: VaultReplicationDisconnected
         expr: vault_replication_connected == 0
@@ -322,6 +476,7 @@ groups:
         annotations:
           summary: "The DR secondary has no connection"
           description: "{{ $labels.instance }} has not reached its primary for a minute. `last_error` in sys/replication/dr/status says why."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/disaster-recovery.html#replication-status-and-lag'
 
       - alert: VaultReplicationSecondaryLost
         expr: vault_replication_secondary_connected == 0
@@ -331,6 +486,7 @@ groups:
         annotations:
           summary: "A DR secondary no longer copies its primary"
           description: "{{ $labels.secondary }} has not asked {{ $labels.instance }} for writes for two minutes."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/disaster-recovery.html#replication-status-and-lag'
 
       - alert: VaultReplicationDiverged
         expr: vault_replication_diverged == 1
@@ -339,6 +495,7 @@ groups:
         annotations:
           summary: "The DR secondary differs from its primary"
           description: "{{ $labels.instance }} has other data than its primary at the same position, and copies the difference."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/disaster-recovery.html#replication-status-and-lag'
 
       - alert: VaultReplicationNotPromotable
         expr: vault_replication_promotable == 0
@@ -348,6 +505,7 @@ groups:
         annotations:
           summary: "The DR secondary could not take over"
           description: "`not_promotable_reason` in sys/replication/dr/status of {{ $labels.instance }} says why."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/disaster-recovery.html#replication-status-and-lag'
 
       - alert: VaultReplicationCopyStalled
         expr: vault_replication_copying == 1 unless on (job, instance) increase(vault_replication_compared_bytes[10m]) > 0
@@ -357,6 +515,7 @@ groups:
         annotations:
           summary: "A copy to the DR secondary makes no progress"
           description: "{{ $labels.instance }} has compared no data for ten minutes."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/disaster-recovery.html#replication-status-and-lag'
 
       - alert: VaultTwoPrimaries
         expr: vault_replication_two_primaries == 1
@@ -365,3 +524,4 @@ groups:
         annotations:
           summary: "Two sites are DR primaries"
           description: "{{ $labels.instance }} knows of two primaries. The writes to one of them will be lost."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/disaster-recovery.html#failback-when-the-old-primary-returns'

@@ -41,6 +41,7 @@ use holdfast_core::request::cors::Cors;
 use holdfast_core::request::pipeline::{self, ElectionWait};
 use holdfast_core::snapshots::log_archive::flush::{FormerWriter, flush_before_exit, flush_before_handover};
 use holdfast_core::snapshots::startup_restore::restore_at_startup;
+use holdfast_core::snapshots::undo::expire_undo_files;
 use holdfast_http::{ForwardedReply, ForwardedRequest, Handler, HealthStatus};
 use holdfast_node::admit;
 use holdfast_node::discovery::JoinTargets;
@@ -245,6 +246,7 @@ impl Node {
             tokio::spawn(core.replication.clone().run()),
             tokio::spawn(join::run_join_loop(core.node.clone(), runtime.clone(), targets.clone())),
             tokio::spawn(Arc::clone(&self_init).run()),
+            tokio::spawn(expire_undo_files(holdfast_core::Core::clone(&core))),
         ]);
         if !config.storage.auto_join.is_empty() {
             tasks.push(tokio::spawn(targets.clone().run()));

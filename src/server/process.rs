@@ -499,6 +499,7 @@ async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {
     tracing::info!("reload triggered");
     log.reopen();
     node.reopen_audit();
+    let mut succeeded = config.is_ok();
     match config {
         Ok(config) => {
             log.set_level(config.log.level);
@@ -506,16 +507,20 @@ async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {
             node.apply_initialize(&config);
             if let Err(error) = node.apply_headers(&config) {
                 tracing::error!(%error, "could not reload custom_response_headers: the old headers stay");
+                succeeded = false;
             }
             if let Err(error) = node.apply_seals(&config).await {
                 tracing::error!(%error, "could not reload the seal stanzas: the old seals stay");
+                succeeded = false;
             }
         }
         Err(error) => tracing::error!(error, "could not reload the configuration: the old one stays"),
     }
     if let Err(error) = node.reload_tls().await {
         tracing::error!(%error, "could not reload the TLS certificates: the old certificates stay");
+        succeeded = false;
     }
+    node.journal.record_reload(succeeded);
 }
 
 /// Writes a file that only its owner can read.

@@ -9,11 +9,14 @@ use std::time::Duration;
 use super::waiting::WaitingHandler;
 use super::{ServerError, Tuning, build, join, process};
 use holdfast_base::records::plain::SealConfig;
+use holdfast_base::runtime::clock::format_with_age;
 use holdfast_base::runtime::{Pool, Runtime};
 use holdfast_config::storage::StorageKind;
+use holdfast_core::journal::bundle::Journal;
+use holdfast_core::journal::data_age::last_leader_contact;
 use holdfast_node::discovery::JoinTargets;
 pub use holdfast_raft::recover::RecoveryOutcome;
-use holdfast_raft::recover::{RecoveryHost, apply_peers_file, recover_stopped_node};
+use holdfast_raft::recover::{PEERS, RecoveryHost, apply_peers_file, recover_stopped_node};
 use holdfast_raft::start::Setup;
 
 pub use crate::compat::program::server_recover::*;
@@ -30,6 +33,15 @@ pub async fn recover(
     files: &[PathBuf],
     environment: &BTreeMap<String, String>,
 ) -> Result<RecoveryOutcome, String> {
+    recover_with_age(runtime, files, environment).await.map(|(outcome, _)| outcome)
+}
+
+/// Like [`recover`]. Also returns a sentence on the age of the node's data.
+pub(crate) async fn recover_with_age(
+    runtime: &Runtime,
+    files: &[PathBuf],
+    environment: &BTreeMap<String, String>,
+) -> Result<(RecoveryOutcome, String), String> {
     let interfaces = runtime.net.interfaces().unwrap_or_default();
     let config = holdfast_config::load_unsupervised(&runtime.disk, files, environment, &interfaces).await;
     let mut config = config.map_err(|error| error.to_string())?;
@@ -63,7 +75,20 @@ pub async fn recover(
     let targets = JoinTargets::new(&config.storage, runtime, &Arc::new(environment.clone()));
     let targets = targets.map_err(|error| error.to_string())?;
     let host = Host { targets: &targets, own_address: &setup.advertise, api: None };
-    host.search_during(recover_stopped_node(runtime, &setup, &host)).await.map_err(|error| error.to_string())
+    let outcome = host.search_during(recover_stopped_node(runtime, &setup, &host)).await;
+    Ok((outcome.map_err(|error| error.to_string())?, describe_data_age(runtime, &setup).await))
+}
+
+async fn describe_data_age(runtime: &Runtime, setup: &Setup) -> String {
+    let journal = Journal::read(&runtime.disk, &setup.options.data_dir).await.ok();
+    let age = match journal.as_ref().and_then(last_leader_contact) {
+        Some((cluster, time)) => format!(
+            "This node has the data of the cluster {cluster:?} up to {}, when it last had a leader.",
+            format_with_age(time, runtime.clock.now())
+        ),
+        None => "The journal of this node does not show how old its data is.".into(),
+    };
+    age + " If a snapshot or the log archive is newer, restore that instead."
 }
 
 /// The listeners of a node that has started with `peers.json`.
@@ -88,6 +113,7 @@ pub(super) async fn start_with_peers_file(
         })
     };
     let host = Host { targets, own_address: &setup.advertise, api: Some((&api.handler, &open)) };
+    tracing::warn!("{PEERS}: {}", describe_data_age(runtime, setup).await);
     let applied = host.search_during(apply_peers_file(runtime, setup, &host)).await;
     if applied.is_err() {
         api.http.shutdown(DRAIN).await;

@@ -21,6 +21,10 @@ OVERLOAD = {"frozen", "slow-disk", "stuck-disk", "bad-network"}
 REMEDIES = {"quorum-loss": "five-nodes", "kms-outage": "second-kms", "full-audit-disk": "second-audit-device"}
 
 
+def has_symptom(incident: Json) -> bool:
+    return any(incident["symptom"][key] for key in ("outage", "node_outage", "is_rollback", "errors"))
+
+
 def judge(name: str, trace: Path, report: Json) -> list[str]:
     """Prints the outages, and returns what is wrong."""
     if not report["is_reproduced"]:
@@ -39,11 +43,11 @@ def judge(name: str, trace: Path, report: Json) -> list[str]:
         _, outage = real["symptom"]["node_outage"]
     outages = {"told": outage["to"] - outage["from"] if outage else 0, "simulated": simulated["outage_ms"]}
     wrong += [f"the {side} outage is too far off" for side, ms in outages.items() if abs(ms - true_ms) > max(true_ms / 5, 1000)]
-    if any(real["symptom"].values()) == (name == "rolling-restart"):
+    if has_symptom(real) == (name == "rolling-restart"):
         wrong.append(f"the symptom is {real['symptom']}")
     if control:
         outages["without faults"] = control["outage_ms"]
-        if any(control["incident"]["symptom"].values()):
+        if has_symptom(control["incident"]):
             wrong.append("the run without faults has a symptom")
     outages |= {it["scenario"]: min(it["outages_ms"], default=true_ms) for it in report["alternatives"]}
     if name in REMEDIES and outages[REMEDIES[name]] > true_ms / 2:

@@ -23,7 +23,15 @@ interface Server {
 
 interface Autopilot {
   failure_tolerance: number;
-  servers: Record<string, { healthy: boolean; reason?: string; last_index: number; last_contact: string }>;
+  servers: Record<string, MemberState>;
+}
+
+interface MemberState {
+  healthy: boolean;
+  reason?: string;
+  last_index: number;
+  last_contact: string;
+  compared_index?: number;
 }
 
 interface Leader {
@@ -115,13 +123,15 @@ export function Cluster({ status, onChange }: { status: SealStatus; onChange: ()
   ).value;
   const newest = Math.max(...Object.values(autopilot?.servers ?? {}).map((server) => server.last_index));
   const health = (node: Server) => {
+    const server = autopilot?.servers[node.node_id];
+    // Unsealing does not help a node with failed storage or diverged data.
+    const hasFailed = server?.reason !== undefined && server.reason !== "it is sealed";
     if (node.sealed)
       return (
         <>
-          <Badge tone="bad">sealed</Badge> serves no requests until it is unsealed
+          <Badge tone="bad">sealed</Badge> {hasFailed ? server?.reason : "serves no requests until it is unsealed"}
         </>
       );
-    const server = autopilot?.servers[node.node_id];
     if (!server) return "";
     const behind = newest - server.last_index;
     const state = server.healthy ? "healthy" : `not healthy${server.reason ? ` (${server.reason})` : ""}`;
@@ -131,6 +141,11 @@ export function Cluster({ status, onChange }: { status: SealStatus; onChange: ()
         {roughly(server.last_contact)} ago
       </>
     );
+  };
+  const comparison = (node: Server) => {
+    const index = autopilot?.servers[node.node_id]?.compared_index;
+    if (node.leader || !autopilot) return "";
+    return index ? `equal to the leader's at entry ${index}` : "not compared yet";
   };
   const devices = Object.entries(audit ?? {}).map(([path, device]) => `${path} (${device.type})`);
   const action = useAction();
@@ -174,12 +189,13 @@ export function Cluster({ status, onChange }: { status: SealStatus; onChange: ()
         <Loading of={nodes} />
         <Table
           label="Nodes"
-          head={["Node", "Cluster address", "Role", "Health"]}
+          head={["Node", "Cluster address", "Role", "Health", "Data"]}
           rows={(nodes.value ?? []).map((node) => [
             node.node_id,
             node.address,
             node.leader ? <strong key="role">leader</strong> : node.voter ? "voter" : "non-voter",
             health(node),
+            comparison(node),
           ])}
         />
       </Card>

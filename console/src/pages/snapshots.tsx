@@ -5,7 +5,7 @@ import { call, list, read, send } from "../api";
 import { ActionButton, Form } from "../components/actions";
 import { confirm } from "../components/confirm";
 import { LinkButton } from "../components/controls";
-import { Card, Empty, NameLink, PageHead } from "../components/layout";
+import { Badge, Card, Empty, NameLink, PageHead } from "../components/layout";
 import { LoadedSnapshot, SNAPSHOT_LOAD } from "../components/loaded-snapshot";
 import { Loading, Messages } from "../components/messages";
 import { Table } from "../components/table";
@@ -49,6 +49,18 @@ interface Status {
   last_snapshot_end?: string | null;
   last_snapshot_error?: string;
   next_snapshot_start?: string | null;
+  verify_status?: "verified" | "failed" | "not verified" | "off";
+  verify_error?: string;
+  last_verified_time?: string | null;
+}
+
+function SelfCheck({ verify_status: word, verify_error: error, last_verified_time: verified }: Omit<Status, "name">) {
+  if (word !== "verified" && word !== "failed") return <>{[word, error].filter(Boolean).join(": ")}</>;
+  return (
+    <>
+      <Badge tone={word === "verified" ? "good" : "bad"}>{word}</Badge> {error || time(verified ?? "")}
+    </>
+  );
 }
 
 function Schedules() {
@@ -69,6 +81,7 @@ function Schedules() {
       time(status.last_snapshot_end ?? "none yet"),
       time(status.next_snapshot_start ?? ""),
       status.last_snapshot_error,
+      <SelfCheck key="check" {...status} />,
       permissions.allows("delete", `${SCHEDULES}/config/${name}`, { sudo: true }) && (
         <ActionButton
           key="end"
@@ -80,7 +93,7 @@ function Schedules() {
       ),
     ];
   };
-  const head = ["Name", "Last success", "Next", "Last error", "Actions"];
+  const head = ["Name", "Last success", "Next", "Last error", "Self-check", "Actions"];
   const empty = <Empty title="There is no schedule yet.">Add one, so that there is always a recent snapshot.</Empty>;
   const add = permissions.allowsSome("write", `${SCHEDULES}/config/{name}`, { sudo: true }) && (
     <LinkButton label="Add a schedule" href={link("snapshots/", { create: "yes" })} />
@@ -113,14 +126,23 @@ function Schedule({ name }: { name: string }) {
   );
 }
 
+interface RestoreReport {
+  data?: { undo_node?: string; undo_file?: string };
+  warnings?: string[] | null;
+}
+
 function Restore() {
   const [file, setFile] = useState<File>();
   const id = useId();
   const restore = async () => {
     const question = `Replace all data of this cluster with the snapshot ${file?.name}?`;
     if (!(await confirm("Restore", question, { name: "restore" }))) return undefined;
-    await send("POST", "sys/storage/raft/snapshot", { body: file, mediaType: "application/octet-stream" });
-    return "The snapshot was restored.";
+    const upload = { body: file, mediaType: "application/octet-stream", query: { report: "true" } };
+    const response = await send("POST", "sys/storage/raft/snapshot", upload);
+    // A node of an earlier release sends no report.
+    const { data, warnings }: RestoreReport = response.status === 200 ? await response.json() : {};
+    const undo = data?.undo_file && `The replaced data stays for seven days in ${data.undo_file} on ${data.undo_node}.`;
+    return ["The snapshot was restored.", undo, ...(warnings ?? [])].filter(Boolean).join(" ");
   };
   return (
     <Card title="Restore" about="A restore replaces all data of this cluster.">

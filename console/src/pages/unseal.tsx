@@ -19,6 +19,8 @@ export interface SealStatus {
   recovery_seal?: boolean;
   unseal_error?: string;
   unseal_next_try?: string;
+  diverged?: boolean;
+  warnings?: string[];
 }
 
 export function Unseal({ status, onChange }: { status: SealStatus; onChange: () => void }) {
@@ -35,6 +37,16 @@ export function Unseal({ status, onChange }: { status: SealStatus; onChange: () 
     onChange();
     return "The shares entered so far were dropped.";
   };
+  if (status.diverged)
+    return (
+      <Card>
+        <PageHead
+          title="This node has diverged"
+          about="Its data differs from the leader's, so it cannot be unsealed."
+        />
+        <p class="message bad">{status.warnings?.join(" ")}</p>
+      </Card>
+    );
   const startOver = status.progress > 0 && <ActionButton label="Start over" action={action} task={forget} />;
   return (
     <Card>

@@ -549,6 +549,18 @@ pub trait Backend: Send + Sync + 'static {
         &[]
     }
 
+    /// Returns the paths of the rows whose writes a rehearsal serves if they store nothing, such as a decryption. A
+    /// rehearsal has production's keys, so these rows must return nothing that another service accepts as a proof.
+    fn harmless_writes(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// Returns the paths of the rows whose reads create such a proof: a signature, or a one-time password. A rehearsal
+    /// refuses them.
+    fn issuing_reads(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     /// Returns the paths of the rows that [`Backend::recover`] serves.
     fn recovery_rows(&self) -> &'static [&'static str] {
         &[]

@@ -47,6 +47,7 @@ use holdfast_node::replication::{self, Replication, SnapshotSaver};
 use holdfast_node::state::SharedState;
 use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
+use holdfast_raft::undo::{UndoSaver, set_undo_saver};
 
 pub use crate::request::audit::AuditSettings;
 
@@ -174,6 +175,7 @@ impl Core {
             }
         });
         let core = Core(inner);
+        set_undo_saver(&core.raft, undo_hook(Arc::downgrade(&core.0)));
         let weak = Arc::downgrade(&core.0);
         core.raft.state().on_change(Arc::new(move |key: Option<&[u8]>| {
             if let Some(inner) = weak.upgrade() {
@@ -203,12 +205,20 @@ impl CoreInner {
     }
 }
 
+/// Returns the function with which the leader saves the state that a restore replaces.
+fn undo_hook(core: Weak<CoreInner>) -> UndoSaver {
+    Box::new(move |restore_bytes| {
+        let core = core.upgrade().map(Core);
+        Box::pin(async move { snapshots::undo::save_before_restore(&core?, restore_bytes).await })
+    })
+}
+
 /// Returns the function with which `replication` writes a snapshot before a failback.
 fn failback_snapshot_hook(core: &Weak<CoreInner>) -> SnapshotSaver {
     let core = Weak::clone(core);
     Box::new(move |path| {
         let core = core.upgrade().map(Core);
-        Box::pin(async move { snapshots::failback::save_failback_snapshot(&core.ok_or(Error::Sealed)?, &path).await })
+        Box::pin(async move { snapshots::undo::save_before_failback(&core.ok_or(Error::Sealed)?, &path).await })
     })
 }
 

@@ -32,8 +32,10 @@ use holdfast_base::sync::Mutex;
 use crate::app::App;
 use crate::completeness::Completeness;
 use crate::connections::ConnectionUsage;
+use crate::service::Service;
 use crate::tls::ALPN_HTTP2;
 use holdfast_base::limits::http as limits;
+use holdfast_core::journal::event::HandshakeFailure;
 
 /// Limits for slow clients and large headers.
 #[derive(Clone, Copy, Debug)]
@@ -61,11 +63,11 @@ pub async fn serve(
         // Without TLS there is no ALPN, and HTTP/2 with prior knowledge is not supported, so this is HTTP/1.1.
         return serve_http1(stream, app, client, limits, usage, stop).await;
     };
-    let stream = match tokio::time::timeout(limits::HANDSHAKE_TIME, accept_tls(stream, tls)).await {
+    let stream = match tokio::time::timeout(limits::HANDSHAKE_TIME, accept_tls(stream, tls, &app.service)).await {
         Ok(Ok(Some(stream))) => stream,
         Ok(Ok(None)) => return,
-        Ok(Err(error)) => return app.service.log_handshake_error(&client, &error),
-        Err(_) => return app.service.log_handshake_failure(&client, "it took too long"),
+        Ok(Err(error)) => return app.service.report_handshake_error(&client, &error),
+        Err(_) => return app.service.report_handshake_error(&client, &io::Error::other("it took too long")),
     };
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let client = Client { certificates: certificates.iter().map(|one| one.to_vec()).collect(), ..client };
@@ -78,12 +80,17 @@ pub async fn serve(
 
 /// Returns `None` if the client disconnected without sending anything, as port probes do, or if it used plain HTTP and
 /// got an error.
-async fn accept_tls(stream: Stream, tls: Arc<ServerConfig>) -> io::Result<Option<TlsStream<Peekable<Stream>>>> {
+async fn accept_tls(
+    stream: Stream,
+    tls: Arc<ServerConfig>,
+    service: &Service,
+) -> io::Result<Option<TlsStream<Peekable<Stream>>>> {
     let mut stream = Peekable { stream, next: None };
     match poll_fn(|cx| stream.poll_peek(cx)).await? {
         None => Ok(None),
         Some(TLS_HANDSHAKE) => TlsAcceptor::from(tls).accept(stream).await.map(Some),
         Some(_) => {
+            service.count_failed_handshake(HandshakeFailure::PlainHttp);
             stream.write_all(PLAIN).await?;
             stream.shutdown().await?;
             // Reads the remaining data of the client. If the connection were closed earlier, the client would get a

@@ -1,6 +1,7 @@
 //! `sys/health` for load balancers and probes. Every node answers it without a token, sealed or not.
 
 use holdfast_base::runtime::UnixTime;
+use holdfast_node::health::not_ready_reason;
 use holdfast_node::node_info::HealthStatus;
 
 use crate::error::Refusal;
@@ -19,20 +20,6 @@ fn find_probe(path: &str) -> Option<fn(&HealthStatus) -> Option<String>> {
         "sys/health/write" => Some(|facts| not_ready_reason(facts).or_else(|| facts.unwritable.clone())),
         _ => None,
     }
-}
-
-/// Returns the reason why a node cannot serve requests, or `None` if it serves or forwards them.
-fn not_ready_reason(facts: &HealthStatus) -> Option<String> {
-    let why = match facts {
-        _ if !facts.reason.is_empty() => facts.reason.as_str(),
-        HealthStatus { initialized: false, .. } => "there is no cluster yet",
-        HealthStatus { removed: true, .. } => "this node was removed from its cluster",
-        HealthStatus { sealed: true, .. } => "this node is sealed",
-        HealthStatus { dr_secondary: true, .. } => "this cluster is a DR secondary",
-        HealthStatus { standby: true, ha_unhealthy: true, .. } => "there is no active node",
-        _ => return None,
-    };
-    Some(why.to_string())
 }
 
 /// Answers a path that [`is_health_path`] accepts. `query` must be decoded.

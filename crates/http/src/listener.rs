@@ -219,7 +219,7 @@ impl Server {
         }
         for (running, tls, read) in staged {
             tls.activate(read);
-            record_certificate_expiry(&running.app.service.metrics, &running.address, tls);
+            running.record_certificate_expiry();
         }
         Ok(())
     }
@@ -229,7 +229,7 @@ impl Server {
         let watchers =
             positions.iter().filter_map(|position| self.listeners.get(*position)).map(|running| async move {
                 let Some(tls) = &running.tls else { return };
-                let renewed = || record_certificate_expiry(&running.app.service.metrics, &running.address, tls);
+                let renewed = || running.record_certificate_expiry();
                 match tls.watch(&running.address.to_string(), renewed).await {}
             });
         futures_util::future::join_all(watchers.collect::<Vec<_>>()).await;
@@ -274,11 +274,16 @@ impl Server {
     }
 }
 
-/// Sets the metric for the expiry of the listener's certificate. Without this metric an expired certificate is
-/// noticed only when clients refuse it.
-fn record_certificate_expiry(metrics: &Metrics, address: &Address, tls: &Tls) {
-    if let Some(end) = tls.expires_at() {
-        metrics.set_with_labels(Metric::CertificateEnd, &[&address.to_string()], end as f64);
+impl RunningListener {
+    /// Gives the expiry of the certificate to the metrics and the journal. Otherwise an expired certificate is noticed
+    /// only when clients refuse it.
+    fn record_certificate_expiry(&self) {
+        let Some(end) = self.tls.as_ref().and_then(Tls::expires_at) else { return };
+        let (service, address) = (&self.app.service, self.address.to_string());
+        service.metrics.set_with_labels(Metric::CertificateEnd, &[&address], end as f64);
+        if let Some(counters) = service.handler.answer_counters() {
+            counters.set_certificate(address, end);
+        }
     }
 }
 
@@ -300,9 +305,6 @@ async fn bind_listener(
             Some(loaded.map_err(|error| ListenError::Tls { address: address.clone(), error })?)
         }
     };
-    if let Some(tls) = &tls {
-        record_certificate_expiry(metrics, &options.address, tls);
-    }
     let listener = match &options.address {
         Address::Tcp(address) => runtime.net.listen(address).await,
         Address::Unix(file) => runtime.net.listen_unix(file),
@@ -340,6 +342,7 @@ async fn bind_listener(
         },
         connection_permits: Arc::new(Semaphore::new(options.max_connections)),
     };
+    running.record_certificate_expiry();
     Ok((listener, Arc::new(running)))
 }
 

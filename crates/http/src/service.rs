@@ -21,6 +21,7 @@ use holdfast_base::runtime::{Clock, Entropy, Offload, Pool};
 use holdfast_base::telemetry::{LogThrottle, Metric, Metrics};
 use holdfast_config::listener::{ForwardedFor, ServedPaths};
 use holdfast_core::journal::counters::PendingAnswer;
+use holdfast_core::journal::event::HandshakeFailure;
 use holdfast_core::request::pipeline::BodyLimit;
 
 use crate::body::{BodyBudget, BufferedBody};
@@ -102,16 +103,28 @@ impl Service {
         }
     }
 
-    /// Like [`Service::log_handshake_failure`], but explains the errors that have a known cause.
-    pub(crate) fn log_handshake_error(&self, client: &Client, error: &std::io::Error) {
+    /// Counts and logs a failed handshake, and explains the errors that have a known cause.
+    pub(crate) fn report_handshake_error(&self, client: &Client, error: &std::io::Error) {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
             // Only other nodes offer a raw key instead of a certificate. They know only the API address from `retry_join`.
             Some(rustls::Error::PeerIncompatible(rustls::PeerIncompatible::IncorrectCertificateTypeExtension)) => {
                 let address = &client.address;
                 tracing::debug!(target: "http", "a node at {address} looked for the cluster port at the API port");
             }
-            Some(error) => self.log_handshake_failure(client, &crate::tls::explain_tls_error(error)),
-            None => self.log_handshake_failure(client, &error.to_string()),
+            Some(error) => {
+                self.count_failed_handshake(crate::tls::classify_tls_error(error));
+                self.log_handshake_failure(client, &crate::tls::explain_tls_error(error));
+            }
+            None => {
+                self.count_failed_handshake(HandshakeFailure::Other);
+                self.log_handshake_failure(client, &error.to_string());
+            }
+        }
+    }
+
+    pub(crate) fn count_failed_handshake(&self, reason: HandshakeFailure) {
+        if let Some(counters) = self.handler.answer_counters() {
+            counters.count_failed_handshake(reason);
         }
     }
 

@@ -20,6 +20,7 @@ use holdfast_base::runtime::{Clock, Disk};
 use holdfast_base::sync::RwLock;
 use holdfast_base::x509::{accept_version1, as_version3, is_ca_used_as_leaf, is_unsupported_version};
 use holdfast_config::listener::{self, ClientAuth, TlsVersion};
+use holdfast_core::journal::event::HandshakeFailure;
 
 /// Time between two checks for renewed certificates.
 const WATCH_PERIOD: Duration = Duration::from_secs(5);
@@ -240,6 +241,19 @@ pub(crate) fn explain_tls_error(error: &Error) -> String {
         true => "the certificate has X.509 version 1; create one with version 3 (openssl x509 -req ... -extfile FILE)"
             .into(),
         false => error.to_string(),
+    }
+}
+
+pub(crate) fn classify_tls_error(error: &Error) -> HandshakeFailure {
+    use rustls::AlertDescription::{
+        BadCertificate, CertificateExpired, CertificateRevoked, CertificateUnknown, UnknownCA,
+    };
+    match error {
+        Error::AlertReceived(
+            BadCertificate | CertificateExpired | CertificateRevoked | CertificateUnknown | UnknownCA,
+        ) => HandshakeFailure::ServerCertificate,
+        Error::NoCertificatesPresented | Error::InvalidCertificate(_) => HandshakeFailure::ClientCertificate,
+        _ => HandshakeFailure::Other,
     }
 }
 

@@ -141,7 +141,7 @@ pub fn explain_unfitness(node: &Node, server: &MemberHealth) -> Option<String> {
 fn unfit_reason(fitness: Fitness) -> Option<&'static str> {
     let Fitness { sealed, auditless, faulted, full } = fitness;
     let reasons = [
-        (faulted, "its storage has failed"),
+        (faulted, "its storage has failed, or its data has diverged"),
         (sealed, "it is sealed"),
         (full, "its disk is full"),
         (auditless, "none of its audit devices accepts entries"),

@@ -26,7 +26,7 @@ pub mod autopilot;
 mod compat;
 mod copies;
 pub mod discovery;
-mod health;
+pub mod health;
 pub mod identity;
 pub(crate) mod join;
 pub mod lease;

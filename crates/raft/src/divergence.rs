@@ -34,6 +34,9 @@ const RETRY: Duration = Duration::from_secs(1);
 struct Question {
     /// The last index that the node had applied before it asked.
     applied: u64,
+    /// The node, and its [`compared_index`]. They are only for the leader's status.
+    node: Incarnation,
+    compared: u64,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -75,12 +78,18 @@ pub fn compared_index(raft: &Raft) -> u64 {
     raft.inner().reads.compared_index()
 }
 
+/// Returns the [`compared_index`] that a member has last reported to this node as its leader.
+pub fn compared_index_of(raft: &Raft, member: Incarnation) -> Option<u64> {
+    raft.inner().reads.members_compared.lock().get(&member).copied().filter(|index| *index > 0)
+}
+
 /// Returns the bytes to append to a request for a read index.
 pub fn question(raft: &Raft) -> Vec<u8> {
     if raft.supported_version() < COMPARISON_VERSION {
         return Vec::new();
     }
-    encode(&Question { applied: raft.state().observed_index() }).into()
+    let (node, compared) = (raft.identity().incarnation(), compared_index(raft));
+    encode(&Question { applied: raft.state().observed_index(), node, compared }).into()
 }
 
 /// Returns the bytes to append to the reply. A quorum must have confirmed `read_index` after `question` arrived: only
@@ -93,8 +102,9 @@ pub async fn answer(raft: &Raft, question: &[u8], read_index: u64) -> Result<Vec
         return Ok(Vec::new());
     }
     plant!("standbys-ahead", return Ok(Vec::new()));
-    let Question { applied } =
+    let Question { applied, node, compared } =
         postcard::from_bytes(question).map_err(|_| ReadIndexError("a malformed question".into()))?;
+    raft.inner().reads.members_compared.lock().insert(node, compared);
     let end = raft.log_end().map_or(0, |end| end.index).max(read_index);
     if applied > end {
         return Ok(encode(&Answer::ShortLog { end }).into());

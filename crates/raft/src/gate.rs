@@ -1,6 +1,6 @@
 //! The gate that every proposal passes. It limits the proposals in flight, and holds new ones back while leadership
 //! changes hands: the next leader needs the whole log, and under load the log would grow faster than the next leader
-//! catches up.
+//! catches up. A restore holds back only writes, while it saves the state that it replaces.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -13,11 +13,16 @@ use holdfast_base::runtime::failpoint::mark;
 /// The gate; it is open except while a [`CloseGuard`] exists.
 pub(crate) struct ProposalGate {
     closed: watch::Sender<bool>,
+    /// True while a [`PauseGuard`] exists. Seals, changes of the membership and a hand-over do not wait for it.
+    writes_paused: watch::Sender<bool>,
     bytes: AtomicUsize,
 }
 
 /// Keeps the gate closed until it is dropped.
 pub(crate) struct CloseGuard<'a>(&'a ProposalGate);
+
+/// Holds writes back until it is dropped.
+pub(crate) struct PauseGuard<'a>(&'a ProposalGate);
 
 /// A proposal in flight, until this value is dropped.
 pub(crate) struct ProposalPermit<'a> {
@@ -27,7 +32,8 @@ pub(crate) struct ProposalPermit<'a> {
 
 impl Default for ProposalGate {
     fn default() -> ProposalGate {
-        ProposalGate { closed: watch::Sender::new(false), bytes: AtomicUsize::new(0) }
+        let (closed, writes_paused) = (watch::Sender::new(false), watch::Sender::new(false));
+        ProposalGate { closed, writes_paused, bytes: AtomicUsize::new(0) }
     }
 }
 
@@ -54,6 +60,24 @@ impl ProposalGate {
         }
     }
 
+    /// Like [`ProposalGate::acquire_permit`], but also waits while writes are paused.
+    pub(crate) async fn acquire_write_permit(&self, bytes: usize) -> Result<ProposalPermit<'_>, ProposeError> {
+        loop {
+            let passed = self.acquire_permit(bytes).await?;
+            if !*self.writes_paused.borrow() {
+                return Ok(passed);
+            }
+            drop(passed);
+            let _ = self.writes_paused.subscribe().wait_for(|is_paused| !is_paused).await;
+        }
+    }
+
+    /// Only one task at a time may pause the writes.
+    pub(crate) fn pause_writes(&self) -> PauseGuard<'_> {
+        self.writes_paused.send_replace(true);
+        PauseGuard(self)
+    }
+
     /// Returns whether a proposal is in flight.
     pub(crate) fn is_busy(&self) -> bool {
         self.bytes.load(Ordering::SeqCst) > 0
@@ -74,6 +98,12 @@ impl ProposalGate {
 impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         self.0.closed.send_replace(false);
+    }
+}
+
+impl Drop for PauseGuard<'_> {
+    fn drop(&mut self) {
+        self.0.writes_paused.send_replace(false);
     }
 }
 
@@ -108,6 +138,17 @@ mod tests {
         drop(closer);
         assert!(waiting.await.is_ok());
         assert!(gate.close().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_pause_holds_back_only_writes() {
+        let gate = ProposalGate::default();
+        let paused = gate.pause_writes();
+        let mut write = Box::pin(gate.acquire_write_permit(1));
+        assert!(poll!(write.as_mut()).is_pending() && !gate.is_busy());
+        assert!(gate.acquire_permit(1).await.is_ok() && gate.close().is_some());
+        drop(paused);
+        assert!(write.await.is_ok());
     }
 
     #[tokio::test]

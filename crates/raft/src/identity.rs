@@ -12,6 +12,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ed25519_dalek::SigningKey;
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,7 @@ struct IdentityInner {
     facts: RwLock<IdentityData>,
     /// This lock is held while the files are written, so that two changes do not mix.
     writing: TaskLock,
+    is_known_outdated: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -54,6 +56,11 @@ pub struct Cluster {
     /// Public halves of the cluster key, newest first.
     pub keys: Vec<PublicKey>,
     pub grant: Grant,
+}
+
+/// Returns whether a member has told this process that its data directory is an old copy.
+pub fn is_known_outdated(identity: &Identity) -> bool {
+    identity.0.is_known_outdated.load(Ordering::Relaxed)
 }
 
 impl Identity {
@@ -88,6 +95,7 @@ impl Identity {
             nonce: runtime.entropy.next_u64(),
             facts: RwLock::new(facts),
             writing: TaskLock::default(),
+            is_known_outdated: AtomicBool::new(false),
         }));
         let counts = !identity.is_outdated().await?;
         plant!("refusal-forgotten", let counts = true);
@@ -98,6 +106,7 @@ impl Identity {
     /// Durably stops the start counter of this incarnation, which a member has refused as a copy or as rolled back.
     /// Otherwise restarts would raise the counter until the members admit the node, although it lacks entries.
     pub(crate) async fn mark_outdated(&self) -> Result<(), IdentityError> {
+        self.0.is_known_outdated.store(true, Ordering::Relaxed);
         let _writing = self.0.writing.lock().await;
         if self.is_outdated().await? {
             return Ok(());

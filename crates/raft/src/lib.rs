@@ -49,6 +49,7 @@ pub mod testing;
 mod trace_events;
 pub mod transport;
 pub mod types;
+pub mod undo;
 pub mod version;
 
 pub use node::{MemberStatus, ProposeError, Raft};

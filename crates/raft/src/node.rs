@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::async_runtime::Instant as _;
@@ -29,6 +29,7 @@ use crate::state_machine::StateMachine;
 use crate::transport::raft_server::RpcActivity;
 use crate::transport::{Fitness, Transport};
 use crate::types::{Incarnation, LogId, Member, TypeConfig};
+use crate::undo::UndoSaver;
 use holdfast_base::limits;
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::delay::{DelayPoint, delay};
@@ -66,6 +67,7 @@ pub(crate) struct RaftInner {
     pub(crate) followers: SecondaryPositions,
     pub(crate) scratch: ScratchFolder,
     pub(crate) pinned_files: PinnedFiles,
+    pub(crate) undo_saver: OnceLock<UndoSaver>,
     until_stop: HeldResources,
 }
 
@@ -198,6 +200,7 @@ impl Raft {
             followers: SecondaryPositions::default(),
             scratch,
             pinned_files,
+            undo_saver: OnceLock::new(),
             until_stop: HeldResources::default(),
         }))
     }
@@ -305,7 +308,10 @@ impl Raft {
             return Err(ProposeError::Refused(reason));
         }
         delay(DelayPoint::Proposal).await;
-        let passed = self.0.gate.acquire_permit(bytes).await?;
+        let passed = match body {
+            CommandBody::Batch(_) if !may_fill_disk => self.0.gate.acquire_write_permit(bytes).await?,
+            _ => self.0.gate.acquire_permit(bytes).await?,
+        };
         let written = tokio::time::timeout(deadline, self.write_command(body, bytes)).await;
         drop(passed);
         delay(DelayPoint::Proposal).await;

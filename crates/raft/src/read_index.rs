@@ -1,5 +1,6 @@
 //! Takes read indexes. A read that begins at one sees everything that was acknowledged before.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -29,6 +30,8 @@ pub(crate) struct ReadIndexState {
     floor: Mutex<MinReadIndex>,
     /// The highest index at which the state was equal to a leader's.
     compared: AtomicU64,
+    /// The same index of each member that has asked this node for a read index.
+    pub(crate) members_compared: Mutex<BTreeMap<Incarnation, u64>>,
 }
 
 impl ReadIndexState {

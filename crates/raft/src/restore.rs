@@ -19,8 +19,10 @@ use crate::Raft;
 use crate::command::{ApplyResult, CommandBody, Outcome};
 use crate::node::ProposeError;
 use crate::snapshot::is_hex_name;
+use crate::transport::messages::encode;
 use crate::transport::{CallError, MessageKind, Transport};
 use crate::types::Incarnation;
+use crate::undo::{self, UndoReport};
 use crate::version::RESTORES;
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::runtime::TaskLock;
@@ -47,10 +49,22 @@ enum RestoreRequest {
     /// Make this file, which the asking node has, the state of the cluster. If the answer contains a text, the
     /// outcome is unknown, and the text is the reason.
     Restore { file: StagedFile, foreign: bool },
+    /// Like `Restore`. The answer is a [`RestoreReply`].
+    RestoreAndReport { file: StagedFile, foreign: bool },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum RestoreReply {
+    Done(Option<UndoReport>),
+    /// The outcome is unknown, for this reason.
+    Unknown(String),
 }
 
 /// Fetches a file; a restore waits for it. The returned file stays readable even if its name is removed meanwhile.
 pub type FileFetcher = Arc<dyn Fn(StagedFile) -> BoxFuture<'static, io::Result<File>> + Send + Sync>;
+
+/// From this cluster version, every leader knows [`RestoreRequest::RestoreAndReport`].
+const REPORT_VERSION: u32 = 6;
 
 /// Number of bytes in one read or write.
 const PIECE: usize = 1 << 20;
@@ -329,9 +343,17 @@ impl Raft {
             RestoreRequest::Restore { file, foreign } => {
                 self.fetch_from_peer(peer, file).await?;
                 match self.restore_as_leader(file, foreign).await {
-                    Ok(()) => Ok(Bytes::new()),
+                    Ok(_) => Ok(Bytes::new()),
                     // This is not a refusal: the command may still be applied, and then the file is needed.
                     Err(ProposeError::Unknown(reason)) => Ok(reason.into()),
+                    Err(error) => Err(error.to_string()),
+                }
+            }
+            RestoreRequest::RestoreAndReport { file, foreign } => {
+                self.fetch_from_peer(peer, file).await?;
+                match self.restore_as_leader(file, foreign).await {
+                    Ok(report) => Ok(encode(&RestoreReply::Done(report))),
+                    Err(ProposeError::Unknown(reason)) => Ok(encode(&RestoreReply::Unknown(reason))),
                     Err(error) => Err(error.to_string()),
                 }
             }
@@ -351,35 +373,34 @@ impl Raft {
     /// # Errors
     /// See [`ProposeError`].
     pub async fn restore(&self, file: StagedFile, foreign: bool) -> Result<(), ProposeError> {
-        self.inner().pinned_files.pin(&file).await;
-        let restored = self.restore_through_leader(file, foreign).await;
-        if matches!(restored, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
-            self.inner().pinned_files.unpin(&file).await;
-        }
-        restored
+        restore_with_report(self, file, foreign).await.map(drop)
     }
 
-    async fn restore_through_leader(&self, file: StagedFile, foreign: bool) -> Result<(), ProposeError> {
+    async fn restore_through_leader(&self, file: StagedFile, foreign: bool) -> RestoreResult {
         if self.leader_term().is_some() {
             return self.restore_as_leader(file, foreign).await;
         }
         let own = self.identity().incarnation();
         let leader = self.leader().filter(|leader| *leader != own).ok_or(ProposeError::NotLeader)?;
-        let asked = self.transport().call(
-            leader,
-            MessageKind::Restore,
-            encode(&RestoreRequest::Restore { file, foreign }),
-            DEADLINE,
-        );
-        match asked.await {
-            Ok(reason) if reason.is_empty() => Ok(()),
+        let has_report = self.cluster_version() >= REPORT_VERSION;
+        let request = match has_report {
+            true => RestoreRequest::RestoreAndReport { file, foreign },
+            false => RestoreRequest::Restore { file, foreign },
+        };
+        match self.transport().call(leader, MessageKind::Restore, encode(&request), DEADLINE).await {
+            Ok(reply) if has_report => match postcard::from_bytes(&reply) {
+                Ok(RestoreReply::Done(report)) => Ok(report),
+                Ok(RestoreReply::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
+                Err(error) => Err(ProposeError::Unknown(format!("a malformed answer of the leader: {error}"))),
+            },
+            Ok(reason) if reason.is_empty() => Ok(None),
             Ok(reason) => Err(ProposeError::Unknown(String::from_utf8_lossy(&reason).into_owned())),
             Err(CallError::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
             Err(error) => Err(ProposeError::Refused(error.to_string())),
         }
     }
 
-    async fn restore_as_leader(&self, file: StagedFile, foreign: bool) -> Result<(), ProposeError> {
+    async fn restore_as_leader(&self, file: StagedFile, foreign: bool) -> RestoreResult {
         if self.cluster_version() < RESTORES {
             return Err(ProposeError::Refused(
                 "some nodes of the cluster run a release that cannot restore snapshots".into(),
@@ -395,8 +416,9 @@ impl Raft {
         }
         let epoch = self.state().epoch();
         hold_point("restore").await;
+        let (_paused, report) = undo::pause_and_save(self, file.len).await?;
         match self.propose_within(CommandBody::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
-            Outcome::Done { .. } => Ok(()),
+            Outcome::Done { .. } => Ok(report),
             Outcome::Conflict { .. } => {
                 mark("restored-twice");
                 Err(ProposeError::Refused("another restore finished first".into()))
@@ -467,13 +489,24 @@ impl Raft {
     }
 }
 
+type RestoreResult = Result<Option<UndoReport>, ProposeError>;
+
+/// Like [`Raft::restore`]. Returns where the leader has saved the replaced state, unless an older release is a member.
+///
+/// # Errors
+/// See [`ProposeError`].
+pub async fn restore_with_report(raft: &Raft, file: StagedFile, foreign: bool) -> RestoreResult {
+    raft.inner().pinned_files.pin(&file).await;
+    let restored = raft.restore_through_leader(file, foreign).await;
+    if matches!(restored, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
+        raft.inner().pinned_files.unpin(&file).await;
+    }
+    restored
+}
+
 /// Returns the result of an applied restore.
 pub(crate) fn applied_restore_result(index: u64) -> ApplyResult {
     ApplyResult { index, outcome: Outcome::Done { more: false } }
-}
-
-fn encode(ask: &RestoreRequest) -> Bytes {
-    postcard::to_allocvec(ask).expect("a question always encodes").into()
 }
 
 const DIRECTORY: &str = "restore";

@@ -266,6 +266,8 @@ const KEPT: &[&str] = &[
     "bucket",
     "keyring",
     "health",
+    "backup",
+    "download",
 ];
 
 #[cfg(test)]

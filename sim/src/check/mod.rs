@@ -28,6 +28,7 @@
 //! | `replica-equality` | I7: nodes with the same applied index have the same state hash | TigerBeetle's state checker | [`equal_replicas`] |
 //! | `honest-recovery` | I8: a node that lost synced data does not vote | Alagappan et al. 2018 (protocol-aware recovery) | [`recovery`] |
 //! | `justified-stop` | I18: a node stops as diverged only after a rolled-back disk has split the history | `docs/protocol.md` | [`justified_stops`] |
+//! | `justified-alarm` | I19: a self-check reports a damaged backup only if something has damaged one | `docs/protocol.md` | [`justified_alarms`] |
 //! | `one-cluster` | nodes that initialise themselves found at most one cluster | ADR 23 | [`one_cluster`] |
 //! | `one-history` | both sites have the same content at the same position | TigerBeetle's state checker | [`one_history`] |
 //! | `one-primary` | one site acknowledges the writes of a reign; a secondary answers no client | Raft's election safety | [`one_primary`] |
@@ -49,6 +50,7 @@ pub mod durability;
 pub mod equal_replicas;
 pub mod internal_errors;
 pub mod isolation;
+pub mod justified_alarms;
 pub mod justified_stops;
 pub mod leases;
 pub mod leftovers;
@@ -147,6 +149,7 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "replica-equality", check: equal_replicas::check },
     Property { name: "honest-recovery", check: recovery::check },
     Property { name: "justified-stop", check: justified_stops::check },
+    Property { name: "justified-alarm", check: justified_alarms::check },
     Property { name: "true-health", check: true_health::check },
     Property { name: "answers-in-time", check: liveness::check },
 ];

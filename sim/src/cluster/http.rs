@@ -57,10 +57,29 @@ pub struct HttpClient {
     connections: Arc<Mutex<BTreeMap<IpAddr, SendRequest<Full<Bytes>>>>>,
 }
 
+/// A time in the year 2286.
+#[derive(Debug)]
+struct FarFuture;
+
+impl rustls::time_provider::TimeProvider for FarFuture {
+    fn current_time(&self) -> Option<rustls::pki_types::UnixTime> {
+        Some(rustls::pki_types::UnixTime::since_unix_epoch(std::time::Duration::from_secs(10_000_000_000)))
+    }
+}
+
 impl HttpClient {
     /// Creates a client without connections. Without `tls`, it uses plain HTTP.
     pub fn new(runtime: Runtime, tls: Option<Arc<ClientConfig>>) -> HttpClient {
         HttpClient { runtime, tls, namespace: None, connections: Arc::default() }
+    }
+
+    /// Returns a client without connections that refuses every certificate as expired.
+    pub fn after_all_expiries(&self) -> HttpClient {
+        let tls = self.tls.as_deref().cloned().map(|mut tls| {
+            tls.time_provider = Arc::new(FarFuture);
+            Arc::new(tls)
+        });
+        HttpClient { tls, connections: Arc::default(), ..self.clone() }
     }
 
     /// Returns a client without connections that presents this certificate.

@@ -9,6 +9,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use super::snapshots::VERIFY_SECONDS;
 use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
 use crate::cluster::ClusterChange;
@@ -107,7 +108,8 @@ impl Driver {
     pub(super) async fn archive_log(&mut self) -> StepResult {
         self.cluster.apply_change(ClusterChange::AddBucket).await?;
         let schedule = json!({
-            "interval": INTERVAL_SECONDS, "retain": RETAIN, "archive_interval": 3, "storage_type": "aws-s3",
+            "interval": INTERVAL_SECONDS, "retain": RETAIN, "archive_interval": 3, "verify_interval": VERIFY_SECONDS,
+            "storage_type": "aws-s3",
             "path_prefix": "log", "aws_s3_bucket": bucket::NAME, "aws_s3_region": "sim-1",
             "aws_s3_endpoint": format!("http://{}:80", std::net::IpAddr::from(bucket::ADDRESS)),
             "aws_s3_force_path_style": true, "aws_access_key_id": "simulated", "aws_secret_access_key": "simulated"
@@ -117,7 +119,8 @@ impl Driver {
 
     pub(super) async fn archive_log_locally(&self) -> StepResult {
         let schedule = json!({
-            "interval": INTERVAL_SECONDS, "retain": RETAIN, "archive_interval": 1, "storage_type": "local",
+            "interval": INTERVAL_SECONDS, "retain": RETAIN, "archive_interval": 1, "verify_interval": VERIFY_SECONDS,
+            "storage_type": "local",
             "path_prefix": format!("{}/log", self.cluster.snapshot_folder()), "local_max_space": 0
         });
         self.write_archive_schedule(schedule).await

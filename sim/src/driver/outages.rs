@@ -2,15 +2,21 @@
 
 use std::time::Duration;
 
+use hyper::Method;
+use serde_json::{Value, json};
+
 use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
 use crate::check::raft::RaftEvent;
 use crate::cluster::{format_node_names, node_name};
+use crate::scenario::NodeSelector;
 use crate::scenario::steps::OutageAction;
 use crate::workload::probe::WriteProbe;
 
 /// The property that `expect-outage` checks.
 pub const EXPECTED_OUTAGE: &str = "expected-outage";
+
+const PROBE_POLICY: &str = "/v1/sys/policies/acl/probe";
 
 impl Driver {
     pub(super) async fn run_outage_step(&mut self, action: &OutageAction, bind: Option<&str>) -> StepResult {
@@ -38,6 +44,21 @@ impl Driver {
                     self.violations.push(Violation::liveness("expected-elections", what));
                 }
             }
+            OutageAction::DeletePolicy => {
+                let body = json!({ "policies": ["probe"], "ttl": "1h" });
+                let created = self.call_leader(Method::POST, "/v1/auth/token/create", Some(body)).await?;
+                self.call_leader(Method::DELETE, PROBE_POLICY, None).await?;
+                self.running_probe()?.set_token(created["auth"]["client_token"].as_str().unwrap_or_default());
+            }
+            OutageAction::RestorePolicy => {
+                let body =
+                    json!({ "policy": r#"path "secret/data/outage-*" { capabilities = ["create", "update"] }"# });
+                self.call_leader(Method::PUT, PROBE_POLICY, Some(body)).await?;
+            }
+            OutageAction::Certificates { who, have_expired } => {
+                let nodes = self.select_nodes(who, bind).await?;
+                self.running_probe()?.set_expired(&nodes, *have_expired);
+            }
             OutageAction::Expect { who, span } => {
                 let nodes = self.select_nodes(who, bind).await?;
                 let (outage, names) = (self.running_probe()?.longest_outage(&nodes), format_node_names(&nodes));
@@ -50,6 +71,19 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    pub(super) async fn call_leader(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Value, Violation> {
+        let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
+        match self.call_despite_stalls(leader, method, path, body).await {
+            Some(answer) if answer.status < 300 => Ok(answer.body),
+            said => Err(Violation::liveness("serves-again", format!("{path} was refused: {said:?}"))),
+        }
     }
 
     /// Returns the highest term that a node of the primary had reported at this time of the trace.

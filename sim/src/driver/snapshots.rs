@@ -13,7 +13,6 @@ use crate::base::outcome::Violation;
 use crate::check::support::restores::{RESTORED, SAVED};
 use crate::check::{CLUSTER_DISCARDED, NEW_CLUSTER, leftovers};
 use crate::cluster::{ClusterChange, ProcessStatus, node_name};
-use crate::scenario::NodeSelector;
 use crate::services::bucket;
 
 /// Longest duration of a restore during which nodes die and start again.
@@ -39,6 +38,9 @@ const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
 const SCHEDULE: &str = "/v1/sys/storage/raft/snapshot-auto/config/often";
 
 const STATUS: &str = "/v1/sys/storage/raft/snapshot-auto/status/often";
+
+/// Time between two self-checks of a schedule, so that faults meet them.
+pub(super) const VERIFY_SECONDS: u64 = 15;
 
 impl Driver {
     pub(super) async fn save_snapshot(&mut self, node: usize, name: Option<&str>) -> StepResult {
@@ -344,12 +346,9 @@ impl Driver {
         self.write_schedule(schedule).await
     }
 
-    async fn write_schedule(&self, schedule: Value) -> StepResult {
-        let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
-        match self.call_despite_stalls(leader, Method::POST, SCHEDULE, Some(schedule)).await {
-            Some(answer) if answer.status < 300 => Ok(()),
-            said => Err(liveness_violation(format!("the schedule of snapshots was refused: {said:?}"))),
-        }
+    async fn write_schedule(&self, mut schedule: Value) -> StepResult {
+        schedule["verify_interval"] = VERIFY_SECONDS.into();
+        self.call_leader(Method::POST, SCHEDULE, Some(schedule)).await.map(drop)
     }
 
     pub(super) async fn expect_snapshots(&mut self, count: usize, within: Duration) -> StepResult {

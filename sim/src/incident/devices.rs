@@ -86,7 +86,10 @@ fn disk_errors(cluster_journal: &ClusterJournal, node: &NodeHistory) -> Vec<(Fau
             _ => None,
         })
     };
-    let reported = reported_storage_failures(cluster_journal, node);
+    let mut reported = reported_storage_failures(cluster_journal, node);
+    // A diverged node reports itself as failed too.
+    let diverged = node.periods_where(|event| matches!(event, Event::Diverged).then_some(true));
+    reported.retain(|period| diverged.iter().all(|it| !it.widen(SECOND, 0).overlaps(*period)));
     // A node that can write goes on with its journal after its storage has failed.
     let failed = node.periods_where(|event| matches!(event, Event::StorageFailed).then_some(true));
     let (with_journal, without_journal): (Vec<Period>, Vec<Period>) =

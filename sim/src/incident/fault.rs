@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::errors::Failure;
 use super::period::{Period, SECOND, format_length};
 
 /// A fault, or an operator's command.
@@ -23,13 +24,19 @@ pub enum FaultKind {
     Stopped,
     /// Only the peers show that the node was gone.
     Unreachable,
-    /// The next three kinds happen at a start, which ends one of the kinds above.
+    /// The next five kinds happen at a start, which ends one of the kinds above.
+    OldDisk,
+    Upgraded,
     Wiped,
     Readdressed,
     Recovered,
     Frozen,
     Isolated,
     LinkCut,
+    /// Peers could not connect to the node, whose own connections worked.
+    BlockedPort,
+    SiteCut,
+    Diverged,
     BadNetwork {
         round_trip_ms: i64,
         is_lossy: bool,
@@ -53,6 +60,11 @@ pub enum FaultKind {
     StepDown,
     Seal,
     Restore,
+    /// The next four kinds are inferred from the errors of clients.
+    RateLimit,
+    LockOut,
+    BadCertificate,
+    LostAnswers,
     /// A command that no step repeats.
     Command {
         name: String,
@@ -60,6 +72,22 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
+    /// Returns the fault with which a scenario causes a failure of clients.
+    pub fn behind(failure: Failure) -> Option<FaultKind> {
+        match failure {
+            Failure::Status(429) => Some(Self::RateLimit),
+            Failure::Status(403) => Some(Self::LockOut),
+            Failure::Status(500) => Some(Self::LostAnswers),
+            Failure::Handshake(_) => Some(Self::BadCertificate),
+            Failure::Status(_) => None,
+        }
+    }
+
+    /// Whether a healthy cluster refuses all requests of a client.
+    pub fn locks_out(&self) -> bool {
+        matches!(self, Self::RateLimit | Self::LockOut | Self::BadCertificate)
+    }
+
     pub fn is_down(&self) -> bool {
         matches!(self, Self::Killed | Self::PowerLoss | Self::Stopped | Self::Unreachable)
     }
@@ -73,6 +101,7 @@ impl FaultKind {
     pub fn blocks_writes(&self) -> bool {
         self.is_silent()
             || matches!(self, Self::StuckDisk | Self::FullDisk | Self::NearlyFullDisk | Self::FailingDisk { .. })
+            || matches!(self, Self::OldDisk | Self::Diverged)
     }
 
     /// Returns a word or two for a timeline.
@@ -82,6 +111,15 @@ impl FaultKind {
             Self::PowerLoss => "machine down",
             Self::Stopped => "stopped",
             Self::Unreachable => "unreachable",
+            Self::OldDisk => "old disk",
+            Self::Upgraded => "upgrade",
+            Self::BlockedPort => "port blocked",
+            Self::SiteCut => "site lost",
+            Self::Diverged => "diverged",
+            Self::RateLimit => "rate limit",
+            Self::LockOut => "denied",
+            Self::BadCertificate => "TLS fails",
+            Self::LostAnswers => "status 500",
             Self::Wiped => "wiped",
             Self::Readdressed => "new address",
             Self::Recovered => "recovered",
@@ -136,6 +174,17 @@ impl Fault {
             FaultKind::PowerLoss => format!("The machine of {who} lost power or was reset, and was down {time}."),
             FaultKind::Stopped => format!("{who} was shut down cleanly, and was down {time}."),
             FaultKind::Unreachable => format!("{who} did not answer its peers {time}."),
+            FaultKind::OldDisk => format!("{who} started with an old copy of its disk, and was refused {time}."),
+            FaultKind::Upgraded => format!("{who} started with another release."),
+            FaultKind::BlockedPort => format!("The other nodes could not connect to the cluster port of {who} {time}."),
+            FaultKind::SiteCut => format!("{who} had no contact with the other site {time}."),
+            FaultKind::Diverged => format!("{who} stopped, because its data differs from the leader's."),
+            FaultKind::RateLimit => format!("A rate limit or a quota refused requests {time}."),
+            FaultKind::LockOut => {
+                format!("The tokens of clients were invalid, or their policies denied the requests, {time}.")
+            }
+            FaultKind::BadCertificate => format!("Clients got no TLS connection to {who} {time}."),
+            FaultKind::LostAnswers => format!("Requests ended with an internal error or an unknown outcome {time}."),
             FaultKind::Wiped => format!("{who} started with an empty data directory."),
             FaultKind::Readdressed => format!("{who} started with a new address."),
             FaultKind::Recovered => {
@@ -199,6 +248,29 @@ impl Fault {
             }
             FaultKind::Recovered => {
                 format!("The scenario recovers {who} with raft/peers.json, and leaves the other nodes down.")
+            }
+            FaultKind::BlockedPort => format!("The scenario blocks the cluster port of {who} for all other nodes."),
+            FaultKind::OldDisk => format!(
+                "The old disk of {who} lacks its later journal. The scenario copies the disk just before the incident."
+            ),
+            FaultKind::Upgraded => {
+                "The scenario begins with all nodes at cluster version 5, and has only the present code.".into()
+            }
+            FaultKind::SiteCut => "The scenario has one site, and leaves out the lost contact with the other.".into(),
+            FaultKind::Diverged => {
+                format!("The scenario kills {who}, and leaves out the rolled-back disk that made it diverge.")
+            }
+            FaultKind::RateLimit => {
+                "The scenario refuses all writes by a rate limit, even if only some clients were hit.".into()
+            }
+            FaultKind::LockOut => {
+                "The scenario deletes the client's policy. An expired or revoked token has the same effect.".into()
+            }
+            FaultKind::BadCertificate => {
+                "The scenario lets certificates expire, whatever made the handshakes fail.".into()
+            }
+            FaultKind::LostAnswers => {
+                "The scenario loses the answers to commits. The server's log has the real errors.".into()
             }
             FaultKind::Restore => "The scenario restores a small snapshot. A large one takes longer.".into(),
             FaultKind::Services => "The scenario leaves out the failed calls to other services.".into(),

@@ -1,23 +1,30 @@
 //! Reads what happened to a cluster from its journals: the faults, and what clients noticed. Real and simulated nodes
 //! write the same journals.
 
+pub mod changes;
 mod clocks;
 pub mod cluster_journal;
 mod commands;
+mod coverage;
 mod devices;
+pub mod errors;
 pub mod fault;
 mod network;
 pub mod period;
 mod processes;
+mod story;
 pub mod symptom;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::journal::event::Event;
 use serde::Serialize;
 
+use changes::Change;
 use cluster_journal::{ClusterJournal, NodeHistory};
-use fault::{Fault, FaultKind, format_duration_clause, join_names};
+use coverage::Coverage;
+use errors::ErrorPeriod;
+use fault::{Fault, FaultKind};
 use period::{Period, SECOND, merge, subtract};
 use symptom::Symptom;
 
@@ -28,12 +35,18 @@ const LONG_FAULT: i64 = 900 * SECOND;
 /// Time before the first fault, and after the last one, that belongs to an incident.
 const MARGIN: i64 = 2 * SECOND;
 
+/// Time before an incident whose changes are listed.
+const CHANGES_BEFORE: i64 = 600 * SECOND;
+
 /// All faults and outages in the journals.
 pub struct Analysis {
     cluster_journal: ClusterJournal,
     faults: Vec<Fault>,
     outages: Vec<Period>,
     node_outages: Vec<(String, Period)>,
+    errors: Vec<ErrorPeriod>,
+    coverage: Coverage,
+    changes: Vec<Change>,
 }
 
 /// Faults and outages that belong together.
@@ -51,6 +64,12 @@ pub struct Incident {
     pub successes: Vec<Period>,
     /// The start time, reporting node and unreachable members of each quorum loss.
     pub quorum_losses: Vec<(i64, String, Vec<String>)>,
+    /// All times in which clients got more errors than usual.
+    pub errors: Vec<ErrorPeriod>,
+    /// Numbers of answers by status, in the recorded minutes that overlap the incident.
+    pub answers: BTreeMap<u16, u64>,
+    /// The changes before and during the incident, the oldest first.
+    pub changes: Vec<Change>,
     pub symptom: Symptom,
     pub guesses: Vec<String>,
 }
@@ -97,7 +116,9 @@ impl Analysis {
         for node in nodes() {
             node_outages.extend(symptom::node_outages(node, &faults).into_iter().map(|it| (node.name.clone(), it)));
         }
-        Analysis { cluster_journal, faults, outages, node_outages }
+        let (coverage, changes) = (Coverage::new(&cluster_journal), changes::find_changes(&cluster_journal));
+        let errors = errors::find_error_periods(&cluster_journal, &coverage.successes);
+        Analysis { cluster_journal, faults, outages, node_outages, errors, coverage, changes }
     }
 
     pub fn period(&self) -> Period {
@@ -108,8 +129,14 @@ impl Analysis {
     pub fn incident_periods(&self) -> Vec<Period> {
         let shorten = |period: Period| Period::new(period.from, period.to.min(period.from + LONG_FAULT));
         let faults = self.faults.iter().filter(|it| !it.is_minor()).map(|it| it.period);
-        let troubles = faults.chain(self.node_outages.iter().map(|(_, period)| *period)).map(shorten);
+        let troubles = faults.chain(self.node_outages.iter().map(|(_, period)| *period));
+        let troubles = troubles.chain(self.errors.iter().map(|errors| errors.period)).map(shorten);
         let mut troubles: Vec<Period> = troubles.chain(self.outages.iter().copied()).collect();
+        // Clients often pause after an outage. That must not lengthen its scenario.
+        let mut silences: Vec<Period> = self.coverage.silences(self.period().to).into_iter().map(shorten).collect();
+        let near = merge(troubles.iter().map(|it| it.widen(CALM, CALM)).collect(), 0);
+        silences.retain(|silence| subtract(&[*silence], &near) == [*silence]);
+        troubles.extend(silences);
         if troubles.is_empty() {
             let minor = self.faults.iter().filter(|it| !matches!(it.kind, FaultKind::Command { .. }));
             troubles.extend(minor.map(|it| shorten(it.period)));
@@ -126,16 +153,72 @@ impl Analysis {
         let outage = clip(&self.outages, period).into_iter().max_by_key(|outage| outage.length());
         let begun = self.node_outages.iter().filter(|(_, own)| outage.is_none() && period.contains(own.from));
         let begun = begun.filter_map(|(name, own)| Some((name.clone(), own.intersect(period)?)));
-        Symptom {
+        let begun: Vec<(String, Period)> = begun.collect();
+        let node_outage = begun.iter().max_by_key(|(_, own)| own.length()).cloned();
+        let other_nodes = node_outage.iter().flat_map(|(first, longest)| {
+            let shares = |own: &Period| own.intersect(*longest).is_some_and(|it| it.length() * 2 > longest.length());
+            begun.iter().filter(move |(name, own)| name != first && shares(own)).map(|(name, _)| name.clone())
+        });
+        let mut symptom = Symptom {
             outage,
-            node_outage: begun.max_by_key(|(_, own)| own.length()),
+            other_nodes: other_nodes.collect(),
+            node_outage,
             is_rollback: self.faults.iter().any(|it| it.kind == FaultKind::Restore && it.period.overlaps(period)),
+            ..Symptom::default()
+        };
+        let longest = symptom.period().map(Period::length);
+        let mut errors = self.errors_in(period);
+        errors.retain(|it| {
+            !self.explains(it) && longest.is_none_or(|longest| it.is_total() && it.period.length() > longest + SECOND)
+        });
+        symptom.errors = errors.into_iter().max_by_key(|errors| (errors.is_total(), errors.count));
+        if symptom.period().is_none() && symptom.errors.is_none() {
+            symptom.doubt = self.find_doubt(period);
         }
+        symptom
+    }
+
+    fn errors_in(&self, period: Period) -> Vec<ErrorPeriod> {
+        let clip =
+            |errors: &ErrorPeriod| Some(ErrorPeriod { period: errors.period.intersect(period)?, ..errors.clone() });
+        self.errors.iter().filter_map(clip).collect()
+    }
+
+    /// Whether a fault of the cluster explains the errors.
+    fn explains(&self, errors: &ErrorPeriod) -> bool {
+        let near = errors.period.widen(errors::WINDOW, errors::WINDOW);
+        let is_cause = |fault: &Fault| match fault.kind {
+            // The data that a restore brings back may lack tokens, policies and secrets.
+            FaultKind::Restore => true,
+            FaultKind::Services | FaultKind::Command { .. } => false,
+            _ => errors.failure.is_server_error(),
+        };
+        self.faults.iter().any(|fault| fault.period.overlaps(near) && is_cause(fault))
+    }
+
+    fn find_doubt(&self, period: Period) -> Option<String> {
+        let inner = if period.length() > 3 * MARGIN { period.widen(-MARGIN, -MARGIN) } else { period };
+        let is_slow = |fault: &Fault| matches!(fault.kind, FaultKind::SlowDisk { .. } | FaultKind::BadNetwork { .. });
+        self.coverage.find_doubt(inner).or_else(|| {
+            let has_delays = self.faults.iter().any(|fault| is_slow(fault) && fault.period.overlaps(inner));
+            has_delays.then(|| {
+                "Writes never stopped for a second. The journals do not show how slow the answers were.".into()
+            })
+        })
     }
 
     pub fn incident(&self, period: Period) -> Incident {
         let (cluster_journal, end) = (&self.cluster_journal, self.cluster_journal.period.to);
-        let faults: Vec<Fault> = self.faults.iter().filter(|fault| fault.period.overlaps(period)).cloned().collect();
+        let mut faults: Vec<Fault> =
+            self.faults.iter().filter(|fault| fault.period.overlaps(period)).cloned().collect();
+        let symptom = self.symptom(period);
+        if let Some(errors) = &symptom.errors {
+            // Calls to a database fail with the same status as lost answers.
+            let has_services = faults.iter().any(|fault| fault.kind == FaultKind::Services);
+            let kind = FaultKind::behind(errors.failure).filter(|kind| kind.locks_out() || !has_services);
+            faults.extend(kind.map(|kind| Fault { kind, nodes: errors.nodes.clone(), period: errors.period }));
+            faults.sort_by_key(|fault| fault.period.from);
+        }
         let voters = cluster_journal.voters_at(period.from + MARGIN);
         let takes_part =
             |node: &&NodeHistory| voters.contains(&node.name) || faults.iter().any(|it| it.affects(&node.name));
@@ -171,10 +254,8 @@ impl Analysis {
         let successes = histories.iter().flat_map(|node| symptom::write_periods(node, symptom::is_success));
         let successes = clip(&merge(successes.collect(), 0), period);
         if faults.is_empty() {
-            guesses.push(
-                "The journals show no fault. Single requests may have been slow, or one engine may have failed.".into(),
-            );
-        } else if successes.is_empty() {
+            guesses.push("The journals show no fault of a node, so the scenario has none.".into());
+        } else if successes.is_empty() && symptom.errors.is_none() {
             guesses.push(
                 "No write succeeded just before or after the faults, so the nodes' states date the outage.".into(),
             );
@@ -189,7 +270,15 @@ impl Analysis {
             outages: clip(&self.outages, period),
             successes,
             quorum_losses,
-            symptom: self.symptom(period),
+            errors: self.errors_in(period),
+            answers: coverage::count_answers(cluster_journal, period),
+            changes: self
+                .changes
+                .iter()
+                .filter(|it| period.widen(CHANGES_BEFORE, 0).contains(it.at))
+                .cloned()
+                .collect(),
+            symptom,
             guesses,
         }
     }
@@ -239,43 +328,6 @@ impl Analysis {
             kms_seals: start.map(|start| start.kms_seals.clone()).unwrap_or_default(),
             audit: devices.map(|device| device.kind.clone()).collect(),
         }
-    }
-}
-
-impl Incident {
-    /// Returns the node that was active at this time, or until just before it.
-    pub fn leader_at(&self, at: i64) -> Option<&str> {
-        let periods = self.nodes.iter().flat_map(|node| node.active.iter().map(move |period| (*period, node)));
-        let near = periods.filter(|(period, _)| period.widen(0, SECOND).contains(at));
-        near.max_by_key(|(period, _)| period.from).map(|(_, node)| node.name.as_str())
-    }
-
-    pub fn fault_sentence(&self, fault: &Fault) -> String {
-        fault.sentence(self.leader_at(fault.period.from), self.journals_end)
-    }
-
-    /// Returns what happened, in the order of time.
-    pub fn sentences(&self) -> Vec<(i64, String)> {
-        let clause = |period: &Period| format_duration_clause(*period, self.journals_end);
-        let mut lines: Vec<(i64, String)> =
-            self.faults.iter().map(|it| (it.period.from, self.fault_sentence(it))).collect();
-        for outage in &self.outages {
-            // The last write is a little older than the fault, but the cause reads better before its effect.
-            let causes =
-                self.faults.iter().map(|it| it.period.from).filter(|at| (0..SECOND).contains(&(at - outage.from)));
-            lines.push((causes.max().unwrap_or(outage.from), format!("No write succeeded {}.", clause(outage))));
-        }
-        for (at, node, missing) in self.quorum_losses.iter().filter(|(_, _, missing)| !missing.is_empty()) {
-            lines.push((*at, format!("{node} had no quorum without {}.", join_names(missing))));
-        }
-        for NodeStates { name, active, sealed, .. } in &self.nodes {
-            let elected = merge(active.clone(), SECOND).into_iter().filter(|period| period.from > self.period.from);
-            lines.extend(elected.map(|period| (period.from, format!("{name} became active."))));
-            let long = sealed.iter().filter(|period| period.length() >= SECOND);
-            lines.extend(long.map(|period| (period.from, format!("{name} was sealed {}.", clause(period)))));
-        }
-        lines.sort_by_key(|(at, _)| *at);
-        lines
     }
 }
 

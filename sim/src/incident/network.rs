@@ -30,6 +30,9 @@ struct LinkTrouble<'a> {
 
 /// `known` are the faults of processes.
 pub fn find_faults(cluster_journal: &ClusterJournal, known: &[Fault]) -> Vec<Fault> {
+    let blocked: Vec<Fault> =
+        cluster_journal.nodes.iter().flat_map(|node| blocked_ports(cluster_journal, node)).collect();
+    let known = &[known, &blocked].concat();
     let mut troubles: Vec<LinkTrouble<'_>> = Vec::new();
     for (index, a) in cluster_journal.nodes.iter().enumerate() {
         troubles.extend(cluster_journal.nodes[index + 1..].iter().flat_map(|b| link_troubles(a, b, known)));
@@ -42,7 +45,7 @@ pub fn find_faults(cluster_journal: &ClusterJournal, known: &[Fault]) -> Vec<Fau
     };
     let (bad, cuts): (Vec<LinkTrouble<'_>>, Vec<LinkTrouble<'_>>) =
         troubles.iter().copied().partition(is_near_bad_link);
-    let mut faults: Vec<Fault> = Vec::new();
+    let mut faults: Vec<Fault> = blocked;
     for (node, links) in group_by_node(cuts, START_SLACK) {
         // Each link was silent a little longer than the cut lasted.
         let last_message = links.iter().filter(|link| link.is_silent).map(|link| link.period.from).max();
@@ -77,9 +80,29 @@ pub fn find_faults(cluster_journal: &ClusterJournal, known: &[Fault]) -> Vec<Fau
     faults
 }
 
+/// Finds the times in which all probes of a peer to `node` failed, while those of `node` to that peer returned.
+fn blocked_ports(cluster_journal: &ClusterJournal, node: &NodeHistory) -> Vec<Fault> {
+    let mut periods = Vec::new();
+    for peer in &cluster_journal.nodes {
+        let failed =
+            merge(failed_probes(peer, node).into_iter().map(|at| Period::new(at, at + SECOND)).collect(), 2 * SECOND);
+        let (outgoing, incoming) = (round_trips(node, peer), round_trips(peer, node));
+        let count =
+            |trips: &[(i64, i64)], period: Period| trips.iter().filter(|(at, _)| period.contains(*at)).count() as i64;
+        periods.extend(failed.into_iter().filter(|period| {
+            let inner = period.widen(-SECOND, -2 * SECOND);
+            inner.length() >= SECOND
+                && count(&incoming, inner) == 0
+                && count(&outgoing, inner) * 2 * SECOND > inner.length()
+        }));
+    }
+    merge(periods, SECOND).into_iter().map(|period| Fault::new(FaultKind::BlockedPort, &node.name, period)).collect()
+}
+
 fn link_troubles<'a>(a: &'a NodeHistory, b: &'a NodeHistory, known: &[Fault]) -> Vec<LinkTrouble<'a>> {
     let ends = [a.name.as_str(), b.name.as_str()];
-    let absent = known.iter().filter(|it| it.kind.is_silent() && ends.iter().any(|end| it.affects(end)));
+    let hides_link = |kind: &FaultKind| kind.is_silent() || matches!(kind, FaultKind::BlockedPort | FaultKind::OldDisk);
+    let absent = known.iter().filter(|it| hides_link(&it.kind) && ends.iter().any(|end| it.affects(end)));
     let mut absent: Vec<Period> = absent.map(|fault| fault.period).collect();
     // An emptied node is no peer until it has joined again.
     for node in [a, b] {

@@ -22,6 +22,19 @@ pub fn find_faults(cluster_journal: &ClusterJournal, node: &NodeHistory) -> Vec<
             found.extend(change_at_start(process, next).map(|kind| (kind, start)));
         }
     }
+    for process in &node.processes {
+        for (at, event) in process.events() {
+            match event {
+                Event::OutdatedDirectory => found.push((FaultKind::OldDisk, process.period())),
+                Event::Diverged => found.push((FaultKind::Diverged, Period::new(at, process.period().to))),
+                _ => {}
+            }
+        }
+    }
+    let site_losses = node.periods_where(|event| match event {
+        Event::SiteContact { is_lost } => Some(*is_lost),
+        _ => None,
+    });
     let recorded = node.recorded_period();
     for absence in absences {
         let is_explained = found.iter().any(|(_, period)| period.overlaps(absence));
@@ -43,6 +56,7 @@ pub fn find_faults(cluster_journal: &ClusterJournal, node: &NodeHistory) -> Vec<
         _ => None,
     });
     found.extend(merge(pauses.collect(), 0).into_iter().map(|period| (FaultKind::Frozen, period)));
+    found.extend(site_losses.into_iter().filter(|it| it.length() > SECOND).map(|period| (FaultKind::SiteCut, period)));
     found.into_iter().map(|(kind, period)| Fault::new(kind, &node.name, period)).collect()
 }
 
@@ -153,6 +167,9 @@ fn change_at_start(before: &Process, after: &Process) -> Option<FaultKind> {
     let (before, after) = (before.description()?, after.description()?);
     if before.incarnation != after.incarnation {
         return Some(FaultKind::Wiped);
+    }
+    if before.version != after.version {
+        return Some(FaultKind::Upgraded);
     }
     (before.cluster_address != after.cluster_address).then_some(FaultKind::Readdressed)
 }

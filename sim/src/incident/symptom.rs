@@ -5,7 +5,8 @@ use holdfast_core::journal::event::{Event, SLOT_MS, Slot};
 use serde::Serialize;
 
 use super::cluster_journal::{ClusterJournal, NodeHistory};
-use super::fault::{Fault, FaultKind, format_duration_clause};
+use super::errors::ErrorPeriod;
+use super::fault::{Fault, FaultKind, format_duration_clause, join_names};
 use super::period::{Period, SECOND, merge, subtract};
 
 /// A shorter time without writes is no outage.
@@ -18,8 +19,14 @@ pub struct Symptom {
     pub outage: Option<Period>,
     /// If the cluster served: the longest such time of a single node, except during a planned restart.
     pub node_outage: Option<(String, Period)>,
+    /// The further nodes that served no write for most of that time.
+    pub other_nodes: Vec<String>,
     /// Whether the data went back to a snapshot.
     pub is_rollback: bool,
+    /// Errors that no fault of a node explains, if they hit the clients harder than these outages.
+    pub errors: Option<ErrorPeriod>,
+    /// Without any of the above: why the period may not have been harmless.
+    pub doubt: Option<String>,
 }
 
 impl Symptom {
@@ -27,25 +34,36 @@ impl Symptom {
         *self == Symptom::default()
     }
 
-    /// Returns the outage of the cluster, or else that of the node.
+    /// Whether the journals show that clients were hit.
+    pub fn is_known(&self) -> bool {
+        self.outage.is_some() || self.node_outage.is_some() || self.is_rollback || self.errors.is_some()
+    }
+
+    /// Returns the time in which the scenario's probe must have no success.
     pub fn period(&self) -> Option<Period> {
-        self.outage.or(self.node_outage.as_ref().map(|(_, period)| *period))
+        match &self.errors {
+            Some(errors) => FaultKind::behind(errors.failure).filter(FaultKind::locks_out).map(|_| errors.period),
+            None => self.outage.or(self.node_outage.as_ref().map(|(_, period)| *period)),
+        }
     }
 
     /// `end` is the end of the journals.
     pub fn sentence(&self, end: i64) -> String {
         let writes = match (self.outage, &self.node_outage) {
-            (Some(period), _) => format!("No write succeeded {}.", format_duration_clause(period, end)),
+            (Some(period), _) => Some(format!("No write succeeded {}.", format_duration_clause(period, end))),
             (None, Some((node, period))) => {
-                format!(
-                    "The cluster served, but no write through {node} succeeded {}.",
-                    format_duration_clause(*period, end)
-                )
+                let mut nodes = [std::slice::from_ref(node), &self.other_nodes].concat();
+                nodes.sort();
+                let (nodes, time) = (join_names(&nodes), format_duration_clause(*period, end));
+                Some(format!("The cluster served, but no write through {nodes} succeeded {time}."))
             }
-            (None, None) if self.is_rollback => "Writes never stopped for a second.".to_string(),
-            (None, None) => "This was harmless: writes never stopped for a second.".to_string(),
+            (None, None) if self.errors.is_some() => None,
+            (None, None) if self.is_harmless() => Some("This was harmless: writes never stopped for a second.".into()),
+            (None, None) => Some(self.doubt.clone().unwrap_or_else(|| "Writes never stopped for a second.".into())),
         };
-        if self.is_rollback { format!("The data went back to a snapshot. {writes}") } else { writes }
+        let rollback = self.is_rollback.then(|| "The data went back to a snapshot.".to_string());
+        let errors = self.errors.as_ref().map(|errors| errors.sentence(end));
+        [rollback, errors, writes].into_iter().flatten().collect::<Vec<String>>().join(" ")
     }
 }
 
@@ -85,7 +103,8 @@ pub fn node_outages(node: &NodeHistory, faults: &[Fault]) -> Vec<Period> {
     let mut evidence = fault_periods(faults, &node.name, FaultKind::is_silent);
     evidence.extend(node.sealed_periods());
     evidence.extend(node.quorumless_periods());
-    evidence.extend(write_periods(node, is_failure));
+    let failures = write_periods(node, is_failure);
+    evidence.extend(&failures);
     let major: Vec<Fault> = faults.iter().filter(|fault| !fault.is_minor()).cloned().collect();
     let causes = fault_periods(&major, &node.name, |kind| {
         use FaultKind::{AuditFile, AuditSocket, Kms, LinkCut, Seal, Stopped};
@@ -93,7 +112,11 @@ pub fn node_outages(node: &NodeHistory, faults: &[Fault]) -> Vec<Period> {
             || matches!(kind, LinkCut | AuditFile | AuditSocket | Kms { .. } | Seal)
     });
     let mut found = outages(evidence, write_periods(node, is_success));
-    found.retain(|outage| causes.iter().any(|cause| cause.widen(0, SLOT).overlaps(*outage)));
+    let restarts =
+        [fault_periods(faults, &node.name, |kind| *kind == FaultKind::Stopped), node.sealed_periods()].concat();
+    let meets = |periods: &[Period], outage: &Period| periods.iter().any(|it| it.widen(0, SLOT).overlaps(*outage));
+    // Failed writes count even if no known fault explains them.
+    found.retain(|outage| meets(&causes, outage) || meets(&failures, outage) && !meets(&restarts, outage));
     found
 }
 

@@ -2,6 +2,7 @@
 
 use toml::{Table, Value};
 
+use super::fault_steps;
 use crate::incident::Incident;
 use crate::incident::fault::{Fault, FaultKind};
 use crate::incident::period::{Period, SECOND, format_length};
@@ -13,6 +14,8 @@ const STEADY_MAX: i64 = 120 * SECOND;
 /// Longest scenario, after that shortening.
 const LENGTH_MAX: i64 = 1800 * SECOND;
 const NODES_MAX: usize = 9;
+/// Cluster version of the oldest release that has a journal.
+const JOURNAL_VERSION: i64 = 5;
 
 /// A change to the scenario of an incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +106,19 @@ impl<'a> Draft<'a> {
         (self.expected_outage() / 5).max(SECOND)
     }
 
+    /// Returns the shortest and the longest simulated outage that matches.
+    pub fn matching_outages(&self) -> [i64; 2] {
+        [(self.expected_outage() - self.tolerance()).max(0), self.expected_outage() + self.tolerance()]
+    }
+
+    /// Whether the scenario has a step that can cause what the clients saw.
+    pub fn has_cause(&self) -> bool {
+        match &self.incident.symptom.errors {
+            Some(errors) => FaultKind::behind(errors.failure).is_some_and(|kind| self.first_fault(&kind).is_some()),
+            None => !self.incident.faults.is_empty() || self.incident.symptom.doubt.is_none(),
+        }
+    }
+
     pub fn guesses(&self) -> Vec<String> {
         let mut guesses = self.incident.guesses.clone();
         if !self.skipped.is_empty() {
@@ -119,12 +135,18 @@ impl<'a> Draft<'a> {
         guesses
     }
 
-    /// Returns the other configurations that this cluster could have.
+    /// Returns the other configurations that this cluster could have, and that could help against one of its faults.
     pub fn alternatives(&self) -> Vec<Variant> {
+        use FaultKind::{AuditFile, AuditSocket, BlockedPort, Kms, LinkCut};
+        let has = |is_wanted: fn(&FaultKind) -> bool| self.incident.faults.iter().any(|fault| is_wanted(&fault.kind));
+        let hits_nodes = has(|kind| kind.blocks_writes() || matches!(kind, LinkCut | BlockedPort));
         let all = [
-            (Variant::FiveNodes, self.incident.nodes.len() < 5),
-            (Variant::SecondKms, self.incident.settings.kms_seals.len() == 1),
-            (Variant::SecondAuditDevice, self.audit_devices().len() == 1),
+            (Variant::FiveNodes, self.incident.nodes.len() < 5 && hits_nodes),
+            (Variant::SecondKms, self.incident.settings.kms_seals.len() == 1 && has(|kind| matches!(kind, Kms { .. }))),
+            (
+                Variant::SecondAuditDevice,
+                self.audit_devices().len() == 1 && has(|kind| matches!(kind, AuditFile | AuditSocket)),
+            ),
         ];
         all.into_iter().filter(|(_, applies)| *applies).map(|(variant, _)| variant).collect()
     }
@@ -157,8 +179,14 @@ impl<'a> Draft<'a> {
         let audit =
             if variant == Variant::SecondAuditDevice { vec!["synced-file", "socket"] } else { self.audit_devices() };
         put("audit", audit.into());
-        // The checkers would take the writes that a restore or a recovery drops for lost ones.
-        let clients = i64::from(!symptom.is_rollback && self.first_fault(&FaultKind::Recovered).is_none());
+        if self.first_fault(&FaultKind::Upgraded).is_some() {
+            put("old_release", true.into());
+            put("old_version", JOURNAL_VERSION.into());
+        }
+        // The checkers would take the writes that a restore or a recovery drops for lost ones, and they expect no limits.
+        let has_checks =
+            [FaultKind::Recovered, FaultKind::RateLimit].iter().all(|kind| self.first_fault(kind).is_none());
+        let clients = i64::from(!symptom.is_rollback && has_checks);
         let load = [("clients".to_string(), Value::from(clients)), ("pause_max".to_string(), Value::from("500ms"))];
         put("load", Table::from_iter(load).into());
         put("step", self.steps(variant).into());
@@ -181,10 +209,11 @@ impl<'a> Draft<'a> {
         if self.incident.symptom.is_rollback {
             steps.push(build_step("save-snapshot", &[("who", "leader"), ("as", "snapshot")]));
         }
+        steps.extend(fault_steps::preparations(self));
         steps.extend([build_step("wait", &[("for", "1s..2s")]), build_step("start-probe", &[])]);
         let wait = |at: i64| build_step("wait-until", &[("at", &format!("{at}ms"))]);
         let mut now = 0;
-        for (at, step) in super::fault_steps::timed_steps(self, variant) {
+        for (at, step) in fault_steps::timed_steps(self, variant) {
             let at = self.scenario_time(at);
             steps.extend((at > now).then(|| wait(at)));
             steps.push(step);
@@ -194,14 +223,16 @@ impl<'a> Draft<'a> {
         let ended = self.incident.symptom.period().filter(|it| it.to < self.incident.period.to - SECOND);
         let latest_end = ended.map_or(0, |it| self.scenario_time(it.to) + self.tolerance() + SECOND);
         steps.push(wait(self.length().max(latest_end)));
-        let (length, slack) = (self.expected_outage(), self.tolerance());
-        let range = format!("{}ms..{}ms", (length - slack).max(length / 2), length + slack);
-        if let Some((node, _)) = &self.incident.symptom.node_outage {
+        let range = self.matching_outages().map(|ms| format!("{ms}ms")).join("..");
+        if let Some(errors) = &self.incident.symptom.errors {
+            steps.push(build_step("expect-outage", &[("who", &self.alias(&errors.nodes[0])), ("for", &range)]));
+        } else if let Some((node, _)) = &self.incident.symptom.node_outage {
             steps.push(build_step("expect-outage", &[("for", &format!("0ms..{}ms", OUTAGE_MIN + SECOND / 2))]));
             steps.push(build_step("expect-outage", &[("who", &self.alias(node)), ("for", &range)]));
         } else {
             steps.push(build_step("expect-outage", &[("for", &range)]));
         }
+        steps.extend(fault_steps::clean_ups(self));
         steps
     }
 

@@ -1,5 +1,7 @@
 //! The steps that begin and end each fault of an incident.
 
+use std::collections::BTreeSet;
+
 use toml::{Table, Value};
 
 use super::draft::{Draft, Variant};
@@ -11,6 +13,40 @@ use crate::scenario::write::build_step;
 /// Time for which a recovery looks for the other members, before the journal starts.
 const RECOVERY_WAIT: i64 = 5 * SECOND;
 
+const RATE_LIMIT: &str = "sys/quotas/rate-limit/incident";
+
+/// Returns the steps that copy each disk that a fault puts back. The start after the copy makes it outdated.
+pub fn preparations(draft: &Draft<'_>) -> Vec<Table> {
+    let copy = |who: String| {
+        let on_node = |kind: &str| build_step(kind, &[("who", &who)]);
+        let progress = with(on_node("progress"), "within", "60s");
+        [on_node("stop"), with(on_node("image"), "as", format!("disk-{who}")), on_node("start"), progress]
+    };
+    nodes_with(draft, &FaultKind::OldDisk).into_iter().flat_map(copy).collect()
+}
+
+/// Returns the steps that end the faults which the finale does not know.
+pub fn clean_ups(draft: &Draft<'_>) -> Vec<Table> {
+    let mut steps =
+        Vec::from_iter(nodes_with(draft, &FaultKind::RateLimit).first().map(|_| call("DELETE", RATE_LIMIT)));
+    for who in nodes_with(draft, &FaultKind::OldDisk) {
+        steps.extend(["crash", "wipe", "start"].map(|kind| build_step(kind, &[("who", &who)])));
+    }
+    steps
+}
+
+fn nodes_with(draft: &Draft<'_>, kind: &FaultKind) -> BTreeSet<String> {
+    draft.incident.faults.iter().filter(|it| it.kind == *kind).map(|it| draft.alias(&it.nodes[0])).collect()
+}
+
+fn call(method: &str, path: &str) -> Table {
+    with(
+        build_step("call", &[("who", "leader"), ("request", &format!("{method} {path}"))]),
+        "status",
+        vec![200_i64, 204],
+    )
+}
+
 /// Returns the steps with their real times, in order.
 pub fn timed_steps(draft: &Draft<'_>, variant: Variant) -> Vec<(i64, Table)> {
     let incident = draft.incident;
@@ -19,8 +55,10 @@ pub fn timed_steps(draft: &Draft<'_>, variant: Variant) -> Vec<(i64, Table)> {
         return steps;
     }
     for fault in &incident.faults {
-        let who = draft.alias(&fault.nodes[0]);
-        add_fault(draft, fault, &who, &mut steps);
+        let count = if fault.kind == FaultKind::BadCertificate { fault.nodes.len() } else { 1 };
+        for node in &fault.nodes[..count] {
+            add_fault(draft, fault, &draft.alias(node), &mut steps);
+        }
         if variant == Variant::FiveNodes && completes_common_fault(incident, fault) {
             add_fault(draft, fault, "added", &mut steps);
         }
@@ -53,7 +91,9 @@ fn add_fault(draft: &Draft<'_>, fault: &Fault, who: &str, steps: &mut Vec<(i64, 
         FaultKind::Kms { is_refusal, .. } if to < incident.journals_end => {
             (from, to - (fault.period.length() / 4).min(if is_refusal { 10 * SECOND } else { 2 * SECOND }))
         }
-        FaultKind::Isolated | FaultKind::LinkCut if to < incident.journals_end => (from, from.max(to - SECOND / 2)),
+        FaultKind::Isolated | FaultKind::LinkCut | FaultKind::BlockedPort if to < incident.journals_end => {
+            (from, from.max(to - SECOND / 2))
+        }
         // A start comes after the changes to its node, which have the same time.
         _ if fault.kind.is_down() => (from, to + 1),
         _ => (from, to),
@@ -85,6 +125,23 @@ fn fault_steps(draft: &Draft<'_>, fault: &Fault, who: &str) -> (Vec<Table>, Opti
             (on_node("crash"), start)
         }
         FaultKind::Stopped => (on_node("stop"), start),
+        FaultKind::OldDisk => {
+            let put_back = build_step("restore-image", &[("image", &format!("disk-{who}"))]);
+            return ([on_node("crash"), put_back].into_iter().chain(start).collect(), None);
+        }
+        FaultKind::Upgraded => (on_node("upgrade"), None),
+        FaultKind::Diverged => (on_node("crash"), None),
+        FaultKind::BlockedPort => (on_node("block-port"), heal_links),
+        FaultKind::RateLimit => {
+            let limit = with(with(with(Table::new(), "path", "secret/"), "rate", 1), "interval", "1h");
+            (with(call("PUT", RATE_LIMIT), "body", limit), Some(call("DELETE", RATE_LIMIT)))
+        }
+        FaultKind::LockOut => (build_step("delete-policy", &[]), Some(build_step("restore-policy", &[]))),
+        FaultKind::BadCertificate => (on_node("expire-certificates"), Some(on_node("renew-certificates"))),
+        FaultKind::LostAnswers => {
+            let length = draft.scenario_time(fault.period.to) - draft.scenario_time(fault.period.from);
+            (build_step("lose-answers", &[("for", &format!("{length}ms"))]), None)
+        }
         FaultKind::Wiped => (on_node("wipe"), None),
         FaultKind::Readdressed => (on_node("readdress"), None),
         FaultKind::Recovered => (on_node("recover"), None),
@@ -121,7 +178,7 @@ fn fault_steps(draft: &Draft<'_>, fault: &Fault, who: &str) -> (Vec<Table>, Opti
             (with(call, "body", with(Table::new(), "scope", "node")), None)
         }
         FaultKind::Restore => (build_step("restore-snapshot", &[("image", "snapshot")]), None),
-        FaultKind::Services | FaultKind::Command { .. } => return (Vec::new(), None),
+        FaultKind::Services | FaultKind::SiteCut | FaultKind::Command { .. } => return (Vec::new(), None),
     };
     (vec![begin], end)
 }

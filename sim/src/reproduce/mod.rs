@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use crate::failure_case::FailureCase;
 use crate::incident::cluster_journal::ClusterJournal;
+use crate::incident::errors::ErrorPeriod;
 use crate::incident::period::{Period, format_length, format_time, percentile};
 use crate::incident::symptom::{OUTAGE_MIN, Symptom};
 use crate::incident::{Analysis, Incident};
@@ -78,17 +79,21 @@ pub fn reproduce(options: &ReproduceOptions, jobs: usize) -> Result<i32, String>
     let analysis = Analysis::new(ClusterJournal::read(&options.bundles)?);
     let Some(period) = choose_period(&analysis, options)? else {
         let Period { from, to } = analysis.period();
-        println!(
-            "The journals show no fault and no outage from {} to {}.",
-            format_time(from, DATE),
-            format_time(to, DATE)
-        );
+        let span = format!("from {} to {}", format_time(from, DATE), format_time(to, DATE));
+        match analysis.symptom(analysis.period()).doubt {
+            None => println!("The journals show no fault and no outage {span}."),
+            Some(doubt) => {
+                println!("The journals show no fault and no unusual errors {span}, but that is no proof:\n  {doubt}")
+            }
+        }
         return Ok(0);
     };
     let incident = analysis.incident(period);
+    print_section("What clients saw", incident.client_sentences());
+    let changes = incident.earlier_changes().iter().map(|it| format!("{}  {}", format_clock(it.at), it.sentence));
+    print_section("What changed before", changes.chain(incident.cause_sentence()).collect());
     let lines = incident.sentences().into_iter().map(|(at, text)| format!("{}  {text}", format_clock(at)));
     print_section(&format!("What happened from {}", format_time(period.from, DATE)), lines.collect());
-    print_section("Symptom", vec![incident.symptom.sentence(incident.journals_end)]);
     let draft = Draft::new(&incident)?;
     print_section("Guesses", draft.guesses());
     let folder = options.into.clone().unwrap_or_else(|| format_time(period.from, "incident-%Y%m%d-%H%M%S").into());
@@ -104,7 +109,10 @@ pub fn reproduce(options: &ReproduceOptions, jobs: usize) -> Result<i32, String>
         alternatives: Vec::new(),
     };
     if !options.draft_only {
-        report.judge(&draft, search(&draft, &scenario, options.seeds, jobs), &folder)?;
+        match draft.has_cause() {
+            true => report.judge(&draft, search(&draft, &scenario, options.seeds, jobs), &folder)?,
+            false => report.verdict = "Not reproduced: the journals show no fault that a step can repeat.".into(),
+        }
         print_section("Result", vec![report.verdict.clone()]);
     }
     if let Some(trial) = &report.simulated {
@@ -144,10 +152,12 @@ fn choose_period(analysis: &Analysis, options: &ReproduceOptions) -> Result<Opti
         }
         None => (0..periods.len()).max_by_key(|index| {
             let symptom = &symptoms[*index];
+            let is_total = symptom.errors.as_ref().is_some_and(ErrorPeriod::is_total);
             (
+                symptom.is_known(),
+                is_total || analysis.has_major_fault(periods[*index]),
+                is_total || symptom.outage.is_some() || symptom.is_rollback,
                 !symptom.is_harmless(),
-                analysis.has_major_fault(periods[*index]),
-                symptom.outage.is_some() || symptom.is_rollback,
             )
         }),
     };
@@ -171,11 +181,13 @@ fn choose_period(analysis: &Analysis, options: &ReproduceOptions) -> Result<Opti
 fn search(draft: &Draft<'_>, scenario: &Path, seeds: u64, jobs: usize) -> Result<Trial, String> {
     let distance = |trial: &Trial| (!trial.shows_symptom, (trial.outage_ms - draft.expected_outage()).abs());
     let (mut best, mut last_error): (Option<Trial>, String) = (None, String::new());
+    let mut outages = Vec::new();
     'search: for batch in (1..=seeds).collect::<Vec<u64>>().chunks(jobs.max(1)) {
         for (seed, result) in batch.iter().zip(Trial::run_all(draft, scenario, batch)) {
             match result {
                 Ok(trial) => {
                     eprintln!("seed {seed}: the longest time without a write is {}", format_length(trial.outage_ms));
+                    outages.push(trial.outage_ms);
                     best = best.into_iter().chain([trial]).min_by_key(distance);
                 }
                 Err(error) => {
@@ -185,7 +197,12 @@ fn search(draft: &Draft<'_>, scenario: &Path, seeds: u64, jobs: usize) -> Result
             }
             let is_enough =
                 |best: &Trial| best.shows_symptom && (distance(best).1 <= draft.tolerance() / 2 || *seed >= PATIENCE);
-            if best.as_ref().is_some_and(is_enough) {
+            // If all seeds give the same outage, further ones will too.
+            let [shortest, _, longest] = spread(&outages);
+            let is_hopeless = |best: &Trial| {
+                outages.len() as u64 >= PATIENCE && 2 * (longest - shortest) < distance(best).1 - draft.tolerance()
+            };
+            if best.as_ref().is_some_and(|best| is_enough(best) || is_hopeless(best)) {
                 break 'search;
             }
         }
@@ -208,16 +225,21 @@ impl Report<'_> {
         self.is_reproduced = trial.shows_symptom;
         self.verdict = if !trial.shows_symptom {
             format!(
-                "Not reproduced: no seed shows the symptom. Seed {seed} came closest, with an outage of {outage} instead of {expected}."
+                "Not reproduced: no seed shows the symptom. Seed {seed} came closest, with an outage of {outage} instead of {expected} ({} would match).",
+                format_spread(&draft.matching_outages())
             )
         } else if self.real.symptom.is_harmless() {
             format!("The same steps are harmless with seed {seed} too: writes pause for at most {outage}.")
+        } else if !self.real.symptom.is_known() {
+            format!("With seed {seed}, the same faults pause the writes for at most {outage}.")
         } else {
             let control = Trial::run(draft, &write_scenario(draft, Variant::WithoutFaults, folder)?, seed)?;
-            self.is_reproduced = !control.shows_symptom;
+            // The range of a short outage begins near zero, so a run without faults may be in it.
+            self.is_reproduced = !control.shows_symptom || control.outage_ms * 2 < trial.outage_ms;
             self.without_faults = Some(control);
             let effect = match self.real.symptom.period() {
                 Some(_) => format!("the outage lasts {outage} (expected: {expected})"),
+                None if self.real.symptom.errors.is_some() => "clients get the same errors".to_string(),
                 None => format!("the data goes back, and writes pause for at most {outage}"),
             };
             match self.is_reproduced {

@@ -29,7 +29,10 @@ pub(super) fn render(draft: &Draft<'_>, report: &Report<'_>) -> String {
     page += "</main>\n";
     let alternatives: Vec<String> = report.alternatives.iter().map(|it| it.sentence.clone()).collect();
     let violations = report.simulated.as_ref().map(|trial| trial.violations.clone()).unwrap_or_default();
+    let changes = real.earlier_changes().iter().map(|it| format!("{} {}", format_clock(it.at), it.sentence));
     let lists = [
+        ("What clients saw", real.client_sentences()),
+        ("What changed before", changes.chain(real.cause_sentence()).collect()),
         ("What would have helped", alternatives),
         ("The simulated run also violated", violations),
         ("Guesses", draft.guesses()),
@@ -57,6 +60,7 @@ impl Chart<'_> {
         for outage in &incident.outages {
             writes += &self.bars("outage", &[*outage], &format!("none for {}", format_length(outage.length())));
         }
+        writes.extend(incident.symptom.errors.iter().map(|errors| self.bars("outage", &[errors.period], "errors")));
         html += &lane("writes", &writes);
         for node in &incident.nodes {
             let faults = incident.faults.iter().filter(|fault| fault.affects(&node.name));

@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::draft::Draft;
 use crate::driver::EXPECTED_OUTAGE;
 use crate::incident::cluster_journal::ClusterJournal;
+use crate::incident::fault::FaultKind;
 use crate::incident::period::Period;
 use crate::incident::{Analysis, Incident};
 use crate::program::child_process::{self, RunResult};
@@ -50,8 +51,11 @@ impl Trial {
             let real = draft.incident.nodes.iter().find(|node| Some(&draft.alias(&node.name)) == alias);
             real.map_or_else(|| format!("added-{simulated}"), |node| node.name.clone())
         });
-        let shows_symptom =
-            !facts.has_other_outage && incident.symptom.is_rollback == draft.incident.symptom.is_rollback;
+        let real = &draft.incident.symptom;
+        let has_errors = real.errors.as_ref().is_none_or(|real| {
+            incident.errors.iter().any(|it| FaultKind::behind(it.failure) == FaultKind::behind(real.failure))
+        });
+        let shows_symptom = !facts.has_other_outage && incident.symptom.is_rollback == real.is_rollback && has_errors;
         Ok(Trial { seed, outage_ms, shows_symptom, violations: facts.violations, incident, result })
     }
 
@@ -107,6 +111,8 @@ fn rename_nodes(incident: &mut Incident, real_name: impl Fn(&str) -> String) {
     let mut names: Vec<&mut String> = incident.nodes.iter_mut().map(|node| &mut node.name).collect();
     names.extend(incident.faults.iter_mut().flat_map(|fault| &mut fault.nodes));
     names.extend(incident.symptom.node_outage.iter_mut().map(|(node, _)| node));
+    names.extend(&mut incident.symptom.other_nodes);
+    names.extend(incident.errors.iter_mut().chain(&mut incident.symptom.errors).flat_map(|errors| &mut errors.nodes));
     for (_, node, missing) in &mut incident.quorum_losses {
         names.push(node);
         names.extend(missing.iter_mut());

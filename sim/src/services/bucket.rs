@@ -80,6 +80,7 @@ impl Bucket {
                     if self.draw.one_in(DAMAGE_RATE) {
                         let at = self.draw.index(part.len());
                         part[at] ^= 1;
+                        trace.event("download", format_args!("damaged name={name} node=n{node}"));
                     }
                     (206, part.into())
                 }

@@ -11,21 +11,28 @@ use super::run_sim_in;
 
 /// The leader n1 loses both followers for five seconds.
 static QUORUM_LOSS: LazyLock<Bundle> = LazyLock::new(|| {
+    record(
+        r#"{ do = "choose", who = "n1", as = "survivor" }, { do = "start-probe" }, { do = "wait", for = "4s" },
+        { do = "crash", who = "others:survivor" }, { do = "wait", for = "5s" },
+        { do = "start", who = "others:survivor" }, { do = "wait", for = "5s" }"#,
+    )
+});
+
+/// Returns the journals of a run with these steps.
+fn record(steps: &str) -> Bundle {
     let folder = tempfile::tempdir().unwrap();
-    let scenario = r#"name = "x"
-        about = "x"
-        stalls = false
-        step = [
-            { do = "choose", who = "n1", as = "survivor" }, { do = "start-probe" }, { do = "wait", for = "4s" },
-            { do = "crash", who = "others:survivor" }, { do = "wait", for = "5s" },
-            { do = "start", who = "others:survivor" }, { do = "wait", for = "5s" },
-        ]
-        load = { clients = 0 }"#;
+    let scenario = format!("name = 'x'\nabout = 'x'\nstalls = false\nload = {{ clients = 0 }}\nstep = [{steps}]");
     std::fs::write(folder.path().join("x.toml"), scenario).unwrap();
     let (code, out, err) = run_sim_in(folder.path(), &["run", "x.toml", "--seed=7", "--bundle=bundle"]);
     assert_eq!(code, 0, "{out}{err}");
     Bundle::decode(&std::fs::read(folder.path().join("bundle")).unwrap()).unwrap()
-});
+}
+
+/// Returns the journals of a run in which a client writes before, during and after a fault of twelve seconds.
+fn record_fault(begin: &str, end: &str) -> Bundle {
+    let wait = |time: &str| format!(r#"{{ do = "wait", for = "{time}" }}"#);
+    record(&[r#"{ do = "start-probe" }"#, &wait("11s"), begin, &wait("12s"), end, &wait("6s")].join(", "))
+}
 
 struct Reproduction {
     folder: TempDir,
@@ -79,6 +86,102 @@ fn quorum_loss_is_told_reproduced_and_compared() {
     let case = format!("incident-{}", run.report()["simulated"]["seed"]);
     let (code, out, _) = run_sim_in(run.folder.path(), &["replay", &case]);
     assert!(code == 0 && out.contains("same result"), "{out}");
+}
+
+#[test]
+fn a_lock_out_is_told_with_its_cause_and_reproduced() {
+    let limit = |method: &str| {
+        format!(
+            r#"{{ do = "call", who = "leader", request = "{method} sys/quotas/rate-limit/a", status = [204], body = {{ path = "secret/", rate = 1, interval = "1m" }} }}"#
+        )
+    };
+    let certificates = |verb: &str| format!(r#"{{ do = "{verb}-certificates", who = "all" }}"#);
+    for (begin, end, texts) in [
+        (limit("PUT"), limit("DELETE"), ["got status 429", "Probable cause: A rate limit was written"]),
+        (
+            r#"{ do = "delete-policy" }"#.into(),
+            r#"{ do = "restore-policy" }"#.into(),
+            ["got status 403", "Probable cause: A policy was deleted"],
+        ),
+        (
+            certificates("expire"),
+            certificates("renew"),
+            ["TLS handshakes with n1, n2 and n3 failed", "refused the server's certificate"],
+        ),
+    ] {
+        let run = Reproduction::run(&record_fault(&begin, &end).encode(), "--seeds=2");
+        run.expect(0, &texts);
+        run.expect(0, &["Reproduced with seed"]);
+        assert!(
+            run.output.starts_with("What clients saw") && !run.output.contains("would have helped"),
+            "{}",
+            run.output
+        );
+        let errors = &run.report()["real"]["symptom"]["errors"];
+        let length = errors["to"].as_i64().unwrap() - errors["from"].as_i64().unwrap();
+        assert!((11_000..13_000).contains(&length), "{}", run.output);
+    }
+}
+
+#[test]
+fn a_blocked_port_is_told_and_reproduced() {
+    let bundle = record_fault(r#"{ do = "block-port", who = "leader" }"#, r#"{ do = "heal-links" }"#);
+    let run = Reproduction::run(&bundle.encode(), "--no-alternatives");
+    run.expect(0, &["could not connect to the cluster port of n1 (active)", "Reproduced with seed"]);
+}
+
+#[test]
+fn lost_answers_are_told_and_reproduced() {
+    let run = Reproduction::run(
+        &record_fault(r#"{ do = "lose-answers", for = "12s" }"#, r#"{ do = "heal-links" }"#).encode(),
+        "--seeds=2",
+    );
+    run.expect(0, &["got status 500", "clients get the same errors"]);
+}
+
+#[test]
+fn an_old_disk_is_told_and_reproduced() {
+    let bundle = record(
+        r#"{ do = "stop", who = "n3" }, { do = "image", who = "n3", as = "old" }, { do = "start", who = "n3" },
+        { do = "start-probe" }, { do = "wait", for = "5s" }, { do = "crash", who = "n3" }, { do = "restore-image", image = "old" },
+        { do = "start", who = "n3", sealed = true }, { do = "wait", for = "12s" },
+        { do = "crash", who = "n3" }, { do = "wipe", who = "n3" }, { do = "start", who = "n3" }"#,
+    );
+    let run = Reproduction::run(&bundle.encode(), "--no-alternatives");
+    run.expect(0, &["n3 started with an old copy of its disk", "no write through n3", "Reproduced with seed"]);
+}
+
+#[test]
+fn a_short_failover_is_reproduced() {
+    let mut bundle =
+        record_fault(r#"{ do = "suspend", who = "leader", as = "frozen" }"#, r#"{ do = "resume", who = "frozen" }"#);
+    // A sequential client with a timeout of a second waits for the frozen node.
+    for record in bundle.journals.iter_mut().flat_map(|journal| &mut journal.records) {
+        let Event::Activity(activity) = &mut record.event else { continue };
+        let slots = &mut activity.writes.slots;
+        if let Some(last) = slots.iter().rposition(|slot| *slot == Slot::Waiting) {
+            slots.iter_mut().skip(last).take(5).for_each(|slot| *slot = Slot::Waiting);
+        }
+    }
+    let run = Reproduction::run(&bundle.encode(), "--no-alternatives");
+    run.expect(0, &["No write succeeded for 1.", "Reproduced with seed"]);
+}
+
+#[test]
+fn only_successful_writes_make_a_period_harmless() {
+    let bundle = record_fault(r#"{ do = "step-down" }"#, r#"{ do = "heal-links" }"#);
+    Reproduction::run(&bundle.encode(), "--draft-only").expect(0, &["This was harmless"]);
+    for (has_refusals, words) in [(false, "No request arrived for"), (true, "count those only by the minute")] {
+        let mut bundle = bundle.clone();
+        for record in bundle.journals.iter_mut().flat_map(|journal| &mut journal.records) {
+            let Event::Activity(activity) = &mut record.event else { continue };
+            (activity.reads, activity.writes, activity.outcomes) = Default::default();
+            activity.writes.answers.extend(has_refusals.then_some((429, 100)));
+        }
+        let run = Reproduction::run(&bundle.encode(), "--draft-only");
+        run.expect(0, &[words]);
+        assert!(!run.output.contains("harmless"), "{}", run.output);
+    }
 }
 
 #[test]

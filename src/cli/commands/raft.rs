@@ -185,9 +185,10 @@ async fn recover(context: &Context, args: Recover) -> Outcome {
         files.extend(context.env.setting("CONFIG_PATH").map(PathBuf::from));
     }
     let environment = crate::server::environment_variables();
-    let recovered = crate::server::recover::recover(&context.runtime, &files, &environment);
+    let recovered = crate::server::recover::recover_with_age(&context.runtime, &files, &environment);
     let recovered = progress::with_spinner("Asking the other members", recovered).await;
-    let text = match recovered.map_err(|reason| Failure::local(format!("Nothing was changed: {reason}")))? {
+    let (outcome, age) = recovered.map_err(|reason| Failure::local(format!("Nothing was changed: {reason}")))?;
+    let text = match outcome {
         RecoveryOutcome::Alone => "Nothing was changed: this node is already the only voter. Start it.".to_string(),
         RecoveryOutcome::Quorum => {
             return Err(Failure::local(
@@ -205,6 +206,7 @@ async fn recover(context: &Context, args: Recover) -> Outcome {
             if !kept.is_empty() {
                 text += &format!(" Members that are running and will vote again: {}.", kept.join(", "));
             }
+            text += &format!("\n{age}");
             text += "\nDo not recover another node too: while this node is down, that would create a second cluster.";
             text + "\nTo bring a removed node back, move its data directory aside and start it: it joins as a new node. Removed \
                     nodes that start together with their old data can form a second cluster."

@@ -16,8 +16,10 @@ use crate::cli::progress::{self, Progress};
 use crate::cli::{EXIT_SERVER, Failure, Outcome, data, table};
 use crate::client::{ApiRequest, ApiResponse, Client};
 use holdfast_base::archive::pairs::PairReader;
-use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, WITH_TEXT_KEYS};
+use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, WITH_TEXT_KEYS, data_time};
 use holdfast_base::records::key_text;
+use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::clock::format_with_age;
 use holdfast_base::runtime::disk::{File, FileOptions};
 
 pub use crate::compat::program::cli_snapshot::*;
@@ -149,9 +151,7 @@ async fn restore(context: &Context, restore: Restore) -> Outcome {
     let client = context.client().await?;
     let name = if restore.force { "snapshot-force" } else { "snapshot" };
     let mut request = ApiRequest::new(http::Method::POST, format!("sys/storage/raft/{name}"));
-    if restore.dry_run {
-        request = request.query("dry_run", "true");
-    }
+    request = request.query(if restore.dry_run { "dry_run" } else { "report" }, "true");
     context.check_dry_run(&client, &request)?;
     let what = if restore.dry_run { "Comparing the snapshot" } else { "Restoring the snapshot" };
     let failed = |error: &dyn std::fmt::Display| Failure::server(format!("Error installing the snapshot: {error}"));
@@ -160,7 +160,35 @@ async fn restore(context: &Context, restore: Restore) -> Outcome {
         let mut answer: Value = answer.parse().map_err(|error| failed(&error))?;
         return show_changes(context, &answer["data"].take());
     }
+    // An earlier release sends no report.
+    show_result(context, &answer.parse().unwrap_or_default());
     Ok(0)
+}
+
+/// Prints to the error output, because scripts expect no output of a restore.
+fn show_result(context: &Context, answer: &Value) {
+    let report = &answer["data"];
+    if let Some(origin) = describe_report(context, report) {
+        output::print_error(&format!("Restored {origin}."));
+    }
+    if let (Some(node), Some(file)) = (report["undo_node"].as_str(), report["undo_file"].as_str()) {
+        output::print_error(&format!("The replaced data stays for seven days in {file} on {node}."));
+        output::print_error(match report["seals"] == true {
+            true => "To undo this restore, start a new cluster from that file with `server -restore`.",
+            false => "To undo this restore, restore that file.",
+        });
+    }
+    for warning in answer["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        output::print_error(&format!("WARNING! {warning}"));
+    }
+}
+
+fn describe_report(context: &Context, report: &Value) -> Option<String> {
+    Some(describe_origin(context, report["cluster_id"].as_str()?, UnixTime::parse_rfc3339(report["time"].as_str()?)?))
+}
+
+fn describe_origin(context: &Context, cluster_id: &str, time: UnixTime) -> String {
+    format!("the data of the cluster {cluster_id:?} at {}", format_with_age(time, context.runtime.clock.now()))
 }
 
 /// Sends a file as the body of a request, and shows `what` with the progress.
@@ -185,6 +213,9 @@ pub(super) async fn upload_file(
 fn show_changes(context: &Context, report: &Value) -> Outcome {
     if context.format != Format::Table {
         return output::print_structured(context, report);
+    }
+    if let Some(origin) = describe_report(context, report) {
+        output::print_error(&format!("The snapshot has {origin}.\n"));
     }
     let changes = report["changes"].as_array().map(Vec::as_slice).unwrap_or_default();
     let row = |change: &Value| {
@@ -229,6 +260,7 @@ async fn inspect(context: &Context, mut inspect: Inspect) -> Outcome {
                 found.add_part(part).map_err(|error| failed(&error))?;
             }
         }
+        found.time = data_time(&reader);
         reader.finish().map(drop).map_err(|error| failed(&error))
     };
     progress::with_progress_bar("Reading the snapshot", &progress, reading).await?;
@@ -238,12 +270,17 @@ async fn inspect(context: &Context, mut inspect: Inspect) -> Outcome {
     let has_mounts = found.meta.holdfast.is_some() && found.kinds.keys().any(|name| name.starts_with("logical/"));
     let paths = if inspect.details && has_mounts { mount_paths(context).await } else { BTreeMap::new() };
     output::print_line(&found.to_text(inspect.details, &paths));
+    // The table has the form of Vault's, which scripts read.
+    if let (Some(own), Some(time)) = (&found.meta.holdfast, found.time) {
+        output::print_error(&format!("\nThe snapshot has {}.", describe_origin(context, &own.cluster_id, time)));
+    }
     Ok(0)
 }
 
 /// The content of an archive.
 struct ArchiveSummary {
     meta: Meta,
+    time: Option<UnixTime>,
     pairs: PairReader,
     depth: usize,
     filter: String,
@@ -255,6 +292,7 @@ impl ArchiveSummary {
     fn new(inspect: &Inspect) -> ArchiveSummary {
         ArchiveSummary {
             meta: Meta::default(),
+            time: None,
             pairs: PairReader::default(),
             depth: usize::try_from(inspect.depth).unwrap_or(usize::MAX).max(1),
             filter: inspect.filter.clone(),
@@ -338,7 +376,11 @@ impl ArchiveSummary {
             .into_iter()
             .map(|(name, count, size)| json!({ "Name": name, "Count": count, "Size": size }))
             .collect();
-        json!({ "Meta": self.meta, "StatsKV": kinds, "TotalSizeKV": self.total })
+        let mut shown = json!({ "Meta": self.meta, "StatsKV": kinds, "TotalSizeKV": self.total });
+        if let Some(time) = self.time.filter(|_| self.meta.holdfast.is_some()) {
+            shown["Time"] = time.rfc3339().into();
+        }
+        shown
     }
 }
 

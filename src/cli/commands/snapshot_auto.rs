@@ -86,7 +86,10 @@ async fn show_all(context: &Context) -> Outcome {
         return output::print_structured(context, &found);
     }
     let rows: Vec<Vec<String>> = found.iter().map(|(name, status)| schedule_row(name, status)).collect();
-    output::print_line(&table::format_table(&["Schedule", "Last Snapshot", "Next Snapshot", "Result"], &rows));
+    output::print_line(&table::format_table(
+        &["Schedule", "Last Snapshot", "Next Snapshot", "Result", "Last Verified"],
+        &rows,
+    ));
     Ok(0)
 }
 
@@ -102,11 +105,13 @@ fn schedule_row(name: &str, status: &Value) -> Vec<String> {
     let result = match (error.is_empty(), warning.is_empty()) {
         _ if text("last_snapshot_start").is_empty() => String::new(),
         (false, _) => error,
+        _ if text("verify_status") == "failed" => format!("damaged backup: {}", text("verify_error")),
         _ if !text("archive_error").is_empty() => format!("log archive: {}", text("archive_error")),
         (true, false) => format!("ok, but {warning}"),
         (true, true) => "ok".to_string(),
     };
-    vec![name.to_string(), moment("last_snapshot_start"), moment("next_snapshot_start"), result]
+    let verified = Some(moment("last_verified_time")).filter(|time| !time.is_empty()).unwrap_or_else(|| "never".into());
+    vec![name.to_string(), moment("last_snapshot_start"), moment("next_snapshot_start"), result, verified]
 }
 
 async fn write(context: &Context, write: Write) -> Outcome {

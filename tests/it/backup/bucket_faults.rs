@@ -28,7 +28,9 @@ fn start_with_bucket() -> (Cluster, MockBucket) {
 fn start_with_large_archive(config: &str) -> (Cluster, MockBucket) {
     let mut cluster = Cluster::start_ready_with(3, &ExtraConfig { top: config.into(), ..ExtraConfig::default() });
     let bucket = MockBucket::start(cluster.ports.next());
-    let url = start_archive(&cluster, &bucket.schedule("1h", "5m")).display().to_string();
+    let mut schedule = bucket.schedule("1h", "5m");
+    schedule["verify_interval"] = 0.into();
+    let url = start_archive(&cluster, &schedule).display().to_string();
     let (folder, time) = (url.strip_prefix("s3://backups/").expect("a URL"), now().0);
     let name = |index: u64| format!("{folder}/{OLD_TIMELINE}/{index:016}-{:016}-0-{}.seg", index + 1, time);
     bucket.state().objects.extend((0..60_000).map(|index| (name(index), Vec::new())));

@@ -9,4 +9,6 @@ mod recovery;
 mod recovery_rules;
 mod rehearsal;
 mod schedules;
+mod self_check;
 mod snapshots;
+mod undo;

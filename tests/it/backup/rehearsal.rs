@@ -182,6 +182,52 @@ fn a_rehearsal_serves_reads_and_logins_and_leaves_the_files_of_production() {
 }
 
 #[test]
+fn a_rehearsal_issues_no_credential() {
+    let mut production = Cluster::start_ready(1);
+    let set = |path: &str, body: Value| write(&production, path, body);
+    for engine in ["ssh", "pki", "transit", "totp"] {
+        set(&format!("sys/mounts/{engine}"), json!({ "type": engine }));
+    }
+    let public_key = set("ssh/config/ca", json!({ "key_type": "ssh-ed25519" }))["data"]["public_key"].take();
+    set("ssh/roles/all", json!({ "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*" }));
+    set("pki/root/generate/internal", json!({ "common_name": "ca", "key_type": "ec", "ttl": "48h" }));
+    set("pki/roles/all", json!({ "allow_any_name": true, "no_store": true, "key_type": "ec", "ttl": "1h" }));
+    set("transit/keys/app", json!({ "type": "ed25519" }));
+    set("totp/keys/app", json!({ "generate": true, "issuer": "shop", "account_name": "app" }));
+    set("identity/oidc/key/app", json!({ "allowed_client_ids": "*", "algorithm": "EdDSA" }));
+    set("identity/oidc/role/app", json!({ "key": "app" }));
+    set("sys/policies/acl/all", json!({ "policy": r#"path "*" { capabilities = ["read", "update"] }"# }));
+    set("sys/auth/userpass", json!({ "type": "userpass" }));
+    set("auth/userpass/users/left", json!({ "password": "p", "policies": "all" }));
+    let token = set("auth/userpass/login/left", json!({ "password": "p" }))["auth"]["client_token"].take();
+    let token = token.as_str().expect("a token");
+    let signed = set("transit/sign/app", json!({ "input": "YQ==" }))["data"]["signature"].take();
+    let snapshot = save_snapshot(&production);
+
+    let mut rehearsal = production.prepare_extra_node("spare", "");
+    spawn_rehearsal(&mut rehearsal, &snapshot);
+    rehearsal.wait_for_api();
+    production.unseal(&rehearsal);
+    wait_until_active(&rehearsal);
+    for (method, path, body) in [
+        ("POST", "ssh/sign/all", json!({ "public_key": public_key, "valid_principals": "root" })),
+        ("POST", "pki/issue/all", json!({ "common_name": "shop.test" })),
+        ("POST", "transit/sign/app", json!({ "input": "YQ==" })),
+        ("POST", "transit/hmac/app", json!({ "input": "YQ==" })),
+        ("GET", "totp/code/app", Value::Null),
+        ("GET", "pki/crl/rotate", Value::Null),
+        ("GET", "identity/oidc/token/app", Value::Null),
+    ] {
+        production.active().http(method, path, token, &body).ok();
+        assert_contains_all(&rehearsal.http(method, path, token, &body).status_and_body(), &["400", "is a rehearsal"]);
+    }
+    assert_contains_all(&rehearsal.get("pki/ocsp/MAA=", "").status_and_body(), &["400", "is a rehearsal"]);
+    let verified =
+        rehearsal.http("POST", "transit/verify/app", token, &json!({ "input": "YQ==", "signature": signed }));
+    assert_eq!(verified.ok()["data"]["valid"], true);
+}
+
+#[test]
 fn a_rehearsal_reaches_its_seal() {
     needs!("bao");
     let mut production = Cluster::prepare(1, &ExtraConfig::default());

@@ -48,5 +48,6 @@ fn a_failed_snapshot_is_tried_again_soon_and_at_once_after_a_change() {
 
     // A change does not repeat a good snapshot, which would replace an older one.
     schedule(&cluster, &directory, 1 << 30).ok();
-    assert_eq!(status_with(&cluster, "last_snapshot_url"), good);
+    let later = status_with(&cluster, "last_verified_time");
+    assert!(["last_snapshot_url", "next_snapshot_start"].iter().all(|field| later[field] == good[field]), "{later}");
 }

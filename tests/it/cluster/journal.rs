@@ -40,6 +40,9 @@ fn an_outage_is_recorded_and_collected() {
     let names: Vec<String> = cluster.nodes.iter().map(|node| node.name.clone()).collect();
     assert!(cluster.put(killed, "private-path", "private-value"));
     cluster.active().http("POST", "sys/leases/revoke-prefix/secret/private-path", &cluster.root, &json!({})).ok();
+    let policy = json!({ "policy": r#"path "private-rule" { capabilities = ["read"] }"# });
+    cluster.active().http("PUT", "sys/policies/acl/private-policy", &cluster.root, &policy).ok();
+    cluster.active().http("DELETE", "secret/data/private-path", &cluster.root, &json!({})).ok();
     let has_write = |event: &Event| matches!(event, Event::Activity(minute) if minute.writes.slots.contains(&Slot::Succeeded) && minute.peers.len() == 2);
     wait_for_event(&cluster, killed, "the write and the probes", has_write);
 
@@ -49,6 +52,8 @@ fn an_outage_is_recorded_and_collected() {
     assert_eq!(bundle.journals.len(), 3);
     let content = format!("{bundle:?}");
     assert_contains_all(&content, &["sys/init", "sys/unseal", "sys/leases/revoke-prefix/{", "max_lease_ttl"]);
+    assert_contains_all(&content, &["Change { name: \"sys/policies/acl/{", "\"kv/data/{path...}\", is_deletion: true"]);
+    assert!(!content.contains("\"kv/data/{path...}\", is_deletion: false"), "a write of a secret is no change");
     for secret in ["private-", cluster.root.as_str(), cluster.shares[0].as_str()] {
         assert!(!content.contains(secret), "{secret}");
     }

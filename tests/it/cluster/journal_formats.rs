@@ -5,8 +5,10 @@ use std::path::Path;
 
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_core::journal::bundle::{BUNDLE_BYTES_MAX, Bundle, BundleError, Journal};
-use holdfast_core::journal::event::{Activity, Event, Member, NodeDescription, PeerTiming, Record, Slot, Traffic};
-use holdfast_core::journal::file::{HEADER, JournalFile};
+use holdfast_core::journal::event::{
+    Activity, Event, Member, NodeDescription, Outcomes, PeerTiming, Record, Slot, Traffic,
+};
+use holdfast_core::journal::file::{HEADER, JournalFile, push_frame};
 
 const DATA: &str = "/data";
 const FILE: &str = "/data/journal/events";
@@ -53,6 +55,11 @@ async fn the_ring_keeps_a_week_without_faults_in_16_mib() {
         writes: traffic,
         sync_ms: vec![100; 60],
         peers: (0..6).map(|number| (name(number), timing.clone())).collect(),
+        outcomes: Outcomes {
+            answers: vec![1_000_000; 12],
+            error_percents: [400, 403, 404].map(|status| (status, vec![20; 12])).into(),
+            ..Outcomes::default()
+        },
     };
     let member = |number| Member { node_id: name(number), incarnation: u64::MAX, address: name(number), voter: true };
     let members = Event::Members { cluster_id: name(0), members: (0..7).map(member).collect() };
@@ -167,13 +174,22 @@ async fn a_new_journal_leaves_the_disk_reserve_free() {
 fn records_keep_their_formats() {
     let bundle = Bundle::decode(&gzip(SAMPLE)).expect("a bundle");
     assert_eq!(Bundle::decode(&bundle.encode()).as_ref(), Ok(&bundle));
-    let stored: Vec<String> = bundle.journals[0]
-        .records
-        .iter()
-        .map(|record| hex::encode(postcard::to_stdvec(record).expect("a record")))
-        .collect();
     let golden = std::fs::read_to_string(crate::support::root().join("tests/it/fixtures/journal-records.txt"));
-    assert_eq!(stored, golden.expect("a file").lines().collect::<Vec<_>>());
+    let (golden, records) = (golden.expect("a file"), &bundle.journals[0].records);
+    assert_eq!(golden.lines().count(), records.len());
+    let mut export = HEADER.to_vec();
+    for (line, record) in golden.lines().zip(records) {
+        // 0.3.0 has written the first lines. Its readers ignore the bytes that an activity has now at its end.
+        let added = if matches!(&record.event, Event::Activity(it) if it.outcomes == Outcomes::default()) {
+            "000000"
+        } else {
+            ""
+        };
+        assert_eq!(hex::encode(postcard::to_stdvec(record).expect("a record")), format!("{line}{added}"));
+        push_frame(&mut export, 0, &hex::decode(line).expect("hex"));
+    }
+    let decoded = Journal::decode(&export).expect("a journal").records;
+    assert!(records.iter().all(|record| decoded.contains(record)), "{decoded:?}");
 }
 
 #[test]

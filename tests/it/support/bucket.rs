@@ -33,6 +33,10 @@ pub struct BucketState {
     pub hides_segments: bool,
     /// Whether all snapshots are in Glacier.
     pub has_cold_snapshots: bool,
+    /// Whether the last byte of each download is wrong.
+    pub damages_downloads: bool,
+    /// Requests for an object with these methods get 403.
+    pub forbidden_methods: Vec<&'static str>,
 }
 
 impl MockBucket {
@@ -85,14 +89,25 @@ impl MockBucket {
         let (name, mut state) = (&target[1..], self.state());
         let error = |status, code: &str| (status, format!("<Error><Code>{code}</Code></Error>").into_bytes());
         match (method, state.refusals.get(name).copied()) {
+            _ if state.forbidden_methods.contains(&method) => return error(403, "AccessDenied"),
             ("PUT", _) => drop(state.objects.insert(name.to_string(), body)),
             ("DELETE", Some(code)) => return error(403, code),
             ("DELETE", None) => drop(state.objects.remove(name)),
-            // All objects of the tests fit into one range.
-            _ => return state.objects.get(name).map_or_else(|| error(404, "NoSuchKey"), |body| (206, body.clone())),
+            _ => {
+                let Some(body) = state.objects.get(name) else { return error(404, "NoSuchKey") };
+                let mut part = read_range(request, body).to_vec();
+                part.last_mut().into_iter().for_each(|byte| *byte ^= u8::from(state.damages_downloads));
+                return (206, part);
+            }
         }
         (200, Vec::new())
     }
+}
+
+fn read_range<'a>(request: &MockRequest, body: &'a [u8]) -> &'a [u8] {
+    let range = request.header("range").strip_prefix("bytes=").and_then(|range| range.split_once('-'));
+    let [first, last] = <[&str; 2]>::from(range.expect("a range")).map(|end| end.parse::<usize>().expect("a number"));
+    &body[first.min(body.len())..body.len().min(last + 1)]
 }
 
 impl BucketState {

@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::writer::BLOCK;
 use super::{ArchiveError, META, Meta, SEALED_SUMS, STATE, SUMS, format_checksums};
+use crate::runtime::UnixTime;
 
 /// Maximum size in bytes of each file in an archive, except for the state itself. One of these files lists the members
 /// of the cluster.
@@ -31,6 +32,7 @@ pub struct Reader {
     sums: Vec<(String, [u8; 32])>,
     listed_sums: Option<String>,
     sealed: Option<Bytes>,
+    time: Option<UnixTime>,
 }
 
 struct TarEntry {
@@ -52,6 +54,7 @@ impl Default for Reader {
             sums: Vec::new(),
             listed_sums: None,
             sealed: None,
+            time: None,
         }
     }
 }
@@ -166,6 +169,10 @@ impl Reader {
         if !is_extension && self.sums.iter().any(|(known, _)| *known == name) {
             return Err(layout(&format!("it contains {name} twice")));
         }
+        if name == META {
+            let nanos = head.mtime().ok().and_then(|seconds| i64::try_from(seconds).ok()?.checked_mul(1_000_000_000));
+            self.time = nanos.filter(|nanos| *nanos > 0).map(UnixTime);
+        }
         let padding = (BLOCK - (size % BLOCK as u64) as usize) % BLOCK;
         self.file = Some(TarEntry { name, left: size, padding, hash: Sha256::new(), small: Vec::new() });
         Ok(true)
@@ -193,6 +200,12 @@ impl Reader {
         }
         Ok(None)
     }
+}
+
+/// Returns the time of the archive's data, once the reader has returned [`ArchivePart::Meta`]. It is the modification
+/// time of `meta.json`, which all releases and Vault set.
+pub fn data_time(reader: &Reader) -> Option<UnixTime> {
+    reader.time
 }
 
 /// Marks an extension header, which precedes a file that is too large for a plain header.

@@ -72,6 +72,13 @@ impl UnixTime {
     }
 }
 
+/// Formats a time with its age, in whole seconds: `2026-03-01T10:15:00Z (26h3m0s ago)`.
+pub fn format_with_age(time: UnixTime, now: UnixTime) -> String {
+    let second = UnixTime(time.0 - time.0 % 1_000_000_000);
+    let side = if time <= now { "ago" } else { "ahead of this clock" };
+    format!("{} ({} {side})", second.rfc3339(), crate::duration::format_like_go(now.abs_diff(time)))
+}
+
 /// The clocks that a runtime must provide.
 pub trait ClockSource: Send + Sync + 'static {
     /// Returns the wall time, which may jump.

@@ -228,6 +228,13 @@ figures! {
     SnapshotLatestStale      Gauge     "vault.autosnapshots.latest.stale" "1 if the last stored snapshot of a schedule did not replace its latest.snap." ["snapshot_config_name"];
     ArchiveLag               Gauge     "vault.autosnapshots.archive.lag" "Seconds of the newest writes that the log archive cannot restore yet." ["snapshot_config_name"];
     ArchiveFailing           Gauge     "vault.autosnapshots.archive.failing" "1 while the log archive cannot store or delete its files." ["snapshot_config_name"];
+    BackupVerified           Gauge     "vault.autosnapshots.last_verified_time" "Time at which the last successful self-check of a schedule's backups began, in seconds since 1970." ["snapshot_config_name"];
+    BackupDamaged            Gauge     "vault.autosnapshots.verify.failing" "1 from a self-check that has found a damaged backup until one passes." ["snapshot_config_name"];
+    BackupLastDamage         Gauge     "vault.autosnapshots.verify.last_failure_time" "Time at which a self-check has last found a damaged backup, in seconds since 1970." ["snapshot_config_name"];
+    BackupCheckBlocked       Gauge     "vault.autosnapshots.verify.blocked" "1 if the last self-check had no result, for another reason than a missing right to read." ["snapshot_config_name"];
+    ClientAnswers            Counter   "vault.http.answers" "Answers to requests outside sys/, by result: success, 400, 403, 404, 429, other_4xx, abandoned or 5xx." ["result"];
+    HandshakeFailures        Counter   "vault.http.handshake_failures" "Failed TLS handshakes at the API listeners." ["reason"];
+    Ready                    Gauge     "vault.core.ready" "1 while this node passes sys/health/ready.";
 }
 
 impl From<Metric> for MetricId {

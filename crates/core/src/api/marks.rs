@@ -16,6 +16,7 @@ pub(crate) struct Marks {
     pub is_urgent: bool,
     pub is_journaled: bool,
     pub in_rehearsal: bool,
+    pub issues_credential: bool,
     pub while_locked: bool,
     pub reads_snapshots: bool,
     pub uses_lockouts: bool,
@@ -30,6 +31,7 @@ impl Marks {
         is_urgent: false,
         is_journaled: false,
         in_rehearsal: false,
+        issues_credential: false,
         while_locked: false,
         reads_snapshots: false,
         uses_lockouts: false,
@@ -136,6 +138,12 @@ impl HandlerFunctions {
         self
     }
 
+    /// Marks a read whose answer other services accept as a proof, such as a signed token. A rehearsal refuses it.
+    pub const fn issues_credential(mut self) -> HandlerFunctions {
+        self.marks.issues_credential = true;
+        self
+    }
+
     /// Lets a locked namespace serve the row.
     pub const fn while_locked(mut self) -> HandlerFunctions {
         self.marks.while_locked = true;
@@ -184,6 +192,7 @@ mod tests {
                     (marks.is_urgent, "urgent"),
                     (marks.is_journaled, "journaled"),
                     (marks.in_rehearsal, "in_rehearsal"),
+                    (marks.issues_credential, "issues_credential"),
                     (marks.while_locked, "while_locked"),
                     (marks.reads_snapshots, "reads_snapshots"),
                     (marks.uses_lockouts, "uses_lockouts"),

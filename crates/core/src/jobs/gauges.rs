@@ -2,6 +2,7 @@
 
 use crate::Core;
 use holdfast_base::telemetry::{Metric, MetricId};
+use holdfast_node::health::not_ready_reason;
 use holdfast_raft::divergence;
 
 pub fn update_gauges(core: &Core) {
@@ -18,9 +19,11 @@ pub fn update_gauges(core: &Core) {
         crate::jobs::usage::FIGURES.iter().for_each(|figure| metrics.clear(*figure));
         metrics.by_id(MetricId::SnapshotsForeign).clear();
         metrics.by_id(MetricId::SnapshotLatestStale).clear();
+        crate::snapshots::self_check::update_gauges(core, &[]);
     } else if let Some(leases) = core.raft.state().lease_count() {
         metrics.set(Metric::Leases, leases as f64);
     }
+    metrics.by_id(MetricId::Ready).set_flag(not_ready_reason(&core.node.health()).is_none());
     metrics.set_flag(Metric::Initialized, core.node.is_initialized_now());
     metrics.set_flag(Metric::RaftIsLeader, core.raft.leader_term().is_some());
     metrics.set_flag(Metric::RaftFaulted, core.raft.fault().is_some());

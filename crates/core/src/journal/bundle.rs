@@ -9,7 +9,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::event::{ACTIVITY_MS, Activity, Event, Record, SLOT_MS};
+use super::event::{ACTIVITY_MS, Activity, Event, Outcomes, Record, SLOT_MS, WINDOW_MS};
 use super::file;
 use holdfast_base::runtime::Disk;
 
@@ -173,7 +173,7 @@ impl Journal {
         let (mut records, mut seen, mut process_order) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
         for bytes in file::split_export(export)? {
             if seen.insert(bytes)
-                && let Some(record) = postcard::from_bytes::<Record>(bytes).ok().and_then(validate)
+                && let Some(record) = decode_record(bytes).and_then(validate)
             {
                 process_order.entry(record.process).or_insert(records.len());
                 records.push(record);
@@ -222,6 +222,11 @@ impl Journal {
     }
 }
 
+/// An `Activity` of 0.3.0 ends before its [`Outcomes`], whose three empty lists are three zeros.
+fn decode_record(bytes: &[u8]) -> Option<Record> {
+    postcard::from_bytes(bytes).or_else(|_| postcard::from_bytes(&[bytes, &[0; 3]].concat())).ok()
+}
+
 fn to_line(value: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(value).expect("all keys are strings or numbers");
     line.push(b'\n');
@@ -263,6 +268,8 @@ fn validate(mut record: Record) -> Option<Record> {
         Event::ProbeFailed { peer, waited_ms } => (vec![peer], *waited_ms),
         Event::KmsRecovered { seal } => (vec![seal], 0),
         Event::Command { name, took_ms, .. } => (vec![name], *took_ms),
+        Event::Change { name, .. } => (vec![name], 0),
+        Event::Certificate { listener, expires } => (vec![listener], expires.unsigned_abs()),
         Event::ClockJumped { by_ms } => (Vec::new(), by_ms.unsigned_abs()),
         Event::Paused { duration_ms: number }
         | Event::DiskSlow { waited_ms: number }
@@ -277,6 +284,10 @@ fn validate(mut record: Record) -> Option<Record> {
         | Event::DiskFailed { .. }
         | Event::DiskRecovered { .. }
         | Event::StorageFailed
+        | Event::Reloaded { .. }
+        | Event::OutdatedDirectory
+        | Event::Diverged
+        | Event::SiteContact { .. }
         | Event::FileUnreadable => (Vec::new(), 0),
     };
     texts.into_iter().for_each(replace_controls);
@@ -285,7 +296,16 @@ fn validate(mut record: Record) -> Option<Record> {
 
 /// Returns the largest count or offset, or `None` if the lists are longer than a minute or begin after the record.
 fn validate_activity(activity: &mut Activity, uptime_ms: u64) -> Option<u64> {
-    let Activity { from_uptime_ms, reads, writes, other_answers, service_calls, sync_ms, peers } = activity;
+    let Activity { from_uptime_ms, reads, writes, other_answers, service_calls, sync_ms, peers, outcomes } = activity;
+    let Outcomes { answers, error_percents, failed_handshakes } = outcomes;
+    let lengths = error_percents.values().map(Vec::len).chain(failed_handshakes.values().map(Vec::len));
+    if lengths.fold(answers.len(), usize::max) as u64 * WINDOW_MS > ACTIVITY_MS
+        || error_percents
+            .iter()
+            .any(|(status, percents)| !(400..600).contains(status) || percents.iter().any(|it| *it > 100))
+    {
+        return None;
+    }
     for (mut name, timing) in std::mem::take(peers) {
         replace_controls(&mut name);
         peers.insert(name, timing);

@@ -1,13 +1,14 @@
-//! Counts answers by status. A request does nothing else for the journal.
+//! Collects what the listeners report: answers by status, failed handshakes and certificates. A request does nothing
+//! else for the journal.
 
 use std::collections::BTreeMap;
 
-use super::event::Slot;
+use super::event::{HandshakeFailure, Slot};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::sync::Mutex;
 
 /// The status for a request whose client left before the answer, as in the logs of nginx.
-const ABANDONED: u16 = 499;
+pub(super) const ABANDONED: u16 = 499;
 
 /// The status for a request whose client left during its upload, which is no failure of the server.
 const INCOMPLETE: u16 = 400;
@@ -18,6 +19,9 @@ pub struct AnswerCounters {
     pub(super) writes: AnswerCounter,
     pub(super) others: AnswerCounter,
     pub(super) services: AnswerCounter,
+    pub(super) failed_handshakes: Mutex<BTreeMap<HandshakeFailure, u32>>,
+    /// The expiry of each listener's certificate, by the listener's address.
+    pub(super) certificates: Mutex<BTreeMap<String, i64>>,
 }
 
 impl AnswerCounters {
@@ -29,6 +33,14 @@ impl AnswerCounters {
             "POST" | "PUT" | "PATCH" | "DELETE" if is_data => self.writes.begin(),
             _ => self.others.begin(),
         }
+    }
+
+    pub fn count_failed_handshake(&self, reason: HandshakeFailure) {
+        *self.failed_handshakes.lock().entry(reason).or_default() += 1;
+    }
+
+    pub fn set_certificate(&self, listener: String, expires: i64) {
+        self.certificates.lock().insert(listener, expires);
     }
 
     /// Counts the result of a backend's call to another service.

@@ -2,7 +2,7 @@
 //! the path of a secret.
 //!
 //! The file stores variants and fields by position. Add a variant only at the end of [`Event`], where older readers
-//! skip it, and never change an existing one.
+//! skip it. Add a field only at the end of [`Activity`], where older readers ignore it.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 /// Length of one element of [`Traffic::slots`].
 pub const SLOT_MS: u64 = 250;
+
+/// Length of one element of the lists in [`Outcomes`].
+pub const WINDOW_MS: u64 = 5000;
 
 /// Longest time that one [`Activity`] covers.
 pub const ACTIVITY_MS: u64 = 60_000;
@@ -26,8 +29,8 @@ pub struct Record {
     pub event: Event,
 }
 
-/// A fact that a node has observed. `Members`, `Role`, `Seal` and `Epoch` are states: the node records them at its
-/// start, after each change, and every hour.
+/// A fact that a node has observed. `Members`, `Role`, `Seal`, `Epoch` and `Certificate` are states: the node records
+/// them at its start, after each change, and every hour.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
@@ -131,6 +134,30 @@ pub enum Event {
         peer: String,
         waited_ms: u64,
     },
+    /// A client has written or deleted a setting, or has taken access away. `name` is the pattern of the endpoint, after
+    /// the type of its mount, such as `sys/policies/acl/{name...}` or `auth/approle/role/{role_name}`.
+    Change {
+        name: String,
+        is_deletion: bool,
+        in_namespace: bool,
+    },
+    /// The certificate of the listener with this address. The time is that of its first expiry, in seconds since 1970.
+    Certificate {
+        listener: String,
+        expires: i64,
+    },
+    /// A signal has made the node read its configuration again.
+    Reloaded {
+        succeeded: bool,
+    },
+    /// A member has refused this node, because its data directory is an old copy.
+    OutdatedDirectory,
+    /// A leader contradicts this node's data.
+    Diverged,
+    /// This leader has lost or regained the contact with its primary, or with a secondary.
+    SiteContact {
+        is_lost: bool,
+    },
 }
 
 /// A node and its configuration at the start of a process.
@@ -200,6 +227,44 @@ pub struct Activity {
     pub sync_ms: Vec<u32>,
     /// By `node_id`.
     pub peers: BTreeMap<String, PeerTiming>,
+    /// Empty in the journals of 0.3.0.
+    #[serde(default)]
+    pub outcomes: Outcomes,
+}
+
+/// The times of the errors among the reads and writes. Each list has one element for each [`WINDOW_MS`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcomes {
+    pub answers: Vec<u32>,
+    /// For each status from 400, its rounded share of the answers. Counts would shorten the history under load.
+    pub error_percents: BTreeMap<u16, Vec<u8>>,
+    pub failed_handshakes: BTreeMap<HandshakeFailure, Vec<u32>>,
+}
+
+/// The reason why a client got no TLS connection to a listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HandshakeFailure {
+    /// The client has refused this node's certificate.
+    ServerCertificate,
+    /// This node has refused the client's certificate, or has missed it.
+    ClientCertificate,
+    PlainHttp,
+    Other,
+}
+
+impl HandshakeFailure {
+    pub const ALL: [HandshakeFailure; 4] =
+        [Self::ServerCertificate, Self::ClientCertificate, Self::PlainHttp, Self::Other];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::ServerCertificate => "server_certificate",
+            Self::ClientCertificate => "client_certificate",
+            Self::PlainHttp => "plain_http",
+            Self::Other => "other",
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

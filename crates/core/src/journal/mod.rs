@@ -4,17 +4,21 @@
 //! |---|---|
 //! | `event.rs` | the records |
 //! | `counters.rs` | the counters that requests increment |
+//! | `outcomes.rs` | the times of clients' errors, and the metrics on them |
 //! | `recorder.rs` | the records that are not on disk yet, and the measurements of the current minute |
 //! | `sampler.rs` | compares the node's state four times a second, and records the changes |
 //! | `peers.rs` | measures round trips and clocks, and fetches the journals of other members |
 //! | `writer.rs` | the only tasks that wait for the disk |
 //! | `file.rs` | the format on disk |
 //! | `bundle.rs` | the format in which operators collect journals |
+//! | `data_age.rs` | the last time at which a node had a leader |
 
 pub mod bundle;
 pub mod counters;
+pub mod data_age;
 pub mod event;
 pub mod file;
+mod outcomes;
 pub(crate) mod peers;
 pub mod recorder;
 mod sampler;
@@ -71,6 +75,10 @@ impl JournalTasks {
     /// Records that this process has restored a snapshot before it started the journal.
     pub fn record_startup_restore(&self) {
         self.recorder.record_command("server -restore".into(), Duration::ZERO, true);
+    }
+
+    pub fn record_reload(&self, succeeded: bool) {
+        self.recorder.record(Event::Reloaded { succeeded });
     }
 
     pub fn record_stopping(&self) {

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::counters::AnswerCounters;
-use super::event::{ACTIVITY_MS, Activity, DiskCall, Event, NodeDescription, Record, SLOT_MS, Slot};
+use super::event::{ACTIVITY_MS, Activity, DiskCall, Event, NodeDescription, Record, SLOT_MS, Slot, WINDOW_MS};
 use super::file;
+use super::outcomes::{ClientCounts, add_counts};
 use holdfast_base::runtime::{Clock, Disk};
 use holdfast_base::sync::Mutex;
 
@@ -19,6 +20,9 @@ pub(super) const BUFFER_BYTES_MAX: usize = 1 << 20;
 
 /// Limit for each command in one minute. Some commands need no token, and must not push an incident out of the journal.
 const COMMAND_REPEATS_MAX: u32 = 5;
+
+/// Limit of all changes in one minute, in the root and in the other namespaces. Automation makes them all day.
+const CHANGES_MAX: [u32; 2] = [20, 5];
 
 /// A sample that is this late shows that the process did not run.
 const PAUSE_MIN_MS: u64 = 300;
@@ -46,6 +50,11 @@ struct RecorderState {
     start_record: Bytes,
     activity: Activity,
     command_counts: BTreeMap<String, u32>,
+    change_counts: [u32; 2],
+    /// The index of the present window in `activity`, and its counts.
+    window: (usize, ClientCounts),
+    /// The counts that the metrics lack.
+    unreported: ClientCounts,
     /// The uptimes of the last sample, of the end of the last pause, and of the start of each running [`DiskCall`].
     sampled_ms: u64,
     resumed_ms: u64,
@@ -87,6 +96,21 @@ impl Recorder {
         }
     }
 
+    /// Records a change of a setting. `name` must not come from the request.
+    pub(crate) fn record_change(&self, name: String, is_deletion: bool, in_namespace: bool) {
+        let (state, side) = (&mut *self.state.lock(), usize::from(in_namespace));
+        let count = state.command_counts.entry(format!("{name} {is_deletion} {in_namespace}")).or_default();
+        if *count < COMMAND_REPEATS_MAX && state.change_counts[side] < CHANGES_MAX[side] {
+            *count += 1;
+            state.change_counts[side] += 1;
+            self.push(state, Event::Change { name, is_deletion, in_namespace });
+        }
+    }
+
+    pub(super) fn take_unreported_counts(&self) -> ClientCounts {
+        std::mem::take(&mut self.state.lock().unreported)
+    }
+
     pub(super) fn record(&self, event: Event) {
         self.push(&mut self.state.lock(), event);
     }
@@ -118,12 +142,29 @@ impl Recorder {
             let ended = std::mem::replace(&mut state.activity, next);
             self.push(state, Event::Activity(Box::new(ended)));
             state.command_counts.clear();
+            (state.change_counts, state.window) = Default::default();
         }
-        let Activity { from_uptime_ms, reads, writes, other_answers, service_calls, .. } = &mut state.activity;
-        let index = (middle.saturating_sub(*from_uptime_ms) / SLOT_MS) as usize;
-        let read = self.answers.reads.drain(&mut reads.answers, |status| is_2xx(status) || status == 404);
-        store_slot(&mut reads.slots, index, read);
-        store_slot(&mut writes.slots, index, self.answers.writes.drain(&mut writes.answers, is_2xx));
+        let Activity { from_uptime_ms, reads, writes, other_answers, service_calls, outcomes, .. } =
+            &mut state.activity;
+        let offset = middle.saturating_sub(*from_uptime_ms);
+        let (index, window) = ((offset / SLOT_MS) as usize, (offset / WINDOW_MS) as usize);
+        let failed_handshakes = std::mem::take(&mut *self.answers.failed_handshakes.lock());
+        let mut sample = ClientCounts { failed_handshakes, ..ClientCounts::default() };
+        let is_read_success: fn(u16) -> bool = |status| is_2xx(status) || status == 404;
+        for (counter, traffic, is_success) in
+            [(&self.answers.reads, reads, is_read_success), (&self.answers.writes, writes, is_2xx)]
+        {
+            let mut answers = BTreeMap::new();
+            store_slot(&mut traffic.slots, index, counter.drain(&mut answers, is_success));
+            add_counts(&mut traffic.answers, &answers);
+            add_counts(&mut sample.answers, &answers);
+        }
+        if state.window.0 != window {
+            state.window = (window, ClientCounts::default());
+        }
+        state.window.1.add(&sample);
+        state.window.1.store(outcomes, window);
+        state.unreported.add(&sample);
         store_slot(service_calls, index, self.answers.services.drain(&mut BTreeMap::new(), is_2xx));
         self.answers.others.drain(other_answers, is_2xx);
         if late < PAUSE_MIN_MS {

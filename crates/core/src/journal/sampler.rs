@@ -5,12 +5,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::event::{AuditDevice, Event, Member, Role, SLOT_MS};
+use super::outcomes::ClientCounts;
 use super::recorder::millis;
 use crate::Core;
 use holdfast_base::runtime::delay::wait_while_suspended;
+use holdfast_node::replication::has_lost_other_site;
 use holdfast_node::seal::kms::RetryClass;
-use holdfast_raft::MemberStatus;
+use holdfast_raft::identity::is_known_outdated;
 use holdfast_raft::transport::Fitness;
+use holdfast_raft::{MemberStatus, divergence};
 
 /// Time after which the states are recorded again, because the ring drops old records.
 const REPEAT_MS: u64 = 3_600_000;
@@ -30,6 +33,7 @@ const CLOCK_JUMP_MIN_MS: u64 = 500;
 pub(super) async fn run(core: Core) {
     let (mut sampler, recorder) = (Sampler::default(), &core.journal);
     let (mut settled_ms, mut writes_now) = (0, false);
+    ClientCounts::zeros().add_to_metrics(&core.metrics);
     loop {
         if let Some(pause) = recorder.sample_counters() {
             settled_ms = recorder.uptime_ms() + RESUME_MS;
@@ -37,6 +41,7 @@ pub(super) async fn run(core: Core) {
                 tracing::info!("this process did not run for {pause} ms; check CPU limits, swap and the hypervisor");
             }
         }
+        recorder.take_unreported_counts().add_to_metrics(&core.metrics);
         let members = core.raft.members();
         sampler.sample_clock(&core);
         sampler.sample_states(&core, &members);
@@ -46,6 +51,7 @@ pub(super) async fn run(core: Core) {
             sampler.sample_disk_wait(&core);
             sampler.sample_peers(&core, &members);
             sampler.sample_quorum(&core, &members);
+            sampler.sample_sites(&core);
         }
         // Every second sample becomes the sign of life on disk.
         writes_now = !writes_now;
@@ -68,6 +74,8 @@ struct Sampler {
     is_disk_slow: bool,
     is_disk_full: bool,
     has_storage_failed: bool,
+    is_outdated: bool,
+    has_lost_site: bool,
     is_quorum_lost: bool,
     kms_failures: BTreeMap<String, RetryClass>,
     peers: BTreeMap<String, PeerSample>,
@@ -125,6 +133,8 @@ impl Sampler {
         if self.has_had_audit {
             states.push(Event::AuditDevices { devices });
         }
+        let certificates = core.journal.answers.certificates.lock().clone();
+        states.extend(certificates.into_iter().map(|(listener, expires)| Event::Certificate { listener, expires }));
         if core.journal.uptime_ms() >= self.repeat_at_ms {
             self.repeat_at_ms = core.journal.uptime_ms() + REPEAT_MS;
             self.states.clear();
@@ -142,7 +152,21 @@ impl Sampler {
         }
         if !self.has_storage_failed && core.raft.fault().is_some() {
             self.has_storage_failed = true;
-            core.journal.record(Event::StorageFailed);
+            core.journal.record(if divergence::reason(&core.raft).is_some() {
+                Event::Diverged
+            } else {
+                Event::StorageFailed
+            });
+        }
+        if update(&mut self.is_outdated, is_known_outdated(core.raft.identity())) {
+            core.journal.record(Event::OutdatedDirectory);
+        }
+    }
+
+    fn sample_sites(&mut self, core: &Core) {
+        let is_lost = has_lost_other_site(&core.replication);
+        if update(&mut self.has_lost_site, is_lost) {
+            core.journal.record(Event::SiteContact { is_lost });
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::bundle::Journal;
-use super::event::{Event, NodeDescription, SLOT_MS, Slot};
+use super::event::{Event, HandshakeFailure, NodeDescription, SLOT_MS, Slot, WINDOW_MS};
 use super::file::JournalFile;
 use super::recorder::{BUFFER_BYTES_MAX, Recorder};
 use super::writer::write_buffer;
@@ -85,6 +85,42 @@ async fn a_pause_is_not_a_slow_disk() {
     let last = unwritten_journal(&recorder).await.records.pop().unwrap();
     let Event::Activity(activity) = last.event else { panic!("the last record is no activity") };
     assert_eq!(activity.sync_ms, [0, 0, 0, 0, 0, 3]);
+}
+
+#[tokio::test]
+async fn outcomes_date_refusals_and_failed_handshakes() {
+    let (recorder, clock) = start_recorder();
+    for statuses in [[200; 4], [200, 403, 403, 403], [200; 4]] {
+        for status in statuses {
+            recorder.answers.begin_request("GET", "/v1/secret/data/a").finish(status);
+            for _ in 0..WINDOW_MS / SLOT_MS / 4 {
+                clock.advance(SLOT_MS);
+                recorder.sample_counters();
+            }
+        }
+        recorder.answers.count_failed_handshake(HandshakeFailure::PlainHttp);
+    }
+    let last = unwritten_journal(&recorder).await.records.pop().unwrap();
+    let Event::Activity(activity) = last.event else { panic!("the last record is no activity") };
+    assert_eq!(activity.outcomes.answers, [4, 4, 4]);
+    assert_eq!(activity.outcomes.error_percents, BTreeMap::from([(403, vec![0, 75])]));
+    assert_eq!(activity.outcomes.failed_handshakes, BTreeMap::from([(HandshakeFailure::PlainHttp, vec![0, 1, 1])]));
+}
+
+#[tokio::test]
+async fn tenants_do_not_displace_the_changes_of_the_root() {
+    let (recorder, _) = start_recorder();
+    for in_namespace in [true, false] {
+        (0..100).for_each(|number| recorder.record_change(format!("sys/{number}"), false, in_namespace));
+    }
+    let records = unwritten_journal(&recorder).await.records;
+    let count = |wanted| {
+        records
+            .iter()
+            .filter(|it| matches!(it.event, Event::Change { in_namespace, .. } if in_namespace == wanted))
+            .count()
+    };
+    assert_eq!([count(true), count(false)], [5, 20]);
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
-//! The record of the snapshots that this cluster has uploaded or adopted. The server has no right to read objects, so
-//! only this record tells them from those of another cluster (protocol.md, "Rules of recovery").
+//! The record of the snapshots that this cluster has uploaded or adopted. The server may lack the right to read
+//! objects, so only this record tells them from those of another cluster (protocol.md, "Rules of recovery").
 //!
 //! Its kind stays when the cluster restores its own snapshot, and is not sent to a second site. Its key has the
 //! cluster's id, so a cluster that starts from the snapshot of another one owns nothing.

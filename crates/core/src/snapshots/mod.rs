@@ -3,7 +3,7 @@
 //! It uses `node`, `mounts` and `state`.
 
 pub(crate) mod changes;
-pub(crate) mod failback;
+mod file;
 mod ledger;
 pub(crate) mod loaded;
 pub mod log_archive;
@@ -13,6 +13,8 @@ pub(crate) mod retention;
 pub(crate) mod save;
 pub(crate) mod schedule;
 pub(crate) mod scratch;
+pub(crate) mod self_check;
 pub mod startup_restore;
 #[cfg(test)]
 mod testing;
+pub mod undo;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::Core;
+use crate::snapshots::file::SealDigest;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::Record;
 use holdfast_base::records::namespace::NamespaceId;
@@ -19,6 +20,7 @@ use holdfast_node::state::UnsealedKeys;
 use holdfast_node::state::settings;
 use holdfast_outbound::aws::{self, Keys};
 use holdfast_raft::barrier::BarrierTxn;
+use holdfast_raft::state::SetHash;
 
 /// Secret settings, which the API never returns.
 pub(crate) const SECRETS: [&str; 4] =
@@ -68,6 +70,13 @@ pub(crate) struct Schedule {
     /// Time between two segments of the log archive; zero turns it off.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
     pub(crate) archive_interval: Duration,
+    /// Time between two self-checks; zero turns them off.
+    #[serde(default = "default_verify_interval")]
+    pub(crate) verify_interval: Duration,
+}
+
+pub(crate) fn default_verify_interval() -> Duration {
+    Duration::from_secs(24 * 3600)
 }
 
 impl Schedule {
@@ -206,6 +215,7 @@ impl Schedule {
             storage_type: String::new(),
             settings: BTreeMap::new(),
             archive_interval: Duration::ZERO,
+            verify_interval: default_verify_interval(),
         }
     }
 }
@@ -225,7 +235,8 @@ pub(crate) struct Status {
     /// Number of failures since the last success, or since the schedule was written.
     #[serde(default)]
     pub(crate) failures: u32,
-    /// Whether the schedule was written after this snapshot had failed. The next one is then due at once.
+    /// Whether the next snapshot is due at once: the schedule was written after this one had failed, or a self-check
+    /// has missed or refused this one.
     #[serde(default)]
     pub(crate) rewritten: bool,
     /// Number of foreign snapshots at the last success; `None` if an earlier release took that snapshot.
@@ -237,6 +248,58 @@ pub(crate) struct Status {
     /// Uploads whose record could not be committed. The next upload records them.
     #[serde(default)]
     pub(crate) unrecorded: Vec<UnrecordedUpload>,
+    #[serde(default)]
+    pub(crate) snapshot: SnapshotFacts,
+    #[serde(default)]
+    pub(crate) check: CheckStatus,
+}
+
+/// The last successful snapshot. All fields are empty if an earlier release took it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct SnapshotFacts {
+    /// `node_id` of the node that stored it, or of the last one that has seen it in a directory.
+    pub(crate) node: String,
+    /// Whether `latest.snap` is its copy.
+    pub(crate) has_latest: bool,
+    /// Hash of its shared records.
+    pub(crate) content: Option<SetHash>,
+    pub(crate) seal: Option<SealDigest>,
+}
+
+/// The results of a schedule's self-checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CheckStatus {
+    /// Start of the last check; `None` makes the next one due at once.
+    pub(crate) start: Option<UnixTime>,
+    /// Number of checks since the last one that passed.
+    pub(crate) attempts: u32,
+    /// Start of the last check that passed.
+    pub(crate) verified: Option<UnixTime>,
+    /// Time and description of the last damage. They stay after a later check has passed.
+    pub(crate) damage: Option<(UnixTime, String)>,
+    /// Whether no check has passed since that damage.
+    pub(crate) is_damaged: bool,
+    /// Why the last check had no result; empty if it had one.
+    pub(crate) obstacle: String,
+    /// Whether that obstacle is a refusal of the bucket.
+    pub(crate) is_refused: bool,
+    /// The epoch of the state to which these results belong.
+    pub(crate) epoch: Option<u64>,
+    /// Whether a restore has rewound these results, and may so have erased a damage. The next result ends that.
+    pub(crate) is_rewound: bool,
+}
+
+impl CheckStatus {
+    /// Returns the time between the start of the last check and the next one.
+    pub(crate) fn delay_until_next(&self, interval: Duration) -> Duration {
+        if self.is_refused { interval } else { retry_delay(self.attempts, interval) }
+    }
+
+    pub(crate) fn is_next_due(&self, interval: Duration, now: UnixTime) -> bool {
+        !interval.is_zero() && self.start.is_none_or(|start| now.abs_diff(start) >= self.delay_until_next(interval))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -246,8 +309,15 @@ pub(crate) struct UnrecordedUpload {
     pub(crate) taken_at: UnixTime,
 }
 
-/// Time after which a failed snapshot is tried again. It doubles with each further failure, up to the interval.
+/// Time after which a failed snapshot or check is tried again. It doubles with each further failure, up to the interval.
 const FIRST_RETRY: Duration = Duration::from_secs(60);
+
+fn retry_delay(failures: u32, interval: Duration) -> Duration {
+    match failures {
+        0 => interval,
+        failures => FIRST_RETRY.saturating_mul(1 << (failures - 1).min(16)).min(interval),
+    }
+}
 
 impl Status {
     /// Returns the time of the last successful snapshot.
@@ -255,9 +325,32 @@ impl Status {
         self.end.or(self.good_before)
     }
 
-    /// Returns the result of a failed snapshot after its schedule was written again.
-    fn with_retry_due(self) -> Status {
-        Status { failures: 0, rewritten: true, ..self }
+    /// Returns the status after the schedule was written again. The operator has probably removed the cause of a failed
+    /// snapshot, so that one is repeated at once. So is the check, because the folder may be another one.
+    fn with_retries_due(mut self) -> Status {
+        if !self.error.is_empty() {
+            (self.failures, self.rewritten) = (0, true);
+        }
+        self.check.start = None;
+        self
+    }
+
+    /// Returns the status as it holds in the state of this epoch.
+    fn in_epoch(mut self, epoch: u64) -> Status {
+        if self.check.epoch.replace(epoch).is_some_and(|stored| stored != epoch) {
+            (self.check.start, self.check.is_rewound, self.snapshot.has_latest) = (None, true, false);
+        }
+        self
+    }
+
+    /// Returns whether old backups must stay, because they may be the only good ones.
+    pub(crate) fn holds_retention(&self, schedule: &Schedule) -> bool {
+        (self.check.is_damaged || self.check.is_rewound) && !schedule.verify_interval.is_zero()
+    }
+
+    /// Returns whether the last snapshot succeeded, but needs keys that the cluster has replaced since.
+    pub(crate) fn has_retired_keys(&self, seal: &SealDigest) -> bool {
+        self.error.is_empty() && self.snapshot.seal.as_ref().is_some_and(|own| own != seal)
     }
 
     pub(crate) fn is_next_due(&self, interval: Duration, now: UnixTime) -> bool {
@@ -269,11 +362,7 @@ impl Status {
     /// Returns the time between the start of this snapshot and the next one.
     pub(crate) fn delay_until_next(&self, interval: Duration) -> Duration {
         plant!("snapshots-not-retried" if !self.rewritten, return interval);
-        match self.failures {
-            _ if self.rewritten => Duration::ZERO,
-            0 => interval,
-            failures => FIRST_RETRY.saturating_mul(1 << (failures - 1).min(16)).min(interval),
-        }
+        if self.rewritten { Duration::ZERO } else { retry_delay(self.failures, interval) }
     }
 }
 
@@ -288,19 +377,31 @@ pub(crate) async fn read<T: serde::de::DeserializeOwned>(
     text.map(|JsonRecord(text)| serde_json::from_str(&text).map_err(malformed)).transpose()
 }
 
+pub(crate) async fn read_status(txn: &mut BarrierTxn, name: &str) -> Result<Option<Status>> {
+    let status = read::<Status>(txn, STATUSES, name).await?;
+    Ok(status.map(|status| status.in_epoch(txn.raw_txn().epoch())))
+}
+
 fn write(txn: &mut BarrierTxn, prefix: &str, name: &str, value: &impl Serialize) {
     let text = serde_json::to_string(value).expect("plain fields always encode");
     settings::put(txn, &format!("{prefix}{name}"), &JsonRecord(text));
 }
 
-/// Stores a schedule. If its last snapshot has failed, the next one is due at once: the operator has probably removed
-/// the cause.
 pub(crate) async fn put_schedule(txn: &mut BarrierTxn, name: &str, schedule: &Schedule) -> Result<()> {
     write(txn, CONFIGS, name, schedule);
-    if let Some(failed) = read::<Status>(txn, STATUSES, name).await?.filter(|status| !status.error.is_empty()) {
-        write(txn, STATUSES, name, &failed.with_retry_due());
+    if let Some(status) = read_status(txn, name).await? {
+        let due = status.clone().with_retries_due();
+        if due != status {
+            write(txn, STATUSES, name, &due);
+        }
     }
     Ok(())
+}
+
+/// Returns the status of a schedule; the default before its first snapshot.
+pub(super) async fn load_status(core: &Core, name: &str) -> Result<Status> {
+    let mut txn = core.state.begin_in(&core.node.require_unsealed().await?, NamespaceId::ROOT);
+    Ok(read_status(&mut txn, name).await?.unwrap_or_default())
 }
 
 pub(crate) async fn schedule_names(core: &Core) -> Result<Vec<String>> {
@@ -318,14 +419,14 @@ pub(crate) async fn load_schedules(
     let mut found = Vec::new();
     for name in schedule_names(core).await? {
         if let Some(schedule) = read(&mut txn, CONFIGS, &name).await? {
-            let status = read(&mut txn, STATUSES, &name).await?;
+            let status = read_status(&mut txn, &name).await?;
             found.push((name, schedule, status));
         }
     }
     Ok(found)
 }
 
-/// Stores the result of a snapshot by the schedule `tried`, unless the schedule was deleted.
+/// Stores the result of a snapshot or a check by the schedule `tried`, unless the schedule was deleted.
 pub(crate) async fn store_status(
     core: &Core,
     unsealed: &UnsealedKeys,
@@ -336,8 +437,9 @@ pub(crate) async fn store_status(
     let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
     if let Some(schedule) = read::<Schedule>(&mut txn, CONFIGS, name).await? {
         // The operator may have corrected the schedule during a slow attempt.
-        let is_outdated = schedule != *tried && !status.error.is_empty();
-        write(&mut txn, STATUSES, name, &if is_outdated { status.clone().with_retry_due() } else { status.clone() });
+        let status = if schedule == *tried { status.clone() } else { status.clone().with_retries_due() };
+        let status = status.in_epoch(txn.raw_txn().epoch());
+        write(&mut txn, STATUSES, name, &status);
         core.state.commit(txn).await?;
     }
     Ok(())

@@ -11,16 +11,21 @@ use crate::Core;
 use crate::snapshots::save::SUMS_CONTEXT;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::pairs::{self, PairReader};
-use holdfast_base::archive::{ArchiveError, ArchivePart, FORMAT, Meta, Reader, WITH_TEXT_KEYS};
+use holdfast_base::archive::{ArchiveError, ArchivePart, FORMAT, Meta, Reader, WITH_TEXT_KEYS, data_time};
 use holdfast_base::records::{key_text, schema};
+use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::clock::format_with_age;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_raft::restore::{IncomingFile, StagedFile};
+use holdfast_raft::restore::{IncomingFile, StagedFile, restore_with_report};
+use holdfast_raft::undo::UndoReport;
 use holdfast_raft::{ProposeError, version};
 
 /// A received snapshot. Its state is in a file on this node's disk.
 pub(crate) struct ReceivedSnapshot {
     meta: Meta,
     pub(crate) file: StagedFile,
+    /// Time of the data.
+    time: Option<UnixTime>,
     sums: String,
     sealed: Bytes,
 }
@@ -29,11 +34,11 @@ impl ReceivedSnapshot {
     /// Gives a completely written file its final name.
     pub(super) async fn finish(
         incoming: IncomingFile,
-        meta: Meta,
+        (meta, time): (Meta, Option<UnixTime>),
         sums: String,
         sealed: Bytes,
     ) -> io::Result<ReceivedSnapshot> {
-        Ok(ReceivedSnapshot { meta, file: incoming.finish().await?, sums, sealed })
+        Ok(ReceivedSnapshot { meta, file: incoming.finish().await?, time, sums, sealed })
     }
 
     /// Removes the file unless another restore may need it.
@@ -66,10 +71,13 @@ impl ReceivedSnapshot {
         )))
     }
 
-    pub(crate) fn to_json(&self, seals: bool, changes: Value) -> Value {
-        let cluster_id = self.meta.holdfast.as_ref().map(|own| own.cluster_id.as_str());
-        let Meta { id, index, .. } = &self.meta;
-        json!({ "id": id, "index": index, "cluster_id": cluster_id, "seals": seals, "changes": changes })
+    pub(crate) fn to_json(&self, seals: bool) -> Value {
+        let (Meta { id, index, .. }, time) = (&self.meta, self.time.map(UnixTime::rfc3339));
+        json!({ "id": id, "index": index, "cluster_id": self.cluster_id(), "time": time, "seals": seals })
+    }
+
+    fn cluster_id(&self) -> &str {
+        self.meta.holdfast.as_ref().map_or("", |own| own.cluster_id.as_str())
     }
 }
 
@@ -158,19 +166,28 @@ pub(crate) fn invalid_archive(error: ArchiveError) -> Error {
 }
 
 /// Replaces the cluster's state by a received snapshot. `foreign` means that the snapshot has other unseal keys.
-pub(crate) async fn restore_archive(core: &Core, received: &ReceivedSnapshot, foreign: bool) -> Result<()> {
-    let file = received.file;
-    tracing::warn!(bytes = file.len, foreign, "restoring a snapshot: it replaces the state of the cluster");
-    let restored = core.raft.restore(file, foreign).await;
+pub(crate) async fn restore_archive(
+    core: &Core,
+    received: &ReceivedSnapshot,
+    foreign: bool,
+) -> Result<Option<UndoReport>> {
+    let (file, cluster) = (received.file, received.cluster_id());
+    let time = received.time.map_or("an unknown time".into(), |time| format_with_age(time, core.runtime.clock.now()));
+    tracing::warn!(
+        bytes = file.len,
+        foreign,
+        "restoring a snapshot: it replaces the state of the cluster by the data of the cluster {cluster:?} at {time}"
+    );
+    let restored = restore_with_report(&core.raft, file, foreign).await;
     if matches!(restored, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
         received.discard(core).await;
     }
-    restored?;
+    let report = restored?;
     // If the snapshot has other unseal keys, this node must be sealed before the client gets the response.
     if let Err(error) = core.node.refresh_keys().await {
         tracing::warn!(%error, "could not check the unseal keys after a restore; the next request checks them again");
     }
-    Ok(())
+    Ok(report)
 }
 
 /// Writes the state of a snapshot to disk, and checks it at the same time.
@@ -206,13 +223,16 @@ pub(crate) async fn receive_archive(
                 }
             }
         }
+        let time = data_time(&reader);
         let (sums, sealed) = reader.finish().map_err(invalid_archive)?;
         check.take().ok_or_else(|| invalid_archive(ArchiveError::Cut))?.finish().map_err(invalid_archive)?;
-        Ok((sums, sealed))
+        Ok((time, sums, sealed))
     };
     let received = received.await;
     match (received, incoming) {
-        (Ok((sums, sealed)), Some(incoming)) => Ok(ReceivedSnapshot::finish(incoming, known, sums, sealed).await?),
+        (Ok((time, sums, sealed)), Some(incoming)) => {
+            Ok(ReceivedSnapshot::finish(incoming, (known, time), sums, sealed).await?)
+        }
         (Ok(_), None) => Err(invalid_archive(ArchiveError::Cut)),
         (Err(error), incoming) => {
             if let Some(incoming) = incoming {

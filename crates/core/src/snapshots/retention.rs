@@ -9,7 +9,7 @@ use crate::snapshots::ledger::Ledger;
 use crate::snapshots::log_archive::folder::BackupFolder;
 use crate::snapshots::records::{Schedule, Status, UnrecordedUpload};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::archive::{ArchivePart, Meta, Reader};
+use holdfast_base::archive::{ArchivePart, Reader};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::{Disk, FileOptions};
@@ -21,7 +21,7 @@ use holdfast_raft::barrier::BarrierTxn;
 const ENDING: &str = ".snap";
 
 /// Fixed name of the newest snapshot, for scripts. Retention never counts or deletes this copy.
-const LATEST: &str = "latest.snap";
+pub(super) const LATEST: &str = "latest.snap";
 
 /// Digits of a time in nanoseconds. Scripts use shorter numbers, such as `vault-snapshot-20260101.snap`.
 const TIME_DIGITS: usize = 19;
@@ -134,12 +134,12 @@ impl<'a> Destination<'a> {
     /// Stores a snapshot, and deletes surplus old ones. `before` is the schedule's last result.
     pub(super) async fn put(&self, new: &NewSnapshot<'_>, term: u64, before: Option<&Status>) -> Result<StoreReport> {
         match &self.store {
-            None => self.put_locally(new).await,
+            None => self.put_locally(new, before).await,
             Some(store) => self.upload(store, new, term, before).await,
         }
     }
 
-    async fn put_locally(&self, new: &NewSnapshot<'_>) -> Result<StoreReport> {
+    async fn put_locally(&self, new: &NewSnapshot<'_>, before: Option<&Status>) -> Result<StoreReport> {
         let (disk, schedule, size) = (self.core.raft.disk(), self.schedule, new.size);
         let directory = Path::new(&schedule.path_prefix);
         let max = if schedule.local_max_space == 0 { u64::MAX } else { schedule.local_max_space };
@@ -152,7 +152,7 @@ impl<'a> Destination<'a> {
         let path = directory.join(schedule.file_name(new.taken_at));
         disk.rename(new.path, &path).await?;
         disk.sync_dir(directory).await?;
-        let warnings = Vec::from_iter(self.delete_surplus(&own, max - size, new.taken_at).await);
+        let warnings = Vec::from_iter(self.delete_surplus(&own, max - size, new.taken_at, before).await);
         let url = format!("file://{}", path.display());
         Ok(StoreReport { url, warnings, foreign: Some(foreign), ..StoreReport::default() })
     }
@@ -202,21 +202,42 @@ impl<'a> Destination<'a> {
             }
         }
         let (own, foreign) = self.split_by_owner(&inventory, &ledger).await;
-        warnings.extend(self.delete_surplus(&own, u64::MAX, new.taken_at).await);
+        warnings.extend(self.delete_surplus(&own, u64::MAX, new.taken_at, before).await);
         Ok(StoreReport { url, warnings, foreign: Some(foreign), is_latest_stale, unrecorded: Vec::new() })
     }
 
-    /// Returns a warning if a deletion fails.
-    async fn delete_surplus(&self, own: &[StoredSnapshot], room: u64, now: UnixTime) -> Option<String> {
-        let folder = match &self.store {
+    pub(super) fn folder(&self) -> BackupFolder {
+        match &self.store {
             Some(store) => BackupFolder::Bucket(Arc::clone(store), self.schedule.folder()),
             None => BackupFolder::Directory(self.core.raft.disk().clone(), self.schedule.path_prefix.clone().into()),
-        };
+        }
+    }
+
+    /// Returns whether the folder has a snapshot of this cluster that is newer than the one with this name.
+    pub(super) async fn has_newer_snapshot(&self, name: &str) -> Result<bool> {
+        let mut inventory = self.list().await?;
+        inventory.snapshots.retain(|snapshot| snapshot.name.as_str() > name);
+        let mut txn = self.core.state.begin_in(self.unsealed, NamespaceId::ROOT);
+        let ledger = Ledger::load(&mut txn, &Ledger::key(self.unsealed, self.schedule)).await?;
+        Ok(!self.split_by_owner(&inventory, &ledger).await.0.is_empty())
+    }
+
+    /// Returns a warning if surplus snapshots stay.
+    async fn delete_surplus(
+        &self,
+        own: &[StoredSnapshot],
+        room: u64,
+        now: UnixTime,
+        before: Option<&Status>,
+    ) -> Option<String> {
         let mut names: Vec<String> =
             self.schedule.surplus_snapshots(own, room, now).map(|old| old.name.clone()).collect();
+        if !names.is_empty() && before.is_some_and(|before| before.holds_retention(self.schedule)) {
+            return Some("old snapshots stay until a self-check passes".into());
+        }
         // The names differ only in their times.
         names.sort();
-        let error = folder.delete_files(names.into_iter()).await.err()?;
+        let error = self.folder().delete_files(names.into_iter()).await.err()?;
         Some(format!("old snapshots could not be removed: {error}"))
     }
 
@@ -317,15 +338,11 @@ impl<'a> Destination<'a> {
 
 /// Returns the id of the cluster that made a snapshot; `None` if the file is unreadable or from another product.
 async fn read_cluster_id(disk: &Disk, path: &Path) -> Option<String> {
-    read_meta(disk, path).await?.holdfast.map(|own| own.cluster_id)
-}
-
-pub(super) async fn read_meta(disk: &Disk, path: &Path) -> Option<Meta> {
     let file = disk.open(path, FileOptions::READ).await.ok()?;
     let length = file.size().await.ok()?.min(HEAD_BYTES);
     let head = file.read_at(0, usize::try_from(length).ok()?).await.ok()?;
     match Reader::default().push(&head).ok()?.into_iter().next()? {
-        ArchivePart::Meta(meta) => Some(*meta),
+        ArchivePart::Meta(meta) => meta.holdfast.map(|own| own.cluster_id),
         ArchivePart::State(_) => None,
     }
 }

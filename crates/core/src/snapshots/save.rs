@@ -24,8 +24,23 @@ pub(crate) const PARTS: usize = 4;
 
 /// Returns a snapshot of the state. It contains all writes that were acknowledged before.
 pub(crate) async fn save_archive(core: &Core, unsealed: &UnsealedKeys) -> Result<Response> {
+    let rest = stream_archive(core, unsealed, open_checkpoint(core).await?);
+    let raw = RawBody { content_type: "application/gzip", body: Bytes::new(), status: 200 };
+    Ok(Response { raw: Some(raw), rest: Some(rest), ..Response::default() })
+}
+
+/// Returns a state that contains all writes that were acknowledged before.
+pub(super) async fn open_checkpoint(core: &Core) -> Result<CheckpointReader> {
     let checkpoint = core.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
-    let contents = CheckpointReader::open(&core.runtime.offload, checkpoint).await?;
+    Ok(CheckpointReader::open(&core.runtime.offload, checkpoint).await?)
+}
+
+/// Returns the parts of an archive of `contents`. After a failure, they end before the archive does.
+pub(super) fn stream_archive(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    contents: CheckpointReader,
+) -> mpsc::Receiver<Bytes> {
     let (parts, rest) = mpsc::channel(PARTS);
     let (core, unsealed) = (core.clone(), unsealed.clone());
     tokio::spawn(async move {
@@ -37,11 +52,10 @@ pub(crate) async fn save_archive(core: &Core, unsealed: &UnsealedKeys) -> Result
             Ok(()) => core.metrics.set(Metric::SnapshotSent, core.runtime.clock.now().seconds() as f64),
         }
     });
-    let raw = RawBody { content_type: "application/gzip", body: Bytes::new(), status: 200 };
-    Ok(Response { raw: Some(raw), rest: Some(rest), ..Response::default() })
+    rest
 }
 
-pub(crate) async fn send_archive(
+async fn send_archive(
     core: &Core,
     unsealed: &UnsealedKeys,
     contents: CheckpointReader,
@@ -103,12 +117,7 @@ pub(crate) fn put_record(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     pairs::append_record(page, &text, value);
 }
 
-pub(crate) fn archive_meta(
-    core: &Core,
-    unsealed: &UnsealedKeys,
-    contents: &CheckpointReader,
-    extent: StateSize,
-) -> Meta {
+fn archive_meta(core: &Core, unsealed: &UnsealedKeys, contents: &CheckpointReader, extent: StateSize) -> Meta {
     let meta = &contents.checkpoint().manifest().meta;
     let (index, term) = meta.applied.as_ref().map_or((0, 0), |id| (id.index, id.leader_id.term));
     let voters: Vec<_> = meta.membership.membership().voter_ids().collect();

@@ -5,16 +5,18 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use crate::Core;
 use crate::snapshots::restore::{ReceivedSnapshot, StateValidator, are_own_sums, invalid_archive};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::pairs::{self, PairReader};
-use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader};
+use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, data_time};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
@@ -27,11 +29,17 @@ use holdfast_raft::sites::ReplicatedStep;
 /// A phase of at least this many bytes logs each tenth of its progress.
 const LOGGED_BYTES_MIN: u64 = 64 << 20;
 
+/// A download is read in pieces of this size, so that no piece keeps a thread busy for more than about a millisecond.
+const PIECE_BYTES: usize = 128 << 10;
+
+/// Longest pause of a load in the background. A longer step has waited for a disk or a bucket.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+
 /// A snapshot whose records are in a scratch state.
 pub(crate) struct ScratchSnapshot {
     pub(crate) state: ScratchState,
     pub(crate) meta: Meta,
-    /// Time of the restore point, if the log was replayed.
+    /// Time of the data: that of the snapshot, or of the restore point if the log was replayed.
     pub(crate) time: Option<UnixTime>,
     sums: String,
     sealed: Bytes,
@@ -46,6 +54,8 @@ struct Phase {
     name: &'static str,
     done_bytes: u64,
     total_bytes: u64,
+    /// End of the last pause, if the load runs in the background.
+    resumed: Option<Instant>,
 }
 
 impl ScratchSnapshot {
@@ -61,8 +71,15 @@ impl ScratchSnapshot {
         let mut state = ScratchState::create(&core.raft).await.map_err(disk_error)?;
         let (mut reader, mut records) = (Reader::default(), Vec::new());
         let mut begun: Option<(StateValidator, Meta)> = None;
-        while let Some(piece) = archive.next().await {
-            for part in reader.push(&piece?).map_err(invalid_archive)? {
+        let mut downloaded = Bytes::new();
+        loop {
+            if downloaded.is_empty() {
+                let Some(next) = archive.next().await else { break };
+                downloaded = next?;
+            }
+            let piece = downloaded.split_to(downloaded.len().min(PIECE_BYTES));
+            progress.pause().await;
+            for part in reader.push(&piece).map_err(invalid_archive)? {
                 match part {
                     ArchivePart::Meta(meta) => {
                         let validator = StateValidator::new(&meta)?;
@@ -83,11 +100,12 @@ impl ScratchSnapshot {
                 }
             }
         }
+        let time = data_time(&reader);
         let (sums, sealed) = reader.finish().map_err(invalid_archive)?;
         let (validator, meta) = begun.ok_or_else(|| invalid_archive(ArchiveError::Cut))?;
         validator.finish().map_err(invalid_archive)?;
         store_records(core, &mut state, records).await?;
-        Ok(ScratchSnapshot { state, meta, time: None, sums, sealed })
+        Ok(ScratchSnapshot { state, meta, time, sums, sealed })
     }
 
     /// # Errors
@@ -124,7 +142,7 @@ impl ScratchSnapshot {
             incoming.discard().await;
             return Err(disk_error(error));
         }
-        ReceivedSnapshot::finish(incoming, self.meta, self.sums, self.sealed).await.map_err(disk_error)
+        ReceivedSnapshot::finish(incoming, (self.meta, self.time), self.sums, self.sealed).await.map_err(disk_error)
     }
 }
 
@@ -149,15 +167,29 @@ pub(crate) fn disk_error(error: io::Error) -> Error {
 }
 
 impl LoadProgress {
-    pub(crate) fn begin(&self, phase: &'static str, total_bytes: u64) {
-        *self.0.lock() = Phase { name: phase, done_bytes: 0, total_bytes };
+    /// Returns the progress of a load that nobody waits for. It works at most half of the time.
+    pub(super) fn in_background() -> LoadProgress {
+        LoadProgress(Arc::new(Mutex::new(Phase { resumed: Some(Instant::now()), ..Phase::default() })))
+    }
+
+    pub(crate) fn begin(&self, name: &'static str, total_bytes: u64) {
+        let mut phase = self.0.lock();
+        (phase.name, phase.done_bytes, phase.total_bytes) = (name, 0, total_bytes);
+    }
+
+    /// Leaves time to requests between two steps.
+    pub(super) async fn pause(&self) {
+        let resumed = self.0.lock().resumed;
+        let Some(resumed) = resumed else { return tokio::task::yield_now().await };
+        tokio::time::sleep(resumed.elapsed().min(PAUSE_MAX)).await;
+        self.0.lock().resumed = Some(Instant::now());
     }
 
     pub(crate) fn advance(&self, bytes: u64) {
         let mut phase = self.0.lock();
         let before = phase.tenths();
         phase.done_bytes = phase.done_bytes.saturating_add(bytes);
-        if phase.total_bytes >= LOGGED_BYTES_MIN && phase.tenths() > before {
+        if phase.resumed.is_none() && phase.total_bytes >= LOGGED_BYTES_MIN && phase.tenths() > before {
             tracing::info!("reading the {}: {}% of {} MiB", phase.name, 10 * phase.tenths(), phase.total_bytes >> 20);
         }
     }

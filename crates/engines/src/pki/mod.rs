@@ -54,6 +54,10 @@ impl Backend for Pki {
         routes::ENDPOINTS
     }
 
+    fn issuing_reads(&self) -> &'static [&'static str] {
+        &["ocsp/{req...}"]
+    }
+
     fn path_aliases(&self) -> &'static [PathAlias] {
         routes::PATH_ALIASES
     }

@@ -34,6 +34,10 @@ impl Backend for Ssh {
         routes::ENDPOINTS
     }
 
+    fn harmless_writes(&self) -> &'static [&'static str] {
+        &["lookup"]
+    }
+
     fn path_aliases(&self) -> &'static [PathAlias] {
         routes::PATH_ALIASES
     }

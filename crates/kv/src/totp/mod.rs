@@ -33,6 +33,10 @@ impl Backend for Totp {
         ENDPOINTS
     }
 
+    fn issuing_reads(&self) -> &'static [&'static str] {
+        &["code/{name}"]
+    }
+
     fn importer(&self) -> Option<&'static dyn Importer> {
         Some(&Totp)
     }

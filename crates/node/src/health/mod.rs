@@ -21,6 +21,20 @@ const PROBE_VERSION: u32 = 6;
 
 const NO_AUDIT: &str = "no unfiltered audit device of the active node accepts entries";
 
+/// Returns the reason why a node cannot serve requests, or `None` if it serves or forwards them.
+pub fn not_ready_reason(facts: &HealthStatus) -> Option<String> {
+    let why = match facts {
+        _ if !facts.reason.is_empty() => facts.reason.as_str(),
+        HealthStatus { initialized: false, .. } => "there is no cluster yet",
+        HealthStatus { removed: true, .. } => "this node was removed from its cluster",
+        HealthStatus { sealed: true, .. } => "this node is sealed",
+        HealthStatus { dr_secondary: true, .. } => "this cluster is a DR secondary",
+        HealthStatus { standby: true, ha_unhealthy: true, .. } => "there is no active node",
+        _ => return None,
+    };
+    Some(why.to_string())
+}
+
 impl Node {
     /// Returns the data for `sys/health`.
     pub fn health(&self) -> HealthStatus {

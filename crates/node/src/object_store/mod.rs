@@ -1,4 +1,4 @@
-//! Object stores for snapshots. Backups use only put, list and delete; only loading one needs the right to read. A
+//! Object stores for snapshots. Backups use only put, list and delete; only loads and self-checks need the right to read. A
 //! failed upload leaves no partial object. `docs/adr/0014-clients-for-clouds.md` explains why the vendors' crates
 //! for stores are not used.
 
@@ -51,6 +51,8 @@ pub struct StoreError {
     is_transient: bool,
     /// The error code in the store's response.
     code: Option<String>,
+    /// Whether the store lacks the object, or the requested part of it.
+    is_missing: bool,
 }
 
 /// An entry in the list of a store.
@@ -185,7 +187,7 @@ impl Store {
         let part = part.await?;
         if part.len() as u64 != len {
             let text = format!("{}: the store returned {} bytes instead of {len}", self.url(name), part.len());
-            return Err(StoreError::permanent(text));
+            return Err(StoreError { is_missing: (part.len() as u64) < len, ..StoreError::permanent(text) });
         }
         Ok(part)
     }
@@ -312,6 +314,11 @@ pub fn is_held(error: &StoreError) -> bool {
     error.code.as_deref().is_some_and(|code| HELD_CODES.contains(&code))
 }
 
+/// Returns whether a download has failed because the object is missing or too short.
+pub fn is_missing(error: &StoreError) -> bool {
+    error.is_missing
+}
+
 /// Looks up one object in the store's list.
 ///
 /// # Errors
@@ -342,11 +349,11 @@ impl StoreError {
     }
 
     fn permanent(text: impl Into<String>) -> StoreError {
-        StoreError { text: text.into(), is_transient: false, code: None }
+        StoreError { text: text.into(), is_transient: false, code: None, is_missing: false }
     }
 
     fn transient(text: String) -> StoreError {
-        StoreError { text, is_transient: true, code: None }
+        StoreError { is_transient: true, ..StoreError::permanent(text) }
     }
 
     /// Returns the error of a store's response. All stores send XML with a code and a message.
@@ -365,13 +372,15 @@ impl StoreError {
         if let Some(region) = answer.headers.get("x-amz-bucket-region").and_then(|region| region.to_str().ok()) {
             text += &format!(" (the bucket is in region {region:?})");
         }
-        StoreError { text, is_transient: is_late || matches!(answer.status.as_u16(), 408 | 429 | 500..), code }
+        let status = answer.status.as_u16();
+        let is_transient = is_late || matches!(status, 408 | 429 | 500..);
+        StoreError { text, is_transient, code, is_missing: matches!(status, 404 | 416) }
     }
 }
 
 impl From<TransportError> for StoreError {
     fn from(broken: TransportError) -> StoreError {
-        StoreError { text: broken.reason, is_transient: true, code: None }
+        StoreError::transient(broken.reason)
     }
 }
 
@@ -383,7 +392,8 @@ impl From<holdfast_outbound::cloud::TokenError> for StoreError {
 
 impl From<KmsError> for StoreError {
     fn from(error: KmsError) -> StoreError {
-        StoreError { is_transient: error.remedy == crate::seal::kms::RetryClass::Wait, text: error.text, code: None }
+        let is_transient = error.remedy == crate::seal::kms::RetryClass::Wait;
+        StoreError { is_transient, ..StoreError::permanent(error.text) }
     }
 }
 

@@ -39,6 +39,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join4};
 
+pub use status::has_lost_other_site;
+
 use crate::Node;
 use crate::state::SharedState;
 use holdfast_backend::logical::Error;
@@ -76,6 +78,8 @@ pub struct ReplicationInner {
     progress: Mutex<status::PullProgress>,
     /// The last result of [`Replication::lacks_shares`], for the gauges, which cannot wait for the disk.
     lacked_shares: AtomicBool,
+    /// Whether a secondary was silent when this node last looked, as the leader of their primary.
+    has_silent_secondary: AtomicBool,
     fence: fence::Fence,
     snapshot_saver: SnapshotSaver,
     audit: AuditWriter,
@@ -110,6 +114,7 @@ impl Replication {
             serving: serve::SecondarySessions::default(),
             progress: Mutex::default(),
             lacked_shares: AtomicBool::new(false),
+            has_silent_secondary: AtomicBool::new(false),
             fence: fence::Fence::default(),
             snapshot_saver: keep_snapshot,
             audit,

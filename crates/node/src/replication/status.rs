@@ -191,6 +191,16 @@ impl DemotionResult {
     }
 }
 
+/// Returns whether this node leads its site, and has no contact with its primary or with one of its secondaries.
+pub fn has_lost_other_site(replication: &Replication) -> bool {
+    let is_lost = match replication.site().standing.mode {
+        Mode::Primary => replication.has_silent_secondary.load(Ordering::Relaxed),
+        Mode::Secondary => !lock(&replication.progress).is_connected(),
+        Mode::Disabled => false,
+    };
+    is_lost && replication.raft.leader_term().is_some()
+}
+
 impl Replication {
     pub(super) fn own_view(&self) -> MemberView {
         let (now, progress) = (self.runtime.clock.boot(), lock(&self.progress).clone());
@@ -301,6 +311,7 @@ impl Replication {
 
     /// Reports each secondary at its primary. A secondary that has lost its disks reports nothing itself.
     pub(super) fn update_secondary_gauges(&self, silent: &[PeerCluster]) {
+        self.has_silent_secondary.store(!silent.is_empty(), Ordering::Relaxed);
         let site = self.site();
         let series = records::secondaries(&site).filter_map(|(name, known)| {
             let peer = known.peer?;

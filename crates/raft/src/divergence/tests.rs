@@ -38,7 +38,7 @@ async fn send_heartbeat(from: &Voter, to: &Voter, vote: Vote, previous: LogId) -
 
 #[test]
 fn golden_bytes() {
-    assert_eq!(encode(&Question { applied: 7 })[..], [7]);
+    assert_eq!(encode(&Question { applied: 7, node: 2, compared: 5 })[..], [7, 2, 5]);
     let answers = [Answer::Hash { index: 7, hash: SetHash::default() }, Answer::ShortLog { end: 5 }];
     assert_eq!(encode(&answers)[..], [0, 7, 0, 0, 0, 0, 1, 5]);
 }

@@ -32,6 +32,20 @@ pub(super) const KINDS: &[StepKind] = &[
         |fields| Ok(Action::Outage(OutageAction::ExpectElections(fields.take_count()?))),
     )
     .simulator_only("real nodes emit no Raft events"),
+    step("delete-policy", &[], &[], "gives the probe a token, and deletes the policy of that token", |_| {
+        Ok(Action::Outage(OutageAction::DeletePolicy))
+    }),
+    step("restore-policy", &[], &[], "writes that policy again", |_| Ok(Action::Outage(OutageAction::RestorePolicy))),
+    step(
+        "expire-certificates",
+        &["who"],
+        &["as"],
+        "lets the probe refuse the certificates of these nodes as expired",
+        |fields| Ok(Action::Outage(OutageAction::Certificates { who: fields.take_selector()?, have_expired: true })),
+    ),
+    step("renew-certificates", &["who"], &["as"], "lets the probe accept them again", |fields| {
+        Ok(Action::Outage(OutageAction::Certificates { who: fields.take_selector()?, have_expired: false }))
+    }),
 ];
 
 #[derive(Clone, Debug)]
@@ -41,6 +55,12 @@ pub enum OutageAction {
     WaitUntil(Duration),
     /// The highest number of new terms.
     ExpectElections(usize),
+    DeletePolicy,
+    RestorePolicy,
+    Certificates {
+        who: NodeSelector,
+        have_expired: bool,
+    },
     /// The range includes its end.
     Expect {
         who: NodeSelector,

@@ -14,6 +14,7 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::duration::format_like_go;
 use holdfast_node::autopilot::{Config, MemberHealth, NAME, check_members, explain_unfitness, failure_tolerance};
 use holdfast_node::state::settings;
+use holdfast_raft::divergence::compared_index_of;
 use holdfast_raft::types::Incarnation;
 
 const FIELDS: &[Field] = &[
@@ -193,6 +194,9 @@ fn state_to_json(
         });
         if server.sealed {
             entry["sealed"] = true.into();
+        }
+        if let Some(index) = compared_index_of(&core.raft, member.incarnation).filter(|_| !member.leader) {
+            entry["compared_index"] = index.into();
         }
         if let Some(reason) = explain_unfitness(&core.node, server).filter(|_| node_status != "failed") {
             entry["reason"] = reason.into();

@@ -20,6 +20,7 @@ use crate::snapshots::records::{
 use crate::snapshots::retention::Destination;
 use crate::snapshots::schedule::check_directory;
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
+use crate::snapshots::self_check;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::records::schema::{self, Kind};
@@ -48,6 +49,12 @@ pub(crate) const FIELDS: &[Field] = &[
         FieldKind::Flag,
         "Whether each snapshot is tested by a trial restore before it counts as successful.",
     ),
+    Field::new(
+        "verify_interval",
+        FieldKind::Duration,
+        "Time between two self-checks, which restore the newest stored backup for a test; 0 turns them off.",
+    )
+    .defaults_to("24h"),
     Field::new(
         "latest",
         FieldKind::Flag,
@@ -144,6 +151,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                     FieldKind::Integer,
                     "Number of snapshots that are kept because another cluster or an earlier release stored them.",
                 ),
+                Field::new("verify_status", FieldKind::Text, "`verified`, `failed`, `not verified` or `off`."),
+                Field::new("verify_error", FieldKind::Text, "Why the backup is not verified; empty if it is."),
+                Field::new("last_verified_time", FieldKind::Moment, "When the last self-check that passed began."),
+                Field::new("next_verify_time", FieldKind::Moment, "When the next self-check is due."),
+                Field::new("last_verify_failure", FieldKind::Text, "The last damage that a self-check has found."),
+                Field::new("last_verify_failure_time", FieldKind::Moment, "When that self-check began."),
                 Field::new("archive_url", FieldKind::Text, "URL of the folder with this cluster's log archive."),
                 Field::new(
                     "archive_periods",
@@ -213,8 +226,9 @@ async fn read_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Re
 async fn read_status(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name = context.param().to_string();
     let schedule = records::read::<Schedule>(context.txn, CONFIGS, &name).await?.ok_or(Error::Absent)?;
-    let status = records::read::<Status>(context.txn, STATUSES, &name).await?;
-    let mut data = status_to_json(&schedule, status);
+    let status = records::read_status(context.txn, &name).await?;
+    let mut data = self_check::status_to_json(&schedule, &status.clone().unwrap_or_default().check);
+    data.extend(status_to_json(&schedule, status));
     if schedule.archives() {
         if !core.node.is_active() {
             return Err(Error::Standby);
@@ -406,7 +420,14 @@ fn update_schedule(before: Option<Schedule>, request: &Request) -> Result<Schedu
             .duration("archive_interval")?
             .or(was.map(|was| was.archive_interval))
             .unwrap_or_default(),
+        verify_interval: request
+            .duration("verify_interval")?
+            .or(was.map(|was| was.verify_interval))
+            .unwrap_or_else(records::default_verify_interval),
     };
+    if !schedule.verify_interval.is_zero() && schedule.verify_interval < INTERVAL_MIN {
+        return Err(Error::field("verify_interval", "must be 0, or at least a second"));
+    }
     if schedule.interval < INTERVAL_MIN {
         return Err(Error::field("interval", "must be at least a second"));
     }
@@ -462,6 +483,7 @@ impl Schedule {
             "path_prefix": self.path_prefix,
             "file_prefix": self.file_prefix,
             "verify": self.verify,
+            "verify_interval": self.verify_interval.as_secs(),
             "storage_type": self.storage_kind(),
         });
         if self.archives() {

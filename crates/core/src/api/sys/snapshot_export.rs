@@ -152,7 +152,7 @@ impl Export {
         own.kinds = schema::NAMES.iter().map(|(kind, name)| (*kind as u8, name.to_string())).collect();
 
         let gone = |_| Error::Unavailable("the client has left".into());
-        let mut writer = Writer::begin(&meta, runtime.clock.now());
+        let mut writer = Writer::begin(&meta, self.loaded.contents()?.time.unwrap_or_else(|| runtime.clock.now()));
         let mut records = MergedRecords::new(snapshot, &overlay);
         while let Some(part) = records.next_part().await? {
             let write = move || {

@@ -24,7 +24,7 @@ pub(super) const STATUS: &[Field] = &[
     Field::new("error", FieldKind::Text, "Reason for the status `error`."),
     Field::new("progress", FieldKind::Any, "During the load: its `phase`, `done_bytes` and `total_bytes`."),
     Field::new("index", FieldKind::Integer, "Log index of the loaded data."),
-    Field::new("time", FieldKind::Text, "Time of the loaded data, if it is from the log archive (RFC 3339)."),
+    Field::new("time", FieldKind::Text, "Time of the loaded data (RFC 3339)."),
     Field::new("auto_snapshot_config", FieldKind::Text, "Schedule that the snapshot is from."),
     Field::new("url", FieldKind::Text, "Location that the snapshot is from."),
     Field::new("mount_recovery", FieldKind::Any, "While a mount is recovered: its new `uuid` and `copied_records`."),

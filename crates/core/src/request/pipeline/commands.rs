@@ -1,38 +1,85 @@
-//! Selects the requests that the journal records as operators' commands.
+//! Selects the requests that the journal records: operators' commands, and changes of settings. Their names come from
+//! the rows, never from the request.
 
 use std::time::Duration;
 
 use crate::Core;
+use crate::api::BuiltinEndpoint;
+use crate::api::marks::Subject;
+use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::target::Target;
-use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::logical::endpoint::Endpoint;
+use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
+use holdfast_node::mounts::table::MountClass;
 
-/// Records a command that had an effect, or may have had one. Its name comes from the row, never from the request.
+/// Records a request that had an effect, or may have had one.
 pub(super) fn record_command(
     core: &Core,
     request: &Request,
-    target: &Target,
+    state: &RequestState,
     began: Duration,
     outcome: &Result<Response>,
 ) {
-    if !matches!(outcome, Ok(_) | Err(Error::Unknown(_))) {
+    let is_deletion = request.operation == Operation::Delete;
+    if !(is_deletion || request.operation.writes()) || !matches!(outcome, Ok(_) | Err(Error::Unknown(_))) {
         return;
     }
-    let name = match (target.system_endpoint(), target.backend_endpoint) {
+    let (target, in_namespace) = (&state.target, !state.namespace.is_root());
+    let command = match (target.system_endpoint(), target.backend_endpoint) {
         (Some(row), _) if target.marks().is_journaled => {
             if row.fields.iter().any(|field| field.name == "dry_run")
                 && matches!(request.flag("dry_run"), Ok(Some(true)))
             {
                 return;
             }
-            format!("sys/{}", row.path)
+            Some(format!("sys/{}", row.path))
         }
         // The rows of backends have no marks.
-        (_, Some(row))
-            if request.operation.writes() && row.path.trim_start_matches("config/").starts_with("rotate-root") =>
-        {
-            "rotate-root".into()
+        (_, Some(row)) if row.path.trim_start_matches("config/").starts_with("rotate-root") => {
+            Some("rotate-root".into())
         }
-        _ => return,
+        _ => None,
     };
-    core.journal.record_command(name, core.runtime.clock.boot().saturating_sub(began), outcome.is_ok());
+    match command {
+        // A tenant must not push the operators' commands out of the journal.
+        Some(name) if !in_namespace => {
+            core.journal.record_command(name, core.runtime.clock.boot().saturating_sub(began), outcome.is_ok());
+        }
+        _ if outcome.as_ref().is_ok_and(|response| response.lease.is_some()) => {}
+        command => {
+            if let Some(name) = command.or_else(|| name_of_change(target, is_deletion)) {
+                core.journal.record_change(name, is_deletion, in_namespace);
+            }
+        }
+    }
+}
+
+/// Returns the name of a request that deletes something, stores a setting, or takes access away from others.
+fn name_of_change(target: &Target, is_deletion: bool) -> Option<String> {
+    let marks = target.marks();
+    let always_counts = is_deletion || marks.is_urgent && marks.subject != Some(Subject::OwnToken);
+    if target.is_read_only() || target.is_login() {
+        return None;
+    }
+    if let Some(builtin) = target.endpoint {
+        let mount = match builtin {
+            BuiltinEndpoint::System(_) => "sys",
+            BuiltinEndpoint::Token(_) => "auth/token",
+            BuiltinEndpoint::Identity(_) => "identity",
+        };
+        let row = builtin.endpoint().filter(|row| always_counts || is_setting(row))?;
+        return Some(format!("{mount}/{}", row.path));
+    }
+    let (row, mount) = (target.backend_endpoint?, target.mount.as_ref()?);
+    // In an engine, an object with a free path is a secret of its user.
+    let is_secret = mount.class == MountClass::Secret && row.path.ends_with("...}");
+    if !always_counts && (is_secret || !is_setting(row)) {
+        return None;
+    }
+    Some(format!("{}{}/{}", if mount.class == MountClass::Auth { "auth/" } else { "" }, mount.kind, row.path))
+}
+
+/// Returns whether a write of the row stores an object, which a read returns.
+fn is_setting<S>(row: &Endpoint<S>) -> bool {
+    row.verbs.iter().any(|served| served.verb.operation == Operation::Read)
 }

@@ -168,10 +168,7 @@ async fn run_in_namespace(
         return None;
     }
     core.report_timings(request, &state.times, synced, outcome.as_ref().err());
-    // A tenant must not push the operators' commands out of the journal.
-    if state.namespace.is_root() {
-        commands::record_command(core, request, &state.target, began, &outcome);
-    }
+    commands::record_command(core, request, state, began, &outcome);
     Some(outcome)
 }
 

@@ -23,8 +23,8 @@ pub(super) struct Target {
     pub(super) endpoint: Option<BuiltinEndpoint>,
     /// Endpoint, if it belongs to a backend. It is known as soon as the mount is known.
     pub(super) backend_endpoint: Option<&'static endpoint::Endpoint>,
-    /// Mount of `row`.
-    mount: Option<Arc<Mount>>,
+    /// Mount of `backend_endpoint`.
+    pub(super) mount: Option<Arc<Mount>>,
     /// Properties of the operation on the endpoint.
     pub(super) operation_spec: Option<&'static OperationSpec>,
     /// Functions of the operation, if the endpoint is one of the server's own.

@@ -16,7 +16,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::runtime::disk::{DirEntry, Disk, FileOptions};
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_node::object_store::{Store, find_object, is_held};
+use holdfast_node::object_store::{Store, StoreError, find_object, is_held, is_missing};
 
 /// Maximum number of files in the archive of one cluster. The active node keeps their names in memory.
 pub(crate) const FILES_MAX: usize = 2_000_000;
@@ -123,13 +123,13 @@ impl BackupFolder {
 
     /// Returns no entries only if the directory is empty, or does not exist.
     async fn list_directory(&self, disk: &Disk, root: &Path, path: &str) -> Result<Vec<DirEntry>> {
-        let (directory, is_missing) = (root.join(path), |error: &io::Error| error.kind() == io::ErrorKind::NotFound);
+        let (directory, is_absent) = (root.join(path), |error: &io::Error| error.kind() == io::ErrorKind::NotFound);
         let error = match disk.list(&directory).await {
             Ok(entries) => return Ok(entries),
             Err(error) => error,
         };
         // The error of a list may also be about one of its entries.
-        if is_missing(&error) && disk.open(&directory, FileOptions::READ).await.is_err_and(|error| is_missing(&error)) {
+        if is_absent(&error) && disk.open(&directory, FileOptions::READ).await.is_err_and(|error| is_absent(&error)) {
             return Ok(Vec::new());
         }
         Err(self.disk_error(path, &error))
@@ -152,11 +152,24 @@ impl BackupFolder {
             None => find_object(&store, &name).await.map_err(object_store_error)?.ok_or_else(missing)?.size,
         };
         let parts = stream::try_unfold((store, name, 0), move |(store, name, offset)| async move {
-            let part = store.get(&name, offset..size).await.map_err(object_store_error)?;
+            let part = store.get(&name, offset..size).await.map_err(|error| match is_missing(&error) {
+                true => Error::invalid(format!("{} is missing or cut off: {error}", store.url(&name))),
+                false => object_store_error(error),
+            })?;
             let next = offset + part.len() as u64;
             Ok::<_, Error>((next > offset).then_some((part, (store, name, next))))
         });
         Ok(parts.boxed())
+    }
+
+    /// Returns why a bucket does not deliver a file, unless the reason is that the file is missing or empty.
+    pub(crate) async fn find_read_obstacle(&self, path: &str) -> Option<StoreError> {
+        let BackupFolder::Bucket(store, prefix) = self else { return None };
+        let name = format!("{prefix}{path}");
+        // Without the right to list, S3 answers for a missing object as for a forbidden one.
+        let read =
+            async { store.get(&name, 0..find_object(store, &name).await?.map_or(0, |one| one.size.min(1))).await };
+        read.await.err().filter(|error| !is_missing(error))
     }
 
     /// Stores a small file, completely or not at all.

@@ -230,6 +230,27 @@ impl Inventory {
         files.snapshots_in(log, &self.lost_keys).next_back().map(|(name, _)| name)
     }
 
+    /// Returns a file that the end of a timeline needs here, and that `other` lacks.
+    pub(super) fn find_needed_file_missing_in(&self, other: &Inventory, timeline: &str) -> Option<FileName> {
+        let (files, snapshot, empty) =
+            (self.timelines.get(timeline)?, self.last_snapshot(timeline)?, Timeline::default());
+        let listed = other.timelines.get(timeline).unwrap_or(&empty);
+        if !listed.snapshots.contains_key(&snapshot) {
+            return Some(FileName::Snapshot(snapshot));
+        }
+        let mut needed = files.segments.keys().filter(|segment| segment.last > snapshot.index);
+        needed.find(|segment| !listed.segments.contains_key(segment)).copied().map(FileName::Segment)
+    }
+
+    /// Returns the newest timeline, and the index after which segments are missing behind its newest snapshot.
+    pub(super) fn find_gap_at_end(&self) -> Option<(&str, u64)> {
+        let (timeline, _) = self.last_segment()?;
+        let files = self.timelines.get(timeline)?;
+        let (snapshot, logs) = (files.snapshots.keys().next_back()?, files.joined_segments(&LostKeys::default()));
+        let before_gap = logs.iter().rev().nth(1).map_or(0, |log| log.last).max(snapshot.index);
+        (logs.last()?.after > snapshot.index).then_some((timeline, before_gap))
+    }
+
     /// Returns the restorable periods, the oldest first.
     pub(super) fn periods(&self) -> Vec<Period> {
         self.find_periods(&self.lost_keys)
@@ -484,6 +505,17 @@ mod tests {
         inventory.remove(NEW, segment(50, 60));
         assert_refused(&inventory, at(65), "in a gap");
         assert_refused(&inventory, RestoreTarget::Latest, "files are missing");
+    }
+
+    #[test]
+    fn only_the_loss_of_a_needed_file_counts() {
+        for (timeline, name, counts) in
+            [(OLD, snapshot(25), false), (NEW, snapshot(45), true), (NEW, segment(60, 70), true)]
+        {
+            let mut listed = sample();
+            listed.remove(timeline, name);
+            assert_eq!(sample().find_needed_file_missing_in(&listed, NEW), counts.then_some(name));
+        }
     }
 
     #[test]

@@ -122,6 +122,11 @@ pub(crate) async fn archive_status(core: &Core, name: &str) -> Map<String, Value
     fields.into_iter().map(|(name, value)| (name.to_string(), value)).collect()
 }
 
+/// Returns whether an activity of the archive fails at present.
+pub(crate) fn is_failing(core: &Core) -> bool {
+    !core.log_archive.health.lock().errors.is_empty()
+}
+
 /// Updates the lag and the metrics, until the schedule changes or a snapshot is restored.
 async fn monitor_until_changed(core: &Core, name: &str, schedule: &Schedule, epoch: u64) {
     let (started, mut complete_at) = (core.runtime.clock.now(), None::<UnixTime>);
@@ -236,6 +241,7 @@ async fn run_snapshots(core: &Core, writer: &ArchiveWriter) {
             // Not `abs_diff`: points may be a minute ahead of the clock, and a larger step back begins a new timeline.
             None => summary.last_snapshot.is_none_or(|last| core.runtime.clock.now().since(last.time) >= interval),
         };
+        let is_due = writer.needs_snapshot.swap(false, Ordering::Relaxed) || is_due;
         let replacement_pause =
             lost.map_or(Duration::ZERO, |lost| (2 * lost.replacement_pause).max(REPLACEMENT_PAUSE).min(interval));
         let mut has_failed = false;

@@ -77,6 +77,11 @@ impl ArchiveState {
         self.has_new_writes.load(Ordering::Acquire)
     }
 
+    /// Postpones the deletion of expired files until the result is dropped.
+    pub(super) fn hold_files(&self) -> Arc<()> {
+        Arc::clone(&self.replays)
+    }
+
     /// Returns the writer of a schedule, if it runs on this node.
     pub(crate) fn writer(&self, name: &str) -> Option<Arc<ArchiveWriter>> {
         self.writer.lock().upgrade().filter(|writer| writer.name == name)

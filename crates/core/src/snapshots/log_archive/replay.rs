@@ -54,7 +54,7 @@ impl Replay {
         target: RestoreTarget,
         timeline: Option<&str>,
     ) -> Result<Replay> {
-        let _files_stay = Arc::clone(&core.log_archive.replays);
+        let _files_stay = core.log_archive.hold_files();
         let (folder, plan) = match core.log_archive.writer(name).filter(|writer| writer.schedule == *schedule) {
             Some(writer) => (writer.folder.clone(), plan_with_writer(core, &writer, target, timeline).await?),
             None if schedule.archives() && target == RestoreTarget::Latest => {
@@ -68,6 +68,21 @@ impl Replay {
         };
         let unsealed = Some(core.node.require_unsealed().await?);
         Ok(Replay { core: core.clone(), folder, plan, unsealed, _files_stay })
+    }
+
+    /// Stores the rest of the log, and prepares the replay of the present state from the files that the writer knows.
+    pub(crate) async fn of_present(core: &Core, writer: &ArchiveWriter) -> Result<Replay> {
+        let _files_stay = core.log_archive.hold_files();
+        let (timeline, point) = timeout(FLUSH_DEADLINE, writer.flush(core)).await.map_err(|_| flush_timeout())??;
+        let plan = writer.plan(RestoreTarget::Time(point.time), Some(&timeline));
+        let plan = plan.ok_or_else(|| Error::Unavailable("the archive is starting".into()))??;
+        let unsealed = Some(core.node.require_unsealed().await?);
+        Ok(Replay { core: core.clone(), folder: writer.folder.clone(), plan, unsealed, _files_stay })
+    }
+
+    /// Returns the path of the snapshot with which the replay begins.
+    pub(crate) fn snapshot_path(&self) -> String {
+        FileName::Snapshot(self.plan.snapshot.0).path(&self.plan.timeline)
     }
 
     pub(super) fn without_keys(core: &Core, folder: BackupFolder, plan: ReplayPlan) -> Replay {
@@ -106,6 +121,7 @@ impl Replay {
             apply_segment(&mut scratch, segment?, point.index, self.core.runtime.limits.restore_commit_bytes).await?;
             bytes = bytes.saturating_sub(*size);
             progress.advance(*size);
+            progress.pause().await;
         }
         if scratch.meta.index != point.index || scratch.state.content_hash() != point.content {
             return Err(Error::invalid(format!(
@@ -120,8 +136,7 @@ impl Replay {
     }
 
     async fn read_snapshot(&self, progress: &LoadProgress) -> Result<ScratchSnapshot> {
-        let (name, size) = self.plan.snapshot;
-        let path = FileName::Snapshot(name).path(&self.plan.timeline);
+        let ((name, size), path) = (self.plan.snapshot, self.snapshot_path());
         let with_url = |error: Error| match error {
             Error::Invalid(_) => Error::invalid(format!("{}: {error}", self.folder.url(&path))),
             other => other,

@@ -14,9 +14,9 @@ use super::inventory::{
 use super::point::{self, RestorePoint};
 use super::segment::{FULL_BYTES, Segment};
 use crate::Core;
-use crate::snapshots::records::Schedule;
-use crate::snapshots::retention::read_meta;
-use crate::snapshots::schedule::{OUTGOING, verify_snapshot, write_snapshot};
+use crate::snapshots::file::{SnapshotFile, verify_snapshot, write_snapshot};
+use crate::snapshots::records::{Schedule, load_status};
+use crate::snapshots::schedule::OUTGOING;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::runtime::failpoint::plant;
@@ -41,6 +41,8 @@ pub(crate) struct ArchiveWriter {
     pub(super) needs_listing: AtomicBool,
     /// Whether the last replay has failed, so that the operator may replace files before the next one.
     pub(super) has_failed_replay: AtomicBool,
+    /// Whether a self-check has found damage, so that the next snapshot is due at once.
+    pub(crate) needs_snapshot: AtomicBool,
     /// `None` on a standby, which only continues a timeline.
     term: Option<u64>,
     /// Held during an upload. `None` until the end of the archive is found, and between two timelines.
@@ -65,6 +67,8 @@ struct KnownFiles {
     last_segment: Option<EndHint>,
     /// Files that were stored since the last listing began.
     recent: Vec<(String, FileName, u64)>,
+    /// Path of a file that the end of the timeline needed, and that a listing lacked. The next self-check reports it.
+    lost: Option<String>,
     summary: ArchiveSummary,
 }
 
@@ -101,6 +105,7 @@ impl ArchiveWriter {
             folder,
             needs_listing: AtomicBool::new(false),
             has_failed_replay: AtomicBool::new(false),
+            needs_snapshot: AtomicBool::new(false),
             term,
             cursor: TaskLock::new(None),
             first_listing: TaskLock::new(()),
@@ -116,6 +121,21 @@ impl ArchiveWriter {
     pub(super) fn plan(&self, target: RestoreTarget, timeline: Option<&str>) -> Option<Result<ReplayPlan>> {
         let files = self.files.lock();
         files.summary.is_listed.then(|| files.inventory.plan(target, timeline))
+    }
+
+    /// Returns the URL of a needed file that the folder has lost since the last call.
+    pub(crate) fn take_lost_file(&self) -> Option<String> {
+        self.files.lock().lost.take().map(|path| self.folder.url(&path))
+    }
+
+    pub(crate) fn has_lost_file(&self) -> bool {
+        self.files.lock().lost.is_some()
+    }
+
+    /// Returns whether the archive has a snapshot that leads to its end.
+    pub(crate) fn is_restorable(&self) -> bool {
+        let files = self.files.lock();
+        files.summary.is_listed && files.summary.last_snapshot.is_some()
     }
 
     /// Returns the segment that this writer has stored last.
@@ -254,13 +274,11 @@ impl ArchiveWriter {
         let node = blake3::hash(core.raft.identity().label().as_bytes());
         let unfinished = directory.join(format!("archive-{}.unfinished", node.to_hex()));
         let stored = async {
-            let size = write_snapshot(core, &unsealed, disk, &unfinished).await?;
+            let SnapshotFile { size, index, .. } = write_snapshot(core, &unsealed, &unfinished, 0).await?;
             let point = self.commit_point(core).await?;
             if self.schedule.verify {
-                verify_snapshot(core, &unsealed, disk, &unfinished).await?;
+                verify_snapshot(core, &unsealed, &unfinished).await?;
             }
-            let unreadable = || Error::Unavailable(format!("{} cannot be read", unfinished.display()));
-            let index = read_meta(disk, &unfinished).await.ok_or_else(unreadable)?.index;
             if self.store_segments(core).await? != timeline {
                 return Err(Error::Unavailable("the timeline ended during its snapshot".into()));
             }
@@ -282,11 +300,15 @@ impl ArchiveWriter {
         self.files.lock().recent.clear();
         let inventory = self.folder.list(core).await?;
         self.require_same_schedule(core).await?;
+        // A self-check counts as a replay until its result is stored, so the order of these two readings matters.
+        let is_read = || Arc::strong_count(&core.log_archive.replays) > 1;
+        let is_held = is_read() || load_status(core, &self.name).await?.holds_retention(&self.schedule);
         let mut expired = Vec::new();
         self.update_files(|files| {
             files.set_listed(inventory);
-            let KnownFiles { inventory, summary, .. } = files;
-            if Arc::strong_count(&core.log_archive.replays) == 1 {
+            let KnownFiles { inventory, summary, lost, .. } = files;
+            let awaits_check = lost.is_some() && !self.schedule.verify_interval.is_zero();
+            if !is_held && !is_read() && !awaits_check {
                 expired = inventory.expired_files(&self.schedule, &summary.timeline, core.runtime.clock.now());
             }
             // The status stops advertising a time before its files are deleted.
@@ -315,6 +337,12 @@ impl ArchiveWriter {
 impl KnownFiles {
     fn set_listed(&mut self, mut inventory: Inventory) {
         self.recent.drain(..).for_each(|(timeline, name, size)| inventory.insert(&timeline, name, size));
+        let timeline = &self.summary.timeline;
+        let lost = self.inventory.find_needed_file_missing_in(&inventory, timeline).map(|name| name.path(timeline));
+        // An earlier writer has stored these files, so their names are unknown.
+        let gap = inventory.find_gap_at_end().filter(|_| !self.summary.is_listed);
+        let gap = gap.map(|(timeline, after)| format!("{timeline}/{after:016}-*.seg"));
+        self.lost = self.lost.take().or(lost).or(gap);
         (self.inventory, self.summary.is_listed) = (inventory, true);
     }
 

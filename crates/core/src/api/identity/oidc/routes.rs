@@ -105,11 +105,12 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/token/{name}",
         about: "A signed token that proves the caller's identity to other systems.",
         fields: &[],
-        verbs: &[read("Returns a new signed token.", serve!(tokens::sign_token)).with_response_fields(&[
-            Field::new("token", FieldKind::Text, "The token (JWT).").secret(),
-            Field::new("client_id", FieldKind::Text, "Client id in the `aud` claim of the token."),
-            Field::new("ttl", FieldKind::Integer, "Seconds until the token expires."),
-        ])],
+        verbs: &[read("Returns a new signed token.", serve!(tokens::sign_token).issues_credential())
+            .with_response_fields(&[
+                Field::new("token", FieldKind::Text, "The token (JWT).").secret(),
+                Field::new("client_id", FieldKind::Text, "Client id in the `aud` claim of the token."),
+                Field::new("ttl", FieldKind::Integer, "Seconds until the token expires."),
+            ])],
     },
     Endpoint {
         path: "oidc/introspect",

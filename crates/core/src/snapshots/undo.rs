@@ -1,0 +1,137 @@
+//! The snapshots that a node saves in its data directory before the cluster's state is replaced: by a restore, or by the
+//! copy of a failback. The files of restores expire; those of failbacks stay until an operator deletes them.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use crate::Core;
+use crate::snapshots::file::write_snapshot;
+use holdfast_backend::logical::Result;
+use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::disk::DirEntry;
+use holdfast_raft::undo::UndoReport;
+
+const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Time between two searches for expired files.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The name of an undo file until it is complete.
+const UNFINISHED: &str = "undo.unfinished";
+
+/// Saves the state that a restore of `restore_bytes` will replace. A failure does not prevent the restore, which may
+/// be the remedy for it.
+pub(crate) async fn save_before_restore(core: &Core, restore_bytes: u64) -> Option<UndoReport> {
+    // `server -restore` begins with a cluster without data.
+    if matches!(core.node.seal_config().await, Ok(None)) {
+        return None;
+    }
+    let file = write_undo_file(core, restore_bytes).await.map(|path| path.display().to_string());
+    match &file {
+        Ok(path) => tracing::warn!("saved the data that the restore replaces in {path}; the file stays for seven days"),
+        Err(error) => tracing::error!(%error, "could not save the data that the restore replaces, will restore anyway"),
+    }
+    Some(UndoReport { node: core.raft.identity().label(), file: file.map_err(|error| error.to_string()) })
+}
+
+/// Saves the state of a former primary, before a copy from the new primary undoes its last writes.
+///
+/// # Errors
+/// If this node is sealed, or its disk has too little space.
+pub(crate) async fn save_before_failback(core: &Core, path: &Path) -> Result<()> {
+    write_whole(core, &path.with_extension("unfinished"), path, 0).await
+}
+
+async fn write_undo_file(core: &Core, restore_bytes: u64) -> Result<PathBuf> {
+    let (directory, earlier) = (core.raft.data_dir(), list_undo_files(core).await?);
+    let mut time = core.runtime.clock.now();
+    while earlier.iter().any(|(_, file)| file.name == file_name(time)) {
+        time = time.plus(Duration::from_millis(1));
+    }
+    let path = directory.join(file_name(time));
+    // So undo files take at most about half of the space, however often the cluster is restored.
+    let keep_free = earlier.iter().fold(restore_bytes, |sum, (_, file)| sum.saturating_add(file.len));
+    write_whole(core, &directory.join(UNFINISHED), &path, keep_free).await?;
+    Ok(path)
+}
+
+async fn write_whole(core: &Core, unfinished: &Path, path: &Path, keep_free: u64) -> Result<()> {
+    let disk = core.raft.disk();
+    if let Err(error) = write_snapshot(core, &core.node.require_unsealed().await?, unfinished, keep_free).await {
+        // The next attempt overwrites the file if this fails.
+        let _ = disk.remove(unfinished).await;
+        return Err(error);
+    }
+    disk.rename(unfinished, path).await?;
+    Ok(disk.sync_dir(core.raft.data_dir()).await?)
+}
+
+/// Deletes this node's expired undo files, also while it is sealed or a standby. It never returns.
+// An `async fn` would be compiled again by the crate that calls it.
+#[inline(never)]
+pub fn expire_undo_files(core: Core) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // A crash may have left a part of the secrets. No restore runs before the node is unsealed.
+        let _ = core.raft.disk().remove(&core.raft.data_dir().join(UNFINISHED)).await;
+        loop {
+            let earlier = core.runtime.clock.now();
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
+            // A clock that is ahead only for a moment deletes nothing.
+            if let Err(error) = delete_expired_files(&core, earlier.min(core.runtime.clock.now())).await {
+                tracing::warn!(%error, "could not delete the expired undo files of restores, will retry in an hour");
+            }
+        }
+    })
+}
+
+async fn delete_expired_files(core: &Core, now: UnixTime) -> Result<()> {
+    for (_, file) in list_undo_files(core).await?.into_iter().filter(|(time, _)| now.since(*time) >= LIFETIME) {
+        let path = core.raft.data_dir().join(file.name);
+        core.raft.disk().remove(&path).await?;
+        tracing::info!("deleted {}, the expired undo file of a restore", path.display());
+    }
+    Ok(())
+}
+
+/// Returns the undo files with their times. A file that an operator has renamed is not among them.
+async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEntry)>> {
+    let entries = core.raft.disk().list(core.raft.data_dir()).await?.into_iter().filter(|entry| !entry.is_dir);
+    Ok(entries.filter_map(|entry| Some((parse_file_name(&entry.name)?, entry))).collect())
+}
+
+fn file_name(time: UnixTime) -> String {
+    format!("undo-{}.snap", time.file_stamp())
+}
+
+fn parse_file_name(name: &str) -> Option<UnixTime> {
+    let (date, clock) = name.strip_prefix("undo-")?.strip_suffix(".snap")?.split_once('-')?;
+    let (seconds, millis) = clock.split_at_checked(6)?;
+    UnixTime::parse_rfc3339(&format!("{date}T{seconds}.{millis}Z")).filter(|time| file_name(*time) == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::snapshots::testing::initialized_core;
+
+    #[tokio::test]
+    async fn only_undo_files_expire_after_seven_days() {
+        let (core, _) = initialized_core().await;
+        let (disk, directory) = (core.raft.disk(), core.raft.data_dir());
+        let saved = UnixTime::parse_rfc3339("2026-03-01T10:15:00.25Z").unwrap();
+        let others =
+            ["undo-1772360100000000000.snap", "undo-20260301-101500250.snap.kept", "undo-20260301-101500.snap"];
+        for name in others.into_iter().chain(["undo-20260301-101500250.snap"]) {
+            disk.replace(&directory.join(name), "data".into()).await.unwrap();
+        }
+        for (now, count) in [(UnixTime(saved.plus(LIFETIME).0 - 1), 4), (saved.plus(LIFETIME), 3)] {
+            delete_expired_files(&core, now).await.unwrap();
+            let files = disk.list(directory).await.unwrap();
+            assert_eq!(files.iter().filter(|file| file.name.starts_with("undo-")).count(), count);
+        }
+        assert!(list_undo_files(&core).await.unwrap().is_empty());
+        core.raft.stop().await;
+    }
+}

@@ -1,0 +1,101 @@
+//! Tells an incident in sentences: what clients saw, what had changed, and what happened.
+
+use super::changes::{Change, Topic};
+use super::errors::WINDOW;
+use super::fault::{Fault, format_duration_clause, join_names};
+use super::period::{Period, SECOND, format_length, merge};
+use super::{Incident, NodeStates};
+
+/// The journals may date an effect this long before its cause.
+const DATING_ERROR: i64 = 2500;
+/// Limit of the lines on errors, and of those on changes.
+const LINES_MAX: usize = 12;
+
+impl Incident {
+    /// Returns the node that was active at this time, or until just before it.
+    pub fn leader_at(&self, at: i64) -> Option<&str> {
+        let periods = self.nodes.iter().flat_map(|node| node.active.iter().map(move |period| (*period, node)));
+        let near = periods.filter(|(period, _)| period.widen(0, SECOND).contains(at));
+        near.max_by_key(|(period, _)| period.from).map(|(_, node)| node.name.as_str())
+    }
+
+    pub fn fault_sentence(&self, fault: &Fault) -> String {
+        fault.sentence(self.leader_at(fault.period.from), self.journals_end)
+    }
+
+    /// Returns the symptom, the other errors of clients, and the numbers of all answers.
+    pub fn client_sentences(&self) -> Vec<String> {
+        let mut others: Vec<_> = self.errors.iter().filter(|it| Some(*it) != self.symptom.errors.as_ref()).collect();
+        others.sort_by_key(|errors| std::cmp::Reverse(errors.count));
+        let mut lines = vec![self.symptom.sentence(self.journals_end)];
+        lines.extend(others.iter().take(LINES_MAX).map(|errors| errors.sentence(self.journals_end)));
+        let counts: Vec<String> =
+            self.answers.iter().map(|(status, count)| format!("{count} with status {status}")).collect();
+        lines.push(match counts.is_empty() {
+            true => "No read or write was answered in these minutes.".into(),
+            false => format!("Answers to reads and writes in these minutes: {}.", counts.join(", ")),
+        });
+        lines
+    }
+
+    /// Returns the last changes before the clients were hit.
+    pub fn earlier_changes(&self) -> &[Change] {
+        let errors = self.symptom.errors.as_ref().map(|errors| errors.period);
+        let start = errors.or(self.symptom.period()).map_or(self.period.to, |period| period.from + DATING_ERROR);
+        let count = self.changes.partition_point(|change| change.at <= start);
+        &self.changes[count.saturating_sub(LINES_MAX)..count]
+    }
+
+    /// Names the change that has probably caused errors which no fault explains.
+    pub fn cause_sentence(&self) -> Option<String> {
+        let errors = self.symptom.errors.as_ref()?;
+        let candidates =
+            self.changes.iter().filter(|it| it.at <= errors.period.from + WINDOW && it.topic.can_cause(errors.failure));
+        // The repair comes after the start, and is usually further from it.
+        Some(match candidates.min_by_key(|change| (change.at - errors.period.from).abs()) {
+            Some(change) if errors.period.from - change.at > WINDOW => {
+                let distance = format_length(errors.period.from - change.at);
+                format!("Possible cause, {distance} before the first error: {}", change.sentence)
+            }
+            Some(change) => format!("Probable cause: {}", change.sentence),
+            None => {
+                "No recorded change explains these errors. The audit log and the server's log have the requests.".into()
+            }
+        })
+    }
+
+    /// Returns what happened, in the order of time. A cause comes before its effects.
+    pub fn sentences(&self) -> Vec<(i64, String)> {
+        let clause = |period: &Period| format_duration_clause(*period, self.journals_end);
+        let changes = self.changes.iter().filter(|it| it.topic != Topic::Command && self.period.contains(it.at));
+        let mut lines: Vec<(i64, String)> = changes.take(LINES_MAX).map(|it| (it.at, it.sentence.clone())).collect();
+        let after_cause = |at: i64, causes: &[i64]| {
+            let has_earlier = causes.iter().any(|cause| (at - DATING_ERROR..=at).contains(cause));
+            let slack = if has_earlier { SECOND } else { DATING_ERROR };
+            causes.iter().copied().filter(|cause| (at..at + slack).contains(cause)).max().unwrap_or(at)
+        };
+        let mut causes: Vec<i64> = lines.iter().map(|(at, _)| *at).collect();
+        for fault in &self.faults {
+            let at = if fault.kind.locks_out() { after_cause(fault.period.from, &causes) } else { fault.period.from };
+            lines.push((at, self.fault_sentence(fault)));
+        }
+        causes = lines.iter().map(|(at, _)| *at).collect();
+        let mut effects: Vec<(i64, String)> = Vec::new();
+        for (at, node, missing) in self.quorum_losses.iter().filter(|(_, _, missing)| !missing.is_empty()) {
+            effects.push((*at, format!("{node} had no quorum without {}.", join_names(missing))));
+        }
+        for NodeStates { name, sealed, .. } in &self.nodes {
+            let long = sealed.iter().filter(|period| period.length() >= SECOND);
+            effects.extend(long.map(|period| (period.from, format!("{name} was sealed {}.", clause(period)))));
+        }
+        effects.extend(self.outages.iter().map(|it| (it.from, format!("No write succeeded {}.", clause(it)))));
+        effects.extend(self.errors.iter().take(LINES_MAX).map(|it| (it.period.from, it.sentence(self.journals_end))));
+        for NodeStates { name, active, .. } in &self.nodes {
+            let elected = merge(active.clone(), SECOND).into_iter().filter(|period| period.from > self.period.from);
+            effects.extend(elected.map(|period| (period.from, format!("{name} became active."))));
+        }
+        lines.extend(effects.into_iter().map(|(at, text)| (after_cause(at, &causes), text)));
+        lines.sort_by_key(|(at, _)| *at);
+        lines
+    }
+}

@@ -1,0 +1,61 @@
+//! The undo file, which the leader saves before each restore.
+
+use std::path::{Path, PathBuf};
+
+use super::copies::save_snapshot;
+use super::log_archive::BackgroundWriter;
+use crate::support::{Cluster, assert_contains_all, poll_until};
+
+/// Restores a file through a node. Returns the output of the command, and the undo file that it names.
+fn restore(cluster: &Cluster, node: usize, flags: &str, file: &Path) -> (String, PathBuf) {
+    let (code, output) =
+        cluster.run_own_cli(node, &format!("operator raft snapshot restore {flags}{}", file.display()));
+    assert_eq!(code, Some(0), "{output}");
+    let undo = output.split_whitespace().find(|word| word.contains("/undo-")).unwrap_or_else(|| panic!("{output}"));
+    (output.clone(), undo.into())
+}
+
+#[test]
+fn a_restore_under_load_is_undone_without_losing_a_write() {
+    let cluster = Cluster::start_ready(3);
+    let (leader, standby) = (cluster.active_index(), cluster.standby_index());
+    assert!(cluster.put(leader, "app", "old"));
+    let snapshot = save_snapshot(&cluster);
+    assert!(cluster.put(leader, "app", "present"));
+    let writer = BackgroundWriter::start(&cluster);
+    poll_until("the load", 30, || cluster.read(leader, "load/5"));
+
+    let (output, undo) = restore(&cluster, standby, "", &snapshot);
+    assert_contains_all(&output, &["the data of the cluster", "s ago)", &cluster.nodes[leader].name]);
+    let writes = writer.finish();
+    let lost: Vec<&String> =
+        writes.iter().map(|(path, _)| path).filter(|path| cluster.read(leader, path).is_none()).collect();
+    assert!(lost.len() > 5 && cluster.read(leader, "app").as_deref() == Some("old"));
+    // A second attempt must not replace the first undo file.
+    assert_ne!(restore(&cluster, leader, "", &snapshot).1, undo);
+
+    restore(&cluster, leader, "", &undo);
+    assert_eq!(cluster.read(leader, "app").as_deref(), Some("present"));
+    for path in lost {
+        assert_eq!(cluster.read(leader, path).as_deref(), Some("kept"), "{path}");
+    }
+}
+
+#[test]
+fn the_forced_restore_of_a_foreign_snapshot_leaves_a_way_back() {
+    let (mut cluster, other) = (Cluster::start_ready(1), Cluster::start_ready(1));
+    assert!(cluster.put(0, "app", "present"));
+    let (output, undo) = restore(&cluster, 0, "-force ", &save_snapshot(&other));
+    assert_contains_all(&output, &["server -restore"]);
+    cluster.nodes[0].kill();
+
+    let mut node = cluster.prepare_extra_node("again", "");
+    node.spawn(&[&format!("-config={}", node.config_path().display()), &format!("-restore={}", undo.display())]);
+    node.wait_for_api();
+    cluster.unseal(&node);
+    let secret =
+        poll_until("a read", 30, || Some(node.get("secret/data/app", &cluster.root)).filter(|it| it.status == 200));
+    assert_eq!(secret.json()["data"]["data"]["value"], "present");
+    assert_contains_all(&node.log(), &["by the data of the cluster", "s ago)"]);
+    assert!(!node.log().contains("could not save"), "an empty node has nothing to save");
+}
