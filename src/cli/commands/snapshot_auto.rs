@@ -86,10 +86,7 @@ async fn show_all(context: &Context) -> Outcome {
         return output::print_structured(context, &found);
     }
     let rows: Vec<Vec<String>> = found.iter().map(|(name, status)| schedule_row(name, status)).collect();
-    output::print_line(&table::format_table(
-        &["Schedule", "Last Snapshot", "Next Snapshot", "Result", "Last Verified"],
-        &rows,
-    ));
+    output::print_line(&table::format_table(&["Schedule", "Last Snapshot", "Next Snapshot", "Result"], &rows));
     Ok(0)
 }
 
@@ -110,8 +107,7 @@ fn schedule_row(name: &str, status: &Value) -> Vec<String> {
         (true, false) => format!("ok, but {warning}"),
         (true, true) => "ok".to_string(),
     };
-    let verified = Some(moment("last_verified_time")).filter(|time| !time.is_empty()).unwrap_or_else(|| "never".into());
-    vec![name.to_string(), moment("last_snapshot_start"), moment("next_snapshot_start"), result, verified]
+    vec![name.to_string(), moment("last_snapshot_start"), moment("next_snapshot_start"), result]
 }
 
 async fn write(context: &Context, write: Write) -> Outcome {

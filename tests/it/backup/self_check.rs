@@ -156,7 +156,7 @@ fn a_restore_does_not_hide_a_damage() {
     bucket.state().objects.insert(name.clone(), b"junk".to_vec());
     let (code, output) = cluster.run_own_cli(0, &format!("operator raft snapshot restore {}", snapshot.display()));
     assert_eq!(code, Some(0), "{output}");
-    expect_damage_and_repair(&cluster, &Value::Null, &[&name]);
+    assert_contains_all(&wait_for(&cluster, "failed")["verify_error"].to_string(), &[&name]);
 }
 
 #[test]

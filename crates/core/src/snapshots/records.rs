@@ -436,6 +436,10 @@ pub(crate) async fn store_status(
 ) -> Result<()> {
     let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
     if let Some(schedule) = read::<Schedule>(&mut txn, CONFIGS, name).await? {
+        // The name may belong to a new schedule by now, which must not inherit a success.
+        if schedule != *tried && status.error.is_empty() && read_status(&mut txn, name).await?.is_none() {
+            return Ok(());
+        }
         // The operator may have corrected the schedule during a slow attempt.
         let status = if schedule == *tried { status.clone() } else { status.clone().with_retries_due() };
         let status = status.in_epoch(txn.raw_txn().epoch());

@@ -77,7 +77,7 @@ impl ScheduleJob<'_> {
                 status.snapshot.node = core.raft.identity().label();
                 self.store(&unsealed, named, &status).await;
             }
-            if core.log_archive.writer(&name).is_some_and(|writer| writer.has_lost_file()) {
+            if !status.check.is_damaged && core.log_archive.writer(&name).is_some_and(|writer| writer.has_lost_file()) {
                 status.check.start = None;
             }
             if !status.url.is_empty() && status.check.is_next_due(schedule.verify_interval, core.runtime.clock.now()) {

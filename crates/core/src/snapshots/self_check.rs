@@ -67,12 +67,14 @@ impl SelfCheck<'_> {
         let lost = writer.as_deref().and_then(ArchiveWriter::take_lost_file);
         let archive = match (lost, ready_writer) {
             (Some(url), _) => Some(CheckFailure::Damaged(format!("{url} is missing"))),
-            (None, Some(writer)) => self.check_archive(writer).await.err(),
+            (None, Some(writer)) => {
+                let failure = self.check_archive(writer).await.err();
+                // The archive replaces lost files by itself, after growing pauses.
+                writer.needs_snapshot.fetch_or(matches!(failure, Some(CheckFailure::Damaged(_))), Ordering::Relaxed);
+                failure
+            }
             (None, None) => self.schedule.archives().then(|| CheckFailure::Blocked("the log archive fails".into())),
         };
-        if let (Some(CheckFailure::Damaged(_)), Some(writer)) = (&archive, &writer) {
-            writer.needs_snapshot.store(true, Ordering::Relaxed);
-        }
         let failure = match (snapshot, archive) {
             (Some(CheckFailure::Damaged(one)), Some(CheckFailure::Damaged(other))) => {
                 Some(CheckFailure::Damaged(format!("{one}; {other}")))
