@@ -14,6 +14,7 @@ use holdfast_base::runtime::{Listener, Runtime, Stream};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, Metric, Metrics};
 use holdfast_config::listener::{self, ForwardedFor, ProxyProtocol, ServedPaths};
+use holdfast_core::journal::event::HandshakeFailure;
 
 use crate::Handler;
 use crate::app::App;
@@ -367,6 +368,7 @@ async fn accept_loop(
         match accepted {
             Ok((place, stream, peer)) => spawn_connection(&running, &connections, place, stream, peer),
             Err(error) => {
+                running.app.service.count_failed_handshake(HandshakeFailure::NotAccepted);
                 tracing::warn!(target: "http", listener = %running.address, %error, "could not accept a connection, will retry");
                 tokio::select! {
                     biased;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::journal::event::Event;
+use holdfast_core::journal::event::{Event, LOCKOUT};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -100,6 +100,9 @@ fn describe_event(node: &str, event: &Event) -> Option<(Topic, String)> {
 }
 
 fn describe_setting(name: &str, is_deletion: bool) -> (Topic, String) {
+    if name == LOCKOUT {
+        return (Topic::Access, "Failed logins locked out a user or an AppRole".into());
+    }
     if name.starts_with("auth/token/revoke") {
         return (Topic::Access, "A token was revoked".into());
     }

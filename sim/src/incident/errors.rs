@@ -14,6 +14,8 @@ pub const WINDOW: i64 = WINDOW_MS as i64;
 const HISTORY_WINDOWS: usize = 120;
 /// Fewer errors are no incident.
 const COUNT_MIN: u64 = 5;
+/// The same for status 404, since healthy clients also look for secrets that do not exist.
+const MISSES_MIN: u64 = 20;
 /// Longest time without any request that does not end a time of errors.
 const IDLE_MAX: i64 = 60 * SECOND;
 /// From this share, the errors count as a complete outage.
@@ -73,6 +75,9 @@ impl ErrorPeriod {
                     HandshakeFailure::ClientCertificate => ": the clients had no certificate that the server accepts",
                     HandshakeFailure::PlainHttp => ": the clients sent plain HTTP",
                     HandshakeFailure::Other => "",
+                    HandshakeFailure::NotAccepted => {
+                        return format!("{nodes} could not accept connections {time}, as with too many open files.");
+                    }
                 };
                 return format!("{count} TLS handshakes with {nodes} failed {time}{reason}.");
             }
@@ -103,7 +108,8 @@ pub fn find_error_periods(cluster_journal: &ClusterJournal, successes: &[Period]
         }
     }
     // A new cluster refuses requests until it is unsealed.
-    joined.retain(|errors| errors.count >= COUNT_MIN && errors.period.to > cluster_journal.period.from + WINDOW);
+    joined.retain(|errors| errors.period.to > cluster_journal.period.from + WINDOW);
+    joined.retain(|errors| errors.count >= if errors.failure == Failure::Status(404) { MISSES_MIN } else { COUNT_MIN });
     for errors in &mut joined {
         // The last and the next success date a complete outage better than the windows do.
         let gaps = subtract(&[errors.period.widen(WINDOW, WINDOW)], successes);

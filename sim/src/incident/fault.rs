@@ -1,5 +1,6 @@
 //! The faults that journals can show, and their sentences.
 
+use holdfast_core::journal::event::HandshakeFailure;
 use serde::Serialize;
 
 use super::errors::Failure;
@@ -78,8 +79,8 @@ impl FaultKind {
             Failure::Status(429) => Some(Self::RateLimit),
             Failure::Status(403) => Some(Self::LockOut),
             Failure::Status(500) => Some(Self::LostAnswers),
+            Failure::Status(_) | Failure::Handshake(HandshakeFailure::NotAccepted) => None,
             Failure::Handshake(_) => Some(Self::BadCertificate),
-            Failure::Status(_) => None,
         }
     }
 
@@ -180,9 +181,7 @@ impl Fault {
             FaultKind::SiteCut => format!("{who} had no contact with the other site {time}."),
             FaultKind::Diverged => format!("{who} stopped, because its data differs from the leader's."),
             FaultKind::RateLimit => format!("A rate limit or a quota refused requests {time}."),
-            FaultKind::LockOut => {
-                format!("The tokens of clients were invalid, or their policies denied the requests, {time}.")
-            }
+            FaultKind::LockOut => format!("Clients were refused access {time}."),
             FaultKind::BadCertificate => format!("Clients got no TLS connection to {who} {time}."),
             FaultKind::LostAnswers => format!("Requests ended with an internal error or an unknown outcome {time}."),
             FaultKind::Wiped => format!("{who} started with an empty data directory."),

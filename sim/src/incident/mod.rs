@@ -12,6 +12,7 @@ pub mod fault;
 mod network;
 pub mod period;
 mod processes;
+mod refusals;
 mod story;
 pub mod symptom;
 
@@ -68,6 +69,8 @@ pub struct Incident {
     pub errors: Vec<ErrorPeriod>,
     /// Numbers of answers by status, in the recorded minutes that overlap the incident.
     pub answers: BTreeMap<u16, u64>,
+    /// The kinds of refusals among the errors of the symptom.
+    pub refusals: Vec<refusals::Refusal>,
     /// The changes before and during the incident, the oldest first.
     pub changes: Vec<Change>,
     pub symptom: Symptom,
@@ -151,6 +154,13 @@ impl Analysis {
 
     pub fn symptom(&self, period: Period) -> Symptom {
         let outage = clip(&self.outages, period).into_iter().max_by_key(|outage| outage.length());
+        // A short election must not hide a node that fails its clients long after it.
+        let is_served_badly = |(name, own): &(String, Period)| {
+            let is_blocked =
+                |it: &Fault| it.kind == FaultKind::BlockedPort && it.affects(name) && it.period.overlaps(*own);
+            outage.is_some_and(|short| own.length() > 5 * short.length()) && self.faults.iter().any(is_blocked)
+        };
+        let outage = outage.filter(|_| !self.node_outages.iter().any(is_served_badly));
         let begun = self.node_outages.iter().filter(|(_, own)| outage.is_none() && period.contains(own.from));
         let begun = begun.filter_map(|(name, own)| Some((name.clone(), own.intersect(period)?)));
         let begun: Vec<(String, Period)> = begun.collect();
@@ -271,6 +281,7 @@ impl Analysis {
             successes,
             quorum_losses,
             errors: self.errors_in(period),
+            refusals: symptom.errors.iter().flat_map(|it| refusals::find_refusals(cluster_journal, it)).collect(),
             answers: coverage::count_answers(cluster_journal, period),
             changes: self
                 .changes

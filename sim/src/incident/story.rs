@@ -1,9 +1,12 @@
 //! Tells an incident in sentences: what clients saw, what had changed, and what happened.
 
+use holdfast_core::journal::event::{HandshakeFailure, RefusalReason};
+
 use super::changes::{Change, Topic};
-use super::errors::WINDOW;
+use super::errors::{Failure, WINDOW};
 use super::fault::{Fault, format_duration_clause, join_names};
 use super::period::{Period, SECOND, format_length, merge};
+use super::refusals::Refusal;
 use super::{Incident, NodeStates};
 
 /// The journals may date an effect this long before its cause.
@@ -28,6 +31,7 @@ impl Incident {
         let mut others: Vec<_> = self.errors.iter().filter(|it| Some(*it) != self.symptom.errors.as_ref()).collect();
         others.sort_by_key(|errors| std::cmp::Reverse(errors.count));
         let mut lines = vec![self.symptom.sentence(self.journals_end)];
+        lines.extend(self.refusals.iter().take(LINES_MAX).map(Refusal::sentence));
         lines.extend(others.iter().take(LINES_MAX).map(|errors| errors.sentence(self.journals_end)));
         let counts: Vec<String> =
             self.answers.iter().map(|(status, count)| format!("{count} with status {status}")).collect();
@@ -49,15 +53,22 @@ impl Incident {
     /// Names the change that has probably caused errors which no fault explains.
     pub fn cause_sentence(&self) -> Option<String> {
         let errors = self.symptom.errors.as_ref()?;
+        if errors.failure == Failure::Handshake(HandshakeFailure::NotAccepted) {
+            return Some("Probable cause: The limit of open files was reached. The server's log has the error.".into());
+        }
+        let has_invalid_tokens = self.refusals.iter().any(|it| it.reason == RefusalReason::InvalidToken);
         let candidates =
             self.changes.iter().filter(|it| it.at <= errors.period.from + WINDOW && it.topic.can_cause(errors.failure));
         // The repair comes after the start, and is usually further from it.
         Some(match candidates.min_by_key(|change| (change.at - errors.period.from).abs()) {
-            Some(change) if errors.period.from - change.at > WINDOW => {
+            Some(change) if errors.period.from - change.at <= WINDOW => format!("Probable cause: {}", change.sentence),
+            _ if has_invalid_tokens => {
+                "Probable cause: A token or its parent expired: no revocation is recorded.".into()
+            }
+            Some(change) => {
                 let distance = format_length(errors.period.from - change.at);
                 format!("Possible cause, {distance} before the first error: {}", change.sentence)
             }
-            Some(change) => format!("Probable cause: {}", change.sentence),
             None => {
                 "No recorded change explains these errors. The audit log and the server's log have the requests.".into()
             }

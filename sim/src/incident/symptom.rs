@@ -105,13 +105,19 @@ pub fn node_outages(node: &NodeHistory, faults: &[Fault]) -> Vec<Period> {
     evidence.extend(node.quorumless_periods());
     let failures = write_periods(node, is_failure);
     evidence.extend(&failures);
+    // A load balancer stops the requests to a node with a blocked port, but the node could still serve none.
+    let blocked = fault_periods(faults, &node.name, |kind| *kind == FaultKind::BlockedPort);
+    let successes = write_periods(node, is_success);
+    for rest in subtract(&blocked, &successes) {
+        evidence.extend(failures.iter().find(|it| it.overlaps(rest)).map(|it| Period::new(it.from, rest.to)));
+    }
     let major: Vec<Fault> = faults.iter().filter(|fault| !fault.is_minor()).cloned().collect();
     let causes = fault_periods(&major, &node.name, |kind| {
         use FaultKind::{AuditFile, AuditSocket, Kms, LinkCut, Seal, Stopped};
         (kind.blocks_writes() && *kind != Stopped)
             || matches!(kind, LinkCut | AuditFile | AuditSocket | Kms { .. } | Seal)
     });
-    let mut found = outages(evidence, write_periods(node, is_success));
+    let mut found = outages(evidence, successes);
     let restarts =
         [fault_periods(faults, &node.name, |kind| *kind == FaultKind::Stopped), node.sealed_periods()].concat();
     let meets = |periods: &[Period], outage: &Period| periods.iter().any(|it| it.widen(0, SLOT).overlaps(*outage));

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use holdfast_core::journal::bundle::Bundle;
-use holdfast_core::journal::event::{Event, Record, Role, Slot};
+use holdfast_core::journal::event::{Event, HandshakeFailure, Record, RefusalReason, Role, Slot};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -101,7 +101,7 @@ fn a_lock_out_is_told_with_its_cause_and_reproduced() {
         (
             r#"{ do = "delete-policy" }"#.into(),
             r#"{ do = "restore-policy" }"#.into(),
-            ["got status 403", "Probable cause: A policy was deleted"],
+            ["kv/data/{path...} were denied by their policies", "Probable cause: A policy was deleted"],
         ),
         (
             certificates("expire"),
@@ -121,6 +121,27 @@ fn a_lock_out_is_told_with_its_cause_and_reproduced() {
         let length = errors["to"].as_i64().unwrap() - errors["from"].as_i64().unwrap();
         assert!((11_000..13_000).contains(&length), "{}", run.output);
     }
+}
+
+#[test]
+fn causes_without_a_change_are_told() {
+    let mut bundle = record_fault(r#"{ do = "delete-policy" }"#, r#"{ do = "restore-policy" }"#);
+    for journal in &mut bundle.journals {
+        journal.records.retain(|record| !matches!(record.event, Event::Change { .. }));
+        for record in &mut journal.records {
+            if let Event::Refusal { reason, .. } = &mut record.event {
+                *reason = RefusalReason::InvalidToken;
+            }
+        }
+    }
+    Reproduction::run(&bundle.encode(), "--draft-only").expect(0, &["Probable cause: A token or its parent expired"]);
+    for record in bundle.journals.iter_mut().flat_map(|journal| &mut journal.records) {
+        let Event::Activity(activity) = &mut record.event else { continue };
+        let percents = activity.outcomes.error_percents.remove(&403).unwrap_or_default();
+        let failures = percents.into_iter().map(u32::from).collect();
+        activity.outcomes.failed_handshakes.insert(HandshakeFailure::NotAccepted, failures);
+    }
+    Reproduction::run(&bundle.encode(), "--draft-only").expect(0, &["could not accept connections", "open files"]);
 }
 
 #[test]
@@ -145,7 +166,7 @@ fn an_old_disk_is_told_and_reproduced() {
         r#"{ do = "stop", who = "n3" }, { do = "image", who = "n3", as = "old" }, { do = "start", who = "n3" },
         { do = "start-probe" }, { do = "wait", for = "5s" }, { do = "crash", who = "n3" }, { do = "restore-image", image = "old" },
         { do = "start", who = "n3", sealed = true }, { do = "wait", for = "12s" },
-        { do = "crash", who = "n3" }, { do = "wipe", who = "n3" }, { do = "start", who = "n3" }"#,
+        { do = "crash", who = "n3" }, { do = "remove-peer", who = "n3" }, { do = "abandon", who = "n3" }"#,
     );
     let run = Reproduction::run(&bundle.encode(), "--no-alternatives");
     run.expect(0, &["n3 started with an old copy of its disk", "no write through n3", "Reproduced with seed"]);

@@ -43,6 +43,13 @@ fn an_outage_is_recorded_and_collected() {
     let policy = json!({ "policy": r#"path "private-rule" { capabilities = ["read"] }"# });
     cluster.active().http("PUT", "sys/policies/acl/private-policy", &cluster.root, &policy).ok();
     cluster.active().http("DELETE", "secret/data/private-path", &cluster.root, &json!({})).ok();
+    assert_eq!(cluster.active().get("secret/data/private-path", "private-token").status, 403);
+    let post = |path: &str, body| cluster.active().http("POST", path, &cluster.root, &body);
+    post("sys/auth/private-mount", json!({ "type": "userpass" })).ok();
+    post("auth/private-mount/users/private-user", json!({ "password": "private-password" })).ok();
+    for _ in 0..5 {
+        assert_eq!(post("auth/private-mount/login/private-user", json!({ "password": "wrong" })).status, 400);
+    }
     let has_write = |event: &Event| matches!(event, Event::Activity(minute) if minute.writes.slots.contains(&Slot::Succeeded) && minute.peers.len() == 2);
     wait_for_event(&cluster, killed, "the write and the probes", has_write);
 
@@ -53,6 +60,7 @@ fn an_outage_is_recorded_and_collected() {
     let content = format!("{bundle:?}");
     assert_contains_all(&content, &["sys/init", "sys/unseal", "sys/leases/revoke-prefix/{", "max_lease_ttl"]);
     assert_contains_all(&content, &["Change { name: \"sys/policies/acl/{", "\"kv/data/{path...}\", is_deletion: true"]);
+    assert_contains_all(&content, &["\"kv/data/{path...}\", reason: InvalidToken", "Change { name: \"lockout\""]);
     assert!(!content.contains("\"kv/data/{path...}\", is_deletion: false"), "a write of a secret is no change");
     for secret in ["private-", cluster.root.as_str(), cluster.shares[0].as_str()] {
         assert!(!content.contains(secret), "{secret}");

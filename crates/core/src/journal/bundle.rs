@@ -268,7 +268,7 @@ fn validate(mut record: Record) -> Option<Record> {
         Event::ProbeFailed { peer, waited_ms } => (vec![peer], *waited_ms),
         Event::KmsRecovered { seal } => (vec![seal], 0),
         Event::Command { name, took_ms, .. } => (vec![name], *took_ms),
-        Event::Change { name, .. } => (vec![name], 0),
+        Event::Change { name, .. } | Event::Refusal { name, .. } => (vec![name], 0),
         Event::Certificate { listener, expires } => (vec![listener], expires.unsigned_abs()),
         Event::ClockJumped { by_ms } => (Vec::new(), by_ms.unsigned_abs()),
         Event::Paused { duration_ms: number }

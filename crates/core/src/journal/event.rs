@@ -14,6 +14,9 @@ pub const SLOT_MS: u64 = 250;
 /// Length of one element of the lists in [`Outcomes`].
 pub const WINDOW_MS: u64 = 5000;
 
+/// The name in an [`Event::Change`] when failed logins have locked out a user.
+pub const LOCKOUT: &str = "lockout";
+
 /// Longest time that one [`Activity`] covers.
 pub const ACTIVITY_MS: u64 = 60_000;
 
@@ -158,6 +161,23 @@ pub enum Event {
     SiteContact {
         is_lost: bool,
     },
+    /// The first refusal of its kind in a minute. `name` is as in `Change`.
+    Refusal {
+        name: String,
+        reason: RefusalReason,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RefusalReason {
+    /// Status 400.
+    BadRequest,
+    InvalidToken,
+    /// Any other status 403.
+    Denied,
+    /// Status 429.
+    Quota,
 }
 
 /// A node and its configuration at the start of a process.
@@ -251,11 +271,13 @@ pub enum HandshakeFailure {
     ClientCertificate,
     PlainHttp,
     Other,
+    /// An attempt to accept a connection has failed, usually for lack of file descriptors.
+    NotAccepted,
 }
 
 impl HandshakeFailure {
-    pub const ALL: [HandshakeFailure; 4] =
-        [Self::ServerCertificate, Self::ClientCertificate, Self::PlainHttp, Self::Other];
+    pub const ALL: [HandshakeFailure; 5] =
+        [Self::ServerCertificate, Self::ClientCertificate, Self::PlainHttp, Self::Other, Self::NotAccepted];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -263,6 +285,7 @@ impl HandshakeFailure {
             Self::ClientCertificate => "client_certificate",
             Self::PlainHttp => "plain_http",
             Self::Other => "other",
+            Self::NotAccepted => "not_accepted",
         }
     }
 }

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::counters::AnswerCounters;
-use super::event::{ACTIVITY_MS, Activity, DiskCall, Event, NodeDescription, Record, SLOT_MS, Slot, WINDOW_MS};
+use super::event::{
+    ACTIVITY_MS, Activity, DiskCall, Event, NodeDescription, Record, RefusalReason, SLOT_MS, Slot, WINDOW_MS,
+};
 use super::file;
 use super::outcomes::{ClientCounts, add_counts};
 use holdfast_base::runtime::{Clock, Disk};
@@ -23,6 +25,9 @@ const COMMAND_REPEATS_MAX: u32 = 5;
 
 /// Limit of all changes in one minute, in the root and in the other namespaces. Automation makes them all day.
 const CHANGES_MAX: [u32; 2] = [20, 5];
+
+/// Limit of the kinds of refusals in one minute.
+const REFUSALS_MAX: usize = 4;
 
 /// A sample that is this late shows that the process did not run.
 const PAUSE_MIN_MS: u64 = 300;
@@ -51,6 +56,7 @@ struct RecorderState {
     activity: Activity,
     command_counts: BTreeMap<String, u32>,
     change_counts: [u32; 2],
+    refusals: Vec<(String, RefusalReason)>,
     /// The index of the present window in `activity`, and its counts.
     window: (usize, ClientCounts),
     /// The counts that the metrics lack.
@@ -107,6 +113,15 @@ impl Recorder {
         }
     }
 
+    /// `name` must not come from the request.
+    pub(crate) fn record_refusal(&self, name: String, reason: RefusalReason) {
+        let (state, kind) = (&mut *self.state.lock(), (name, reason));
+        if state.refusals.len() < REFUSALS_MAX && !state.refusals.contains(&kind) {
+            state.refusals.push(kind.clone());
+            self.push(state, Event::Refusal { name: kind.0, reason });
+        }
+    }
+
     pub(super) fn take_unreported_counts(&self) -> ClientCounts {
         std::mem::take(&mut self.state.lock().unreported)
     }
@@ -142,7 +157,7 @@ impl Recorder {
             let ended = std::mem::replace(&mut state.activity, next);
             self.push(state, Event::Activity(Box::new(ended)));
             state.command_counts.clear();
-            (state.change_counts, state.window) = Default::default();
+            (state.change_counts, state.refusals, state.window) = Default::default();
         }
         let Activity { from_uptime_ms, reads, writes, other_answers, service_calls, outcomes, .. } =
             &mut state.activity;

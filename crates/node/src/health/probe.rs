@@ -24,7 +24,7 @@ use holdfast_raft::settings::Timing;
 use holdfast_raft::transport::{CallError, MessageType};
 
 /// Longest time until a new leader is probed. It is also the pause between the probes of a node without proof.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 const NO_ANSWER: &str = "no answer in time";
 
@@ -87,6 +87,10 @@ pub(crate) fn record_result(node: &Node, result: Result<(), ProbeError>) {
         results.succeeded_at = Some(node.runtime.clock.boot());
     }
     results.error = result.err();
+}
+
+pub(super) fn discard_proof(node: &Node) {
+    *node.proof.0.lock() = ProbeResults { succeeded_at: None, error: Some(ProbeError::NoLeader) };
 }
 
 /// Counts an unseal as the first probe, so that a node is ready as soon as it is unsealed: it has just taken a read index

@@ -88,7 +88,12 @@ pub(crate) async fn watch_members(node: &Node) {
             let address = node.raft.transport().advertised_address();
             tracing::warn!(address, "no voter reaches the cluster port of this node: handing leadership over");
             // The successor cannot report its election through the blocked port, so an error does not mean much.
-            if let Err(error) = node.raft.step_down().await {
+            let handed_over = tokio::select! {
+                biased;
+                result = node.raft.step_down() => result,
+                never = discard_proof_when_deposed(node) => match never {},
+            };
+            if let Err(error) = handed_over {
                 tracing::warn!(
                     error,
                     "the hand-over was not confirmed: the next one is in ten minutes at the earliest"
@@ -96,6 +101,15 @@ pub(crate) async fn watch_members(node: &Node) {
             }
         }
     }
+}
+
+/// A proof outlasts an election, but this node may never hear of its successor. So it needs a new proof at once.
+async fn discard_proof_when_deposed(node: &Node) -> std::convert::Infallible {
+    while node.is_active() {
+        tokio::time::sleep(probe::RETRY_PAUSE).await;
+    }
+    probe::discard_proof(node);
+    std::future::pending().await
 }
 
 /// Returns how long one direction may be silent. After a partition, a node needs time to notice its failed attempt to

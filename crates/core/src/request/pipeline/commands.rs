@@ -1,16 +1,30 @@
-//! Selects the requests that the journal records: operators' commands, and changes of settings. Their names come from
-//! the rows, never from the request.
+//! Selects the requests that the journal records: operators' commands, changes of settings, and refusals. Their names come
+//! from the rows, never from the request.
 
 use std::time::Duration;
 
 use crate::Core;
 use crate::api::BuiltinEndpoint;
 use crate::api::marks::Subject;
+use crate::journal::event::RefusalReason;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::target::Target;
 use holdfast_backend::logical::endpoint::Endpoint;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_node::mounts::table::MountClass;
+
+pub(super) fn record_refusal(core: &Core, target: &Target, error: &Error) {
+    let reason = match error {
+        Error::Invalid(_) => RefusalReason::BadRequest,
+        Error::Denied(causes) if causes.iter().any(|cause| cause == "invalid token") => RefusalReason::InvalidToken,
+        Error::Denied(_) | Error::Forbidden(_) => RefusalReason::Denied,
+        Error::TooMany { .. } => RefusalReason::Quota,
+        _ => return,
+    };
+    if let Some(name) = name_of_row(target) {
+        core.journal.record_refusal(name, reason);
+    }
+}
 
 /// Records a request that had an effect, or may have had one.
 pub(super) fn record_command(
@@ -61,22 +75,28 @@ fn name_of_change(target: &Target, is_deletion: bool) -> Option<String> {
     if target.is_read_only() || target.is_login() {
         return None;
     }
-    if let Some(builtin) = target.endpoint {
-        let mount = match builtin {
-            BuiltinEndpoint::System(_) => "sys",
-            BuiltinEndpoint::Token(_) => "auth/token",
-            BuiltinEndpoint::Identity(_) => "identity",
-        };
-        let row = builtin.endpoint().filter(|row| always_counts || is_setting(row))?;
-        return Some(format!("{mount}/{}", row.path));
-    }
-    let (row, mount) = (target.backend_endpoint?, target.mount.as_ref()?);
-    // In an engine, an object with a free path is a secret of its user.
-    let is_secret = mount.class == MountClass::Secret && row.path.ends_with("...}");
-    if !always_counts && (is_secret || !is_setting(row)) {
-        return None;
-    }
-    Some(format!("{}{}/{}", if mount.class == MountClass::Auth { "auth/" } else { "" }, mount.kind, row.path))
+    let counts = match (target.endpoint, target.backend_endpoint) {
+        _ if always_counts => true,
+        (Some(builtin), _) => builtin.endpoint().is_some_and(is_setting),
+        // In an engine, an object with a free path is a secret of its user.
+        (_, Some(row)) if row.path.ends_with("...}") && target.mount.as_ref()?.class == MountClass::Secret => false,
+        (_, row) => row.is_some_and(is_setting),
+    };
+    if counts { name_of_row(target) } else { None }
+}
+
+/// Returns the pattern of the endpoint, after the type of its mount.
+fn name_of_row(target: &Target) -> Option<String> {
+    let path = target.contract()?.path;
+    Some(match target.endpoint {
+        Some(BuiltinEndpoint::System(_)) => format!("sys/{path}"),
+        Some(BuiltinEndpoint::Token(_)) => format!("auth/token/{path}"),
+        Some(BuiltinEndpoint::Identity(_)) => format!("identity/{path}"),
+        None => {
+            let mount = target.mount.as_ref()?;
+            format!("{}{}/{path}", if mount.class == MountClass::Auth { "auth/" } else { "" }, mount.kind)
+        }
+    })
 }
 
 /// Returns whether a write of the row stores an object, which a read returns.

@@ -169,6 +169,9 @@ async fn run_in_namespace(
     }
     core.report_timings(request, &state.times, synced, outcome.as_ref().err());
     commands::record_command(core, request, state, began, &outcome);
+    if let Err(error) = &outcome {
+        commands::record_refusal(core, &state.target, error);
+    }
     Some(outcome)
 }
 
