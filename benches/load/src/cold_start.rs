@@ -126,7 +126,7 @@ fn secret_path(connection: u64, at: u64) -> String {
 }
 
 /// Returns the size of a directory on disk, in bytes. A file with two names counts once.
-fn disk_use(directory: &Path) -> u64 {
+pub fn disk_use(directory: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let mut seen = std::collections::BTreeMap::new();
     let mut open: Vec<PathBuf> = vec![directory.to_path_buf()];

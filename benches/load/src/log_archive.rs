@@ -113,7 +113,7 @@ async fn start_archive(cluster: &Cluster, folder: &Path) -> Result<(), String> {
     let folder = folder.display().to_string();
     let schedule = json!({
         "interval": "24h", "archive_interval": ARCHIVE_INTERVAL.as_secs(), "storage_type": "local",
-        "path_prefix": folder, "local_max_space": 0,
+        "path_prefix": folder, "local_max_space": 0, "verify_interval": 0,
     });
     delete_schedule(cluster).await?;
     cluster.call_active("POST", &format!("{SCHEDULES}/config/bench"), &schedule).await?;
@@ -166,7 +166,7 @@ async fn load_latest(cluster: &Cluster, active: usize) -> Result<String, String>
     if loaded["status"] == "ready" { Ok(path) } else { Err(format!("the load failed: {loaded}")) }
 }
 
-async fn poll(cluster: &Cluster, path: &str, is_done: impl Fn(&Value) -> bool) -> Result<Value, String> {
+pub async fn poll(cluster: &Cluster, path: &str, is_done: impl Fn(&Value) -> bool) -> Result<Value, String> {
     let began = Instant::now();
     loop {
         let (_, answer) = cluster.call(cluster.active_node().await?, "GET", path, &Value::Null).await?;

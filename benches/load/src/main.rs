@@ -18,8 +18,10 @@ mod log_archive;
 mod overload;
 mod report;
 mod scale;
+mod self_check;
 mod sites;
 mod snapshots;
+mod token_churn;
 mod writers;
 
 use std::path::PathBuf;
@@ -96,6 +98,12 @@ struct Args {
     /// Instead of the loads: measure the log archive of a Holdfast cluster with this many secrets.
     #[arg(long)]
     log_archive: Option<u64>,
+    /// Instead of the loads: measure the self-check of a backup with this many secrets.
+    #[arg(long)]
+    self_check: Option<u64>,
+    /// Instead of the loads: create tokens with a TTL of ten seconds for this many seconds.
+    #[arg(long)]
+    token_churn: Option<u64>,
     /// Instead of the loads: send requests over 2000 connections to a Holdfast cluster for a minute.
     #[arg(long)]
     overload: bool,
@@ -159,6 +167,8 @@ async fn measure(args: &Args) -> Result<String, String> {
             measure_snapshots(args, &directory).await.map(|figures| snapshots::format_table(&figures))
         }
         _ if args.log_archive.is_some() => log_archive::measure(args, &directory, args.log_archive.unwrap_or(0)).await,
+        _ if args.self_check.is_some() => self_check::measure(args, &directory, args.self_check.unwrap_or(0)).await,
+        _ if args.token_churn.is_some() => token_churn::measure(args, &directory, args.token_churn.unwrap_or(0)).await,
         _ if args.two_sites.is_some() => sites::measure(args, &directory).await,
         (Some(megabytes), _) => measure_cold_start(args, &directory, megabytes)
             .await

@@ -32,20 +32,7 @@ pub struct SnapshotResults {
 /// Writes this number of secrets to all clusters, then measures one cluster after another.
 pub async fn measure(clusters: &[Cluster], secrets: u64) -> Result<Vec<SnapshotResults>, String> {
     for cluster in clusters {
-        cluster.call_active("POST", "sys/mounts/plain", &json!({ "type": "kv" })).await?;
-        let (value, root) = (json!({ "value": "x".repeat(100) }).to_string(), cluster.token.clone());
-        let write = |key: u64| format_request("POST", &format!("plain/{}/{key}", key / 1000), &root, &value);
-        for from in (0..secrets).step_by(PART) {
-            eprintln!("{}: {from} of {secrets} secrets", cluster.name);
-            send_numbered_requests(
-                cluster,
-                cluster.active_node().await?,
-                64,
-                from..secrets.min(from + PART as u64),
-                &write,
-            )
-            .await?;
-        }
+        write_secrets(cluster, secrets).await?;
     }
     let mut figures = Vec::new();
     for cluster in clusters {
@@ -53,6 +40,18 @@ pub async fn measure(clusters: &[Cluster], secrets: u64) -> Result<Vec<SnapshotR
         figures.push(measure_cluster(cluster, secrets).await?);
     }
     Ok(figures)
+}
+
+pub async fn write_secrets(cluster: &Cluster, secrets: u64) -> Result<(), String> {
+    cluster.call_active("POST", "sys/mounts/plain", &json!({ "type": "kv" })).await?;
+    let (value, root) = (json!({ "value": "x".repeat(100) }).to_string(), cluster.token.clone());
+    let write = |key: u64| format_request("POST", &format!("plain/{}/{key}", key / 1000), &root, &value);
+    for from in (0..secrets).step_by(PART) {
+        eprintln!("{}: {from} of {secrets} secrets", cluster.name);
+        let keys = from..secrets.min(from + PART as u64);
+        send_numbered_requests(cluster, cluster.active_node().await?, 64, keys, &write).await?;
+    }
+    Ok(())
 }
 
 async fn measure_cluster(cluster: &Cluster, secrets: u64) -> Result<SnapshotResults, String> {
