@@ -29,7 +29,7 @@ tests:
           - exp_labels: { severity: critical, instance: "vault-2:8200", job: vault }
             exp_annotations:
               summary: "A node does not answer"
-              description: "vault-2:8200 has not answered Prometheus for a minute."
+              description: "vault-2:8200 has not answered Prometheus for a minute. If it runs, read its sys/health/ready: a scrape with a token also fails without an audit device."
               runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/find-out-what-is-wrong.html#the-server-does-not-start-or-is-slow"
 
   - name: a change of the active node is no alert, a cluster without one is
@@ -710,6 +710,21 @@ tests:
               description: "`last_verify_failure` in the status of the schedule hourly names the file."
               runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/back-up-and-restore.html#the-self-check-of-backups"
       - { eval_time: 71m, alertname: VaultBackupDamaged }
+
+  - name: the deletion of expired tokens falls behind
+    interval: 1m
+    input_series:
+      - { series: 'vault_expire_overdue{instance="a", job="vault", queue="tokens"}', values: "0+60x20" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: VaultCleanupBehind }
+      - eval_time: 12m
+        alertname: VaultCleanupBehind
+        exp_alerts:
+          - exp_labels: { severity: warning, job: vault, queue: tokens }
+            exp_annotations:
+              summary: "Expired or revoked objects wait for their deletion"
+              description: "The oldest item in the queue of tokens has waited for over five minutes."
+              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/tenants.html#cleaning-up"
 
   - name: a self-check has no result for six hours
     interval: 1m

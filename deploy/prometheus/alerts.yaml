@@ -96,7 +96,7 @@ groups:
           severity: critical
         annotations:
           summary: "A node does not answer"
-          description: "{{ $labels.instance }} has not answered Prometheus for a minute."
+          description: "{{ $labels.instance }} has not answered Prometheus for a minute. If it runs, read its sys/health/ready: a scrape with a token also fails without an audit device."
           runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/find-out-what-is-wrong.html#the-server-does-not-start-or-is-slow'
 
       - alert: VaultSealed
@@ -328,6 +328,16 @@ groups:
           summary: "The self-check of a backup cannot run"
           description: "`verify_error` in the status of the schedule {{ $labels.snapshot_config_name }} says why."
           runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#the-self-check-of-backups'
+
+      - alert: VaultCleanupBehind
+        expr: max by (job, queue) (vault_expire_overdue) > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Expired or revoked objects wait for their deletion"
+          description: "The oldest item in the queue of {{ $labels.queue }} has waited for over five minutes."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/tenants.html#cleaning-up'
 
       - alert: VaultBackupLatestStale
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_latest_stale) > 0

@@ -561,6 +561,12 @@ pub trait Backend: Send + Sync + 'static {
         &[]
     }
 
+    /// Returns the paths of the rows that may run on the runtime's worker threads, which saves a switch of threads. Their
+    /// work must be linear in the size of the request and of the records that they read.
+    fn inline_rows(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     /// Returns the paths of the rows that [`Backend::recover`] serves.
     fn recovery_rows(&self) -> &'static [&'static str] {
         &[]

@@ -20,6 +20,10 @@ impl Backend for Cubbyhole {
         ENDPOINTS
     }
 
+    fn inline_rows(&self) -> &'static [&'static str] {
+        &["{path...}"]
+    }
+
     fn snapshot_rows(&self) -> &'static [&'static str] {
         &["{path...}"]
     }

@@ -27,6 +27,10 @@ impl Backend for Kv1 {
         ENDPOINTS
     }
 
+    fn inline_rows(&self) -> &'static [&'static str] {
+        &["{path...}"]
+    }
+
     fn snapshot_rows(&self) -> &'static [&'static str] {
         &["{path...}"]
     }

@@ -1,5 +1,6 @@
 //! `secrets` and `auth` share the commands that enable, disable, list, tune and move mounts.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
@@ -289,6 +290,9 @@ pub async fn move_mount(context: &Context, kind: MountKind, relocate: Move) -> O
     let (from, to) = (full_mount_path(kind, &from), full_mount_path(kind, &to));
     let what = format!("{} {from} to {to}", kind.display_name());
     let client = context.client().await?;
+    if std::io::stdin().is_terminal() && !context.global.non_interactive && !context.is_dry_run() {
+        confirm_move_into_root(context, &client, &from, &to).await?;
+    }
     let request = ApiRequest::post("sys/remount", json!({ "from": from, "to": to }));
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error moving {what}")))?.unwrap_or_default();
@@ -299,6 +303,31 @@ pub async fn move_mount(context: &Context, kind: MountKind, relocate: Move) -> O
     }
     output::print_line(&format!("Success! Finished moving {what}, with migration ID {id}"));
     Ok(0)
+}
+
+/// Asks before a child's mount moves into the root, where it has no sandbox. A mistyped namespace names such a move.
+async fn confirm_move_into_root(context: &Context, client: &Client, from: &str, to: &str) -> Result<(), Failure> {
+    let first_name = |path: &str| path.split('/').next().unwrap_or_default().to_string();
+    // `None` if the token may not read namespaces.
+    let is_child_of_root = async |name: String| {
+        let found = context.send_optional(client, ApiRequest::get(format!("sys/namespaces/{name}"))).await.ok()?;
+        Some(found.is_some_and(|found| found.get("path") == Some(&json!(format!("{name}/")))))
+    };
+    if from.matches('/').count() < 2
+        || first_name(from) == first_name(to)
+        || is_child_of_root(first_name(from)).await == Some(false)
+        || is_child_of_root(first_name(to)).await == Some(true)
+    {
+        return Ok(());
+    }
+    output::print_error(&format!(
+        "{to} seems to be in the root namespace. There the mount can use the server's credentials, files and local services, \
+         with the settings that its tenant has chosen. Type yes to move it:"
+    ));
+    match std::io::stdin().lines().next() {
+        Some(Ok(answer)) if answer.trim() == "yes" => Ok(()),
+        _ => Err(Failure::local("The mount was not moved")),
+    }
 }
 
 /// Waits for the end of a move, and returns whether it succeeded.

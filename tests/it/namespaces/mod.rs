@@ -4,6 +4,7 @@ mod audit;
 mod audit_limits;
 mod clients;
 mod cluster;
+mod costs;
 mod derived_tokens;
 mod groups;
 mod host_access;

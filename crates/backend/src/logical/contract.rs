@@ -65,7 +65,7 @@ impl EndpointContract {
                         field.check_supported(value)?;
                     }
                 }
-                Some(field) => check_size(field, value)?,
+                Some(field) => check_size(field, value, field.kind.limit())?,
                 None => has_others |= !self.declares_field(name),
             }
         }
@@ -74,6 +74,13 @@ impl EndpointContract {
         }
         let declared = request.data.iter().filter(|(name, _)| self.declares_field(name));
         Ok(Cow::Owned(request.with_data(declared.map(|(name, value)| (name.clone(), value.clone())).collect())))
+    }
+
+    /// # Errors
+    /// 400 if a field that does not carry the user's data exceeds `limit`.
+    pub fn check_fields(self, request: &Request, limit: Size) -> Result<()> {
+        let mut given = request.data.iter().filter_map(|(name, value)| Some((self.field(name)?, value)));
+        given.try_for_each(|(field, value)| check_size(field, value, limit))
     }
 
     /// Runs the function that serves `request`. A debug build reports if the function asks `request` for a field that
@@ -147,11 +154,21 @@ impl FieldKind {
     }
 }
 
-fn check_size(field: &Field, value: &Value) -> Result<()> {
+/// Returns the approximate size of a request's fields in memory, in bytes.
+pub fn size_in_memory(request: &Request) -> usize {
+    let mut size = Size::default();
+    for (name, value) in &request.data {
+        size.bytes += name.len() + size_of::<Value>();
+        add_size(value, &mut size);
+    }
+    size.bytes + size.entries * size_of::<Value>()
+}
+
+fn check_size(field: &Field, value: &Value, limit: Size) -> Result<()> {
     if field.user_data {
         return Ok(());
     }
-    let (limit, mut size) = (field.kind.limit(), Size::default());
+    let mut size = Size::default();
     add_size(value, &mut size);
     if let (FieldKind::List, Value::String(text)) = (field.kind, value) {
         size.entries = text.split(',').take(limit.entries + 1).count();

@@ -33,3 +33,12 @@ pub const LOCKOUT_NAMES: usize = 4 * super::LOCKOUT_NAMES;
 
 /// Number of entries in the `allowed_addresses` of a namespace.
 pub const ALLOWED_ADDRESSES: usize = 100;
+
+/// Size of a field in a tenant without `large_inputs`. Fields with the user's data keep their limits.
+pub const SMALL_FIELD: super::fields::Size = super::fields::Size { bytes: 64 * 1024, entries: 1000 };
+
+/// Size of a token, a token role, an entity or a group in such a tenant, in bytes.
+pub const SMALL_RECORD_BYTES: usize = 64 * 1024;
+
+/// Size of a mount's record in such a tenant, in bytes.
+pub const SMALL_MOUNT_BYTES: usize = 8 * 1024;

@@ -17,12 +17,14 @@ pub mod failpoint;
 mod future;
 mod lock;
 pub mod mem_disk;
+pub mod meter;
 pub mod net;
 pub mod offload;
 pub mod raft_rt;
 pub mod real;
 pub mod sandbox;
 pub mod shares;
+pub mod slots;
 pub mod trace;
 
 pub use clock::{Clock, UnixTime};

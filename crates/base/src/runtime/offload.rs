@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::shares::{SemaphoreTable, TenantId};
+use super::slots::Slots;
 use crate::limits;
 
 tokio::task_local! {
@@ -43,6 +44,10 @@ pub trait OffloadSource: Send + Sync + 'static {
     fn run_in_place(&self, job: &mut dyn FnMut()) {
         job();
     }
+    /// Returns the number of processors that the process may use.
+    fn cores(&self) -> usize {
+        2
+    }
 }
 
 /// A handle to the pools.
@@ -60,12 +65,14 @@ struct OffloadInner {
     client_permits: SemaphoreTable<(Option<TenantId>, Option<Arc<str>>)>,
     /// All clients of a tenant together have the places of one client.
     tenant_permits: SemaphoreTable<TenantId>,
+    slots: Slots,
 }
 
 impl Offload {
     pub fn new(source: impl OffloadSource) -> Offload {
         Offload {
             shared: Arc::new(OffloadInner {
+                slots: Slots::new(source.cores()),
                 source: Box::new(source),
                 client_permits: SemaphoreTable::default(),
                 tenant_permits: SemaphoreTable::default(),
@@ -85,6 +92,10 @@ impl Offload {
     #[must_use]
     pub(crate) fn for_tenant(&self, tenant: TenantId) -> Offload {
         Offload { tenant: Some(tenant), ..self.clone() }
+    }
+
+    pub(super) fn slots(&self) -> &Slots {
+        &self.shared.slots
     }
 
     /// Returns pools that run every job at once on the calling thread, for simulations and tests.
@@ -125,7 +136,7 @@ impl Offload {
 
     /// Returns whether this number of bytes can be read or written as JSON in less than a millisecond.
     pub fn is_small_input(bytes: usize) -> bool {
-        bytes <= 64 << 10
+        bytes <= super::meter::INLINE_BYTES
     }
 
     /// Runs `work` on a pool and waits for its result.

@@ -234,6 +234,8 @@ figures! {
     BackupCheckBlocked       Gauge     "vault.autosnapshots.verify.blocked" "1 if the last self-check had no result, for another reason than a missing right to read." ["snapshot_config_name"];
     ClientAnswers            Counter   "vault.http.answers" "Answers to requests outside sys/, by result: success, 400, 403, 404, 429, other_4xx, abandoned or 5xx." ["result"];
     HandshakeFailures        Counter   "vault.http.handshake_failures" "Failed TLS handshakes at the API listeners." ["reason"];
+    SlotTime                 Counter   "vault.core.slot_microseconds" "Time for which requests have run beside the worker threads, by the topmost namespace of their tenant." ["namespace"];
+    CleanupOverdue           Gauge     "vault.expire.overdue" "Seconds for which the oldest item of a queue has waited, while its job has more than a page of work: tokens, revocations, leases or mounts." ["queue"];
     Ready                    Gauge     "vault.core.ready" "1 while this node passes sys/health/ready.";
 }
 

@@ -14,6 +14,7 @@ pub(crate) struct Marks {
     pub recovery: Option<Recovery>,
     pub is_read_only: bool,
     pub is_urgent: bool,
+    pub is_inline: bool,
     pub is_journaled: bool,
     pub in_rehearsal: bool,
     pub issues_credential: bool,
@@ -29,6 +30,7 @@ impl Marks {
         recovery: None,
         is_read_only: false,
         is_urgent: false,
+        is_inline: false,
         is_journaled: false,
         in_rehearsal: false,
         issues_credential: false,
@@ -126,6 +128,12 @@ impl HandlerFunctions {
         self
     }
 
+    /// Lets an operation run on the runtime's worker threads, like [`holdfast_backend::Backend::inline_rows`].
+    pub const fn inline(mut self) -> HandlerFunctions {
+        self.marks.is_inline = true;
+        self
+    }
+
     /// Marks an operator's command that can cause or end an outage. The journal records it.
     pub const fn journaled(mut self) -> HandlerFunctions {
         self.marks.is_journaled = true;
@@ -190,6 +198,7 @@ mod tests {
                 let flags = [
                     (marks.is_read_only, "read_only"),
                     (marks.is_urgent, "urgent"),
+                    (marks.is_inline, "inline"),
                     (marks.is_journaled, "journaled"),
                     (marks.in_rehearsal, "in_rehearsal"),
                     (marks.issues_credential, "issues_credential"),

@@ -10,7 +10,7 @@ use crate::Core;
 use crate::jobs::scheduler::Scheduler;
 use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable};
 use crate::jobs::tokens::{expire_tokens, finish_orphaning, finish_revocations};
-use crate::jobs::{RoundResult, log_failure};
+use crate::jobs::{RoundResult, is_namespace_pressed, log_failure};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
@@ -87,7 +87,7 @@ impl TokenJob<'_> {
         self.core.mounts.tenant_of(&unsealed, namespace).await
     }
 
-    /// Keeps the slot four times as long as the step took, so that requests are served first.
+    /// Keeps the slot four times as long as the step took, unless a backlog presses.
     fn run_paced_step(&self, namespace: NamespaceId) -> BoxFuture<'_, Option<Duration>> {
         Box::pin(async move {
             let (mut round, began) = (RoundResult::default(), tokio::time::Instant::now());
@@ -98,7 +98,9 @@ impl TokenJob<'_> {
                 log_failure(self.core, &self.throttle, error);
             }
             let job_pause = self.core.runtime.limits.job_pause;
-            tokio::time::sleep((4 * began.elapsed()).min(job_pause)).await;
+            if !is_namespace_pressed(self.core, namespace) {
+                tokio::time::sleep((4 * began.elapsed()).min(job_pause)).await;
+            }
             if round.busy { Some(Duration::ZERO) } else { (!round.failures.is_empty()).then_some(job_pause) }
         })
     }

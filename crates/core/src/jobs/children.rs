@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use crate::Core;
+use crate::jobs::backlog::Queue;
 use crate::jobs::scheduler::Scheduler;
 use crate::jobs::{SHORT_PAUSE, leases, mount_transfer, mounts, namespaces};
 use crate::request::revocations::{CHILD_MARKS, tenant_of_mark};
@@ -173,7 +174,10 @@ impl ChildJob<'_> {
             if pause == Some(Duration::ZERO) {
                 hold_point("child-step-done").await;
             }
-            tokio::time::sleep((4 * began.elapsed()).min(runtime.limits.job_pause)).await;
+            let is_own = |queue| matches!(queue, Queue::Mount(_, uuid) if task == ChildTask::PeriodicWork(uuid));
+            if !self.core.backlogs.is_pressed(is_own) {
+                tokio::time::sleep((4 * began.elapsed()).min(runtime.limits.job_pause)).await;
+            }
             pause
         })
     }

@@ -19,9 +19,13 @@ pub fn update_gauges(core: &Core) {
         crate::jobs::usage::FIGURES.iter().for_each(|figure| metrics.clear(*figure));
         metrics.by_id(MetricId::SnapshotsForeign).clear();
         metrics.by_id(MetricId::SnapshotLatestStale).clear();
+        metrics.by_id(MetricId::CleanupOverdue).clear();
         crate::snapshots::self_check::update_gauges(core, &[]);
-    } else if let Some(leases) = core.raft.state().lease_count() {
-        metrics.set(Metric::Leases, leases as f64);
+    } else {
+        metrics.by_id(MetricId::CleanupOverdue).replace_series(core.backlogs.overdue_series());
+        if let Some(leases) = core.raft.state().lease_count() {
+            metrics.set(Metric::Leases, leases as f64);
+        }
     }
     metrics.by_id(MetricId::Ready).set_flag(not_ready_reason(&core.node.health()).is_none());
     metrics.set_flag(Metric::Initialized, core.node.is_initialized_now());

@@ -15,6 +15,7 @@ use futures_util::stream::StreamExt;
 use serde_json::Value;
 
 use crate::Core;
+use crate::jobs::backlog::{Queue, Step};
 use crate::jobs::scheduler::Scheduler;
 use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable, parse_due_time};
 use crate::request::revocations::{CHILD_MARKS, MARKS, PrefixRevocation};
@@ -196,6 +197,9 @@ impl ExpiryJob<'_> {
                     Some(FIRST_WAIT)
                 }
             };
+            if pause.is_none() {
+                self.core.backlogs.remove(Queue::Leases(mount));
+            }
             if pause.is_some() || state.failures > 0 {
                 self.mounts.lock().insert(mount, state);
             }
@@ -272,7 +276,8 @@ async fn revoke_due_page(
     let now = core.lease_time();
     let mut page = PageResult::default();
     let mut places = Vec::new();
-    let (is_busy, began) = (core.traffic.in_flight.is_busy(), tokio::time::Instant::now());
+    let is_pressed = core.backlogs.is_pressed(|queue| queue == Queue::Leases(*mount));
+    let (is_busy, began) = (core.traffic.in_flight.is_busy() && !is_pressed, tokio::time::Instant::now());
     for (at, kind) in ORDERS.into_iter().enumerate() {
         let (from, to) = (
             behind[at]
@@ -289,6 +294,12 @@ async fn revoke_due_page(
         page.cursors[at] = found.last().filter(|_| mark_if("due-leases-second-page", found.len() == at_most)).cloned();
         places.extend(found);
     }
+    let overdue = places.first().and_then(|first| keys::parse_schedule_key(first)).and_then(|(_, due, _)| match due {
+        DueTime::At(time) => Some(now.since(time)),
+        _ => None,
+    });
+    let step = Step { items: places.len(), page: limits.leases_page, has_more: page.cursors[0].is_some(), overdue };
+    core.backlogs.record_step(Queue::Leases(*mount), step);
     hold_point("due-leases-listed").await;
     // Leases that are being renewed are left for later.
     let mut claims = BTreeMap::new();

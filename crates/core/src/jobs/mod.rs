@@ -3,6 +3,7 @@
 //! active node continues it.
 
 pub(crate) mod aliases;
+pub(crate) mod backlog;
 mod bounded_counts;
 mod child_tokens;
 mod children;
@@ -27,6 +28,7 @@ use tokio::sync::Notify;
 
 use crate::Core;
 use crate::jobs::aliases::migrate_aliases;
+use crate::jobs::backlog::Queue;
 use crate::jobs::child_tokens::remove_child_tokens;
 use crate::jobs::children::run_child_tasks;
 use crate::jobs::key_rotation::rotate_if_due;
@@ -42,6 +44,7 @@ use crate::snapshots::schedule::run_schedules;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::{mark, plant};
+use holdfast_base::runtime::meter::Meter;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_node::admit::promote_learners;
 use holdfast_node::autopilot::remove_dead_member;
@@ -84,7 +87,7 @@ pub(crate) async fn run_jobs(core: Core, term: u64) {
     let turn = core.raft.state().site().standing.turn;
     let is_serving = core.replication.confirm_serving().await;
     plant!("secondary-runs-jobs", let is_serving = true);
-    let jobs: BoxFuture<'_, ()> = match is_serving {
+    let mut jobs: BoxFuture<'_, ()> = match is_serving {
         _ if core.runtime.is_rehearsal() => Box::pin(run_rehearsal_jobs(&core, term)),
         true => Box::pin(run_all_jobs(&core, term)),
         false => Box::pin(run_rounds(&core, term, JobScope::Members)),
@@ -93,7 +96,7 @@ pub(crate) async fn run_jobs(core: Core, term: u64) {
         biased;
         // A demoted primary closes its sessions with other services.
         () = core.raft.state().wait_for_mode_change(turn) => core.mounts.memory.clear(),
-        () = jobs => {}
+        () = Meter::new(&core.runtime, 0).run_jobs(jobs.as_mut()) => {}
     }
 }
 
@@ -151,6 +154,7 @@ async fn run_rounds(core: &Core, term: u64, scope: JobScope) {
     let pause = core.runtime.limits.job_pause;
     while core.node.is_active_in(term) {
         let mut round = RoundResult::default();
+        core.backlogs.remove_abandoned();
         if let Err(error) = run_round(core, term, scope, &mut version_noted, &mut round).await {
             round.add(Err(error));
         }
@@ -166,7 +170,7 @@ async fn run_rounds(core: &Core, term: u64, scope: JobScope) {
 }
 
 /// Takes a limited number of steps of one job while it has work. Returns whether there was any. The steps take at most a
-/// fifth of the time, so that requests are served first. `step` gets the number of records to process: `page`, or less
+/// fifth of the time unless a [`backlog`] presses. `step` gets the number of records to process: `page`, or less
 /// if the result does not fit into one log entry.
 async fn run_steps<F>(core: &Core, term: u64, page: usize, step: impl Fn(usize) -> F) -> Result<bool>
 where
@@ -201,9 +205,18 @@ where
         if !busy {
             return Ok(taken > 0);
         }
-        pause_after_step(pause_factor * began.elapsed()).await;
+        // The jobs of the root take turns, so all of them hurry if one must.
+        let is_pressed = is_namespace_pressed(core, NamespaceId::ROOT);
+        pause_after_step(if is_pressed { Duration::ZERO } else { pause_factor * began.elapsed() }).await;
     }
     Ok(true)
+}
+
+fn is_namespace_pressed(core: &Core, namespace: NamespaceId) -> bool {
+    core.backlogs.is_pressed(|queue| match queue {
+        Queue::Tokens(own) | Queue::Revocations(own) | Queue::Mount(own, _) => own == namespace,
+        Queue::Leases(_) => false,
+    })
 }
 
 /// Leaves time to requests. `pause` is a multiple of the time that the step took.

@@ -58,6 +58,7 @@ pub(crate) async fn begin_transfer(core: &Core, txn: &mut BarrierTxn, source: &M
             source.path
         )));
     }
+    check_record_sizes(core, source).await?;
     let (source_namespace, target_namespace) = (source.namespace, target.namespace);
     let mark = MountTransfer { source_namespace, target_namespace, target: target.uuid, position: Vec::new() };
     txn.put_record(mark_key(&source.uuid), &mark);
@@ -69,6 +70,23 @@ pub(crate) async fn begin_transfer(core: &Core, txn: &mut BarrierTxn, source: &M
     }
     Mount { disabling: true, ..source.clone() }.store(&mut txn.enter(NamespaceId::new(source_namespace)))?;
     target.with_moving(true).store(&mut txn.enter(NamespaceId::new(target_namespace)))
+}
+
+/// Refuses a mount whose copy would never end, because `max_entry_size` was lowered after one of its writes.
+async fn check_record_sizes(core: &Core, source: &Mount) -> Result<()> {
+    /// Space for the conditions of the commit.
+    const OVERHEAD: usize = 128;
+    let mut pages = core.raft.state().pages(&schema::mount_prefix(source.namespace, &source.uuid));
+    while let Some(page) = pages.records().await? {
+        let largest = page.iter().map(|(key, stored)| key.len() + stored.value.len() + OVERHEAD).max().unwrap_or(0);
+        if largest > core.raft.entry_bytes_max() {
+            return Err(Error::invalid(format!(
+                "\"{}\" has a record that needs {largest} bytes: raise max_entry_size or delete it, and move the mount then",
+                source.path
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Takes one step, and returns the pause before the next one.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::Core;
+use crate::jobs::backlog::{Queue, Step};
 use crate::jobs::leases::{expire_mount_leases, has_leases};
 use crate::jobs::mount_transfer;
 use holdfast_backend::logical::{Error, Request, Result};
@@ -123,6 +124,7 @@ pub(super) async fn tick_child_mount(
     let mut reads = core.state.begin_in(unsealed, namespace);
     let mut view = MountView::new(&mut reads, mount.namespace, uuid);
     if backend.is_idle(core.mounts.call_context(&request, &mount, "", &mut view, &kept)).await? {
+        core.backlogs.remove(Queue::Mount(namespace, *uuid));
         return Ok(None);
     }
     let more = tick(core, unsealed, txn, &mount, backend).await?;
@@ -142,6 +144,8 @@ async fn tick(
     let request = Request::internal(&mount.path);
     let due = backend.due(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
     let more = backend.tick(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
+    let (queue, page) = (Queue::Mount(NamespaceId::new(mount.namespace), mount.uuid), core.runtime.limits.tick_page);
+    core.backlogs.record_step(queue, Step { items: page, page, has_more: more, overdue: None });
     if !due.is_empty() && backend.waits_for_secondaries() && !core.replication.are_secondaries_current().await {
         tracing::warn!(mount = mount.path, "a DR secondary lags, so an old credential stays valid: will retry");
         return Ok(false);

@@ -27,6 +27,9 @@ pub(crate) struct JobSignals {
     pub(super) child_marked: Notify,
     /// For each namespace, the mark of the revoked token that had the last turn.
     pub(super) last_revocation: Mutex<BTreeMap<NamespaceId, Vec<u8>>>,
+    /// For each namespace with a backlog, the expiry time that the last step has reached. Without it, each step would skip
+    /// all index keys that were just deleted.
+    pub(super) last_expiry: Mutex<BTreeMap<NamespaceId, UnixTime>>,
 }
 
 impl JobSignals {

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use crate::Core;
+use crate::jobs::backlog::{Queue, Step};
 use crate::jobs::leases::expire_token_leases;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::{Hash, keys};
@@ -16,6 +17,14 @@ use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store::{self, queues};
 use holdfast_raft::barrier::BarrierTxn;
 
+/// A step under the pressure of a backlog takes this many pages, because it waits for its commit much longer than it works.
+const PRESSED_PAGES: usize = 5;
+
+/// Returns the size of a step, and whether it lets requests run between two tokens.
+fn step_size(core: &Core, queue: Queue, page: usize) -> (usize, bool) {
+    if core.backlogs.is_pressed(|other| other == queue) { (PRESSED_PAGES * page, false) } else { (page, true) }
+}
+
 /// Deletes a page of a namespace's expired tokens, in the order in which they expired.
 pub(crate) async fn expire_tokens(
     core: &Core,
@@ -26,25 +35,23 @@ pub(crate) async fn expire_tokens(
 ) -> Result<bool> {
     let mut txn = core.state.begin_job(unsealed, namespace, term);
     let now = core.leases.clock.now(&core.runtime.clock);
-    let expired = token_store::list_expired(&mut txn, now, page as u32).await?;
+    let (size, yields) = step_size(core, Queue::Tokens(namespace), page);
+    let start = core.job_signals.last_expiry.lock().remove(&namespace).filter(|start| *start <= now);
+    let expired = token_store::list_expired_since(&mut txn, start, now, size as u32).await?;
+    let (has_more, overdue) = (expired.len() == size, expired.first().map(|(at, _)| now.since(*at)));
+    core.backlogs.record_step(Queue::Tokens(namespace), Step { items: expired.len(), page, has_more, overdue });
     holdfast_base::runtime::delay::hold_point("expired-tokens-listed").await;
     let Some(cubbyholes) = find_cubbyhole_prefix(core, unsealed).await? else { return Ok(false) };
     txn.prefetch(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
-    for (at, hash) in &expired {
-        tokio::task::yield_now().await;
+    let dependents = expired.iter().flat_map(|(_, hash)| cubbyholes.dependent_prefixes(hash));
+    let empty = core.raft.state().are_prefixes_empty(dependents.map(|prefix| [prefix]).collect()).await?;
+    for ((at, hash), empty) in expired.iter().zip(empty.as_chunks().0) {
+        if yields {
+            tokio::task::yield_now().await;
+        }
         match token_store::get(&mut txn, hash).await? {
             Some(entry) if entry.is_expired(now) => {
-                let mut is_bare = true;
-                for from in cubbyholes.dependent_prefixes(hash) {
-                    // The ranges join the read set: if a request adds something to them before this commit, the commit
-                    // fails.
-                    let to = schema::prefix_end(&from);
-                    plant!("expiry-misses-late-additions", {
-                        is_bare &= core.raft.state().keys(&from, &to, 1).await?.is_empty();
-                        continue;
-                    });
-                    is_bare &= txn.scan_keys(&from, &to, 1).await?.is_empty();
-                }
+                let is_bare = try_make_bare(&mut txn, cubbyholes.dependent_prefixes(hash), *empty).await?;
                 token_store::revoke_in_background(&mut txn, &unsealed.secrets.salt, hash, &entry, is_bare);
             }
             // The token was deleted or renewed: the index entry is outdated.
@@ -55,7 +62,28 @@ pub(crate) async fn expire_tokens(
         }
     }
     core.state.commit(txn).await?;
+    core.job_signals.last_expiry.lock().extend(expired.last().filter(|_| has_more).map(|(at, _)| (namespace, *at)));
     Ok(!expired.is_empty())
+}
+
+/// Returns whether a token leaves nothing behind, after it has deleted a cubbyhole with one record, such as a wrapped
+/// answer. If a request adds something to the token before the commit, the commit fails.
+async fn try_make_bare(txn: &mut BarrierTxn, prefixes: [Vec<u8>; 3], are_empty: [bool; 3]) -> Result<bool> {
+    let ([children, cubbyhole, leases], [true, has_no_cubbyhole, true]) = (prefixes, are_empty) else {
+        return Ok(false);
+    };
+    plant!("expiry-misses-late-additions", return Ok(has_no_cubbyhole));
+    if has_no_cubbyhole {
+        txn.raw_txn().expect_empty(&cubbyhole);
+    } else {
+        let [record] = &txn.scan_keys(&cubbyhole, &schema::prefix_end(&cubbyhole), 2).await?[..] else {
+            return Ok(false);
+        };
+        txn.delete(record.clone());
+    }
+    txn.raw_txn().expect_empty(&children);
+    txn.raw_txn().expect_empty(&leases);
+    Ok(true)
 }
 
 /// Continues the revocation of tokens: revokes a page of their children, and deletes the marks of tokens without
@@ -70,7 +98,8 @@ pub(crate) async fn finish_revocations(
     let marks = next_revocation_marks(core, namespace).await?;
     let Some(cubbyholes) = find_cubbyhole_prefix(core, unsealed).await? else { return Ok(false) };
     let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
-    let mut left = page;
+    let (size, yields) = step_size(core, Queue::Revocations(namespace), page);
+    let mut left = size;
     for mark in &marks {
         let Some(hash) = queues::parse_token(mark).filter(|_| left > 0) else { break };
         core.job_signals.last_revocation.lock().insert(namespace, mark.to_vec());
@@ -93,8 +122,9 @@ pub(crate) async fn finish_revocations(
         txn.prefetch(hashes.iter().map(keys::token).collect()).await?;
         for (child, is_bare) in hashes.into_iter().zip(bare) {
             txn.delete(keys::child(&hash, &child));
-            // Lets requests run between two tokens, not only after a whole page.
-            tokio::task::yield_now().await;
+            if yields {
+                tokio::task::yield_now().await;
+            }
             if let Some(entry) = token_store::get(&mut txn, &child).await? {
                 plant!("child-token-keeps-leases", let is_bare = true);
                 token_store::revoke_in_background(&mut txn, &unsealed.secrets.salt, &child, &entry, is_bare);
@@ -107,6 +137,9 @@ pub(crate) async fn finish_revocations(
         // A mark without children also costs a step, so it counts as one child.
         left = left.saturating_sub(children.len().max(1));
     }
+    let has_more = left == 0 || marks.len() == core.runtime.limits.revoke_page;
+    let step = Step { items: size - left, page, has_more, overdue: None };
+    core.backlogs.record_step(Queue::Revocations(namespace), step);
     core.state.commit(txn).await?;
     Ok(!marks.is_empty())
 }

@@ -60,7 +60,7 @@ impl Core {
     /// latest.
     pub(crate) async fn create_lease(
         &self,
-        _unsealed: &UnsealedKeys,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         authorized: &AuthorizedRequest,
         request: &Request,
@@ -72,7 +72,7 @@ impl Core {
         if secret.len() > limits::LEASE_SECRET_BYTES {
             return Err(Error::Internal("the engine's data for this lease is too large".into()));
         }
-        let bounds = self.mounts.lease_bounds(mount);
+        let bounds = self.mounts.lease_bounds_in_tenant(unsealed, mount).await?;
         let bounds = TtlBounds { max: ttl::min_nonzero(new.max_ttl, bounds.max), ..bounds };
         let (mut life, warning) = bounds.grant(&TtlRequest { ttl: new.ttl, ..TtlRequest::default() });
         response.warnings.extend(warning);
@@ -174,7 +174,7 @@ impl Core {
         let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid);
         // An id is the path of the request and a random part.
         let present = backend.lease_limits(id.rsplit('/').nth(1).unwrap_or_default(), &mut view).await?;
-        let longest = ttl::min_nonzero(old.max_ttl, self.mounts.lease_bounds(&mount).max);
+        let longest = ttl::min_nonzero(old.max_ttl, self.mounts.lease_bounds_in_tenant(unsealed, &mount).await?.max);
         let longest = ttl::min_nonzero(present.max_ttl, longest);
         let asked = if increment.is_zero() { ttl::min_nonzero(present.ttl, old.ttl) } else { increment };
         let (life, warning) = ttl::cap_with_warning("TTL", asked, old.issued.plus(longest).since(now));

@@ -15,6 +15,7 @@ use holdfast_base::records::codec::Record;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::delay::{DelayPoint, delay};
+use holdfast_base::runtime::meter;
 use holdfast_base::runtime::shares::SemaphoreTable;
 use holdfast_base::sync::Mutex;
 use holdfast_node::lease;
@@ -57,6 +58,8 @@ pub(crate) struct LeaseRequest<'a> {
     pub role: Option<&'a str>,
     /// Whether it counts itself. Batch tokens do not count, but are refused as well when the limit is reached.
     pub counts: bool,
+    /// Whether it is a wrapping token. The quotas of secret engines count only leases, so they do not apply to it.
+    pub wraps: bool,
 }
 
 /// Results of the last counts, by quota.
@@ -114,14 +117,25 @@ impl ClientLimits {
         let fitting = all.lease_counts.iter().filter_map(|found| {
             let fit = match_in_namespace(&found.1.path, found.1.inheritable, namespace.path(), |inner| {
                 match_rule(inner, &found.1.role, given.path, &given.mount.path, given.role)
+                    .filter(|_| !given.wraps || counts_tokens(&lease_id_prefix(inner)))
             })?;
             Some((fit, found))
         });
         let Some((_, (id, rule))) = fitting.max_by_key(|(fit, _)| *fit) else { return Ok(()) };
-        let take = || self.lease_counts.try_reserve(id, rule.max_leases, u64::from(given.counts));
-        if take() == Some(true) {
+        if self.lease_counts.try_reserve(id, rule.max_leases, u64::from(given.counts)) == Some(true) {
             return Ok(());
         }
+        // The requests of all tenants may wait for this count.
+        Box::pin(meter::shared(self.recount_and_take(unsealed, (id, rule), given))).await
+    }
+
+    async fn recount_and_take(
+        &self,
+        unsealed: &UnsealedKeys,
+        (id, rule): (&QuotaId, &LeaseCountQuota),
+        given: LeaseRequest<'_>,
+    ) -> Result<()> {
+        let take = || self.lease_counts.try_reserve(id, rule.max_leases, u64::from(given.counts));
         delay(DelayPoint::Lock).await;
         let _turn = self.lease_counts.counting.acquire(id.clone(), 1).await;
         delay(DelayPoint::Lock).await;
@@ -188,7 +202,7 @@ impl ClientLimits {
                 count += page.len() as u64;
             }
         }
-        if !below.is_empty() && !below.starts_with("auth/") {
+        if !counts_tokens(below) {
             return Ok(count);
         }
         let now = self.runtime.clock.now();
@@ -207,6 +221,7 @@ impl ClientLimits {
                     let Some(token) = state.get(&key).await? else { continue };
                     stored = token;
                 }
+                meter::charge(stored.value.len()).await;
                 let entry = Entry::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
                 let lives = entry.expires.is_some_and(|end| end > now) && !entry.orphaning && !entry.is_used_up();
                 let own_role = entry.login.as_ref().and_then(login_role);
@@ -219,6 +234,11 @@ impl ClientLimits {
         }
         Ok(count)
     }
+}
+
+/// Returns whether a quota with this prefix within its namespace counts tokens.
+fn counts_tokens(prefix: &str) -> bool {
+    prefix.is_empty() || prefix.starts_with("auth/")
 }
 
 /// Returns the beginning of the lease ids that a quota's path matches.

@@ -365,6 +365,10 @@ impl ClientLimits {
         Ok(())
     }
 
+    pub(crate) fn is_locked_out(&self, namespace: &Namespace, mount: &Mount, name: &str) -> bool {
+        self.lockouts.is_locked(&scoped_accessor(namespace.record(), &mount.accessor), name, self.runtime.clock.boot())
+    }
+
     /// Counts a failed login. Returns the error for the client.
     pub(crate) fn record_failure(
         &self,

@@ -183,7 +183,7 @@ impl Core {
             // A batch token contains its whole record and is never renewed, so data for renewals is left out.
             remembered.retain(|name, _| lease_counts::ROLES.contains(&name.as_str()));
         }
-        let bounds = self.mounts.lease_bounds(mount);
+        let bounds = self.mounts.lease_bounds_in_tenant(unsealed, mount).await?;
         let bounds = ttl::TtlBounds { max: ttl::min_nonzero(params.max_ttl, bounds.max), ..bounds };
         let (ttl, period, explicit_max) = (params.ttl, params.period, params.explicit_max_ttl);
         let (life, warning) = bounds.grant(&ttl::TtlRequest { ttl, period, explicit_max, root: false });
@@ -214,7 +214,9 @@ impl Core {
             ..Entry::default()
         };
         let role = entry.login.as_ref().and_then(lease_counts::login_role).map(String::as_str);
-        self.limits.enforce_lease_counts(unsealed, LeaseRequest { path, mount, role, counts: !batch }).await?;
+        self.limits
+            .enforce_lease_counts(unsealed, LeaseRequest { path, mount, role, counts: !batch, wraps: false })
+            .await?;
         let (salt, entropy) = (&unsealed.secrets.salt, &self.runtime.entropy);
         let id = if batch {
             let id = self.access.encrypt_batch_token(unsealed, txn, &entry).await?;

@@ -16,6 +16,9 @@ const OBJECTS_MAX: usize = 2000;
 /// The size of all names of policies in the result.
 const NAME_BYTES_MAX: usize = 256 * 1024;
 
+/// The size of all groups that the search loads, in bytes.
+const GROUP_BYTES_MAX: usize = 2 * 1024 * 1024;
+
 #[derive(Default)]
 pub(crate) struct LowerPolicies {
     pub by_namespace: Vec<(Namespace, Vec<String>)>,
@@ -47,6 +50,7 @@ impl Core {
         }
         let mut members: Vec<String> = identity.member_ids().cloned().collect();
         let (mut seen, mut groups, mut bytes) = (BTreeSet::new(), 0, 0);
+        let (entities, mut bytes_left) = (&self.access.entities, Some(GROUP_BYTES_MAX));
         while let Some(member) = members.pop() {
             let numbers = upper_members::namespaces_of(&mut reads, &member, OBJECTS_MAX + 1).await?;
             for number in numbers {
@@ -54,10 +58,11 @@ impl Core {
                     continue;
                 }
                 let Some(namespace) = registry.get(unsealed, number).await? else { continue };
+                let way = (home, &namespace);
                 let loaded =
-                    self.access.entities.load_lower_groups(unsealed, &mut reads, home, &namespace, identity).await;
+                    entities.load_lower_groups_within(unsealed, &mut reads, way, identity, &mut bytes_left).await;
                 let mut levels = match loaded {
-                    // The entity is in too many groups there.
+                    // The entity has too many or too large groups there.
                     Err(Error::Forbidden(_)) => return Ok(LowerPolicies { is_truncated: true, ..found }),
                     loaded => loaded?,
                 };

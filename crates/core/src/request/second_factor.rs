@@ -111,6 +111,27 @@ impl Core {
         }
     }
 
+    /// Returns the paths of the namespaces at and below `top` that have an enforcement with this method.
+    pub(crate) async fn namespaces_with_mfa_method(
+        &self,
+        unsealed: &UnsealedKeys,
+        top: &Namespace,
+        id: &String,
+    ) -> Result<Vec<String>> {
+        let mut paths = Vec::new();
+        for namespace in self.mounts.namespaces.subtree_where(unsealed, top.clone(), |_| true).await? {
+            // A namespace that is deleted meanwhile has no mounts.
+            let Ok(identity) = self.identity_mount(unsealed, namespace.id()).await else { continue };
+            let mut reads = self.state.begin_in(unsealed, namespace.id());
+            let stored: Option<BTreeMap<String, Enforcement>> =
+                record::get(&mut MountView::new(&mut reads, identity.namespace, &identity.uuid), ENFORCEMENTS).await?;
+            if stored.unwrap_or_default().values().any(|one| one.mfa_method_ids.contains(id)) {
+                paths.extend(namespace.path_from(top.id()).map(String::from));
+            }
+        }
+        Ok(paths)
+    }
+
     /// Returns a method of the transaction's namespace or of an ancestor.
     pub(crate) async fn usable_mfa_method(
         &self,
@@ -254,7 +275,10 @@ impl Core {
                     reason.clear();
                     break;
                 }
-                let Some(method) = self.usable_mfa_method(unsealed, txn, id).await? else { continue };
+                let Some(method) = self.usable_mfa_method(unsealed, txn, id).await? else {
+                    reason.push_str(&format!("; the method {id} was deleted"));
+                    continue;
+                };
                 let Some(code) = given.get(id).or_else(|| given.get(&method.name)) else { continue };
                 let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
                 match self.check_code(&namespace, &mut data, entity, id, &method, code).await? {

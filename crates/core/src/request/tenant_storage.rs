@@ -23,15 +23,23 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Age at which the next write starts a count anyway, because jobs and remounts add data too.
 const COUNT_LIFE: Duration = Duration::from_secs(3600);
 
-/// Writes to secret engines end at the limit, and all others at this multiple of it. In between, the administrator can
-/// still log in and delete data.
-const HARD_FACTOR: usize = 2;
+/// The kinds of writes, in the order in which a tenant loses them.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose {
+    /// A write to a secret engine ends at the limit.
+    Engine,
+    /// Other writes end at twice the limit. Until then, the administrator can still log in and delete data.
+    Other,
+    /// An engine's revocation that adds data ends at three times the limit. That leaves room to revoke all certificates.
+    Revocation,
+    Urgent,
+}
 
 /// The data that a request is about to store.
 #[derive(Clone, Copy)]
 pub(crate) struct StorageRequest {
     pub bytes: usize,
-    pub is_for_engine: bool,
+    pub purpose: Purpose,
 }
 
 #[derive(Default)]
@@ -67,8 +75,13 @@ struct Usage {
 impl Usage {
     fn admit(&mut self, request: StorageRequest) -> bool {
         let limit = self.basis.limit;
-        let is_full = request.is_for_engine && self.counted >= limit;
-        if is_full || self.estimate() >= limit.saturating_mul(HARD_FACTOR) {
+        let is_full = match request.purpose {
+            Purpose::Engine => self.counted >= limit || self.estimate() / 2 >= limit,
+            Purpose::Other => self.estimate() / 2 >= limit,
+            Purpose::Revocation => self.estimate() / 3 >= limit,
+            Purpose::Urgent => false,
+        };
+        if is_full {
             return false;
         }
         self.written = self.written.saturating_add(request.bytes);
@@ -223,8 +236,8 @@ async fn bytes_below(core: &Core, prefix: &[u8]) -> Result<usize> {
 mod tests {
     use super::*;
 
-    const SECRET: StorageRequest = StorageRequest { bytes: 60, is_for_engine: true };
-    const LOGIN: StorageRequest = StorageRequest { is_for_engine: false, ..SECRET };
+    const SECRET: StorageRequest = StorageRequest { bytes: 60, purpose: Purpose::Engine };
+    const LOGIN: StorageRequest = StorageRequest { purpose: Purpose::Other, ..SECRET };
 
     /// Returns a tenant with a limit of 100 bytes after its first count.
     fn usage_with(counted: usize) -> Usage {

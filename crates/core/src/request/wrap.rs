@@ -44,11 +44,10 @@ struct WrappedResponse {
 }
 
 impl WrappedResponse {
-    /// Returns the response as it would be sent, or `None` if it has no data.
-    fn from_response(response: &Response, request_id: &str) -> Option<WrappedResponse> {
+    /// Returns the response as it would be sent.
+    fn from_response(response: &Response, request_id: &str) -> WrappedResponse {
         let (body, status, content_type) = match &response.raw {
             Some(raw) => (Cow::Borrowed(&raw.body[..]), raw.status, raw.content_type),
-            None if response.data.is_none() && response.auth.is_none() => return None,
             None => {
                 let status = match (response.absent, response.accepted) {
                     (true, _) => 404,
@@ -59,7 +58,7 @@ impl WrappedResponse {
             }
         };
         let body = String::from_utf8_lossy(&body).trim_end().to_string();
-        Some(WrappedResponse { body, status, content_type: content_type.to_string() })
+        WrappedResponse { body, status, content_type: content_type.to_string() }
     }
 
     fn to_record(&self) -> Value {
@@ -89,6 +88,14 @@ impl WrappedResponse {
         let raw = holdfast_backend::logical::RawBody { content_type, body: self.body.into(), status: self.status };
         Response { raw: Some(raw), ..Response::default() }
     }
+}
+
+/// Returns whether the request asks for wrapping, and its response has something to wrap. Help contains no secrets, and a
+/// streamed response cannot be stored.
+pub(crate) fn is_wrappable(request: &Request, response: &Response) -> bool {
+    let has_content = response.raw.is_some() || response.data.is_some() || response.auth.is_some();
+    let is_excluded = response.wrap_info.is_some() || response.rest.is_some() || request.operation == Operation::Help;
+    request.requested_wrap_ttl().is_some() && has_content && !is_excluded
 }
 
 /// Returns the error for a wrapping token that does not exist or was used.
@@ -136,18 +143,16 @@ impl Core {
         caller: Option<&Caller>,
         response: Response,
     ) -> Result<Response> {
-        let Some(ttl) = request.requested_wrap_ttl() else { return Ok(response) };
-        // Help is never wrapped, because it contains no secrets. A streamed response cannot be stored.
-        if response.wrap_info.is_some() || response.rest.is_some() || request.operation == Operation::Help {
+        let Some(ttl) = request.requested_wrap_ttl().filter(|_| is_wrappable(request, &response)) else {
             return Ok(response);
-        }
+        };
         // The cubbyhole stores text, so unwrapping would return a damaged file.
         if response.raw.as_ref().is_some_and(|raw| std::str::from_utf8(&raw.body).is_err()) {
             return Err(Error::invalid("a binary response cannot be wrapped: request it without wrapping"));
         }
         let ttl = ttl.min(self.settings.max_lease_ttl);
         let response = Response { flat: false, ..response };
-        let Some(wrapped) = WrappedResponse::from_response(&response, &request.id) else { return Ok(response) };
+        let wrapped = WrappedResponse::from_response(&response, &request.id);
         let sources = caller.map(|caller| SourceEntities::of_new_token(caller, txn.namespace())).unwrap_or_default();
         let mut info = Box::pin(self.wrap(unsealed, txn, &request.path, ttl, &wrapped, sources)).await?;
         info.wrapped_accessor = response.auth.as_ref().map(|auth| auth.accessor.clone()).or(response.accessor);
@@ -178,6 +183,8 @@ impl Core {
         wrapped: &WrappedResponse,
         sources: SourceEntities,
     ) -> Result<WrapInfo> {
+        let namespace = self.mounts.namespaces.require(unsealed, txn.namespace()).await?;
+        let ttl = namespace.limit_ttls(token::ttl::TtlBounds { default: ttl, max: ttl }).max;
         let now = self.runtime.clock.now();
         let entropy = &self.runtime.entropy;
         let (id, accessor) = (token::id::new_service_id(entropy), self.new_accessor(unsealed, txn.namespace()).await?);

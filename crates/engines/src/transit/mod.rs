@@ -54,6 +54,10 @@ impl Backend for Transit {
         routes::ENDPOINTS
     }
 
+    fn inline_rows(&self) -> &'static [&'static str] {
+        &["encrypt/{name}", "decrypt/{name}"]
+    }
+
     fn harmless_writes(&self) -> &'static [&'static str] {
         &[
             "encrypt/{name}",

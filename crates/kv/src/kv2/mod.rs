@@ -41,6 +41,10 @@ impl Backend for Kv2 {
         routes::PATH_ALIASES
     }
 
+    fn inline_rows(&self) -> &'static [&'static str] {
+        &["data/{path...}"]
+    }
+
     fn snapshot_rows(&self) -> &'static [&'static str] {
         &["data/{path...}", "metadata/{path...}", "subkeys/{path...}"]
     }

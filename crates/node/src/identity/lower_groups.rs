@@ -49,6 +49,18 @@ impl EntityCache {
         target: &Namespace,
         identity: &Identity,
     ) -> Result<Vec<LowerGroups>> {
+        self.load_lower_groups_within(unsealed, txn, (home, target), identity, &mut None).await
+    }
+
+    /// Like [`Self::load_lower_groups`]. It subtracts the size of each group from `bytes_left`, and stops with 403 at zero.
+    pub async fn load_lower_groups_within(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        (home, target): (NamespaceId, &Namespace),
+        identity: &Identity,
+        bytes_left: &mut Option<usize>,
+    ) -> Result<Vec<LowerGroups>> {
         let mut levels: Vec<LowerGroups> = Vec::new();
         for record in target.lineage() {
             let is_below = home.is_root() || record.ancestors.contains(&home.number());
@@ -64,7 +76,7 @@ impl EntityCache {
                     direct.push(group.clone());
                 }
             }
-            let groups = self.load_groups(unsealed, &mut txn, direct).await?;
+            let groups = self.load_groups(unsealed, &mut txn, direct, bytes_left).await?;
             if !groups.is_empty() {
                 let policies = normalize_list(groups.iter().flat_map(|group| &group.record.policies));
                 levels.push(LowerGroups { namespace, path: record.path.clone(), groups, policies });

@@ -71,6 +71,15 @@ pub struct Group {
     pub updated: UnixTime,
 }
 
+impl Group {
+    /// Returns the approximate size of the group's lists, in bytes.
+    pub(super) fn size_in_memory(&self) -> usize {
+        let metadata = self.metadata.iter().flat_map(|(name, value)| [name, value]);
+        let texts = [&self.policies, &self.parents, &self.members].into_iter().flatten().chain(metadata);
+        texts.map(|text| size_of::<String>() + text.len()).sum()
+    }
+}
+
 impl Record for Entity {
     const NAME: &'static str = "entity";
 }

@@ -195,7 +195,7 @@ impl EntityCache {
         entity: &str,
     ) -> Result<Option<Identity>> {
         let Some(found) = enabled_entity(self, unsealed, txn, entity).await? else { return Ok(None) };
-        let groups = self.load_groups(unsealed, txn, found.record.groups.clone()).await?;
+        let groups = self.load_groups(unsealed, txn, found.record.groups.clone(), &mut None).await?;
         let of_groups = groups.iter().flat_map(|group| &group.record.policies);
         let policies = normalize_list(found.record.policies.iter().chain(of_groups));
         Ok(Some(Identity { policies, entity: Some(found), groups }))
@@ -207,6 +207,7 @@ impl EntityCache {
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         direct: Vec<String>,
+        bytes_left: &mut Option<usize>,
     ) -> Result<Vec<VersionedRecord<Group>>> {
         let (state, keyring) = (self.state.replicated(), &unsealed.keyring);
         let (mut seen, mut next) = (BTreeSet::new(), direct);
@@ -219,6 +220,10 @@ impl EntityCache {
             if let Some(found) = self.groups.get_in(state, keyring, txn.namespace(), &key).await? {
                 if groups.len() == limits::GROUPS_OF_AN_ENTITY {
                     return Err(too_many_groups(limits::GROUPS_OF_AN_ENTITY));
+                }
+                if let Some(left) = bytes_left {
+                    let too_large = || Error::Forbidden("the groups of the entity are too large".into());
+                    *left = left.checked_sub(found.record.size_in_memory()).ok_or_else(too_large)?;
                 }
                 txn.expect_revision(&key, found.revision);
                 next.extend(found.record.parents.iter().cloned());

@@ -124,7 +124,13 @@ impl Mounts {
         }
     }
 
-    /// Returns the TTL limits for leases and tokens of a mount: its own, or else those of the server.
+    /// Returns the TTL limits for leases and tokens of a mount.
+    pub async fn lease_bounds_in_tenant(&self, unsealed: &UnsealedKeys, mount: &Mount) -> Result<TtlBounds> {
+        let namespace = self.namespaces.require(unsealed, NamespaceId::new(mount.namespace)).await?;
+        Ok(namespace.limit_ttls(self.lease_bounds(mount)))
+    }
+
+    /// Returns the mount's own limits, or else those of the server, without regard to its tenant.
     pub fn lease_bounds(&self, mount: &Mount) -> TtlBounds {
         let or = |own: Duration, system: Duration| if own.is_zero() { system } else { own };
         TtlBounds {

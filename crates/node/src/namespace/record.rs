@@ -1,13 +1,14 @@
 //! The records of the registry, and the writes that keep its indexes complete.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::namespace::{TenantLimits, keys};
 use crate::record_writer::RecordWriter;
 use holdfast_backend::logical::Result;
-use holdfast_base::records::codec::{self, Record};
+use holdfast_base::records::codec::{self, AddedFields, Record};
 use holdfast_base::records::namespace::{CLUSTER_VERSION, NamespaceId};
 use holdfast_base::runtime::sandbox::HostAccess;
 use holdfast_raft::barrier::BarrierTxn;
@@ -31,11 +32,20 @@ pub struct NamespaceRecord {
     pub host_access: HostAccess,
     /// If set, the namespace is a tenant of its own.
     pub limits: Option<TenantLimits>,
+    /// Whether `large_inputs` is off. This field and the next one are set only together with `limits`.
+    pub has_small_inputs: bool,
+    /// The longest TTL of the tenant's tokens and leases; zero for no limit beyond those of the mounts.
+    pub max_lease_ttl: Duration,
 }
 
 impl Record for NamespaceRecord {
     const NAME: &'static str = "namespace";
     const SINCE: u32 = CLUSTER_VERSION;
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 3, cluster_version: 6 }];
+
+    fn format(&self) -> u8 {
+        if self.has_small_inputs || !self.max_lease_ttl.is_zero() { 2 } else { 1 }
+    }
 }
 
 impl NamespaceRecord {
@@ -129,6 +139,9 @@ mod tests {
         };
         assert_eq!((record.name(), record.parent()), ("x", NamespaceId::new(3)));
         codec::assert_stored_as(&record, &format!("0107010304612f782f026964{}", "00".repeat(24)));
+        let limited =
+            NamespaceRecord { has_small_inputs: true, max_lease_ttl: Duration::from_secs(9), ..record.clone() };
+        codec::assert_stored_as(&limited, &format!("0207010304612f782f026964{}010900", "00".repeat(24)));
         codec::assert_stored_as(&IndexedNumber(7), "0107");
         codec::assert_stored_as(&IndexedMount { namespace: 7, kind: "kv".into(), is_auth: false }, "0107026b7600");
         assert_eq!(&keys::child(record.parent(), "x")[..], b"\x80\0\0\0\0\0holdfast-systemname/\0\0\0\x03x/");

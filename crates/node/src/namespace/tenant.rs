@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::namespace::{Namespace, NamespaceRecord, Registry};
 use crate::state::UnsealedKeys;
 use holdfast_backend::logical::Result;
+use holdfast_backend::token::ttl::TtlBounds;
 use holdfast_base::limits::tenant as defaults;
 use holdfast_base::runtime::shares::TenantId;
 
@@ -44,6 +45,14 @@ impl Namespace {
     pub fn tenant(&self) -> Option<Tenant<'_>> {
         let top = self.lineage().rfind(|record| record.limits.is_some() || record.ancestors.is_empty())?;
         Some(Tenant { id: TenantId(top.number), top, limits: top.limits.unwrap_or_default() })
+    }
+
+    /// Returns the bounds of one of the namespace's mounts, within the `max_lease_ttl` of its tenant.
+    pub fn limit_ttls(&self, bounds: TtlBounds) -> TtlBounds {
+        match self.tenant().map(|tenant| tenant.top.max_lease_ttl).filter(|max| !max.is_zero()) {
+            Some(max) => TtlBounds { default: bounds.default.min(max), max: bounds.max.min(max) },
+            None => bounds,
+        }
     }
 }
 

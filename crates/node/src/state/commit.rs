@@ -9,9 +9,9 @@ use holdfast_base::limits::PROPOSAL_DEADLINE;
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::{box_in_place, meter};
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::barrier::Txn;
 use holdfast_raft::barrier::{BarrierTxn, NameHashing};
@@ -92,7 +92,9 @@ impl SharedState {
         let clock = &self.runtime.clock;
         let begun = clock.boot();
         // The future is boxed, because it has two kilobytes: reads, which are most requests, do not need that space.
-        match box_in_place(|| self.raft.propose_with_allowance(body, allowance, PROPOSAL_DEADLINE)).await {
+        let proposal = box_in_place(|| self.raft.propose_with_allowance(body, allowance, PROPOSAL_DEADLINE));
+        // Other writes, hand-overs and restores wait for the proposals in flight.
+        match meter::shared(proposal).await {
             Ok(applied) => match applied.outcome {
                 Outcome::Done { more } => {
                     let took = clock.boot().saturating_sub(begun);

@@ -3,7 +3,7 @@
 //! restored snapshot clears all views.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
@@ -14,6 +14,8 @@ use holdfast_base::records::namespace::{NamespaceId, split_namespace};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::delay::{DelayPoint, delay, misses_cache};
 use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::meter;
+use holdfast_base::runtime::shares::SemaphoreTable;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::barrier::{BarrierTxn, Keyring};
 use holdfast_raft::state::State;
@@ -73,15 +75,9 @@ impl<T: Send + Sync + 'static> View<T> {
     /// # Errors
     /// If the store or the barrier fails, or the record has an unknown format.
     pub async fn get(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<VersionedRecord<T>>> {
-        {
-            let mut cache = self.lock();
-            if misses_cache() {
-                cache.cached.remove(key);
-            }
-            if let Some(found) = cache.cached.get(key) {
-                return Ok(Some(found.clone()));
-            }
-            cache.loading.entry(key.clone()).or_insert((0, false)).0 += 1;
+        if let Some((found, bytes)) = self.get_or_begin_load(key) {
+            meter::charge(bytes).await;
+            return Ok(Some(found));
         }
         let guard = LoadGuard { cache: &self.cache, key };
         // Each request awaits several views, and seldom needs space for a load.
@@ -97,6 +93,18 @@ impl<T: Send + Sync + 'static> View<T> {
             cache.cached.insert(key.clone(), found.clone(), bytes);
         }
         Ok(Some(found))
+    }
+
+    fn get_or_begin_load(&self, key: &Bytes) -> Option<(VersionedRecord<T>, usize)> {
+        let mut cache = self.lock();
+        if misses_cache() {
+            cache.cached.remove(key);
+        }
+        if let Some((found, bytes)) = cache.cached.get_with_weight(key) {
+            return Some((found.clone(), bytes));
+        }
+        cache.loading.entry(key.clone()).or_insert((0, false)).0 += 1;
+        None
     }
 
     /// Does the same as [`View::get`] for a record of a namespace.
@@ -116,6 +124,7 @@ impl<T: Send + Sync + 'static> View<T> {
     /// Returns the record and its approximate size in memory, in bytes.
     async fn load(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<(VersionedRecord<T>, usize)>> {
         let Some(stored) = state.get(key).await? else { return Ok(None) };
+        meter::charge(stored.value.len()).await;
         let found = decode_record(self.decode, key, stored.revision, &keyring.open(key, &stored.value)?)?;
         Ok(Some((found, RECORD_ALLOWANCE + stored.value.len())))
     }
@@ -171,14 +180,16 @@ pub struct TableView<T, D> {
     decode: RecordDecoder<T>,
     build: fn(Table<T>) -> D,
     cache: Mutex<TableCache<D>>,
+    /// One request at a time loads the table of a child, whose size its tenant chooses. The others use the result.
+    child_loads: SemaphoreTable<NamespaceId>,
 }
 
 struct TableCache<D> {
     /// Number of writes to the table.
     writes: u64,
     built: Option<Arc<D>>,
-    /// Number of writes to the tables of all child namespaces.
-    child_writes: u64,
+    /// The children whose tables were not written since their last load began.
+    unchanged_children: BTreeSet<NamespaceId>,
     children: WeightedCache<NamespaceId, Arc<D>>,
 }
 
@@ -189,8 +200,15 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     /// `build` creates the value for readers from all records of `kind`.
     pub fn new(kind: schema::Kind, decode: RecordDecoder<T>, build: fn(Table<T>) -> D) -> TableView<T, D> {
         let children = WeightedCache::new(CHILD_TABLES_BYTES);
-        let cache = Mutex::new(TableCache { writes: 0, built: None, child_writes: 0, children });
-        TableView { prefix: vec![kind as u8], names: &[""], decode, build, cache }
+        let cache = Mutex::new(TableCache { writes: 0, built: None, unchanged_children: BTreeSet::new(), children });
+        TableView {
+            prefix: vec![kind as u8],
+            names: &[""],
+            decode,
+            build,
+            cache,
+            child_loads: SemaphoreTable::default(),
+        }
     }
 
     /// Limits the table to the records whose names begin with `prefix`.
@@ -242,21 +260,27 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     }
 
     async fn get_of_child(&self, state: &State, keyring: &Keyring, namespace: NamespaceId) -> Result<Arc<D>> {
-        let writes = {
-            let cache = self.lock();
-            if let Some(built) = cache.children.get(&namespace).filter(|_| !misses_cache()) {
-                return Ok(Arc::clone(built));
-            }
-            cache.child_writes
-        };
-        let (table, bytes) = self.load(state, keyring, namespace).await?;
-        let built = Arc::new((self.build)(table));
-        delay(DelayPoint::View).await;
-        let mut cache = self.lock();
-        if cache.child_writes == writes {
-            cache.children.insert(namespace, Arc::clone(&built), bytes);
+        let cached = || self.lock().children.get(&namespace).filter(|_| !misses_cache()).map(Arc::clone);
+        if let Some(built) = cached() {
+            return Ok(built);
         }
-        Ok(built)
+        let load = async {
+            let _turn = self.child_loads.acquire(namespace, 1).await;
+            if let Some(built) = cached() {
+                return Ok(built);
+            }
+            self.lock().unchanged_children.insert(namespace);
+            let (table, bytes) = self.load(state, keyring, namespace).await?;
+            let built = Arc::new((self.build)(table));
+            delay(DelayPoint::View).await;
+            let mut cache = self.lock();
+            if cache.unchanged_children.remove(&namespace) {
+                cache.children.insert(namespace, Arc::clone(&built), bytes);
+            }
+            Ok(built)
+        };
+        // Jobs, and requests from above, wait for this load too.
+        meter::shared(load).await
     }
 
     /// Calls `read` with the root's value, if that is cached. `read` runs under a lock.
@@ -288,6 +312,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             let prefix = [self.prefix.as_slice(), name.as_bytes()].concat();
             let mut pages = state.pages(&namespace.stored_key(&prefix));
             while let Some(page) = pages.records().await? {
+                meter::charge(page.iter().map(|(_, stored)| stored.value.len()).sum()).await;
                 for (key, stored) in page {
                     let found = decode_record(self.decode, &key, stored.revision, &keyring.open(&key, &stored.value)?)?;
                     bytes += RECORD_ALLOWANCE + stored.value.len();
@@ -305,14 +330,14 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             cache.writes += 1;
             cache.built = None;
             if key.is_none() {
-                cache.child_writes += 1;
+                cache.unchanged_children.clear();
                 cache.children.clear();
             }
         } else if let Some((namespace, key)) = key.map(split_namespace)
             && self.has_key(&key)
         {
             let mut cache = self.lock();
-            cache.child_writes += 1;
+            cache.unchanged_children.remove(&namespace);
             cache.children.remove(&namespace);
         }
     }

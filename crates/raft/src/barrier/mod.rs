@@ -19,8 +19,7 @@ use std::sync::Arc;
 pub use keyring::{KeyInfo, Keyring};
 pub use root::RootKey;
 pub use storage_txn::{EncryptedValue, Txn};
-pub use txn::BarrierTxn;
-pub use txn::NameHashing;
+pub use txn::{BarrierTxn, Change, NameHashing};
 
 use holdfast_base::records::plain;
 use holdfast_base::runtime::failpoint::mark;

@@ -15,7 +15,7 @@ use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::failpoint::mark_if;
-use holdfast_base::runtime::{Clock, Entropy};
+use holdfast_base::runtime::{Clock, Entropy, meter};
 
 /// Size of the values that a transaction keeps after it has read them, in bytes. It reads further keys from the store each
 /// time. The read set has their first revision, so a change in between is a conflict.
@@ -52,7 +52,20 @@ pub struct NameHashing {
 /// A plain value that this transaction has read or written. The bytes are wiped when the last handle is dropped.
 enum CachedValue {
     Read(Option<Bytes>),
-    Written(Option<Bytes>),
+    /// With [`Change::before`].
+    Written(Option<Bytes>, usize),
+}
+
+/// A key that a transaction sets or deletes. A size is that of the key and its plain value, or zero without a value.
+pub struct Change<'a> {
+    pub stored_key: &'a [u8],
+    /// Also zero if the transaction has not read the old value.
+    pub before: usize,
+    pub after: usize,
+}
+
+fn size_of_pair(key: &[u8], value: Option<&Bytes>) -> usize {
+    value.map_or(0, |value| key.len() + value.len())
 }
 
 impl BarrierTxn {
@@ -129,11 +142,12 @@ impl BarrierTxn {
     /// If the store fails or the value cannot be decrypted.
     pub async fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, BarrierError> {
         let key = &*self.namespace.stored_key(key);
-        if let Some(CachedValue::Read(value) | CachedValue::Written(value)) = self.cached.get(key) {
+        if let Some(CachedValue::Read(value) | CachedValue::Written(value, _)) = self.cached.get(key) {
             return Ok(value.clone());
         }
         let begun = self.clock.as_ref().map(Clock::boot);
         let found = self.txn.get(key).await?;
+        meter::charge(found.as_ref().map_or(0, |found| found.value.len())).await;
         let value = self.decrypt_and_cache(Bytes::copy_from_slice(key), found);
         self.read_times.extend(self.elapsed_since(begun));
         value
@@ -147,6 +161,7 @@ impl BarrierTxn {
         let stored = keys.into_iter().map(|key| self.namespace.into_stored_key(key));
         let keys: Vec<Bytes> = stored.filter(|key| !self.cached.contains_key(key)).collect();
         let found = self.txn.state().get_first(keys.clone(), KEPT_BYTES_MAX.saturating_sub(self.kept_bytes)).await?;
+        meter::charge(found.iter().flatten().map(|found| found.value.len()).sum()).await;
         for (key, found) in keys.into_iter().zip(found) {
             self.txn.expect_revision(&key, found.as_ref().map_or(0, |found| found.revision));
             self.decrypt_and_cache(key, found)?;
@@ -171,7 +186,17 @@ impl BarrierTxn {
     pub fn put(&mut self, key: Bytes, value: &[u8]) {
         assert!(schema::is_encrypted(&key), "a value to be sealed under a plain key");
         let value = Bytes::from_owner(zeroize::Zeroizing::new(value.to_vec()));
-        self.cached.insert(self.namespace.into_stored_key(key), CachedValue::Written(Some(value)));
+        self.write(key, Some(value));
+    }
+
+    fn write(&mut self, key: Bytes, value: Option<Bytes>) {
+        let key = self.namespace.into_stored_key(key);
+        let known = self.cached.entry(key.clone()).or_insert(CachedValue::Read(None));
+        let before = match known {
+            CachedValue::Read(old) => size_of_pair(&key, old.as_ref()),
+            CachedValue::Written(_, before) => *before,
+        };
+        *known = CachedValue::Written(value, before);
     }
 
     /// Writes a value in a separate commit before this transaction's, and on the same conditions. The value stays if
@@ -198,7 +223,7 @@ impl BarrierTxn {
 
     /// Deletes a key, which may be absent. It must be of an encrypted kind.
     pub fn delete(&mut self, key: Bytes) {
-        self.cached.insert(self.namespace.into_stored_key(key), CachedValue::Written(None));
+        self.write(key, None);
     }
 
     /// Lists at most `limit` names directly below `prefix`, after `after`, in byte order. A folder ends with `/` and
@@ -217,7 +242,7 @@ impl BarrierTxn {
             let page = self.txn.state().keys(&from, &to, size).await?;
             let complete = !mark_if("list-second-page", page.len() >= size);
             names.add_keys(page.iter().map(AsRef::as_ref), complete, |key| {
-                matches!(self.cached.get(key), Some(CachedValue::Written(None)))
+                matches!(self.cached.get(key), Some(CachedValue::Written(None, _)))
             });
             // A folder needs only one of its keys, but each name needs its own key. So pages grow only while most keys
             // are used.
@@ -228,7 +253,7 @@ impl BarrierTxn {
         let own = self.cached.range(Bytes::copy_from_slice(prefix)..);
         Ok(names.finish(
             own.take_while(|(key, _)| key.starts_with(prefix))
-                .filter(|(_, known)| matches!(known, CachedValue::Written(Some(_))))
+                .filter(|(_, known)| matches!(known, CachedValue::Written(Some(_), _)))
                 .map(|(key, _)| key.as_ref()),
         ))
     }
@@ -251,6 +276,7 @@ impl BarrierTxn {
     pub async fn scan(&mut self, from: &[u8], to: &[u8], limit: u32) -> Result<Vec<(Bytes, u64, Bytes)>, BarrierError> {
         let (from, to) = self.namespace.stored_range(from, to);
         let pairs = self.txn.list(&from, &to, limit).await?;
+        meter::charge(pairs.iter().map(|(_, found)| found.value.len()).sum()).await;
         let open = |(key, found): (Bytes, VersionedValue)| {
             let plain = self.keyring.open(&key, &found.value)?;
             Ok((self.namespace.local_key(key), found.revision, Bytes::from_owner(plain)))
@@ -271,6 +297,7 @@ impl BarrierTxn {
     ) -> Result<Vec<(Bytes, Bytes)>, BarrierError> {
         let (from, to) = self.namespace.stored_range(from, to);
         let pairs = self.txn.state().scan(&from, &to, limit).await?;
+        meter::charge(pairs.iter().map(|(_, found)| found.value.len()).sum()).await;
         let open = |(key, found): (Bytes, VersionedValue)| {
             let plain = self.keyring.open(&key, &found.value)?;
             Ok((self.namespace.local_key(key), Bytes::from_owner(plain)))
@@ -286,21 +313,26 @@ impl BarrierTxn {
 
     /// Returns true if there is nothing to commit.
     pub fn is_read_only(&self) -> bool {
-        self.txn.is_read_only() && !self.cached.values().any(|known| matches!(known, CachedValue::Written(_)))
+        self.txn.is_read_only() && !self.cached.values().any(|known| matches!(known, CachedValue::Written(..)))
+    }
+
+    pub fn changes(&self) -> impl Iterator<Item = Change<'_>> {
+        let own = self.cached.iter().filter_map(|(key, known)| match known {
+            CachedValue::Written(value, before) => Some((key, value.as_ref(), *before)),
+            CachedValue::Read(_) => None,
+        });
+        let all = own.chain(self.ahead.iter().map(|(key, value)| (key, Some(value), 0)));
+        all.map(|(key, value, before)| Change { stored_key: key, before, after: size_of_pair(key, value) })
     }
 
     /// Returns the size of the keys and plain values that the transaction sets, in bytes.
     pub fn written_bytes(&self) -> usize {
-        let own = self.cached.iter().filter_map(|(key, known)| match known {
-            CachedValue::Written(Some(value)) => Some(key.len() + value.len()),
-            _ => None,
-        });
-        own.chain(self.ahead.iter().map(|(key, value)| key.len() + value.len())).sum()
+        self.changes().map(|change| change.after).sum()
     }
 
     /// Returns true if the transaction deletes a key.
     pub fn has_deletes(&self) -> bool {
-        self.cached.values().any(|known| matches!(known, CachedValue::Written(None)))
+        self.cached.values().any(|known| matches!(known, CachedValue::Written(None, _)))
     }
 
     /// Encrypts the written values, in the order of their keys, and returns the batch to propose.
@@ -308,8 +340,8 @@ impl BarrierTxn {
         for (key, known) in self.cached {
             match known {
                 CachedValue::Read(_) => {}
-                CachedValue::Written(None) => self.txn.delete(key),
-                CachedValue::Written(Some(value)) => {
+                CachedValue::Written(None, _) => self.txn.delete(key),
+                CachedValue::Written(Some(value), _) => {
                     let sealed = self.keyring.seal(&self.entropy, &key, &value);
                     self.txn.put(key, sealed);
                 }

@@ -26,6 +26,13 @@ impl<K: Ord + Clone, V> WeightedCache<K, V> {
         self.entries.get(key).map(|(value, _)| value)
     }
 
+    pub fn get_with_weight<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&V, usize)>
+    where
+        K: Borrow<Q>,
+    {
+        self.entries.get(key).map(|(value, weight)| (value, *weight))
+    }
+
     /// Inserts a value, or replaces the one with the same key.
     pub fn insert(&mut self, key: K, value: V, weight: usize) {
         if self.weight + weight > self.capacity {

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt};
 use tokio::sync::Semaphore;
 
+use crate::runtime::meter;
 use crate::runtime::offload::{Job, Offload, OffloadSource, Pool};
 
 /// Returns the real pools: blocking threads of the runtime, bounded per kind.
@@ -41,17 +42,24 @@ impl OffloadSource for RealOffload {
         };
         let semaphore = Arc::clone(semaphore);
         Box::pin(async move {
-            let permit = semaphore.acquire_owned().await;
-            let ended = tokio::task::spawn_blocking(move || {
-                job();
-                drop(permit);
+            let start = semaphore.acquire_owned().map(|permit| {
+                tokio::task::spawn_blocking(move || {
+                    job();
+                    drop(permit);
+                })
             });
+            // A waiter keeps its permit until its next poll, and Raft needs these pools too.
+            let ended = meter::shared(start).await;
             // If the job panics, the caller notices because the channel is closed without an answer. A job that did
             // not run because the process ends is not a panic: its caller will be dropped too.
             if ended.await.is_err_and(|error| error.is_cancelled()) {
                 std::future::pending::<()>().await;
             }
         })
+    }
+
+    fn cores(&self) -> usize {
+        std::thread::available_parallelism().map_or(1, usize::from)
     }
 
     fn run_in_place(&self, job: &mut dyn FnMut()) {

@@ -11,7 +11,7 @@ use crate::jobs::leases::revocation_cutoff;
 use crate::jobs::mount_recovery::{check_no_namespace, check_room};
 use crate::jobs::mount_transfer::begin_transfer;
 use crate::request::revocations::vacate_path;
-use crate::request::tenant_storage::{StorageRequest, admit_write};
+use crate::request::tenant_storage::{Purpose, StorageRequest, admit_write};
 use crate::request::upgrades::upgrading_error;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
@@ -95,7 +95,7 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     } else {
         check_room(core, &mut txn, &mount.path).await?;
         if !context.authorized.caller()?.entry.is_root() {
-            admit_write(core, &target, StorageRequest { bytes: 0, is_for_engine: true })?;
+            admit_write(core, &target, StorageRequest { bytes: 0, purpose: Purpose::Engine })?;
         }
         if core.mounts.table_in_txn(&mut txn).await?.0.by_accessor(&mount.accessor).is_some() {
             return Err(Error::invalid(format!("a mount at the destination has the accessor {}", mount.accessor)));

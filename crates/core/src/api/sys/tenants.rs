@@ -1,6 +1,7 @@
 //! `sys/config/host-access` and `sys/quotas/namespace`: the permissions and limits that the root gives to a namespace.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -40,12 +41,21 @@ const MEMORY: Field = Field::new(
 );
 const STORAGE: Field = Field::new("max_storage_bytes", FieldKind::Integer, "Size of the stored data.");
 const NAMESPACES: Field = Field::new("max_namespaces", FieldKind::Integer, "Number of namespaces below this one.");
+const LARGE_INPUTS: Field = Field::new(
+    "large_inputs",
+    FieldKind::Flag,
+    "Whether fields, mounts, tokens and identities may be as large as in the root. The default is true.",
+);
+const LEASE_TTL: Field =
+    Field::new("max_lease_ttl", FieldKind::Duration, "Longest TTL of tokens and leases; 0 leaves it to the mounts.");
 const LIMITS_SHOWN: &[Field] = &[
     REQUESTS,
     CONNECTIONS,
     MEMORY,
     STORAGE,
     NAMESPACES,
+    LARGE_INPUTS,
+    LEASE_TTL,
     Field::new("tenant", FieldKind::Text, "Path of the topmost namespace that shares these limits."),
     Field::new("usage", FieldKind::Any, "Current use of each resource on the active node."),
 ];
@@ -64,7 +74,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "quotas/namespace/{path...}",
         about: "The limits that a namespace shares with the namespaces below it.",
-        fields: &[REQUESTS, CONNECTIONS, MEMORY, STORAGE, NAMESPACES],
+        fields: &[REQUESTS, CONNECTIONS, MEMORY, STORAGE, NAMESPACES, LARGE_INPUTS, LEASE_TTL],
         verbs: &[
             read("Returns the limits and their use.", serve!(read_limits)).with_response_fields(LIMITS_SHOWN),
             update("Gives the namespace limits of its own, or changes the given ones.", serve!(write_limits))
@@ -137,7 +147,9 @@ async fn read_limits(core: &Core, context: &mut EndpointContext<'_>) -> Result<R
     let below = core.mounts.namespaces.of_tenant(context.unsealed, tenant).await?.len() - 1;
     let accounts = core.mounts.sandbox_accounts();
     Ok(Response::data(json!({
+        "large_inputs": !tenant.top.has_small_inputs,
         "max_connections": tenant.limits.connections,
+        "max_lease_ttl": tenant.top.max_lease_ttl.as_secs(),
         "max_memory_bytes": tenant.limits.memory_bytes,
         "max_namespaces": tenant.limits.namespaces,
         "max_requests": tenant.limits.requests,
@@ -170,13 +182,15 @@ async fn write_limits(core: &Core, context: &mut EndpointContext<'_>) -> Result<
         }
     }
     record.limits = Some(limits);
+    record.has_small_inputs = context.request.flag(LARGE_INPUTS.name)?.map_or(tenant.top.has_small_inputs, |is| !is);
+    record.max_lease_ttl = context.request.duration(LEASE_TTL.name)?.unwrap_or(tenant.top.max_lease_ttl);
     record.update(&mut *context.txn);
     Ok(Response::empty())
 }
 
 async fn delete_limits(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let mut record = find_record(core, context).await?.ok_or_else(not_found_error)?;
-    record.limits = None;
+    (record.limits, record.has_small_inputs, record.max_lease_ttl) = (None, false, Duration::ZERO);
     record.update(&mut *context.txn);
     Ok(Response::empty())
 }

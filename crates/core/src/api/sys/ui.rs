@@ -181,7 +181,8 @@ async fn read_mount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
     if !authorized.acl.allows_any_below(&found.record.path) {
         return Err(denied());
     }
-    let (mut shown, bounds) = (found.record.to_json(), core.mounts.lease_bounds(&found.record));
+    let (mut shown, bounds) =
+        (found.record.to_json(), core.mounts.lease_bounds_in_tenant(context.unsealed, &found.record).await?);
     shown["config"]["default_lease_ttl"] = bounds.default.as_secs().into();
     shown["config"]["max_lease_ttl"] = bounds.max.as_secs().into();
     shown["path"] = format!("{prefix}{}", found.record.api_path()).into();

@@ -44,7 +44,7 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
     }
     let root = entry.is_root();
     let asked = ttl::TtlRequest { ttl: wish.ttl, period: wish.period, explicit_max: wish.explicit_max_ttl, root };
-    let (life, warning) = ttl_bounds(core, context).grant(&asked);
+    let (life, warning) = ttl_bounds(core, context).await?.grant(&asked);
     warnings.extend(warning);
     if life.is_zero() && context.authorized.caller()?.entry.expires.is_some() {
         return Err(Error::invalid("expiring root tokens cannot create non-expiring root tokens"));
@@ -64,7 +64,7 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
     }
     if !context.authorized.caller()?.entry.is_root() {
         let (path, mount) = (&context.request.path, &context.authorized.mount);
-        let given = LeaseRequest { path, mount, role: None, counts: !entry.batch };
+        let given = LeaseRequest { path, mount, role: None, counts: !entry.batch, wraps: false };
         core.limits.enforce_lease_counts(context.unsealed, given).await?;
     }
     match alias {

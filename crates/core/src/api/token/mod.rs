@@ -52,9 +52,8 @@ pub(crate) async fn role_exists(endpoint: &'static Endpoint, txn: &mut BarrierTx
     Ok(txn.get(&Role::key(params.first().copied().unwrap_or_default())).await?.is_some())
 }
 
-/// Returns the limits for TTLs: those of the mount, or else of the server.
-fn ttl_bounds(core: &Core, context: &EndpointContext<'_>) -> TtlBounds {
-    core.mounts.lease_bounds(&context.authorized.mount)
+fn ttl_bounds<'a>(core: &'a Core, context: &EndpointContext<'a>) -> impl Future<Output = Result<TtlBounds>> + use<'a> {
+    core.mounts.lease_bounds_in_tenant(context.unsealed, &context.authorized.mount)
 }
 
 /// Returns the token in the request's path or body, with a warning if it is in the path.

@@ -58,7 +58,7 @@ async fn renew_token(
     };
     let mut response = match &old.login {
         Some(login) => renew_login(core, context, hash, old, login, increment, id).await,
-        None => renew_by_role(core, context, hash, old, role.as_ref(), increment, id),
+        None => renew_by_role(core, context, hash, old, role.as_ref(), increment, id).await,
     }?;
     if let Some(auth) = &mut response.auth
         && !old.entity_id.is_empty()
@@ -113,7 +113,7 @@ async fn renew_login(
     if let Some(login) = renewal.login {
         Box::pin(check_same_policies(core, context, &mount, old, *login)).await?;
     }
-    let bounds = core.mounts.lease_bounds(&mount);
+    let bounds = core.mounts.lease_bounds_in_tenant(context.unsealed, &mount).await?;
     let bounds = TtlBounds { max: ttl::min_nonzero(renewal.max_ttl, bounds.max), ..bounds };
     // The period comes from the present settings of the auth method, and so does the TTL if the request has no
     // increment.
@@ -144,7 +144,7 @@ async fn check_same_policies(
     Ok(())
 }
 
-fn renew_by_role(
+async fn renew_by_role(
     core: &Core,
     context: &mut EndpointContext<'_>,
     hash: &Hash,
@@ -154,7 +154,7 @@ fn renew_by_role(
     id: &str,
 ) -> Result<Response> {
     let now = core.runtime.clock.now();
-    let (life, warning) = ttl_bounds(core, context).renew(old, role, now, increment);
+    let (life, warning) = ttl_bounds(core, context).await?.renew(old, role, now, increment);
     plant!("renewed-beyond-maximum", let life = old.last_ttl());
     store_renewal(core, context, hash, old, life, warning, id)
 }

@@ -47,7 +47,7 @@ pub(super) async fn write_role(core: &Core, context: &mut EndpointContext<'_>) -
     let mut role = find_role(context, &name).await?.unwrap_or_default();
     let mut warnings = apply_fields(&mut role, context.request)?;
     check_batch_role(&role)?;
-    let (asked, max) = (role.explicit_max_ttl.as_secs(), ttl_bounds(core, context).max.as_secs());
+    let (asked, max) = (role.explicit_max_ttl.as_secs(), ttl_bounds(core, context).await?.max.as_secs());
     if asked > max {
         warnings.push(format!(
             "Given explicit max TTL of {asked} is greater than system/mount allowed value of {max} seconds; until this \

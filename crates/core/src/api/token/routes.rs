@@ -203,14 +203,20 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "create",
         about: "Creation of a token that is a child of the caller's token.",
         fields: CREATE,
-        verbs: &[update("Creates a child of the caller's token.", serve!(create::create, value(false)).in_rehearsal())
-            .daily("Create a token")],
+        verbs: &[update(
+            "Creates a child of the caller's token.",
+            serve!(create::create, value(false)).in_rehearsal().inline(),
+        )
+        .daily("Create a token")],
     },
     Endpoint {
         path: "create-orphan",
         about: "Creation of a token without a parent, which stays valid after the end of the caller's token.",
         fields: CREATE,
-        verbs: &[update("Creates a token without a parent.", serve!(create::create, value(true)).in_rehearsal())],
+        verbs: &[update(
+            "Creates a token without a parent.",
+            serve!(create::create, value(true)).in_rehearsal().inline(),
+        )],
     },
     Endpoint {
         path: "create/{role_name}",
@@ -256,7 +262,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         verbs: &[
             read(
                 "Returns the properties of the caller's token.",
-                serve!(lookup::lookup_self).acts_on(Subject::OwnToken),
+                serve!(lookup::lookup_self).acts_on(Subject::OwnToken).inline(),
             )
             .with_response_fields(SHOWN)
             .with_duration_metrics(LOOKUP)

@@ -1,10 +1,12 @@
 //! Calls the endpoint of an authorized request, and turns the effect that a backend returns into the next step.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use crate::Core;
 use crate::api::endpoint::call_builtin;
 use crate::api::sys::help::help;
+use crate::journal::event::LOCKOUT;
 use crate::request::audit::AuditReceipt;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
@@ -17,7 +19,9 @@ use crate::request::upgrades::upgrading_error;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::{Call, Effect, endpoint};
 use holdfast_base::runtime::box_in_place;
+use holdfast_base::runtime::meter::Meter;
 use holdfast_base::runtime::offload::on_behalf_of;
+use holdfast_base::runtime::slots::Account;
 use holdfast_base::telemetry::RequestStep;
 use holdfast_node::mounts::table::MountClass;
 use holdfast_node::state::UnsealedKeys;
@@ -35,20 +39,46 @@ pub(super) struct Dispatch<'a> {
 }
 
 impl Attempt<'_> {
-    /// Serves an authorized request and wraps its answer, without the commit.
-    pub(super) async fn dispatch(&mut self, authorized: AuthorizedRequest) -> Result<AttemptResult> {
+    /// Serves an authorized request within the limits of its tenant, without the commit.
+    pub(super) async fn dispatch(
+        &mut self,
+        authorized: AuthorizedRequest,
+        meter: &mut Meter<'_>,
+    ) -> Result<AttemptResult> {
+        let (request, caller) = (self.request, authorized.caller.as_ref());
+        let is_limited = tenants::limited_tenant(&authorized).is_some();
+        if is_limited {
+            tenants::take_request_share(self.core, self.state)?;
+        }
+        if !self.state.target.is_inline {
+            meter.leave_workers();
+        }
+        let name = caller.map_or(request.client.address.as_bytes(), |caller| caller.hash.as_slice());
+        let account = Account { owner: tenants::slot_owner(self.state, caller), caller: name };
+        let next = meter.run(account, pin!(self.serve_and_wrap(&authorized))).await?;
+        let mut done = AttemptResult { authorized, next };
+        if is_limited {
+            self.admit_commit(&mut done).await?;
+        }
+        if self.core.backlogs.exist() && !std::mem::replace(&mut self.state.has_met_backlog, true) {
+            Box::pin(self.wait_for_cleanup(&done)).await;
+        }
+        Ok(done)
+    }
+
+    async fn serve_and_wrap(&mut self, authorized: &AuthorizedRequest) -> Result<NextStep> {
         let Attempt { core, request, unsealed, .. } = *self;
         let (state, txn) = (&mut *self.state, &mut self.txn);
         holdfast_base::runtime::failpoint::panic_at(&request.path);
         if state.target.frees_space() {
             txn.raw_txn().allow_disk_reserve();
         }
-        let (began, tenant) = (core.runtime.clock.boot(), tenants::limited_tenant(&authorized));
-        if tenant.is_some() {
-            tenants::take_request_share(core, state)?;
+        let (began, tenant) = (core.runtime.clock.boot(), tenants::limited_tenant(authorized));
+        if tenant.is_some() && authorized.namespace.tenant().is_some_and(|tenant| tenant.top.has_small_inputs) {
+            tenants::check_small_fields(request, &state.target).map_err(tenants::name_the_setting)?;
         }
         let _audited = state.audit_receipt()?;
-        let dispatch = Dispatch { core, request, state, unsealed, txn, authorized: &authorized, _audited };
+        let dispatch = Dispatch { core, request, state, unsealed, txn, authorized, _audited };
         let done = match tenant {
             None => dispatch.run().await,
             Some(tenant) => on_behalf_of(tenant, box_in_place(|| dispatch.run())).await,
@@ -57,6 +87,9 @@ impl Attempt<'_> {
         let took = state.record_time(core, RequestStep::Engine).saturating_sub(began);
         core.record_request_metrics(request, state.target.operation_spec, &authorized.mount, took, response);
         let mut next = done?;
+        if request.wrap_ttl.is_some() && !state.on_standby {
+            Box::pin(tenants::admit_wrapping(core, unsealed, request, authorized, &next)).await?;
+        }
         if let NextStep::Respond(mut response) = next {
             if response.is_plain() && !state.target.needs_no_policy() {
                 response.mount_type = authorized.mount.api_type();
@@ -68,11 +101,7 @@ impl Attempt<'_> {
             }
             next = NextStep::Respond(response);
         }
-        let done = AttemptResult { authorized, next };
-        if tenant.is_some() {
-            self.admit_commit(&done)?;
-        }
-        Ok(done)
+        Ok(next)
     }
 }
 
@@ -145,7 +174,10 @@ impl Dispatch<'_> {
         let identity = |name: &str| caller.and_then(|caller| caller.template_value(authorized.namespace.id(), name));
         let mut view = core.view_for_caller(self.txn, mount, caller).await?.with_data_text(state.accepts_data_text);
         let offload = core.runtime.offload.for_client(&request.client.address);
+        let bounds = authorized.namespace.limit_ttls(core.mounts.lease_bounds(mount));
         let call = Call {
+            default_lease: bounds.default,
+            max_lease: bounds.max,
             offload: &offload,
             caller: caller.map(|caller| &*caller.entry),
             cubbyhole: caller.map(|caller| &caller.hash),
@@ -161,7 +193,16 @@ impl Dispatch<'_> {
         let AuthorizedRequest { namespace, mount, .. } = authorized;
         let response: Result<Response> = match effect {
             Effect::Answer(response) => Ok(response),
-            Effect::Refuse { name, error } => Err(core.limits.record_failure(namespace, mount, &name, true, error)),
+            Effect::Refuse { name, error } => {
+                let was_locked = core.limits.is_locked_out(namespace, mount, &name);
+                let error = core.limits.record_failure(namespace, mount, &name, true, error);
+                if !was_locked && core.limits.is_locked_out(namespace, mount, &name) {
+                    core.journal.record_change(LOCKOUT.into(), false, !namespace.is_root());
+                    let (accessor, client) = (&mount.accessor, &*request.client.address);
+                    tracing::warn!(accessor, client, "failed logins have locked out a user: sys/locked-users names it");
+                }
+                Err(error)
+            }
             Effect::RefuseUnknown { name, error } => {
                 Err(core.limits.record_failure(namespace, mount, &name, false, error))
             }
@@ -200,7 +241,8 @@ impl Dispatch<'_> {
         if authorized.caller.as_ref().is_some_and(|caller| caller.entry.is_root()) {
             return Ok(());
         }
-        let given = LeaseRequest { path: &request.path, mount: &authorized.mount, role: None, counts: true };
+        let given =
+            LeaseRequest { path: &request.path, mount: &authorized.mount, role: None, counts: true, wraps: false };
         core.limits.enforce_lease_counts(unsealed, given).await
     }
 }

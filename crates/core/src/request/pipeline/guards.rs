@@ -1,22 +1,28 @@
 //! The guards of a request, in their order. The active node and a standby run the same ones.
 
+use std::pin::pin;
+
 use crate::Core;
 use crate::request::audit::AuditReceipt;
-use crate::request::authorize::RouteMatch;
+use crate::request::authorize::{AuthorizedRequest, RouteMatch};
 use crate::request::login::SEAL_PATH;
 use crate::request::pipeline::access::Access;
 use crate::request::pipeline::attempt::Attempt;
 use crate::request::pipeline::consistency::catch_up;
 use crate::request::pipeline::progress::RequestState;
+use crate::request::pipeline::tenants::brief_owner;
 use crate::request::pipeline::{namespace, standby};
 use crate::request::wrap::consumes_caller_token;
 use crate::snapshots::loaded;
+use holdfast_backend::logical::contract::size_in_memory;
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::lists::CLUSTER_VERSION as SCAN_VERSION;
 use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::meter::Meter;
+use holdfast_base::runtime::slots::Account;
 use holdfast_base::telemetry::{Metric, RequestStep};
 use holdfast_node::replication::secondary_error;
 
@@ -30,27 +36,17 @@ pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut Requ
     let proof = catch_up(core, request, state, &mut unsealed).await?;
     let mut attempt = Attempt::begin(core, request, state, &unsealed, proof);
     let epoch = attempt.txn.raw_txn().epoch();
+    let mut meter = Meter::new(&core.runtime, size_in_memory(request));
     // This future is large and seldom waits. On the heap, the next request reuses its memory while that is in the cache.
     let done = box_in_place(|| async {
-        // 3. The mount and the namespace are still those of the path, and no rate limit is used up.
-        let began = core.runtime.clock.boot();
-        let routed = attempt.route().await?;
-        attempt.check_rate_limits(routed.as_ref()).await?;
-        // 4. The namespace serves the row, the token is valid, and its policies allow the request.
-        let mut access = attempt.check_access(routed.as_ref()).await?;
-        if access.is_by_token {
-            attempt.confirm_verdict(&access, began).await?;
-        }
-        // 5. An audit device has the request, also a refused one.
-        attempt.ensure_audited(routed.as_ref(), &access).await?;
-        // 6. A token with limited uses pays one, also for a refused request. That changes its record: 4 and 5 run again.
-        if access.is_by_token && attempt.take_token_use(&access).await? {
-            access = Box::pin(attempt.check_access_again(routed.as_ref(), access)).await?;
-        }
+        let account = Account { owner: brief_owner(attempt.state), caller: request.client.address.as_bytes() };
+        // 3 to 6 are the checks below. Large inputs and records move them off the worker threads.
+        let authorized = meter.run(account, pin!(attempt.run_checks())).await?;
         // 7. The endpoint runs, within the limits of its tenant.
-        attempt.dispatch(access.authorized?).await
+        attempt.dispatch(authorized, &mut meter).await
     })
     .await;
+    attempt.report_slot_time(meter.slot_time);
     // 8. An answer without a commit comes from one state, which has all acknowledged writes.
     attempt.verify_reads(epoch, &done).await?;
     let done = if attempt.state.on_standby { standby::keep_if_final(&attempt, done)? } else { done? };
@@ -73,6 +69,25 @@ async fn require_service(core: &Core, request: &Request, state: &RequestState) -
 }
 
 impl Attempt<'_> {
+    async fn run_checks(&mut self) -> Result<AuthorizedRequest> {
+        // 3. The mount and the namespace are still those of the path, and no rate limit is used up.
+        let began = self.core.runtime.clock.boot();
+        let routed = self.route().await?;
+        self.check_rate_limits(routed.as_ref()).await?;
+        // 4. The namespace serves the row, the token is valid, and its policies allow the request.
+        let mut access = self.check_access(routed.as_ref()).await?;
+        if access.is_by_token {
+            self.confirm_verdict(&access, began).await?;
+        }
+        // 5. An audit device has the request, also a refused one.
+        self.ensure_audited(routed.as_ref(), &access).await?;
+        // 6. A token with limited uses pays one, also for a refused request. That changes its record: 4 and 5 run again.
+        if access.is_by_token && self.take_token_use(&access).await? {
+            access = Box::pin(self.check_access_again(routed.as_ref(), access)).await?;
+        }
+        access.authorized
+    }
+
     /// Finds the mount in the state of the read index.
     async fn route(&mut self) -> Result<Option<RouteMatch>> {
         let is_demoted = !self.core.replication.is_serving() && !self.state.target.is_for_secondary;

@@ -45,6 +45,8 @@ pub(super) struct RequestState {
     pub(super) skips_audit: bool,
     /// Whether a use of the token was counted.
     pub(super) use_consumed: bool,
+    /// Whether the request has counted for the backlogs of the jobs.
+    pub(super) has_met_backlog: bool,
     /// The request's place among those of its tenant.
     pub(super) tenant_share: Option<Share>,
 

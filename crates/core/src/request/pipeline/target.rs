@@ -31,6 +31,8 @@ pub(super) struct Target {
     handler: Option<&'static HandlerFunctions>,
     /// Whether a DR secondary serves the request.
     pub(super) is_for_secondary: bool,
+    /// Whether the function may run on the worker threads.
+    pub(super) is_inline: bool,
     /// Whether this node answers with its own view, because the cluster has no quorum.
     is_alone: bool,
 }
@@ -49,6 +51,7 @@ impl Target {
             operation_spec: verb,
             handler,
             is_for_secondary,
+            is_inline: handler.is_some_and(|handler| handler.marks.is_inline),
             is_alone,
             ..Target::without_endpoint(request)
         }
@@ -66,6 +69,7 @@ impl Target {
         self.mount = Some(Arc::clone(&routed.mount));
         let Some(backend) = core.mounts.backend(&routed.mount) else { return };
         self.backend_endpoint = backend.find(&routed.rest);
+        self.is_inline = self.backend_endpoint.is_none_or(|row| backend.inline_rows().contains(&row.path));
         self.operation_spec =
             self.backend_endpoint.and_then(|row| row.find_handler(operation)).map(|served| &served.verb);
     }

@@ -1,19 +1,38 @@
 //! Applies the limits of a tenant to its requests. Root tokens are exempt, so that an operator can repair a tenant.
 
+use std::time::Duration;
+
 use futures_util::future::BoxFuture;
 
 use crate::Core;
-use crate::request::authorize::AuthorizedRequest;
+use crate::jobs::backlog::Queue;
+use crate::request::authorize::{AuthorizedRequest, Caller};
 use crate::request::external::NextStep;
+use crate::request::lease_counts::LeaseRequest;
 use crate::request::pipeline::attempt::{Attempt, AttemptResult};
 use crate::request::pipeline::namespace::locate;
 use crate::request::pipeline::progress::RequestState;
+use crate::request::pipeline::target::Target;
 use crate::request::related_paths::is_transfer;
-use crate::request::tenant_storage::{StorageRequest, admit_write};
+use crate::request::tenant_storage::{Purpose, StorageRequest, admit_write};
+use crate::request::wrap::is_wrappable;
+use holdfast_backend::logical::namespace::ROOT;
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Error, Request, Result};
+use holdfast_base::limits::tenant as limits;
+use holdfast_base::records::namespace::split_namespace;
+use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::shares::TenantId;
+use holdfast_base::runtime::slots::Owner;
+use holdfast_base::telemetry::MetricId;
 use holdfast_node::mounts::table::MountClass;
+use holdfast_node::state::UnsealedKeys;
+use holdfast_raft::barrier::{BarrierTxn, Change};
+
+/// Growth that is too small for a certificate, and enough for the time or the flag of a deletion, in bytes.
+const MARK_BYTES: usize = 128;
+
+const LONG_COMPUTATION: Duration = Duration::from_secs(1);
 
 /// Returns the tenant whose limits apply to a request.
 pub(super) fn limited_tenant(authorized: &AuthorizedRequest) -> Option<TenantId> {
@@ -37,9 +56,88 @@ pub(super) fn take_request_share(core: &Core, state: &mut RequestState) -> Resul
     Ok(())
 }
 
+/// Returns the group whose slots the checks of a request use.
+pub(super) fn brief_owner(state: &RequestState) -> Owner {
+    Owner::Brief(state.namespace.tenant().map(|tenant| tenant.id).unwrap_or_default())
+}
+
+/// Returns the group whose slots the function of a request uses.
+pub(super) fn slot_owner(state: &RequestState, caller: Option<&Caller>) -> Owner {
+    let target = &state.target;
+    match state.namespace.tenant() {
+        _ if caller.is_some_and(|caller| caller.entry.is_root()) => Owner::Operators,
+        _ if target.marks().is_urgent || target.endpoint.is_some() && target.frees_space() => brief_owner(state),
+        Some(tenant) => Owner::Tenant(tenant.id),
+        None => Owner::Root,
+    }
+}
+
+/// Counts a wrapping token for the lease count quotas. That of an external change counts before the change.
+pub(super) async fn admit_wrapping(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    request: &Request,
+    AuthorizedRequest { caller, mount, .. }: &AuthorizedRequest,
+    next: &NextStep,
+) -> Result<()> {
+    let creates_token = match next {
+        // An unwrap or a rewrap has replaced its token already.
+        NextStep::Respond(response) => is_wrappable(request, response),
+        NextStep::QueryExternal(..) => false,
+        NextStep::ChangeExternal(_) => request.requested_wrap_ttl().is_some(),
+    };
+    if !creates_token || caller.as_ref().is_some_and(|caller| caller.entry.is_root()) {
+        return Ok(());
+    }
+    let given = LeaseRequest { path: &request.path, mount, role: None, counts: true, wraps: true };
+    core.limits.enforce_lease_counts(unsealed, given).await
+}
+
+/// Refuses a write with a field that only a tenant with `large_inputs` may send.
+pub(super) fn check_small_fields(request: &Request, target: &Target) -> Result<()> {
+    match target.contract().filter(|_| request.operation.writes() && !target.frees_space()) {
+        Some(contract) => contract.check_fields(request, limits::SMALL_FIELD),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn name_the_setting(error: Error) -> Error {
+    Error::invalid(format!("{error}, because large_inputs is false in sys/quotas/namespace"))
+}
+
+/// Refuses a change that enlarges one of the records that are decoded for many requests.
+async fn check_small_records(core: &Core, txn: &BarrierTxn) -> Result<Result<()>> {
+    let large: Vec<_> = txn.changes().filter_map(|change| Some((limit_error(&change)?, change))).collect();
+    for (error, Change { stored_key, after, .. }) in large {
+        // Tokens and mounts come from views, so the transaction lacks their old size. The few bytes of the encryption
+        // leave room for the time of a renewal.
+        let stored = core.raft.state().get(stored_key).await?;
+        if stored.is_none_or(|stored| after > stored_key.len() + stored.value.len()) {
+            return Ok(Err(error));
+        }
+    }
+    Ok(Ok(()))
+}
+
+fn limit_error(&Change { stored_key, before, after }: &Change<'_>) -> Option<Error> {
+    const LIMITS: [(Kind, &str, usize); 5] = [
+        (Kind::Mount, "mount", limits::SMALL_MOUNT_BYTES),
+        (Kind::Token, "token", limits::SMALL_RECORD_BYTES),
+        (Kind::TokenRole, "role", limits::SMALL_RECORD_BYTES),
+        (Kind::Entity, "entity", limits::SMALL_RECORD_BYTES),
+        (Kind::Group, "group", limits::SMALL_RECORD_BYTES),
+    ];
+    if after <= before.max(limits::SMALL_MOUNT_BYTES) {
+        return None;
+    }
+    let first = split_namespace(stored_key).1.first().copied();
+    let (_, name, limit) = LIMITS.iter().find(|(kind, _, limit)| first == Some(*kind as u8) && after > *limit)?;
+    Some(Error::invalid(format!("the {name} exceeds the limit of {limit} bytes")))
+}
+
 impl Attempt<'_> {
     /// Checks that the tenant has space for what the attempt is about to commit.
-    pub(super) fn admit_commit(&self, AttemptResult { authorized, next }: &AttemptResult) -> Result<()> {
+    pub(super) async fn admit_commit(&self, AttemptResult { authorized, next }: &mut AttemptResult) -> Result<()> {
         let (request, target) = (self.request, &self.state.target);
         let bytes = match next {
             NextStep::Respond(_) => self.txn.written_bytes(),
@@ -47,14 +145,72 @@ impl Attempt<'_> {
             // The result of the change cannot be refused any more, so the largest lease counts now.
             NextStep::ChangeExternal(_) => self.txn.written_bytes() + holdfast_base::limits::LEASE_SECRET_BYTES,
         };
-        // Nothing may stop a request that takes access away. A wrapped answer is new data, whatever the request does.
-        if bytes == 0 || target.frees_space() && request.wrap_ttl.is_none() {
+        if bytes == 0 {
             return Ok(());
         }
         let is_engine = target.backend_endpoint.is_some() && authorized.mount.class == MountClass::Secret;
+        // A wrapped answer is new data, whatever the request does.
+        if target.frees_space() && request.wrap_ttl.is_none() {
+            let replaced: usize = self.txn.changes().map(|change| change.before).sum();
+            let bytes = self.txn.written_bytes().saturating_sub(replaced);
+            // Nothing may stop the core from taking access away, or an engine from marking its records as deleted.
+            let adds_record = self.txn.changes().any(|change| change.before == 0 && change.after > 0);
+            let only_marks = bytes <= MARK_BYTES || !adds_record && bytes <= replaced;
+            let purpose = if is_engine && !only_marks { Purpose::Revocation } else { Purpose::Urgent };
+            return admit_write(self.core, &authorized.namespace, StorageRequest { bytes, purpose });
+        }
+        let records = check_small_records(self.core, &self.txn).await?;
+        if authorized.namespace.tenant().is_some_and(|tenant| tenant.top.has_small_inputs) {
+            records.map_err(name_the_setting)?;
+        } else if let NextStep::Respond(response) = next
+            && let Err(error) = check_small_fields(request, target).and(records)
+        {
+            response.warnings.push(format!("This write will fail if the operator sets large_inputs=false: {error}"));
+        }
         // A read that rebuilds a CRL must still work in a full tenant.
         let is_for_engine = request.operation.writes() && is_engine || is_transfer(&request.path);
-        admit_write(self.core, &authorized.namespace, StorageRequest { bytes, is_for_engine })
+        let purpose = if is_for_engine { Purpose::Engine } else { Purpose::Other };
+        admit_write(self.core, &authorized.namespace, StorageRequest { bytes, purpose })
+    }
+
+    /// Delays a request that adds work to a job which cannot keep pace.
+    pub(super) async fn wait_for_cleanup(&self, AttemptResult { authorized, next }: &AttemptResult) {
+        let adds = |kind: Kind| self.txn.changes().any(|change| change.after > 0 && change.stored_key[0] == kind as u8);
+        let (namespace, mount, target) = (authorized.namespace.id(), authorized.mount.uuid, &self.state.target);
+        let mut queues = Vec::new();
+        if adds(Kind::Accessor) {
+            queues.extend([Queue::Tokens(namespace), Queue::Revocations(namespace)]);
+        }
+        if adds(Kind::Lease) || matches!(next, NextStep::ChangeExternal(_)) {
+            queues.push(Queue::Leases(mount));
+        }
+        if adds(Kind::Data) && !target.is_login() {
+            queues.push(Queue::Mount(namespace, mount));
+        }
+        if !target.frees_space() && !target.marks().is_urgent {
+            self.core.backlogs.admit(&queues).await;
+        }
+    }
+
+    pub(super) fn report_slot_time(&self, time: Duration) {
+        if time.is_zero() {
+            return;
+        }
+        let Attempt { core, state, .. } = self;
+        let tenant = state.namespace.tenant().map_or(ROOT, |tenant| tenant.top.path.trim_end_matches('/'));
+        let microseconds = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        core.metrics.by_id(MetricId::SlotTime).add_with_labels(&[tenant], microseconds);
+        if time >= LONG_COMPUTATION && core.traffic.slow_log.allows(&core.runtime.clock, tenant) {
+            let row = state.target.contract().map_or("", |row| row.path);
+            let client = &*self.request.client.address;
+            tracing::warn!(
+                tenant,
+                row,
+                client,
+                ?time,
+                "a request has computed for long, and delayed others of its tenant"
+            );
+        }
     }
 }
 

@@ -172,14 +172,20 @@ pub(super) async fn read_method(_: &Core, context: &mut EndpointContext<'_>) -> 
     ))
 }
 
-pub(super) async fn delete_method(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(super) async fn delete_method(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let id = context.param().to_string();
     let all = all_enforcements(context).await?;
     if let Some((name, _)) = all.iter().find(|(_, one)| one.mfa_method_ids.contains(&id)) {
         return Err(Error::invalid(format!("the login enforcement {name:?} uses this method")));
     }
     context.mount_view().delete(&format!("{METHODS}{id}"));
-    Ok(Response::empty())
+    // A refusal would let a tenant keep a method of its operator alive.
+    let paths = core.namespaces_with_mfa_method(context.unsealed, &context.authorized.namespace, &id).await?;
+    let Some(first) = paths.first() else { return Ok(Response::empty()) };
+    Ok(Response::empty().warn(format!(
+        "Login enforcements in {} namespaces below, such as {first}, name this method. It no longer satisfies them.",
+        paths.len()
+    )))
 }
 
 /// Creates a secret for an entity unless it has one. An existing secret is never replaced: otherwise a stolen token

@@ -1,0 +1,90 @@
+//! The threads on which heavy requests run. A request holds a slot for one poll, and waiters take turns.
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::shares::{SemaphoreTable, TenantId};
+
+/// The group of requests that shares a set of slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Owner {
+    /// Root tokens.
+    Operators,
+    /// The checks of a tenant's or the root's requests, and their revocations and locks. This work is linear in its input,
+    /// and must not wait behind a long computation.
+    Brief(TenantId),
+    Root,
+    Tenant(TenantId),
+}
+
+/// The client for which a request runs.
+#[derive(Clone, Copy)]
+pub struct Account<'a> {
+    pub owner: Owner,
+    /// The hash of a valid token, or else the client's address.
+    pub caller: &'a [u8],
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Level {
+    Caller(Owner, Vec<u8>),
+    Owner(Owner),
+    AllTenants,
+    AllBrief,
+}
+
+/// The operators, the root, all tenants together, and all brief work each have one slot more than there are cores. One
+/// tenant gets half of a shared set, and one caller half of its owner's slots.
+pub struct Slots {
+    size: usize,
+    semaphores: SemaphoreTable<Level>,
+}
+
+/// A slot, which is released on drop.
+pub struct Slot {
+    _permits: [Option<OwnedSemaphorePermit>; 3],
+}
+
+impl Slots {
+    pub(super) fn new(cores: usize) -> Slots {
+        Slots { size: cores.max(1) + 1, semaphores: SemaphoreTable::default() }
+    }
+
+    /// Waits at the narrowest level first, so that the queue of one caller does not stand before other callers.
+    pub async fn acquire(&self, Account { owner, caller }: Account<'_>) -> Slot {
+        let (size, set) = match owner {
+            Owner::Operators | Owner::Root => (self.size, None),
+            Owner::Brief(_) => (self.size / 2, Some(Level::AllBrief)),
+            Owner::Tenant(_) => (self.size / 2, Some(Level::AllTenants)),
+        };
+        let of_caller = self.semaphores.acquire(Level::Caller(owner, caller.to_vec()), size.div_ceil(2)).await;
+        let of_owner = self.semaphores.acquire(Level::Owner(owner), size).await;
+        let of_all = match set {
+            Some(set) => Some(self.semaphores.acquire(set, self.size).await),
+            None => None,
+        };
+        Slot { _permits: [Some(of_caller), Some(of_owner), of_all] }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn no_caller_and_no_tenant_takes_all_slots() {
+        let (slots, mut held) = (Slots::new(7), Vec::new());
+        let mut take_all = |owner, caller: &[u8]| {
+            let before = held.len();
+            held.extend(std::iter::from_fn(|| slots.acquire(Account { owner, caller }).now_or_never()));
+            held.len() - before
+        };
+        let tenant = |number| Owner::Tenant(TenantId(number));
+        assert_eq!([b"a", b"b", b"c"].map(|caller| take_all(tenant(1), caller)), [2, 2, 0]);
+        assert_eq!([2, 3, 4].map(|number| take_all(tenant(number), b"a")), [2, 2, 0]);
+        assert_eq!([b"a", b"b", b"c"].map(|caller| take_all(Owner::Root, caller)), [4, 4, 0]);
+        assert_eq!(take_all(Owner::Operators, b"a"), 4);
+        assert_eq!(take_all(Owner::Brief(TenantId(1)), b"a"), 2);
+    }
+}

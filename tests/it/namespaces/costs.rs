@@ -1,0 +1,201 @@
+//! The work and the data that a tenant causes stay within its own limits.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use holdfast_backend::logical::Operation::{Delete, Read, Update};
+use holdfast_backend::logical::{Error, Request};
+use holdfast_base::runtime::offload::{Job, OffloadSource};
+use holdfast_base::runtime::{Offload, Pool, Runtime};
+use holdfast_base::secret::Secret;
+use holdfast_core::request::pipeline::process_request;
+use serde_json::{Value, json};
+
+use super::host_access::{administrator, start};
+use crate::support::local::LocalNode;
+use crate::support::{assert_contains_all, wait_until};
+
+fn names(count: usize) -> Vec<String> {
+    (0..count).map(|number| format!("policy-{number}")).collect()
+}
+
+async fn read(node: &LocalNode, path: &str) -> Value {
+    node.call(Read, path, &node.root, json!({})).await.expect(path).data.expect(path).into()
+}
+
+tokio::task_local! {
+    /// Is set in the tasks whose computations take long.
+    static COMPUTATION: Arc<Computation>;
+}
+
+#[derive(Default)]
+struct Computation {
+    threads: AtomicUsize,
+    ends: AtomicBool,
+}
+
+/// Threads on which the polls of a [`Computation`] last until it ends.
+struct SlowThreads;
+
+impl OffloadSource for SlowThreads {
+    fn run(&self, _: Pool, job: Job) -> BoxFuture<'static, ()> {
+        job();
+        Box::pin(std::future::ready(()))
+    }
+
+    #[allow(clippy::disallowed_methods, reason = "this is the runtime of the test")]
+    fn run_in_place(&self, job: &mut dyn FnMut()) {
+        let Ok(computation) = COMPUTATION.try_with(Arc::clone) else { return job() };
+        tokio::task::block_in_place(|| {
+            computation.threads.fetch_add(1, Ordering::SeqCst);
+            while !computation.ends.load(Ordering::SeqCst) {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            job();
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn long_computations_delay_only_their_tenant() {
+    let runtime = Runtime { offload: Offload::new(SlowThreads), ..Runtime::real() };
+    let node = LocalNode::start_on(runtime, None, &[], |_, _| {}).await;
+    let mut admins = Vec::new();
+    for namespace in ["", "a/", "b/"] {
+        if !namespace.is_empty() {
+            node.write(&format!("sys/namespaces/{}", namespace.trim_end_matches('/')), json!({})).await;
+        }
+        node.write(&format!("{namespace}auth/token/roles/r"), json!({ "allowed_policies_glob": "*" })).await;
+        admins.push(administrator(&node, namespace).await);
+    }
+    let stolen = administrator(&node, "a/").await;
+    let (computation, body) = (Arc::new(Computation::default()), || json!({ "policies": ["default"] }));
+    let begin = |_| {
+        let (node, token) = (Arc::clone(&node), admins[1].clone());
+        let request = async move { node.call(Update, "a/auth/token/create/r", &token, body()).await };
+        tokio::spawn(COMPUTATION.scope(Arc::clone(&computation), request))
+    };
+    let slow: Vec<_> = (0..8).map(begin).collect();
+    let are_running = async || read(&node, "sys/quotas/namespace/a").await["usage"]["requests"] == 8;
+    wait_until("the tenant's requests run", are_running).await;
+    for (namespace, token) in [("", &admins[0]), ("b/", &admins[2]), ("a/", &node.root)] {
+        node.call(Update, &format!("{namespace}auth/token/create/r"), token, body()).await.expect(namespace);
+    }
+    node.call(Update, "auth/token/revoke", &admins[0], json!({ "token": stolen })).await.unwrap();
+    let threads = computation.threads.load(Ordering::SeqCst);
+    computation.ends.store(true, Ordering::SeqCst);
+    assert_eq!(threads, 1);
+    for request in slow {
+        request.await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test]
+async fn wrapping_tokens_count_for_the_quota_that_counts_them() {
+    let (node, _) = start(&[]).await;
+    let admin = administrator(&node, "a/").await;
+    node.write("a/sys/mounts/kv", json!({ "type": "kv" })).await;
+    node.write("a/kv/s", json!({ "v": "1" })).await;
+    node.write("sys/quotas/lease-count/tenant", json!({ "path": "a/", "max_leases": 3 })).await;
+    node.write("sys/quotas/lease-count/engine", json!({ "path": "a/kv/", "max_leases": 100 })).await;
+    let wrapped = async |operation, path: &str, body: Value| {
+        let (token, data) = (Some(Secret::from(admin.as_str())), body.as_object().cloned().unwrap());
+        let wrap_ttl = Some(Duration::from_secs(600));
+        process_request(node.core(), &Request { operation, token, data, wrap_ttl, ..Request::internal(path) }).await
+    };
+    let first = wrapped(Read, "a/kv/s", json!({})).await.unwrap().wrap_info.unwrap().token;
+    wrapped(Update, "a/sys/wrapping/wrap", json!({ "v": 1 })).await.unwrap();
+    for (operation, path) in [(Read, "a/kv/s"), (Update, "a/sys/wrapping/wrap")] {
+        let refused = wrapped(operation, path, json!({ "v": 1 })).await;
+        assert!(matches!(refused, Err(Error::TooMany { .. })), "{path}: {refused:?}");
+    }
+    wrapped(Update, "a/sys/wrapping/rewrap", json!({ "token": first })).await.unwrap();
+}
+
+#[tokio::test]
+async fn revocations_cannot_store_without_limit() {
+    let (node, _) = start(&[]).await;
+    let admin = administrator(&node, "a/").await;
+    node.write("a/sys/mounts/pki", json!({ "type": "pki" })).await;
+    node.write("a/pki/root/generate/internal", json!({ "common_name": "root", "key_type": "ec" })).await;
+    let role = json!({ "allow_any_name": true, "key_type": "ec", "no_store": true, "ttl": "1h" });
+    node.write("a/pki/roles/r", role).await;
+    node.write("a/sys/mounts/kv", json!({ "type": "kv", "options": { "version": "2" } })).await;
+    node.write("a/kv/data/s", json!({ "data": { "v": "1" } })).await;
+    node.write("sys/quotas/namespace/a", json!({ "max_storage_bytes": 20_000 })).await;
+    let request = json!({ "common_name": "a", "alt_names": names(500).join(",") });
+    let mut revoked = 0;
+    loop {
+        let certificate = node.write("a/pki/issue/r", request.clone()).await["certificate"].take();
+        match node.call(Update, "a/pki/revoke", &admin, json!({ "certificate": certificate })).await {
+            Ok(_) => revoked += 1,
+            Err(Error::TooMany { .. }) => break,
+            Err(error) => panic!("{error}"),
+        }
+        assert!(revoked < 30, "the tenant has stored ten times its limit");
+    }
+    assert!(revoked > 2, "a full tenant must still revoke");
+    for path in ["a/kv/data/s", "a/kv/metadata/s"] {
+        node.call(Delete, path, &admin, json!({})).await.expect(path);
+    }
+    node.call(Update, "a/auth/token/revoke-self", &admin, json!({})).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_small_tenant_keeps_its_large_records_but_gets_no_new_ones() {
+    let (node, _) = start(&[]).await;
+    let admin = administrator(&node, "a/").await;
+    let write = async |path: &str, body: Value| node.call(Update, &format!("a/{path}"), &admin, body).await;
+    let long = |count| names(count).iter().map(|name| name.repeat(10)).collect::<Vec<_>>();
+    let writes = [
+        ("identity/group/name/many", json!({ "policies": names(1001) })),
+        ("identity/group/name/long", json!({ "policies": long(660), "metadata": { "a": "x".repeat(500) } })),
+        ("sys/mounts/kv", json!({ "type": "kv", "description": "x".repeat(9000) })),
+    ];
+    let warned = write("identity/group/name/old", json!({ "policies": names(9000) })).await.unwrap();
+    assert_contains_all(&warned.warnings.concat(), &["large_inputs=false", "65536 bytes"]);
+    let large = write("auth/token/create", json!({ "meta": { "a": "x".repeat(100_000) } })).await.unwrap();
+    node.write("sys/quotas/namespace/a", json!({ "large_inputs": false })).await;
+    assert_eq!(read(&node, "sys/quotas/namespace/a/x").await["large_inputs"], false);
+    for (path, body) in writes {
+        let error = write(path, body).await.expect_err(path).to_string();
+        assert_contains_all(&error, &["exceeds the limit", "large_inputs is false"]);
+    }
+    write("identity/group/name/old", json!({ "metadata": { "a": "b" } })).await.unwrap_err();
+    write("identity/group/name/old", json!({ "policies": ["one"] })).await.unwrap();
+    write("auth/token/renew", json!({ "token": large.auth.unwrap().client_token })).await.unwrap();
+    write("cubbyhole/s", json!({ "v": "x".repeat(100_000) })).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_lifetime_of_a_tenants_tokens_has_a_limit() {
+    let (node, _) = start(&[]).await;
+    let admin = administrator(&node, "a/x/").await;
+    node.write("a/x/sys/auth/token/tune", json!({ "max_lease_ttl": "99999h" })).await;
+    node.write("sys/quotas/namespace/a", json!({ "max_lease_ttl": "1h" })).await;
+    let made = node.call(Update, "a/x/auth/token/create", &admin, json!({ "ttl": "9999h" })).await.unwrap();
+    let token = made.auth.unwrap().client_token;
+    node.call(Update, "a/x/auth/token/renew-self", &token, json!({ "increment": "9999h" })).await.unwrap();
+    let shown = node.call(Read, "a/x/auth/token/lookup-self", &token, json!({})).await.unwrap().data.unwrap();
+    assert!(shown["creation_ttl"] == 3600 && shown["ttl"].as_u64().unwrap() <= 3600, "{shown:?}");
+}
+
+#[tokio::test]
+async fn the_deletion_of_an_mfa_method_names_the_children_that_use_it() {
+    let (node, _) = start(&[]).await;
+    let method = node.write("identity/mfa/method/totp", json!({ "issuer": "shop" })).await["method_id"].take();
+    let enforcement = json!({ "mfa_method_ids": [method], "auth_method_types": ["userpass"] });
+    node.write("a/x/identity/mfa/login-enforcement/all", enforcement).await;
+    node.write("a/x/sys/auth/up", json!({ "type": "userpass" })).await;
+    node.write("a/x/auth/up/users/ann", json!({ "password": "p" })).await;
+    let method = method.as_str().unwrap();
+    let deleted = node.call(Delete, &format!("identity/mfa/method/totp/{method}"), &node.root, json!({})).await;
+    assert_contains_all(&deleted.unwrap().warnings.concat(), &["such as a/x/"]);
+    let mut login = Request::internal("a/x/auth/up/login/ann");
+    login.data.insert("password".into(), "p".into());
+    login.headers.insert("x-vault-mfa".into(), format!("{method}:123456"));
+    let error = format!("{:?}", process_request(node.core(), &login).await.unwrap_err());
+    assert_contains_all(&error, &[&format!("the method {method} was deleted")]);
+}
