@@ -259,7 +259,8 @@ await runCases({
     await menu(page, "Cluster");
     await text(page, /Requests at this node: \d/);
     await check(page, "cluster");
-    const leader = page.getByRole("table", { name: "Nodes" }).getByRole("row").filter({ hasText: "leader" });
+    const role = page.getByRole("cell", { name: "leader", exact: true });
+    const leader = page.getByRole("table", { name: "Nodes" }).getByRole("row").filter({ has: role });
     const before = await leader.getByRole("cell").first().textContent();
     await confirm(page, "Step down");
     // The page shows a new leader without a reload.
