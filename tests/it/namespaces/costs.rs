@@ -163,7 +163,7 @@ async fn a_small_tenant_keeps_its_large_records_but_gets_no_new_ones() {
         let error = write(path, body).await.expect_err(path).to_string();
         assert_contains_all(&error, &["exceeds the limit", "large_inputs is false"]);
     }
-    write("identity/group/name/old", json!({ "metadata": { "a": "b" } })).await.unwrap_err();
+    write("identity/group/name/old", json!({ "metadata": { "a": "b".repeat(100) } })).await.unwrap_err();
     write("identity/group/name/old", json!({ "policies": ["one"] })).await.unwrap();
     write("auth/token/renew", json!({ "token": large.auth.unwrap().client_token })).await.unwrap();
     write("cubbyhole/s", json!({ "v": "x".repeat(100_000) })).await.unwrap();

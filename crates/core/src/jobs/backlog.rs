@@ -110,8 +110,8 @@ impl Backlogs {
     pub(crate) async fn admit(&self, queues: &[Queue]) {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
-            let progress = self.progress.notified();
-            if self.try_admit(queues) || tokio::time::timeout_at(deadline, progress).await.is_err() {
+            let (progress, left) = (self.progress.notified(), deadline.saturating_duration_since(Instant::now()));
+            if self.try_admit(queues) || left.is_zero() || tokio::time::timeout(left, progress).await.is_err() {
                 return;
             }
         }

@@ -10,6 +10,9 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_node::REHEARSAL;
 use holdfast_node::mounts::table::MountClass;
 
+/// `migrate compare` tells transit keys apart by the HMAC of this text, in base64. That is no proof for another service.
+const KEY_COMPARISON_INPUT: &str = "Y29tcGFyZQ==";
+
 impl Dispatch<'_> {
     /// Checks a request before its built-in endpoint runs, since such an endpoint may commit by itself.
     pub(super) fn check_builtin_in_rehearsal(&self) -> Result<()> {
@@ -32,9 +35,16 @@ impl Dispatch<'_> {
             // Even a read may store what it has signed, such as a new CRL that lacks the later revocations.
             Effect::Answer(_) if !self.txn.is_read_only() => false,
             Effect::Answer(_) if is_read(self.request) => !backend.issuing_reads().contains(&row.path),
+            Effect::Answer(_) if self.is_key_comparison(row) => true,
             Effect::Answer(_) => backend.harmless_writes().contains(&row.path),
             Effect::Act(_) | Effect::Lease(..) => false,
         })
+    }
+
+    fn is_key_comparison(&self, row: &Endpoint) -> bool {
+        let data = &self.request.data;
+        let has_only_the_text = data.len() == 1 && data.get("input").is_some_and(|input| input == KEY_COMPARISON_INPUT);
+        self.authorized.mount.kind == "transit" && row.path == "hmac/{name}" && has_only_the_text
     }
 
     fn allow_in_rehearsal_if(&self, is_allowed: bool) -> Result<()> {

@@ -314,6 +314,7 @@ impl Object {
             }
             Class::TransitKey => {
                 let path = self.path_below("hmac", &self.name);
+                // A rehearsal computes the HMAC of this text only.
                 match server.look_up(&path, json!({ "input": "Y29tcGFyZQ==" })).await {
                     Ok(found) => {
                         data.extend(found.and_then(|mut it| it.remove("hmac")).map(|it| (KEY_MATERIAL.into(), it)))
