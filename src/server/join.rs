@@ -1,8 +1,10 @@
 //! Joins a cluster. The node requests a challenge from all targets at once and uses the first one that it gets. As
 //! soon as it has enough shares, it sends the answer. A target may be an API or a cluster address.
 
+use std::path::Path;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde::Serialize;
@@ -10,13 +12,17 @@ use serde::de::DeserializeOwned;
 use serde_json::Map;
 
 use crate::client::{ApiRequest, Client, ClientConfig, ClientError};
+use holdfast_backend::logical::Error;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_config::HostPort;
 use holdfast_config::storage::RetryJoin;
+use holdfast_core::Core;
+use holdfast_core::snapshots::startup_restore::{StartupOutcome, restore_or_join};
 use holdfast_node::Node;
 use holdfast_node::admit::JoinReply;
 use holdfast_node::discovery::{JoinTargets, load_pem};
+use holdfast_node::relatives::founder::Target;
 use holdfast_outbound::ConnectError;
 use holdfast_raft::join::{Challenge, ChallengeResponse, GrantReply, decode, encode};
 use holdfast_raft::transport::MessageKind;
@@ -92,6 +98,33 @@ pub(super) async fn run_join_loop(node: Node, runtime: Runtime, configured: Join
             answer_challenge(&node, &runtime, &configured, &throttle).await;
         }
         let _ = tokio::time::timeout(PAUSE, node.wait_for_join_input()).await;
+    }
+}
+
+/// Runs `-restore`, which asks the targets whether one of them has or restores the cluster.
+pub(super) async fn restore_with_targets(
+    core: &Core,
+    argument: &Path,
+    configured: &JoinTargets,
+) -> Result<StartupOutcome, Error> {
+    let own_address = core.raft.transport().advertised_address();
+    let own_host = HostPort::parse(&own_address, None).ok();
+    let to_target = |target: &RetryJoin| {
+        let (at, mut addresses) = (&target.leader_api_addr.at, cluster_addresses(&own_address, target));
+        // On a machine with several nodes, the answer of this one would count for the target.
+        let is_own = core.node.api_addr().contains(&at.to_string()) || own_host.as_ref() == Some(at);
+        addresses.retain(|address| is_own || *address != own_address);
+        Target { name: target_address(target), addresses }
+    };
+    let targets = || {
+        // Only `current` starts a search.
+        let (has_searched, found) = (configured.has_searched(), configured.current());
+        has_searched.then(|| found.targets.iter().map(to_target).collect())
+    };
+    tokio::select! {
+        biased;
+        outcome = restore_or_join(core, argument, &targets) => outcome,
+        never = configured.clone().run().then(|()| std::future::pending()) => never,
     }
 }
 

@@ -40,7 +40,7 @@ use holdfast_core::journal::counters::AnswerCounters;
 use holdfast_core::request::cors::Cors;
 use holdfast_core::request::pipeline::{self, ElectionWait};
 use holdfast_core::snapshots::log_archive::flush::{FormerWriter, flush_before_exit, flush_before_handover};
-use holdfast_core::snapshots::startup_restore::restore_at_startup;
+use holdfast_core::snapshots::startup_restore::StartupOutcome;
 use holdfast_core::snapshots::undo::expire_undo_files;
 use holdfast_http::{ForwardedReply, ForwardedRequest, Handler, HealthStatus};
 use holdfast_node::admit;
@@ -199,22 +199,21 @@ impl Node {
         // The snapshot must be restored before the node looks for a cluster to join.
         if let Some(archive) = archive {
             let failed = |error: Error| ServerError::Restore(format!("{}: {error}", archive.display()));
-            let restored = restore_at_startup(&core, &archive).await;
+            let restored = join::restore_with_targets(&core, &archive, &targets).await;
             if restored.is_err() && raft.identity().cluster().is_none() {
                 rehearsal::record_failed_restore(&config, &data).await;
             }
-            has_restored = restored.map_err(failed)?;
-            match has_restored {
-                true => {
-                    tracing::info!(
-                        "the new cluster starts from the snapshot {}: unseal it with the keys of the cluster that the \
-                         snapshot is from",
-                        archive.display()
-                    )
+            let (outcome, name) = (restored.map_err(failed)?, archive.display());
+            has_restored = outcome == StartupOutcome::Restored;
+            match outcome {
+                StartupOutcome::Restored => tracing::info!(
+                    "the new cluster starts from the snapshot {name}: unseal it with the keys of the cluster that the \
+                     snapshot is from"
+                ),
+                StartupOutcome::HasData => {
+                    tracing::warn!("-restore: did not restore {name}, since this node already has data")
                 }
-                false => {
-                    tracing::warn!("-restore: did not restore {}, since this node already has data", archive.display())
-                }
+                StartupOutcome::Joins => {}
             }
         }
         if runtime.is_rehearsal() && core.node.seal_config().await.map_err(ServerError::State)?.is_none() {

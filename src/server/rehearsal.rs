@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_config::Config;
-use holdfast_core::snapshots::log_archive::startup::ArchiveSource;
+use holdfast_core::snapshots::log_archive::startup::{BackupChoices, is_url};
 use holdfast_node::audit::EmergencyDevice;
 use holdfast_raft::identity::IDENTITY_FILE;
 
@@ -72,8 +72,16 @@ pub(super) async fn forget_failed_restore(directory: &Path, runtime: &Runtime) {
 }
 
 async fn hash_source(path: &Path, runtime: &Runtime) -> Result<String, String> {
-    match ArchiveSource::find(&runtime.disk, path).await.map_err(|error| error.to_string())? {
-        Some(source) => Ok(hex::encode(Sha256::digest(source.identifier()))),
+    if is_url(path) {
+        return Err("a rehearsal reaches no bucket: copy the backup to this machine".into());
+    }
+    let found = BackupChoices::find(runtime, &std::sync::Arc::default(), path).await;
+    match found
+        .and_then(|found| found.into_only(runtime.clock.now()))
+        .map_err(|error| error.to_string())?
+        .identifier_in_folder()
+    {
+        Some(identifier) => Ok(hex::encode(Sha256::digest(identifier))),
         None => hash_file(path, runtime).await.map_err(|error| error.to_string()),
     }
 }

@@ -38,6 +38,7 @@ mod mount_memory;
 pub mod passwords;
 pub mod policy;
 pub mod redirect_uri;
+pub mod rollback;
 pub mod root_key;
 pub mod rsa;
 pub mod signature;
@@ -582,6 +583,18 @@ pub trait Backend: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<()>> {
         let _ = (call, source, snapshot);
         Box::pin(std::future::ready(Err(Error::Unsupported)))
+    }
+
+    /// Returns whether [`Backend::recover`] would replace a live object at [`Call::path`].
+    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+        let _ = call;
+        Box::pin(std::future::ready(Ok(true)))
+    }
+
+    /// Returns the class of each key that a mount stores, for rollbacks. A debug build refuses to store other keys. Without
+    /// an entry, all records are data.
+    fn record_classes(&self) -> rollback::RecordClasses {
+        &[]
     }
 
     /// Returns the import of this type's mounts from Vault and OpenBao; `None` leaves such mounts out.

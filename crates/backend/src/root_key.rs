@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::logical::{Error, Response, Result};
+use crate::rollback::{RecordClass, RecordMerge};
 use crate::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
@@ -125,6 +126,19 @@ impl Intent {
     fn decode(intent: &Value) -> Result<Intent> {
         Intent::deserialize(intent).map_err(|error| Error::Internal(format!("cannot read an intent: {error}")))
     }
+}
+
+/// The class of the record with the key, and of the folder `rotation/`.
+pub const RECORD_CLASS: RecordClass = RecordClass::Mixed(merge_record);
+
+/// After a rotation, only the present settings have a key that works. Otherwise they are data.
+fn merge_record(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let has_rotated = merge.has_changed(HISTORY).await? || merge.present.get(ATTEMPT).await?.is_some();
+        let is_work = [UNUSED_KEYS, UNKNOWN_KEYS, ATTEMPT, HISTORY].contains(&merge.key);
+        let is_stored = merge.key == NEW_KEY || merge.present.get(merge.key).await?.is_some();
+        if is_work || has_rotated && is_stored { merge.take_present().await } else { Ok(()) }
+    })
 }
 
 /// Returns whether an intent belongs to this module.

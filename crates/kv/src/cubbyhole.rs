@@ -6,6 +6,7 @@ use crate::kv1;
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::logical::route::add_unknown_fields_warning;
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::token::Hash;
 use holdfast_backend::{Backend, Call, MountTxn, fields};
 
@@ -18,6 +19,11 @@ impl Backend for Cubbyhole {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        // The core removes the cubbyholes of the tokens that end.
+        &[("", RecordClass::Data)]
     }
 
     fn inline_rows(&self) -> &'static [&'static str] {
@@ -42,6 +48,10 @@ impl Backend for Cubbyhole {
             let root = caller_prefix(&call)?;
             kv1::recover(call, &root, source, snapshot).await
         })
+    }
+
+    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+        exists(call)
     }
 
     fn has_periodic_work(&self) -> bool {

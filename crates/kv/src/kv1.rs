@@ -12,6 +12,7 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, read, scan, update};
 use holdfast_backend::logical::route::add_unknown_fields_warning;
 use holdfast_backend::logical::{Error, Response, Result, data_text};
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, MountTxn, fields};
 
 pub(crate) use import::encode_imported;
@@ -25,6 +26,10 @@ impl Backend for Kv1 {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        &[("", RecordClass::Data)]
     }
 
     fn inline_rows(&self) -> &'static [&'static str] {
@@ -46,6 +51,10 @@ impl Backend for Kv1 {
         snapshot: &'a mut dyn MountTxn,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(recover(call, DATA, source, snapshot))
+    }
+
+    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+        exists(call)
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

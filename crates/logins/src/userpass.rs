@@ -16,6 +16,8 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::rollback::RecordMerge;
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams};
 use holdfast_backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields};
 use holdfast_base::limits;
@@ -85,6 +87,24 @@ struct User {
     token: TokenParams,
 }
 
+/// A rollback brings neither a replaced password nor a deleted user back.
+fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        match merge.load::<User>().await? {
+            (Some(past), Some(User { password_hash, .. })) => {
+                let is_same = holdfast_base::secret::Secret::from(past.password_hash.as_str())
+                    .constant_time_eq(password_hash.as_bytes());
+                if !is_same && merge.keeps_denial(None) {
+                    holdfast_backend::json::put(merge.past, merge.key, &User { password_hash, ..past });
+                }
+            }
+            (Some(_), None) if merge.keeps_denial(None) => merge.past.delete(merge.key),
+            _ => {}
+        }
+        Ok(())
+    })
+}
+
 impl Backend for Userpass {
     fn about(&self) -> &'static str {
         "Logs people and programs in by a name and a password."
@@ -92,6 +112,10 @@ impl Backend for Userpass {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        &[(<User as roles::Role>::FOLDER, RecordClass::Mixed(merge_user))]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

@@ -183,7 +183,13 @@ impl Node {
 
     /// Connects to the member at a cluster address. Returns whether there is one.
     pub async fn discover_member(&self, address: &str) -> bool {
-        self.raft.transport().discover_peer(address).await.is_ok()
+        let found = self.raft.transport().discover_peer(address).await;
+        let is_stranger = match &found {
+            Ok(card) => !self.raft.member_map().contains_key(&card.grant.incarnation),
+            Err(error) => matches!(error, holdfast_raft::transport::DialError::Refused(_)),
+        };
+        self.relatives.set_stranger(address, is_stranger);
+        found.is_ok()
     }
 
     /// Returns whether this node still needs a challenge.

@@ -27,6 +27,7 @@ mod compat;
 mod copies;
 pub mod discovery;
 pub mod health;
+pub mod history;
 pub mod identity;
 pub(crate) mod join;
 pub mod lease;
@@ -39,6 +40,7 @@ pub mod node_info;
 pub mod non_voters;
 pub mod object_store;
 pub mod record_writer;
+pub mod relatives;
 pub mod replication;
 pub(crate) mod role;
 pub mod seal;
@@ -106,6 +108,7 @@ pub struct NodeInner {
     links: health::reachability::MemberLinks,
     members: members::MemberTracker,
     copies: copies::CopyTracker,
+    relatives: relatives::Relatives,
     joining: join::JoinTracker,
     unsealing: shares::UnsealState,
     pending_seals: unseal::pending::PendingSeals,
@@ -170,6 +173,7 @@ impl Node {
             links: health::reachability::MemberLinks::default(),
             members: members::MemberTracker::default(),
             copies: copies::CopyTracker::default(),
+            relatives: relatives::Relatives::default(),
             joining: join::JoinTracker::default(),
             unsealing: shares::UnsealState::default(),
             pending_seals: unseal::pending::PendingSeals::default(),

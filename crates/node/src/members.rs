@@ -19,7 +19,7 @@ use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::identity::Cluster;
-use holdfast_raft::lineage::ReplacedCluster;
+use holdfast_raft::lineage::{self, ReplacedCluster};
 use holdfast_raft::types::Incarnation;
 use holdfast_raft::{MemberStatus, ProposeError};
 
@@ -305,7 +305,8 @@ impl Node {
     async fn replaced_clusters(&self) -> Result<Vec<(bytes::Bytes, String, ReplacedCluster)>> {
         let from = schema::key(Kind::Lineage, b"");
         let pairs = self.raft.state().scan(&from, &schema::prefix_end(&from), usize::MAX).await?;
-        let decoded = pairs.into_iter().map(|(key, stored)| {
+        let service = lineage::key(lineage::SERVICE);
+        let decoded = pairs.into_iter().filter(|(key, _)| *key != service).map(|(key, stored)| {
             let id = String::from_utf8_lossy(key.get(1..).unwrap_or_default()).into_owned();
             let succeeded = codec::decode(&key, &stored.value)?;
             Ok((key, id, succeeded))
@@ -313,13 +314,23 @@ impl Node {
         decoded.collect()
     }
 
+    /// Returns the ids of the clusters whose snapshots this one has restored with their keys.
+    pub(crate) async fn replaced_cluster_ids(&self) -> Result<Vec<String>> {
+        let found = self.replaced_clusters().await?.into_iter();
+        Ok(found.filter(|(.., replaced)| !replaced.keys.is_empty()).map(|(_, id, _)| id).collect())
+    }
+
     /// Loads the recorded copies, and the grants by which this node proves to members of an old cluster that this cluster
     /// has restored its snapshot.
-    async fn load_lineage(&self) -> Result<()> {
+    pub(crate) async fn load_lineage(&self) -> Result<()> {
         let own = self.raft.identity().incarnation();
         let found = self.replaced_clusters().await?;
         found.iter().for_each(|(_, name, _)| self.copies.load_record(name));
-        let grants = found.into_iter().filter_map(|(_, id, succeeded)| {
+        let stopped_by = crate::relatives::service_record(self).await?.and_then(|record| record.stopped_by);
+        // A mistake must not pass as the successor when its original restarts.
+        let found = found.into_iter().filter(|_| stopped_by.is_none());
+        self.set_stopped_by(stopped_by.as_deref());
+        let grants = found.filter_map(|(_, id, succeeded)| {
             Some((id, succeeded.grants.into_iter().find(|grant| grant.incarnation == own)?))
         });
         self.raft.transport().set_old_grants(grants.collect());

@@ -4,13 +4,13 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join4};
+use futures_util::future::{BoxFuture, join5};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-use crate::Node;
 use crate::health::{probe, reachability};
 use crate::state::UnsealedKeys;
+use crate::{Node, relatives};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
@@ -98,7 +98,7 @@ impl Node {
             // The address has its own loop, so that a slow or dead leader never delays a change of the role.
             let (sender, receiver) = watch::channel(None);
             let (role, address) = (self.run_role_loop(sender), self.follow_leader_address(receiver));
-            join4(role, address, probe::run(&self), reachability::watch_members(&self)).await;
+            join5(role, address, probe::run(&self), reachability::watch_members(&self), relatives::run(&self)).await;
         })
     }
 
@@ -132,6 +132,7 @@ impl Node {
             self.state.linearize().await?;
             hold_point("activation").await;
             let unsealed = self.require_unsealed().await?;
+            relatives::check_before_service(self, &unsealed, term).await?;
             self.prepare_succession(&unsealed).await
         };
         let began = self.runtime.clock.boot();

@@ -183,6 +183,11 @@ impl Identity {
         self.update_stored(|stored| stored.cluster = Some(cluster)).await
     }
 
+    /// Returns the highest argument of [`Identity::require_cluster_version`].
+    pub(crate) fn required_cluster_version(&self) -> u32 {
+        self.read(|facts| facts.format.into())
+    }
+
     /// Durably prevents programs that do not support `version` of the cluster from using this directory.
     pub async fn require_cluster_version(&self, version: u32) -> Result<(), IdentityError> {
         let _writing = self.0.writing.lock().await;

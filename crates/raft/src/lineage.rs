@@ -18,6 +18,7 @@ use crate::types::{Incarnation, Member};
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::plain::Init;
 use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::runtime::UnixTime;
 
 /// `Kind::Lineage`, key: the id of a cluster that this cluster has replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +31,35 @@ pub struct ReplacedCluster {
 
 impl Record for ReplacedCluster {
     const NAME: &'static str = "record of a cluster that this one has succeeded";
+}
+
+/// The cluster version that introduces [`ServiceRecord`] and the history of the state.
+pub const HISTORY_VERSION: u32 = 6;
+
+/// Under `Kind::Lineage`: the name of the [`ServiceRecord`].
+pub const SERVICE: &str = "service";
+
+/// Since when a cluster serves. Clusters with the same cluster key compare these records (`node/relatives/`).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceRecord {
+    /// The cluster's id, or a random id after a recovery without a quorum.
+    pub founding: String,
+    /// The public cluster key to which the times belong; `None` until a recovered cluster serves.
+    pub key: Option<PublicKey>,
+    pub first_served: UnixTime,
+    /// The end of the last break.
+    pub serves_since: UnixTime,
+    /// The foundings of relatives that were started beside this cluster by mistake.
+    pub mistakes: Vec<String>,
+    /// The relative beside which this cluster was started by mistake.
+    pub stopped_by: Option<String>,
+    /// The last log index before a recovery, and its time, until the history has them.
+    pub recovery: Option<(u64, UnixTime)>,
+}
+
+impl Record for ServiceRecord {
+    const NAME: &'static str = "record of the cluster's service";
+    const SINCE: u32 = HISTORY_VERSION;
 }
 
 pub fn key(cluster_id: &str) -> Bytes {
@@ -85,7 +115,7 @@ mod tests {
     use super::*;
     use crate::identity::Cluster;
     use crate::transport::RemovalNotice;
-    use holdfast_base::runtime::{Runtime, UnixTime};
+    use holdfast_base::runtime::Runtime;
 
     fn init(id: &str, key: u8) -> Init {
         let keys = vec![SigningKey::from_bytes(&[key; 32]).verifying_key().to_bytes()];

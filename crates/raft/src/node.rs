@@ -68,6 +68,7 @@ pub(crate) struct RaftInner {
     pub(crate) scratch: ScratchFolder,
     pub(crate) pinned_files: PinnedFiles,
     pub(crate) undo_saver: OnceLock<UndoSaver>,
+    pub(crate) order_handler: OnceLock<crate::restore::OrderHandler>,
     until_stop: HeldResources,
 }
 
@@ -201,6 +202,7 @@ impl Raft {
             scratch,
             pinned_files,
             undo_saver: OnceLock::new(),
+            order_handler: OnceLock::new(),
             until_stop: HeldResources::default(),
         }))
     }

@@ -23,6 +23,7 @@ use openraft::{EntryPayload, Membership, RaftLogReader};
 
 use crate::Raft;
 use crate::command::{Batch, Command, CommandBody, Write};
+use crate::lineage::{self, HISTORY_VERSION, SERVICE, ServiceRecord};
 use crate::peers_file::{self, ListedPeer};
 use crate::start::{self, DataDir, Setup, StartError};
 use crate::survivors::{self, PeerReply, Search};
@@ -82,6 +83,8 @@ struct LatestMembership {
     or_epoch: Option<u64>,
     /// The record of the seal. It is only shown, so it may come from a batch whose checks fail.
     seal: Option<Bytes>,
+    /// The [`ServiceRecord`].
+    service: Option<Bytes>,
 }
 
 /// Runs the recovery of `peers.json` before [`Raft::start`], which otherwise runs it without a host.
@@ -210,7 +213,7 @@ async fn recover_data_dir(
         let advice = advice.unwrap_or_default();
         return refused(format!("this node belongs to no cluster, so there is nothing to recover{advice}"));
     }
-    if voters.iter().eq([&own]) {
+    if voters.iter().eq([&own]) && !latest.is_stopped_by_relative() {
         return Ok(RecoveryOutcome::Alone);
     }
     let others: BTreeMap<Incarnation, Member> =
@@ -219,6 +222,7 @@ async fn recover_data_dir(
     // would no longer answer it.
     let here = match stored.identity.cluster() {
         None => BTreeMap::new(),
+        Some(_) if voters.iter().eq([&own]) => BTreeMap::new(),
         Some(_) => match query_members(runtime, setup, stored, &latest, &others, file, host).await? {
             Answers::Quorum => return Ok(RecoveryOutcome::Quorum),
             Answers::Minority(replies) => replies,
@@ -250,10 +254,14 @@ async fn recover_data_dir(
     // The identity is reset first: if the node stops here it has no grant, and the next attempt continues from there.
     stored.identity.reset().await?;
     let gone = gone.into_iter().chain([(own, before)]).collect();
-    stored
-        .append_membership(&setup.advertise, latest.or_epoch.into_iter().chain([latest.epoch]).collect(), kept, gone)
-        .await
-        .map_err(unreadable_error)?;
+    let mut writes = removal_writes(gone);
+    if stored.identity.required_cluster_version() >= HISTORY_VERSION {
+        let recovery = Some((end.map_or(0, |id| id.index), runtime.clock.now()));
+        let service = ServiceRecord { founding: runtime.entropy.uuid(), recovery, ..ServiceRecord::default() };
+        writes.push(Write::Put { key: lineage::key(SERVICE), value: codec::encode(&service) });
+    }
+    let epochs = latest.or_epoch.into_iter().chain([latest.epoch]).collect();
+    stored.append_membership(&setup.advertise, epochs, kept, writes).await.map_err(unreadable_error)?;
     Ok(recovered)
 }
 
@@ -353,6 +361,14 @@ fn find_listed_members<'a>(
     Ok(others.iter().filter_map(|(id, member)| Some((*id, entry_of(member)?))).collect())
 }
 
+fn removal_writes(gone: BTreeMap<Incarnation, Member>) -> Vec<Write> {
+    let removals = gone.into_iter().map(|(id, Member { label, public_key, .. })| Write::Put {
+        key: schema::key(Record::Removed, &id.to_be_bytes()),
+        value: codec::encode(&plain::RemovedMember { label, public_key }),
+    });
+    removals.collect()
+}
+
 fn seal_key() -> Bytes {
     schema::key(Record::SealConfig, b"")
 }
@@ -361,8 +377,9 @@ impl DataDir {
     async fn latest_membership(&mut self) -> io::Result<LatestMembership> {
         let (applied, membership) = self.machine.applied_state().await?;
         let seal = self.state.get(&seal_key()).await?.map(|stored| stored.value);
+        let service = self.state.get(&lineage::key(SERVICE)).await?.map(|stored| stored.value);
         let membership = membership.membership().clone();
-        let mut latest = LatestMembership { membership, epoch: self.state.epoch(), or_epoch: None, seal };
+        let mut latest = LatestMembership { membership, epoch: self.state.epoch(), or_epoch: None, seal, service };
         let end = self.log.last().map_or(0, |id| id.index + 1);
         let mut next = applied.map_or(0, |id| id.index + 1);
         while next < end {
@@ -374,23 +391,18 @@ impl DataDir {
         Ok(latest)
     }
 
-    /// Appends the new membership, in a new term, and then the list of lost members for each possible epoch.
+    /// Appends the new membership, in a new term, and then the writes for each possible epoch.
     async fn append_membership(
         &mut self,
         address: &str,
         epochs: Vec<u64>,
         mut nodes: BTreeMap<Incarnation, Member>,
-        gone: BTreeMap<Incarnation, Member>,
+        writes: Vec<Write>,
     ) -> io::Result<()> {
         let own = self.identity.incarnation();
         let (label, public_key) = (self.identity.label(), self.identity.public_key());
         nodes.insert(own, Member { label, address: address.to_string(), public_key });
         let membership = Membership::new(vec![BTreeSet::from([own])], nodes).map_err(io::Error::other)?;
-        let removals = gone.into_iter().map(|(id, Member { label, public_key, .. })| Write::Put {
-            key: schema::key(Record::Removed, &id.to_be_bytes()),
-            value: codec::encode(&plain::RemovedMember { label, public_key }),
-        });
-        let writes: Vec<Write> = removals.collect();
         let (last, (_, voted)) = (self.log.last(), self.log.recovered_position());
         let term = voted.max(last.map_or(0, |id| id.leader_id.term)) + 1;
         self.log.save_vote(&Vote::from_leader_id(LeaderId { term, voted_for: own }, false)).await?;
@@ -409,6 +421,11 @@ impl DataDir {
 }
 
 impl LatestMembership {
+    fn is_stopped_by_relative(&self) -> bool {
+        let record = self.service.as_ref().and_then(|value| codec::decode(&lineage::key(SERVICE), value).ok());
+        record.is_some_and(|record: ServiceRecord| record.stopped_by.is_some())
+    }
+
     fn apply_entry(&mut self, entry: Entry) {
         match entry.payload {
             EntryPayload::Membership(membership) => self.membership = membership,
@@ -426,12 +443,12 @@ impl LatestMembership {
                     Ok(CommandBody::Group(batches)) => batches,
                     _ => return,
                 };
-                let wanted = seal_key();
+                let (seal, service) = (seal_key(), lineage::key(SERVICE));
                 for write in batches.into_iter().flat_map(|batch| batch.writes) {
-                    if let Write::Put { key, value } = write
-                        && key == wanted
-                    {
-                        self.seal = Some(value);
+                    match write {
+                        Write::Put { key, value } if key == seal => self.seal = Some(value),
+                        Write::Put { key, value } if key == service => self.service = Some(value),
+                        _ => {}
                     }
                 }
             }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use serde::{Deserialize, Serialize};
 
 use crate::Raft;
@@ -49,22 +49,34 @@ enum RestoreRequest {
     /// Make this file, which the asking node has, the state of the cluster. If the answer contains a text, the
     /// outcome is unknown, and the text is the reason.
     Restore { file: StagedFile, foreign: bool },
-    /// Like `Restore`. The answer is a [`RestoreReply`].
-    RestoreAndReport { file: StagedFile, foreign: bool },
+    /// Fetch this file from the asking node, and pass it to the [`OrderHandler`]. The answer is an [`OrderReply`].
+    Order(RestoreOrder),
+    /// Return the bytes of an undo file from `offset` on; none at its end.
+    ReadUndoFile { name: String, offset: u64 },
+}
+
+/// A restore that the leader prepares itself. All nodes of a cluster with version 6 know it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RestoreOrder {
+    pub file: StagedFile,
+    /// Whether the file itself becomes the state. Otherwise it is only an input, and is removed afterwards.
+    pub is_final: bool,
+    /// The argument of the [`OrderHandler`].
+    pub argument: Bytes,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-enum RestoreReply {
-    Done(Option<UndoReport>),
+enum OrderReply {
+    Done(Bytes),
     /// The outcome is unknown, for this reason.
     Unknown(String),
 }
 
+/// Carries out an order on the leader, by [`restore_prepared`].
+pub type OrderHandler = Box<dyn Fn(RestoreOrder) -> BoxFuture<'static, Result<Bytes, ProposeError>> + Send + Sync>;
+
 /// Fetches a file; a restore waits for it. The returned file stays readable even if its name is removed meanwhile.
 pub type FileFetcher = Arc<dyn Fn(StagedFile) -> BoxFuture<'static, io::Result<File>> + Send + Sync>;
-
-/// From this cluster version, every leader knows [`RestoreRequest::RestoreAndReport`].
-const REPORT_VERSION: u32 = 6;
 
 /// Number of bytes in one read or write.
 const PIECE: usize = 1 << 20;
@@ -349,15 +361,44 @@ impl Raft {
                     Err(error) => Err(error.to_string()),
                 }
             }
-            RestoreRequest::RestoreAndReport { file, foreign } => {
-                self.fetch_from_peer(peer, file).await?;
-                match self.restore_as_leader(file, foreign).await {
-                    Ok(report) => Ok(encode(&RestoreReply::Done(report))),
-                    Err(ProposeError::Unknown(reason)) => Ok(encode(&RestoreReply::Unknown(reason))),
+            RestoreRequest::Order(order) => {
+                self.fetch_from_peer(peer, order.file).await?;
+                let result = self.handle_order(order.clone()).await;
+                self.release_file(order.file, order.is_final, &result).await;
+                match result {
+                    Ok(report) => Ok(encode(&OrderReply::Done(report))),
+                    Err(ProposeError::Unknown(reason)) => Ok(encode(&OrderReply::Unknown(reason))),
                     Err(error) => Err(error.to_string()),
                 }
             }
+            RestoreRequest::ReadUndoFile { name, offset } => {
+                undo::read_piece(self, &name, offset, PIECE).await.map_err(|error| error.to_string())
+            }
         }
+    }
+
+    async fn handle_order(&self, order: RestoreOrder) -> Result<Bytes, ProposeError> {
+        let handler = self.inner().order_handler.get();
+        handler.ok_or_else(|| ProposeError::Refused("the leader is starting".into()))?(order).await
+    }
+
+    /// Takes back the pin of a file and removes it, unless a log entry may refer to it.
+    async fn release_file<T>(&self, file: StagedFile, is_final: bool, result: &Result<T, ProposeError>) {
+        if !is_final || matches!(result, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
+            self.inner().pinned_files.unpin(&file).await;
+            self.discard(&file).await;
+        }
+    }
+
+    async fn call_leader(&self, request: &RestoreRequest) -> Result<Bytes, ProposeError> {
+        let own = self.identity().incarnation();
+        let leader = self.leader().filter(|leader| *leader != own).ok_or(ProposeError::NotLeader)?;
+        self.transport().call(leader, MessageKind::Restore, encode(request), DEADLINE).await.map_err(
+            |error| match error {
+                CallError::Unknown(reason) => ProposeError::Unknown(reason),
+                error => ProposeError::Refused(error.to_string()),
+            },
+        )
     }
 
     async fn fetch_from_peer(&self, peer: Incarnation, file: StagedFile) -> Result<(), String> {
@@ -380,23 +421,9 @@ impl Raft {
         if self.leader_term().is_some() {
             return self.restore_as_leader(file, foreign).await;
         }
-        let own = self.identity().incarnation();
-        let leader = self.leader().filter(|leader| *leader != own).ok_or(ProposeError::NotLeader)?;
-        let has_report = self.cluster_version() >= REPORT_VERSION;
-        let request = match has_report {
-            true => RestoreRequest::RestoreAndReport { file, foreign },
-            false => RestoreRequest::Restore { file, foreign },
-        };
-        match self.transport().call(leader, MessageKind::Restore, encode(&request), DEADLINE).await {
-            Ok(reply) if has_report => match postcard::from_bytes(&reply) {
-                Ok(RestoreReply::Done(report)) => Ok(report),
-                Ok(RestoreReply::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
-                Err(error) => Err(ProposeError::Unknown(format!("a malformed answer of the leader: {error}"))),
-            },
-            Ok(reason) if reason.is_empty() => Ok(None),
-            Ok(reason) => Err(ProposeError::Unknown(String::from_utf8_lossy(&reason).into_owned())),
-            Err(CallError::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
-            Err(error) => Err(ProposeError::Refused(error.to_string())),
+        match self.call_leader(&RestoreRequest::Restore { file, foreign }).await? {
+            reason if reason.is_empty() => Ok(None),
+            reason => Err(ProposeError::Unknown(String::from_utf8_lossy(&reason).into_owned())),
         }
     }
 
@@ -406,24 +433,16 @@ impl Raft {
                 "some nodes of the cluster run a release that cannot restore snapshots".into(),
             ));
         }
-        self.can_write()?;
-        // Prevents the removal of files meanwhile.
-        let _one_at_a_time = self.inner().locks.restoring.lock().await;
+        restore_prepared(self, Some(file), foreign, async { Ok((file, undo::save(self, file.len).await)) }).await
+    }
+
+    /// Returns when this node and a quorum have the file.
+    async fn distribute(&self, file: StagedFile) -> Result<(), ProposeError> {
         self.stage_on_quorum(file).await?;
         // A committed restore must be applied: without the file this node could never start again.
-        if !has_file(self.disk(), self.data_dir(), &file).await {
-            return Err(ProposeError::Refused("the snapshot is no longer on this node's disk: send it again".into()));
-        }
-        let epoch = self.state().epoch();
-        hold_point("restore").await;
-        let (_paused, report) = undo::pause_and_save(self, file.len).await?;
-        match self.propose_within(CommandBody::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
-            Outcome::Done { .. } => Ok(report),
-            Outcome::Conflict { .. } => {
-                mark("restored-twice");
-                Err(ProposeError::Refused("another restore finished first".into()))
-            }
-            Outcome::Refused { reason } => Err(ProposeError::Refused(reason)),
+        match has_file(self.disk(), self.data_dir(), &file).await {
+            true => Ok(()),
+            false => Err(ProposeError::Refused("the snapshot is no longer on this node's disk: send it again".into())),
         }
     }
 
@@ -491,17 +510,111 @@ impl Raft {
 
 type RestoreResult = Result<Option<UndoReport>, ProposeError>;
 
-/// Like [`Raft::restore`]. Returns where the leader has saved the replaced state, unless an older release is a member.
+/// Like [`Raft::restore`]. On the leader, it returns where the replaced state was saved.
 ///
 /// # Errors
 /// See [`ProposeError`].
 pub async fn restore_with_report(raft: &Raft, file: StagedFile, foreign: bool) -> RestoreResult {
     raft.inner().pinned_files.pin(&file).await;
     let restored = raft.restore_through_leader(file, foreign).await;
-    if matches!(restored, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
-        raft.inner().pinned_files.unpin(&file).await;
-    }
+    raft.release_file(file, true, &restored).await;
     restored
+}
+
+/// Sets the function that carries out orders on the leader. Only the first call has an effect.
+pub fn set_order_handler(raft: &Raft, handler: OrderHandler) {
+    let _ = raft.inner().order_handler.set(handler);
+}
+
+/// Lets the leader carry out an order whose file this node has. Returns the result of the handler.
+///
+/// # Errors
+/// See [`ProposeError`].
+pub async fn send_order(raft: &Raft, order: RestoreOrder) -> Result<Bytes, ProposeError> {
+    let (file, is_final) = (order.file, order.is_final);
+    raft.inner().pinned_files.pin(&file).await;
+    let result = match raft.leader_term() {
+        Some(_) => raft.handle_order(order).await,
+        None => {
+            raft.call_leader(&RestoreRequest::Order(order)).await.and_then(|reply| match postcard::from_bytes(&reply) {
+                Ok(OrderReply::Done(report)) => Ok(report),
+                Ok(OrderReply::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
+                Err(error) => Err(ProposeError::Unknown(format!("a malformed answer of the leader: {error}"))),
+            })
+        }
+    };
+    raft.release_file(file, is_final, &result).await;
+    result
+}
+
+/// On the leader: replaces the state by the file that `prepare` returns. Writes wait from before `prepare` until the
+/// restore is applied. If the caller has `pinned` that file already, the members fetch it before the pause.
+///
+/// # Errors
+/// See [`ProposeError`], and the errors of `prepare`.
+pub async fn restore_prepared<T, E: From<ProposeError>>(
+    raft: &Raft,
+    pinned: Option<StagedFile>,
+    foreign: bool,
+    prepare: impl Future<Output = Result<(StagedFile, T), E>>,
+) -> Result<T, E> {
+    raft.can_write()?;
+    // Prevents the removal of files meanwhile.
+    let _one_at_a_time = raft.inner().locks.restoring.lock().await;
+    if let Some(file) = pinned {
+        raft.distribute(file).await?;
+    }
+    let epoch = raft.state().epoch();
+    hold_point("restore").await;
+    let work = async {
+        let (file, result) = prepare.await?;
+        if pinned != Some(file) {
+            raft.inner().pinned_files.pin(&file).await;
+            let distributed = raft.distribute(file).await;
+            raft.release_file(file, true, &distributed).await;
+            distributed?;
+        }
+        Ok::<_, E>((file, result))
+    };
+    let (_paused, prepared) = undo::pause_writes_for(raft, work).await?;
+    let (file, result) = prepared?;
+    match raft.propose_within(CommandBody::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
+        Outcome::Done { .. } => Ok(result),
+        Outcome::Conflict { .. } => {
+            mark("restored-twice");
+            Err(ProposeError::Refused("another restore finished first".into()).into())
+        }
+        Outcome::Refused { reason } => Err(ProposeError::Refused(reason).into()),
+    }
+}
+
+/// Returns the content of an undo file in pieces, from the first member that has the file.
+///
+/// # Errors
+/// If no member that answers has it.
+pub async fn read_undo_file(raft: &Raft, name: &str) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
+    let own = raft.identity().incarnation();
+    let others = raft.member_map().into_keys().filter(|member| *member != own);
+    for member in std::iter::once(own).chain(others) {
+        if read_undo_piece(raft, member, name, 0).await.is_err() {
+            continue;
+        }
+        let pieces = stream::try_unfold((raft.clone(), name.to_string(), 0), move |(raft, name, offset)| async move {
+            let piece = read_undo_piece(&raft, member, &name, offset).await?;
+            let next = offset + piece.len() as u64;
+            io::Result::Ok((next > offset).then_some((piece, (raft, name, next))))
+        });
+        return Ok(pieces.boxed());
+    }
+    Err(io::Error::new(io::ErrorKind::NotFound, format!("no running node has the undo file {name:?}")))
+}
+
+async fn read_undo_piece(raft: &Raft, member: Incarnation, name: &str, offset: u64) -> io::Result<Bytes> {
+    if member == raft.identity().incarnation() {
+        return undo::read_piece(raft, name, offset, PIECE).await;
+    }
+    let request = encode(&RestoreRequest::ReadUndoFile { name: name.to_string(), offset });
+    raft.transport().call(member, MessageKind::Restore, request, PIECE_DEADLINE).await.map_err(io::Error::other)
 }
 
 /// Returns the result of an applied restore.

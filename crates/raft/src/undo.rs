@@ -1,13 +1,16 @@
 //! Lets the leader save the state that a restore replaces. Writes wait from before that snapshot until the restore is
 //! applied, so the snapshot has every acknowledged write.
 
+use std::io;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::gate::PauseGuard;
 use crate::{ProposeError, Raft};
+use holdfast_base::runtime::disk::FileOptions;
 
 /// Pause between two checks whether the writes in flight have ended.
 const DRAIN_POLL: Duration = Duration::from_millis(5);
@@ -25,27 +28,43 @@ pub struct UndoReport {
     pub file: Result<String, String>,
 }
 
-/// Sets the function that each restore calls on the leader. Only the first call has an effect.
+/// Sets the function that the leader calls for each restore without an order. Only the first call has an effect.
 pub fn set_undo_saver(raft: &Raft, saver: UndoSaver) {
     let _ = raft.inner().undo_saver.set(saver);
 }
 
-/// Saves the state. The caller holds the lock of restores, and keeps the guard until the restore is applied.
+/// Saves the state for a restore that the leader does not prepare itself.
+pub(crate) async fn save(raft: &Raft, restore_bytes: u64) -> Option<UndoReport> {
+    raft.inner().undo_saver.get()?(restore_bytes).await
+}
+
+/// Reads a part of an undo file. The name may come from a client, so it must not reach other files.
+pub(crate) async fn read_piece(raft: &Raft, name: &str, offset: u64, length_max: usize) -> io::Result<Bytes> {
+    let stem = name.strip_prefix("undo-").and_then(|rest| rest.strip_suffix(".snap"));
+    if !stem.is_some_and(|stem| stem.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')) {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    let file = raft.disk().open(&raft.data_dir().join(name), FileOptions::READ).await?;
+    let left = usize::try_from(file.size().await?.saturating_sub(offset)).unwrap_or(usize::MAX);
+    if left == 0 { Ok(Bytes::new()) } else { file.read_at(offset, left.min(length_max)).await }
+}
+
+/// Runs `work` while no write is in flight. The caller holds the lock of restores, and keeps the guard until the restore
+/// is applied.
 ///
 /// # Errors
 /// If this node has lost its leadership meanwhile: another leader may have accepted writes.
-pub(crate) async fn pause_and_save(
+pub(crate) async fn pause_writes_for<T>(
     raft: &Raft,
-    restore_bytes: u64,
-) -> Result<(PauseGuard<'_>, Option<UndoReport>), ProposeError> {
+    work: impl Future<Output = T>,
+) -> Result<(PauseGuard<'_>, T), ProposeError> {
     let (gate, (term, ..)) = (&raft.inner().gate, raft.term_and_indexes());
     let paused = gate.pause_writes();
-    let Some(saver) = raft.inner().undo_saver.get() else { return Ok((paused, None)) };
     let save = async {
         while gate.is_busy() {
             tokio::time::sleep(DRAIN_POLL).await;
         }
-        saver(restore_bytes).await
+        work.await
     };
     let has_lost_term = || !raft.is_leader() || raft.term_and_indexes().0 != term;
     let lose_term = async {

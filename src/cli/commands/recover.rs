@@ -1,22 +1,30 @@
-//! `recover`: brings a secret, a folder, a policy or a mount back from the loaded snapshot.
+//! `recover`: brings a secret, a folder, a policy or a mount back from a backup.
 
 use serde::Serialize;
 use serde_json::Value;
 
 use super::kv_path::detect_mount;
 use super::kv_tree::read_tree;
-use super::snapshot_load::{POLL_PAUSE, read_status, text_field};
+use super::snapshot::describe_origin;
+use super::snapshot_load::{POLL_PAUSE, PastState, read_status, text_field};
 use super::{clean_path, exact_args};
 use crate::cli::context::{Context, to_failure};
 use crate::cli::output::{self, Format};
 use crate::cli::progress::{self, Progress};
 use crate::cli::{EXIT_SERVER, Failure, Outcome};
 use crate::client::{ApiRequest, ApiSecret, Client, ClientError};
-use holdfast_backend::logical::snapshot::{READ_PARAMETER, RECOVER_PARAMETER, SOURCE_HEADER};
+use holdfast_backend::logical::snapshot::{OVERWRITE, READ_PARAMETER, RECOVER_PARAMETER, SOURCE_HEADER};
+use holdfast_base::runtime::UnixTime;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Recover {
-    /// Id of the loaded snapshot. Required.
+    /// Recover from this time (RFC 3339) or snapshot file. PATH is then as for "kv get".
+    #[arg(long, value_name = "time|file")]
+    at: Option<String>,
+    /// With -at: also replace secrets that exist.
+    #[arg(long)]
+    overwrite: bool,
+    /// Instead of -at: the id of the loaded snapshot.
     #[arg(long, value_name = "string", default_value = "")]
     snapshot_id: String,
     /// Path to read in the snapshot, if it differs from PATH. It must be in the same mount.
@@ -28,7 +36,7 @@ pub(crate) struct Recover {
     /// Only print what would be recovered.
     #[arg(long)]
     dry_run: bool,
-    /// Recover a PKI mount, although it loses the revocations since the snapshot.
+    /// Recover a PKI or transit mount, although it lacks later revocations and keys. Also accept a clone's snapshot.
     #[arg(long)]
     force: bool,
     #[arg(value_name = "PATH")]
@@ -39,6 +47,12 @@ pub(crate) struct Recover {
 #[derive(Default, Serialize)]
 struct FolderReport {
     recovered: Vec<String>,
+    /// Those of them that have replaced a live secret.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    replaced: Vec<String>,
+    /// Live secrets that differ, and that stay without `-overwrite`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    kept: Vec<String>,
     unchanged: usize,
     /// Number of secrets whose latest version in the snapshot is deleted.
     deleted: usize,
@@ -47,22 +61,57 @@ struct FolderReport {
 
 pub(super) async fn run(context: &Context, mut recover: Recover) -> Outcome {
     let [path] = exact_args(std::mem::take(&mut recover.args))?;
-    if recover.snapshot_id.is_empty() {
-        return Err(Failure::local("Give -snapshot-id: \"operator raft snapshot load\" prints it"));
+    if recover.snapshot_id.is_empty() == recover.at.is_none() {
+        return Err(Failure::local("Give -snapshot-id or -at: \"operator raft snapshot load\" prints the id"));
     }
     let (source, path) = (clean_path(recover.from.as_ref().unwrap_or(&path)), clean_path(&path));
     if source.is_empty() || path.is_empty() {
         return Err(Failure::local("PATH and -from must not be empty"));
     }
     let client = context.client().await?.with(|config| config.wrap_ttl = None);
-    let outcome = match recover.recursive {
-        true => recover.folder(context, &client, &source, &path).await,
-        false => recover.object(context, &client, &source, &path).await,
+    let Some(at) = recover.at.clone() else { return recover.write(context, &client, &source, &path).await };
+    if context.is_dry_run() {
+        return Err(Failure::local("-at sends several requests: use -dry-run to see its effect"));
+    }
+    let (source, path) = (api_path(context, &client, &source).await?, api_path(context, &client, &path).await?);
+    let (root, force) = (client.with(|config| config.namespace = None), recover.force);
+    let work = async |status: &ApiSecret| {
+        if let Some(time) = UnixTime::parse_rfc3339(text_field(status, "time")) {
+            output::print_error(&format!(
+                "Reading {}.",
+                describe_origin(context, text_field(status, "data_cluster_id"), time)
+            ));
+        }
+        recover.snapshot_id = text_field(status, "snapshot_id").into();
+        recover.write(context, &client, &source, &path).await
     };
-    outcome.map_err(|failure| failure.context(format!("Error recovering {path}")))
+    PastState::parse(context, &at).await.while_loaded(context, &root, force, work).await
+}
+
+/// Inserts `data/` into a path of KV version 2, as `kv get` does.
+async fn api_path(context: &Context, client: &Client, path: &str) -> Result<String, Failure> {
+    if path.starts_with("sys/") {
+        return Ok(path.into());
+    }
+    Ok(match detect_mount(context, client, path).await.map_err(no_mount)? {
+        (mount, true) => clean_path(&format!("{mount}data/{}", path.get(mount.len()..).unwrap_or_default())),
+        (_, false) => path.into(),
+    })
+}
+
+fn no_mount(failure: Failure) -> Failure {
+    failure.context("no mount found (a deleted one is recovered as sys/mounts/PATH)")
 }
 
 impl Recover {
+    async fn write(&self, context: &Context, client: &Client, source: &str, path: &str) -> Outcome {
+        let outcome = match self.recursive {
+            true => self.folder(context, client, source, path).await,
+            false => self.object(context, client, source, path).await,
+        };
+        outcome.map_err(|failure| failure.context(format!("Error recovering {path}")))
+    }
+
     async fn object(&self, context: &Context, client: &Client, source: &str, path: &str) -> Outcome {
         let (sender, request) = self.prepare(client, source, path);
         let answer = match context.try_send(&sender, request).await? {
@@ -74,11 +123,15 @@ impl Recover {
         if let Some(uuid) = answer.get("uuid").and_then(Value::as_str) {
             progress::with_spinner("Copying the mount", self.wait_for_mount(client, path, uuid)).await?;
         }
+        if exists(&answer) && !is_changed(&answer) {
+            return Err(Failure::server("it exists and differs, so nothing was changed: add -overwrite to replace it"));
+        }
         if context.format != Format::Table || context.field().is_some() {
             return output::print_secret(context, &answer);
         }
         output::print_line(&match (is_changed(&answer), self.dry_run) {
             (false, _) => format!("Nothing to recover: {path} is as in the snapshot"),
+            (true, true) if exists(&answer) => format!("Would replace: {path}"),
             (true, true) => format!("Would recover: {path}"),
             (true, false) => format!("Success! Data recovered to: {path}"),
         });
@@ -133,8 +186,7 @@ impl Recover {
                 }
                 let (sender, request) = self.prepare(client, &source, &path);
                 match sender.send(request).await {
-                    Ok(answer) if is_changed(&answer.secret().unwrap_or_default()) => report.recovered.push(path),
-                    Ok(_) => report.unchanged += 1,
+                    Ok(answer) => report.add(path, &answer.secret().unwrap_or_default()),
                     Err(error) if is_absent(&error) => report.deleted += 1,
                     Err(error) if error.status() == Some(403) => report.errors.push(format!(
                         "{path}: permission denied: it needs the capability recover, and read on its source"
@@ -154,7 +206,12 @@ impl Recover {
     fn prepare(&self, client: &Client, source: &str, path: &str) -> (Client, ApiRequest) {
         let method = http::Method::from_bytes(b"RECOVER").expect("a valid name of a method");
         let mut request = ApiRequest::new(method, path).query(RECOVER_PARAMETER, &self.snapshot_id);
-        for (name, is_set) in [("dry_run", self.dry_run), ("force", self.force)] {
+        if self.at.is_some() {
+            request = request.query(OVERWRITE, self.overwrite.to_string());
+        }
+        // With -at, the flag may be meant for the load.
+        let force = self.force && (self.at.is_none() || path.starts_with("sys/mounts/"));
+        for (name, is_set) in [("dry_run", self.dry_run), ("force", force)] {
             request.query.extend(is_set.then(|| (name.to_string(), "true".to_string())));
         }
         match source == path {
@@ -166,8 +223,7 @@ impl Recover {
 
 /// Returns the path that lists the secrets below `folder`.
 async fn folder_to_list(context: &Context, client: &Client, folder: &str) -> Result<String, Failure> {
-    let unknown = |failure: Failure| failure.context("no mount found (a deleted one is recovered as sys/mounts/PATH)");
-    match detect_mount(context, client, folder).await.map_err(unknown)? {
+    match detect_mount(context, client, folder).await.map_err(no_mount)? {
         (mount, _) if mount == "sys/" => Err(Failure::local("-recursive is only for folders of secrets")),
         (_, false) => Ok(folder.to_string()),
         (mount, true) => match format!("{folder}/").strip_prefix(&format!("{mount}data/")) {
@@ -178,11 +234,28 @@ async fn folder_to_list(context: &Context, client: &Client, folder: &str) -> Res
 }
 
 impl FolderReport {
+    fn add(&mut self, path: String, answer: &ApiSecret) {
+        match (is_changed(answer), exists(answer)) {
+            (true, exists) => {
+                self.replaced.extend(exists.then(|| path.clone()));
+                self.recovered.push(path);
+            }
+            (false, true) => self.kept.push(path),
+            (false, false) => self.unchanged += 1,
+        }
+    }
+
     fn print(&self, context: &Context, is_dry_run: bool) -> Outcome {
-        let FolderReport { recovered, unchanged, deleted, errors } = self;
+        let FolderReport { recovered, replaced, kept, unchanged, deleted, errors } = self;
         if context.format == Format::Table {
             let verb = if is_dry_run { "Would recover" } else { "Recovered" };
-            recovered.iter().for_each(|path| output::print_line(&format!("{verb}: {path}")));
+            let replaced: std::collections::BTreeSet<&String> = replaced.iter().collect();
+            for path in recovered {
+                let note = if replaced.contains(path) { " (replaces the live secret)" } else { "" };
+                output::print_line(&format!("{verb}: {path}{note}"));
+            }
+            kept.iter()
+                .for_each(|path| output::print_line(&format!("Kept: {path} (it differs; -overwrite replaces it)")));
             errors.iter().for_each(|error| output::print_error(error));
             let count = recovered.len();
             output::print_line(&format!("{verb} {count}; {unchanged} unchanged; {deleted} deleted in the snapshot"));
@@ -191,6 +264,10 @@ impl FolderReport {
         }
         Ok(if errors.is_empty() { 0 } else { EXIT_SERVER })
     }
+}
+
+fn exists(answer: &ApiSecret) -> bool {
+    answer.get("exists") == Some(&Value::Bool(true))
 }
 
 fn is_changed(answer: &ApiSecret) -> bool {

@@ -61,8 +61,8 @@ pub struct Server {
     /// Not needed: migrate a seal with `operator unseal -migrate`.
     #[arg(long)]
     migrate: bool,
-    /// Start a new cluster from this snapshot, or from a log archive (FOLDER@TIME), if the node has no data. Unseal it
-    /// with the snapshot's unseal keys.
+    /// If the node has no data and finds no cluster, start one from this snapshot or from a folder of backups
+    /// (FOLDER@TIME, s3://BUCKET/PREFIX@latest). Unseal it with the backup's unseal keys.
     #[arg(long, value_name = "file")]
     restore: Option<PathBuf>,
     /// With -restore: serve only reads and logins, and change nothing outside the data directory, also after a restart.

@@ -60,8 +60,8 @@ pub struct Inspect {
 
 #[derive(Debug, clap::Args)]
 pub struct Restore {
-    /// Restore even if the snapshot has other unseal keys than the cluster. Afterwards the snapshot's keys are needed
-    /// to unseal.
+    /// Replace everything, also leases, keys and schedules, and accept the snapshot of another cluster. If it has other
+    /// unseal keys, those are needed afterwards.
     #[arg(long)]
     force: bool,
     /// Only print what would change.
@@ -138,8 +138,7 @@ async fn save(context: &Context, save: Save) -> Outcome {
         let _ = disk.remove(Path::new(&unfinished)).await;
     } else if save.snapshot_id.is_some() {
         output::print_error(
-            "WARNING! A restore of this file undoes all later changes. Revoked secret ids and certificates become valid \
-             again, later tokens, leases and transit keys are lost, and rotated passwords are outdated.",
+            "WARNING! A restore of this file undoes all later changes. `operator rollback` does that in one step.",
         );
     }
     saved.map(|()| 0)
@@ -158,6 +157,7 @@ async fn restore(context: &Context, restore: Restore) -> Outcome {
     let answer = upload_file(&client, request, file, what).await.map_err(|failure| failed(&failure.message))?;
     if restore.dry_run {
         let mut answer: Value = answer.parse().map_err(|error| failed(&error))?;
+        show_warnings(&answer);
         return show_changes(context, &answer["data"].take());
     }
     // An earlier release sends no report.
@@ -166,7 +166,7 @@ async fn restore(context: &Context, restore: Restore) -> Outcome {
 }
 
 /// Prints to the error output, because scripts expect no output of a restore.
-fn show_result(context: &Context, answer: &Value) {
+pub(super) fn show_result(context: &Context, answer: &Value) {
     let report = &answer["data"];
     if let Some(origin) = describe_report(context, report) {
         output::print_error(&format!("Restored {origin}."));
@@ -175,8 +175,16 @@ fn show_result(context: &Context, answer: &Value) {
         output::print_error(&format!("The replaced data stays for seven days in {file} on {node}."));
         output::print_error(match report["seals"] == true {
             true => "To undo this restore, start a new cluster from that file with `server -restore`.",
-            false => "To undo this restore, restore that file.",
+            false if report["merged"].is_null() => "To undo this restore, restore that file.",
+            false => "To undo this restore, run `holdfast operator rollback -undo`.",
         });
+    }
+    show_warnings(answer);
+}
+
+pub(super) fn show_warnings(answer: &Value) {
+    if let Some(refused) = answer["data"]["refused"].as_u64().filter(|refused| *refused > 0) {
+        output::print_error(&format!("Credentials that were revoked since the backup stay refused: {refused}."));
     }
     for warning in answer["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         output::print_error(&format!("WARNING! {warning}"));
@@ -187,7 +195,7 @@ fn describe_report(context: &Context, report: &Value) -> Option<String> {
     Some(describe_origin(context, report["cluster_id"].as_str()?, UnixTime::parse_rfc3339(report["time"].as_str()?)?))
 }
 
-fn describe_origin(context: &Context, cluster_id: &str, time: UnixTime) -> String {
+pub(super) fn describe_origin(context: &Context, cluster_id: &str, time: UnixTime) -> String {
     format!("the data of the cluster {cluster_id:?} at {}", format_with_age(time, context.runtime.clock.now()))
 }
 
@@ -210,7 +218,7 @@ pub(super) async fn upload_file(
     Ok(answer)
 }
 
-fn show_changes(context: &Context, report: &Value) -> Outcome {
+pub(super) fn show_changes(context: &Context, report: &Value) -> Outcome {
     if context.format != Format::Table {
         return output::print_structured(context, report);
     }

@@ -1,17 +1,21 @@
 //! `operator raft snapshot load` and `unload`: a snapshot beside the live data.
 
+use std::path::Path;
 use std::time::Duration;
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::exact_args_alt_message;
 use super::snapshot::{open, upload_file};
 use crate::cli::context::{Context, to_failure};
 use crate::cli::progress::{self, Progress};
 use crate::cli::{Failure, Outcome, output};
-use crate::client::{Address, ApiRequest, ApiSecret, Client};
+use crate::client::{Address, ApiRequest, ApiResponse, ApiSecret, Client};
+use holdfast_base::runtime::disk::FileOptions;
 
 pub(in crate::cli) const PATH: &str = "sys/storage/raft/snapshot-load";
+
+const HISTORY_LOAD: &str = "sys/storage/raft/history/load";
 
 /// Pause between two reads of the status.
 pub(super) const POLL_PAUSE: Duration = Duration::from_millis(250);
@@ -30,6 +34,9 @@ pub(crate) struct Load {
     /// Load this snapshot of the schedule.
     #[arg(long, value_name = "string")]
     url: Option<String>,
+    /// Also accept the snapshot of a clone or a rehearsal.
+    #[arg(long)]
+    force: bool,
     #[arg(value_name = "[<file>]")]
     args: Vec<String>,
 }
@@ -50,26 +57,87 @@ pub(super) async fn load(context: &Context, load: Load) -> Outcome {
     let failed = |failure: Failure| failure.context("Error loading the snapshot");
     let client = context.client().await?.with(|config| config.wrap_ttl = None);
     let response = match (load.schedule, &load.args[..]) {
-        (None, [file]) if fields.is_empty() => {
-            let request = ApiRequest::new(http::Method::POST, PATH);
-            context.check_dry_run(&client, &request)?;
-            let file = open(context, file).await?;
-            let active = active_client(&client).await.map_err(failed)?;
-            upload_file(&active, request, file, "Loading the snapshot").await
-        }
+        (None, [file]) if fields.is_empty() => upload(context, &client, file, load.force).await?,
         (Some(name), []) if !fields.is_empty() => {
             let path = format!("sys/storage/raft/snapshot-auto/snapshot-load/{name}");
-            context.send(&client, ApiRequest::post(path, fields.into())).await
+            context.send(&client, with_force(ApiRequest::post(path, fields.into()), load.force)).await
         }
         _ => return Err(Failure::local("Give either a file, or -schedule with -time or -url")),
     };
-    let mut status = response.map_err(failed)?.secret().unwrap_or_default();
+    output::print_secret(context, &wait_until_ready(&client, response).await.map_err(failed)?)
+}
+
+/// A past state that a command loads by itself.
+pub(super) enum PastState {
+    Time(String),
+    File(String),
+    UndoFile(String),
+}
+
+impl PastState {
+    /// Reads `TIME|FILE`. A text that names no file is a time, so that the server explains a malformed one.
+    pub(super) async fn parse(context: &Context, text: &str) -> PastState {
+        let is_file = context.runtime.disk.open(Path::new(text), FileOptions::READ).await.is_ok();
+        match is_file && text != "latest" || text.ends_with(".snap") {
+            true => PastState::File(text.into()),
+            false => PastState::Time(text.into()),
+        }
+    }
+
+    /// Loads the state, runs `work` with its id, and unloads it. The client must be that of the root namespace.
+    pub(super) async fn while_loaded(
+        &self,
+        context: &Context,
+        client: &Client,
+        force: bool,
+        work: impl AsyncFnOnce(&ApiSecret) -> Outcome,
+    ) -> Outcome {
+        let from_history =
+            async |body: Value| context.send(client, with_force(ApiRequest::post(HISTORY_LOAD, body), force)).await;
+        let response = match self {
+            PastState::Time(time) => from_history(json!({ "time": time })).await,
+            PastState::UndoFile(name) => from_history(json!({ "undo_file": name })).await,
+            PastState::File(file) => upload(context, client, file, force).await?,
+        };
+        let status =
+            wait_until_ready(client, response).await.map_err(|failure| failure.context("Error loading the backup"))?;
+        let outcome = work(&status).await;
+        // A rollback has unloaded it already, and may have ended the token. Otherwise it expires by itself.
+        let _ = client.send(ApiRequest::delete(format!("{PATH}/{}", text_field(&status, "snapshot_id")))).await;
+        outcome
+    }
+}
+
+fn with_force(mut request: ApiRequest, force: bool) -> ApiRequest {
+    match request.body.as_mut().and_then(Value::as_object_mut) {
+        Some(body) if force => drop(body.insert("force".into(), true.into())),
+        None if force => request = request.query("force", "true"),
+        _ => {}
+    }
+    request
+}
+
+/// Returns the server's answer, or a local failure.
+async fn upload(
+    context: &Context,
+    client: &Client,
+    file: &str,
+    force: bool,
+) -> Result<Result<ApiResponse, Failure>, Failure> {
+    let request = with_force(ApiRequest::new(http::Method::POST, PATH), force);
+    context.check_dry_run(client, &request)?;
+    let file = open(context, file).await?;
+    Ok(async { upload_file(&active_client(client).await?, request, file, "Loading the snapshot").await }.await)
+}
+
+async fn wait_until_ready(client: &Client, response: Result<ApiResponse, Failure>) -> Result<ApiSecret, Failure> {
+    let mut status = response?.secret().unwrap_or_default();
     while text_field(&status, "status") == "loading" {
-        status = wait_for_phase(&client, &status).await.map_err(failed)?;
+        status = wait_for_phase(client, &status).await?;
     }
     match text_field(&status, "status") {
-        "ready" => output::print_secret(context, &status),
-        _ => Err(failed(Failure::server(text_field(&status, "error")))),
+        "ready" => Ok(status),
+        _ => Err(Failure::server(text_field(&status, "error"))),
     }
 }
 

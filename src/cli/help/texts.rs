@@ -41,14 +41,14 @@ const DATA: &[CommandHelp] = &[
     ),
     help_entry(
         "recover",
-        "Writes an API path with its content from a loaded snapshot, and changes nothing else. The token needs the \
-         capability recover, and for a mount also sudo. A secret of KV version 2 gets a new version.",
+        "Brings a secret, a policy or a mount back from a backup, and changes nothing else. The token needs the capability \
+         recover, and sudo to load the backup. A secret of KV version 2 gets a new version.",
         &[
-            ("Recover a secret", "recover -snapshot-id=ID secret/data/app"),
-            ("Recover it under another name", "recover -snapshot-id=ID -from=secret/data/app secret/data/app-old"),
-            ("See what differs in a folder", "recover -snapshot-id=ID -recursive -dry-run secret/data/team"),
-            ("Recover a policy", "recover -snapshot-id=ID sys/policies/acl/app"),
-            ("Recover a deleted mount", "recover -snapshot-id=ID sys/mounts/payments"),
+            ("Recover a secret", "recover -at=2026-03-01T10:15:00Z secret/app"),
+            ("Recover it under another name", "recover -at=backup.snap -from=secret/app secret/app-old"),
+            ("See what differs in a folder", "recover -at=2026-03-01T10:15:00Z -recursive -dry-run secret/team"),
+            ("Recover a deleted mount", "recover -at=2026-03-01T10:15:00Z sys/mounts/payments"),
+            ("Replace a policy, from the loaded snapshot", "recover -snapshot-id=ID sys/policies/acl/app"),
         ],
     ),
     help_entry(

@@ -437,11 +437,22 @@ pub(super) const OPERATOR: &[CommandHelp] = &[
     ),
     help_entry(
         "operator raft snapshot restore",
-        "Replaces all secrets, policies, tokens and settings of the cluster by those in a snapshot. Members and their \
-         addresses stay, and so do the unseal keys, unless the snapshot is of another cluster (-force).",
+        "Returns secrets, policies and tokens to a snapshot, including revoked tokens. Leases, keys, schedules and audit \
+         devices stay as they are, unless you give -force. \"operator rollback\" also keeps revocations.",
         &[
             ("See what would change", "operator raft snapshot restore -dry-run backup.snap"),
             ("Restore", "operator raft snapshot restore backup.snap"),
+        ],
+    ),
+    help_entry(
+        "operator rollback",
+        "Returns all secrets, policies and mounts to a time or a snapshot. Leases, keys, schedules, audit devices and \
+         revocations stay as they are; later tokens end. It first saves the present data, so you can undo it. The token \
+         needs sudo.",
+        &[
+            ("See what would change", "operator rollback -to=2026-03-01T10:15:00Z -dry-run"),
+            ("Roll back", "operator rollback -to=2026-03-01T10:15:00Z"),
+            ("Undo it", "operator rollback -undo"),
         ],
     ),
     help_entry(

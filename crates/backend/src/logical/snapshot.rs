@@ -18,6 +18,7 @@ pub const SOURCE_HEADER: &str = "x-vault-recover-source-path";
 /// The fields of a recovery.
 pub const DRY_RUN: &str = "dry_run";
 pub const FORCE: &str = "force";
+pub const OVERWRITE: &str = "overwrite";
 
 /// Returns the id of the snapshot that a read, list or scan is for. A value that is no text matches no snapshot.
 pub fn read_id(request: &Request) -> Option<&str> {

@@ -9,7 +9,7 @@ use super::lists::ListRules;
 use super::parameter_values::ValueMatcher;
 use crate::logical::Operation;
 use crate::logical::route::Field;
-use crate::logical::snapshot::{DRY_RUN, FORCE, READ_PARAMETER, read_parameter};
+use crate::logical::snapshot::{DRY_RUN, FORCE, OVERWRITE, READ_PARAMETER, read_parameter};
 
 /// Names that set the same value, in a row that has several of them. A test of the rows finds missing ones.
 const SYNONYMS: &[&[&str]] = &[
@@ -97,7 +97,7 @@ impl Parameters {
     pub(super) fn restricted_content(&self) -> Option<&String> {
         let allowed = self.allowed.keys().filter(|name| *name != ANY);
         let mut names = allowed.chain(self.denied.keys()).chain(&self.required);
-        names.find(|name| ![READ_PARAMETER, DRY_RUN, FORCE].contains(&name.as_str()))
+        names.find(|name| ![READ_PARAMETER, DRY_RUN, FORCE, OVERWRITE].contains(&name.as_str()))
     }
 
     pub(super) fn permits_wrapping(&self, wrap_ttl: Option<Duration>) -> bool {

@@ -28,6 +28,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
+use holdfast_node::history;
 use holdfast_node::lease::keys::{self, DueTime};
 use holdfast_node::lease::{self, Lease, MountId, store};
 use holdfast_node::mounts::engine_memory::run_with_timeout;
@@ -248,11 +249,32 @@ async fn first_due_time(core: &Core, mount: &MountId) -> Result<Option<UnixTime>
     for kind in ORDERS {
         let from = keys::mount_prefix(kind, mount);
         plant!("retry-waits-for-other-leases" if kind == Kind::LeaseRetry, continue);
-        if let Some(first) = core.raft.state().keys(&from, &schema::prefix_end(&from), 1).await?.pop() {
+        if let Some(first) = due_keys(core, (kind, mount), (&from, &schema::prefix_end(&from)), 1).await?.pop() {
             times.push(parse_due_time(&first).ok_or_else(malformed_key_error)?.1);
         }
     }
+    times.extend(history::hold(&core.node, core.lease_time()).await?.map(|(_, end)| end));
     Ok(times.into_iter().min())
+}
+
+/// Returns the first keys of a range in a mount's index, without the expiries that a recent restore [holds](history::hold).
+async fn due_keys(
+    core: &Core,
+    (kind, mount): (Kind, &MountId),
+    (from, to): (&[u8], &[u8]),
+    limit: usize,
+) -> Result<Vec<Bytes>> {
+    let hold = history::hold(&core.node, core.lease_time()).await?.filter(|_| kind == Kind::LeaseDue);
+    let Some((restored, _)) = hold else { return Ok(core.raft.state().keys(from, to, limit).await?) };
+    let (first_held, after_held) =
+        (keys::due_key(mount, DueTime::At(UnixTime(2)), ""), keys::due_range_end(kind, mount, restored));
+    let mut found = Vec::new();
+    for (from, to) in [(from, to.min(&first_held[..])), (from.max(&after_held[..]), to)] {
+        if from < to && found.len() < limit {
+            found.extend(core.raft.state().keys(from, to, limit - found.len()).await?);
+        }
+    }
+    Ok(found)
 }
 
 fn malformed_key_error() -> Error {
@@ -286,10 +308,10 @@ async fn revoke_due_page(
             keys::due_range_end(kind, mount, now),
         );
         let mut at_most = if is_busy { few } else { limits.leases_page };
-        let mut found = core.raft.state().keys(&from, &to, at_most).await?;
+        let mut found = due_keys(core, (kind, mount), (&from, &to), at_most).await?;
         if is_busy && found.len() == at_most && found.first().is_some_and(|first| is_overdue(first, now)) {
             at_most = limits.leases_page;
-            found = core.raft.state().keys(&from, &to, at_most).await?;
+            found = due_keys(core, (kind, mount), (&from, &to), at_most).await?;
         }
         page.cursors[at] = found.last().filter(|_| mark_if("due-leases-second-page", found.len() == at_most)).cloned();
         places.extend(found);

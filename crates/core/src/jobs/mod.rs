@@ -48,6 +48,7 @@ use holdfast_base::runtime::meter::Meter;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_node::admit::promote_learners;
 use holdfast_node::autopilot::remove_dead_member;
+use holdfast_node::history;
 use holdfast_node::non_voters::restore_non_voters;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::unseal::record_finished_seals;
@@ -116,6 +117,10 @@ async fn run_rehearsal_jobs(core: &Core, term: u64) {
 }
 
 async fn run_all_jobs(core: &Core, term: u64) {
+    // The first backups after a promotion or a recovery must name it. Each round tries again.
+    if let Ok(unsealed) = core.node.require_unsealed().await {
+        let _ = history::record(&core.node, &unsealed, term).await;
+    }
     // The futures are boxed: the compiler cannot prove that all of them in one future are `Send`.
     let through: BoxFuture<'_, ()> = Box::pin(run_rounds(core, term, JobScope::All));
     let leases: BoxFuture<'_, ()> = Box::pin(revoke_due_leases(core, term));
@@ -248,6 +253,7 @@ async fn run_round(
         run_membership_jobs(core, unsealed, term, round).await;
         return Ok(());
     }
+    round.add(history::record(&core.node, unsealed, term).await.map(|()| false));
     round.add(core.limits.sync_lockouts(unsealed, term).await.map(|()| false));
     if scope == JobScope::Rehearsal {
         round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);

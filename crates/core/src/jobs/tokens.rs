@@ -45,9 +45,16 @@ pub(crate) async fn expire_tokens(
     txn.prefetch(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
     let dependents = expired.iter().flat_map(|(_, hash)| cubbyholes.dependent_prefixes(hash));
     let empty = core.raft.state().are_prefixes_empty(dependents.map(|prefix| [prefix]).collect()).await?;
+    let hold = if expired.is_empty() { None } else { holdfast_node::history::hold(&core.node, now).await? };
     for ((at, hash), empty) in expired.iter().zip(empty.as_chunks().0) {
         if yields {
             tokio::task::yield_now().await;
+        }
+        // The token is refused anyway, but its leases and those of its children wait for the end of the hold.
+        if let Some((_, end)) = hold.filter(|(restored, _)| at <= restored && !matches!(empty, [true, _, true])) {
+            txn.delete(queues::key_in(namespace, keys::expiry(*at, hash)));
+            txn.put(queues::key_in(namespace, keys::expiry(end, hash)), b"");
+            continue;
         }
         match token_store::get(&mut txn, hash).await? {
             Some(entry) if entry.is_expired(now) => {

@@ -301,7 +301,7 @@ impl AccessControl {
     }
 
     /// Returns whether a lease has ended with its prefix or its token, although no job may have marked it as due yet.
-    pub(super) async fn is_lease_revoked(
+    pub(crate) async fn is_lease_revoked(
         &self,
         unsealed: &UnsealedKeys,
         namespace: NamespaceId,

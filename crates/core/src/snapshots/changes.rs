@@ -113,7 +113,10 @@ pub(crate) async fn count_changes(
         for value in [&before, &after].into_iter().flatten() {
             names.add_record(unsealed, &key, value);
         }
-        if key != point::KEY && !stays.iter().any(|kind| key.first() == Some(&(*kind as u8))) {
+        if key != point::KEY
+            && key != holdfast_node::history::KEY
+            && !stays.iter().any(|kind| key.first() == Some(&(*kind as u8)))
+        {
             let (namespace, local) = split_namespace(&key);
             let change = changes.entry((namespace, schema::kind_prefix(&local).to_vec())).or_default();
             match (before, after) {
@@ -199,14 +202,15 @@ mod tests {
         core.state.commit(txn).await.unwrap();
         let archive = save_snapshot(&core, &unsealed).await;
         let received = receive_archive(&core, futures_util::stream::iter([Ok(archive)])).await.unwrap();
-        assert_eq!(count_changes(&core, &unsealed, &received.file, false).await, Ok(json!([])));
+        let file = received.stage(None).await.unwrap();
+        assert_eq!(count_changes(&core, &unsealed, &file, false).await, Ok(json!([])));
 
         let mut txn = core.state.begin_in(&unsealed, NamespaceId::ROOT);
         txn.delete(key(1));
         [2, 3, 5, 6, 7].into_iter().for_each(|name| txn.put(key(name), b"new"));
         core.state.commit(txn).await.unwrap();
         let expected = json!([{ "name": "secret/", "back": 1, "changed": 2, "gone": 3 }]);
-        assert_eq!(count_changes(&core, &unsealed, &received.file, false).await, Ok(expected));
+        assert_eq!(count_changes(&core, &unsealed, &file, false).await, Ok(expected));
         core.raft.stop().await;
     }
 }

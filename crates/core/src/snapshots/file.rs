@@ -85,8 +85,9 @@ pub(super) async fn write_snapshot(
 pub(super) async fn verify_snapshot(core: &Core, unsealed: &UnsealedKeys, path: &Path) -> Result<()> {
     let file = core.raft.disk().open(path, FileOptions::READ).await?;
     let received = receive_archive(core, file.into_stream().map_err(Error::from)).await?;
-    received.discard(core).await;
-    match received.is_from_this_cluster(unsealed) {
+    let has_own_keys = received.has_own_keys(unsealed);
+    received.discard().await;
+    match has_own_keys {
         true => Ok(()),
         false => Err(Error::Internal("the snapshot cannot be restored: its checksums are wrong".into())),
     }

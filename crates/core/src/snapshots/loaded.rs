@@ -11,12 +11,14 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::Core;
+use crate::snapshots::restore::unrelated_error;
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot, disk_error};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::sync::Mutex;
+use holdfast_node::history::{self, Relation};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::{BarrierTxn, Txn};
 use holdfast_raft::scratch::ScratchFolder;
@@ -34,11 +36,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct SnapshotSlot(Mutex<Option<Arc<LoadedSnapshot>>>);
 
-/// The origin of a snapshot that was not uploaded.
+/// The request of a load.
 #[derive(Default)]
 pub(crate) struct LoadSource {
     pub(crate) schedule: Option<String>,
     pub(crate) url: Option<String>,
+    pub(crate) undo_file: Option<String>,
+    /// Whether the snapshot may be that of a clone.
+    pub(crate) force: bool,
 }
 
 pub(crate) struct LoadedSnapshot {
@@ -52,7 +57,7 @@ pub(crate) struct LoadedSnapshot {
     created: UnixTime,
     /// Boot time of the expiry, so that a step of the system clock does not move it.
     deadline: Duration,
-    source: LoadSource,
+    pub(crate) source: LoadSource,
     progress: LoadProgress,
     status: watch::Sender<LoadStatus>,
     /// Reason for the last failed recovery of a mount.
@@ -178,7 +183,9 @@ impl LoadedSnapshot {
             LoadStatus::Loading => json!({ "status": "loading", "progress": self.progress.to_json() }),
             LoadStatus::Ended(error) => json!({ "status": "error", "error": error.to_string() }),
             LoadStatus::Ready(contents) => {
-                json!({ "status": "ready", "index": contents.meta.index, "time": contents.time.map(UnixTime::rfc3339) })
+                let (index, time) = (contents.meta.index, contents.time.map(UnixTime::rfc3339));
+                let cluster_id = contents.meta.holdfast.as_ref().map(|own| &own.cluster_id);
+                json!({ "status": "ready", "index": index, "time": time, "data_cluster_id": cluster_id })
             }
         };
         shown["snapshot_id"] = json!(self.id);
@@ -187,6 +194,7 @@ impl LoadedSnapshot {
         shown["expires_at"] = json!(self.created.plus(LIFETIME).rfc3339());
         shown["auto_snapshot_config"] = json!(self.source.schedule);
         shown["url"] = json!(self.source.url);
+        shown["undo_file"] = json!(self.source.undo_file);
         shown["mount_error"] = json!(*self.mount_error.lock());
         if let Value::Object(fields) = &mut shown {
             fields.retain(|_, value| !value.is_null());
@@ -208,6 +216,10 @@ impl LoadedSnapshot {
         let filled = AssertUnwindSafe(fill).catch_unwind().await;
         let mut contents = filled.map_err(|_| Error::Internal("the load ended with a panic".into()))??;
         contents.require_own(&core.node.require_unsealed().await?)?;
+        let origin = contents.origin().await?;
+        if !self.source.force && history::relation(&core.node, &origin).await? == Relation::Unrelated {
+            return Err(unrelated_error(core, &origin));
+        }
         contents.state.flush().await.map_err(disk_error)?;
         self.set_status(LoadStatus::Ready(Arc::new(contents)));
         Ok(())

@@ -7,6 +7,7 @@ mod file;
 mod ledger;
 pub(crate) mod loaded;
 pub mod log_archive;
+pub(crate) mod protection;
 pub(crate) mod records;
 pub(crate) mod restore;
 pub(crate) mod retention;

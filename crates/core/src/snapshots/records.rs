@@ -73,6 +73,15 @@ pub(crate) struct Schedule {
     /// Time between two self-checks; zero turns them off.
     #[serde(default = "default_verify_interval")]
     pub(crate) verify_interval: Duration,
+    /// When the schedule began to count the snapshots in its folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) began: Option<UnixTime>,
+    /// When an operator has last ended the protection of earlier backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) adopted: Option<UnixTime>,
+    /// The last digits in the names of its snapshots, if another schedule has the same folder and prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tag: Option<i64>,
 }
 
 pub(crate) fn default_verify_interval() -> Duration {
@@ -216,6 +225,9 @@ impl Schedule {
             settings: BTreeMap::new(),
             archive_interval: Duration::ZERO,
             verify_interval: default_verify_interval(),
+            began: None,
+            adopted: None,
+            tag: None,
         }
     }
 }
@@ -265,6 +277,8 @@ pub(crate) struct SnapshotFacts {
     /// Hash of its shared records.
     pub(crate) content: Option<SetHash>,
     pub(crate) seal: Option<SealDigest>,
+    /// Id of the last entry of its history.
+    pub(crate) history: Option<String>,
 }
 
 /// The results of a schedule's self-checks.
@@ -351,6 +365,11 @@ impl Status {
     /// Returns whether the last snapshot succeeded, but needs keys that the cluster has replaced since.
     pub(crate) fn has_retired_keys(&self, seal: &SealDigest) -> bool {
         self.error.is_empty() && self.snapshot.seal.as_ref().is_some_and(|own| own != seal)
+    }
+
+    /// Returns whether the last snapshot succeeded, but is from before a restore, a recovery or a promotion.
+    pub(crate) fn is_from_earlier_history(&self, present: &str) -> bool {
+        self.error.is_empty() && self.snapshot.history.as_ref().is_some_and(|own| own != present)
     }
 
     pub(crate) fn is_next_due(&self, interval: Duration, now: UnixTime) -> bool {

@@ -1,84 +1,121 @@
-//! Receives a snapshot, checks it, and replaces the cluster's state by it. `crates/raft/src/restore.rs` distributes the file to the
-//! members, and `crates/raft/src/state_machine/restore.rs` switches their states.
-
-use std::io;
+//! Receives a snapshot and checks it. `rollback/` makes it the cluster's state.
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use serde_json::{Value, json};
 
 use crate::Core;
 use crate::snapshots::save::SUMS_CONTEXT;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::pairs::{self, PairReader};
 use holdfast_base::archive::{ArchiveError, ArchivePart, FORMAT, Meta, Reader, WITH_TEXT_KEYS, data_time};
-use holdfast_base::records::{key_text, schema};
+use holdfast_base::records::{codec, key_text, schema};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::clock::format_with_age;
+use holdfast_node::history::{self, History, Origin};
 use holdfast_node::state::UnsealedKeys;
-use holdfast_raft::restore::{IncomingFile, StagedFile, restore_with_report};
-use holdfast_raft::undo::UndoReport;
-use holdfast_raft::{ProposeError, version};
+use holdfast_raft::restore::{IncomingFile, StagedFile};
+use holdfast_raft::version;
 
-/// A received snapshot. Its state is in a file on this node's disk.
+/// Bytes of a snapshot that are read at once in search of its first records.
+const HEAD_PIECE_BYTES: usize = 4096;
+
+/// A received snapshot. Its records, without the history, are in an unfinished file on this node's disk.
 pub(crate) struct ReceivedSnapshot {
-    meta: Meta,
-    pub(crate) file: StagedFile,
-    /// Time of the data.
-    time: Option<UnixTime>,
-    sums: String,
-    sealed: Bytes,
+    pub(crate) meta: Meta,
+    pub(crate) origin: Origin,
+    pub(super) incoming: IncomingFile,
+    pub(super) sums: String,
+    pub(super) sealed: Bytes,
 }
 
 impl ReceivedSnapshot {
-    /// Gives a completely written file its final name.
-    pub(super) async fn finish(
-        incoming: IncomingFile,
-        (meta, time): (Meta, Option<UnixTime>),
-        sums: String,
-        sealed: Bytes,
-    ) -> io::Result<ReceivedSnapshot> {
-        Ok(ReceivedSnapshot { meta, file: incoming.finish().await?, time, sums, sealed })
+    /// Completes the file. The history comes last, because a restore needs no order.
+    pub(crate) async fn stage(mut self, history: Option<&History>) -> Result<StagedFile> {
+        let mut record = Vec::new();
+        if let Some(history) = history {
+            pairs::append_record(&mut record, history::KEY, &codec::encode(history));
+        }
+        self.incoming.write(&record).await?;
+        Ok(self.incoming.finish().await?)
     }
 
-    /// Removes the file unless another restore may need it.
-    pub(crate) async fn discard(&self, core: &Core) {
-        core.raft.discard(&self.file).await;
+    pub(crate) async fn discard(self) {
+        self.incoming.discard().await;
     }
 
     /// Returns whether the keys of this cluster have encrypted the snapshot.
-    pub(crate) fn is_from_this_cluster(&self, unsealed: &UnsealedKeys) -> bool {
+    pub(crate) fn has_own_keys(&self, unsealed: &UnsealedKeys) -> bool {
         are_own_sums(unsealed, &self.sums, &self.sealed)
     }
+}
 
-    /// Discards the snapshot if its records may need a later version than the cluster has.
-    ///
-    /// # Errors
-    /// 503 in that case: a member with an older release would misread the records.
-    pub(crate) async fn check_version(&self, core: &Core) -> Result<()> {
-        let needed = self.meta.holdfast.as_ref().map_or(0, |own| own.cluster_version);
-        let version = core.raft.cluster_version();
-        if needed <= version {
-            return Ok(());
+/// # Errors
+/// 503 if the records of a snapshot may need a later version than the cluster has: an older member would misread them.
+pub(crate) fn check_version(core: &Core, meta: &Meta) -> Result<()> {
+    let needed = meta.holdfast.as_ref().map_or(0, |own| own.cluster_version);
+    let version = core.raft.cluster_version();
+    if needed <= version {
+        return Ok(());
+    }
+    let remedy = match needed > core.raft.supported_version() {
+        true => "upgrade its nodes".into(),
+        false => core.raft.upgrade_instructions(needed),
+    };
+    Err(Error::Unavailable(format!(
+        "this snapshot needs version {needed} of the cluster, which has {version}: {remedy}"
+    )))
+}
+
+/// Returns the cluster and the age of a backup, for a message.
+pub(crate) fn describe_origin(origin: &Origin, now: UnixTime) -> String {
+    let time = origin.time.map_or("an unknown time".into(), |time| format_with_age(time, now));
+    format!("the data of the cluster {:?} at {time}", origin.cluster_id)
+}
+
+/// Returns the refusal of a backup that is [`history::Relation::Unrelated`].
+pub(crate) fn unrelated_error(core: &Core, origin: &Origin) -> Error {
+    Error::invalid(format!(
+        "the snapshot has {}, which is a clone or a rehearsal of this cluster: use force if you mean it",
+        describe_origin(origin, core.runtime.clock.now())
+    ))
+}
+
+/// Builds the origin of a snapshot from its records `Kind::Init` and [`history::KEY`].
+pub(super) fn decode_origin(
+    meta: &Meta,
+    time: Option<UnixTime>,
+    [init, history]: [Option<Bytes>; 2],
+) -> Result<Origin> {
+    let unreadable = |error: codec::UnreadableRecord| invalid_archive(ArchiveError::State(error.to_string()));
+    Ok(Origin {
+        cluster_id: meta.holdfast.as_ref().map(|own| own.cluster_id.clone()).unwrap_or_default(),
+        index: meta.index,
+        time,
+        init: init.and_then(|init| codec::decode(b"", &init).ok()),
+        history: history.map(|history| codec::decode(history::KEY, &history)).transpose().map_err(unreadable)?,
+    })
+}
+
+/// Reads the origin from the start of a snapshot, without checking the rest.
+pub(super) async fn read_origin(mut archive: impl Stream<Item = Result<Bytes>> + Unpin) -> Result<Origin> {
+    let (mut reader, mut begun) = (Reader::default(), None::<(StateValidator, Meta)>);
+    while let Some(downloaded) = archive.next().await {
+        for piece in downloaded?.chunks(HEAD_PIECE_BYTES) {
+            for part in reader.push(piece).map_err(invalid_archive)? {
+                match (part, &mut begun) {
+                    (ArchivePart::Meta(meta), _) => begun = Some((StateValidator::new(&meta)?, *meta)),
+                    (ArchivePart::State(bytes), Some((validator, _))) => {
+                        drop(validator.feed(&bytes).map_err(invalid_archive)?)
+                    }
+                    (ArchivePart::State(_), None) => {}
+                }
+            }
+            if let Some((validator, meta)) = begun.take_if(|(validator, _)| validator.last[..] >= *history::KEY) {
+                return decode_origin(&meta, data_time(&reader), validator.origin_records);
+            }
         }
-        self.discard(core).await;
-        let remedy = match needed > core.raft.supported_version() {
-            true => "upgrade its nodes".into(),
-            false => core.raft.upgrade_instructions(needed),
-        };
-        Err(Error::Unavailable(format!(
-            "this snapshot needs version {needed} of the cluster, which has {version}: {remedy}"
-        )))
     }
-
-    pub(crate) fn to_json(&self, seals: bool) -> Value {
-        let (Meta { id, index, .. }, time) = (&self.meta, self.time.map(UnixTime::rfc3339));
-        json!({ "id": id, "index": index, "cluster_id": self.cluster_id(), "time": time, "seals": seals })
-    }
-
-    fn cluster_id(&self) -> &str {
-        self.meta.holdfast.as_ref().map_or("", |own| own.cluster_id.as_str())
-    }
+    Err(invalid_archive(ArchiveError::Cut))
 }
 
 /// Returns whether `sealed` are the checksums `sums`, encrypted by the keys of this cluster.
@@ -96,6 +133,10 @@ pub(crate) struct StateValidator {
     keys: u64,
     expected: u64,
     has_seal: bool,
+    /// The arguments of [`decode_origin`].
+    origin_records: [Option<Bytes>; 2],
+    /// Whether the output has the history. A restore writes a new one.
+    pub(super) keeps_history: bool,
 }
 
 impl StateValidator {
@@ -121,6 +162,8 @@ impl StateValidator {
             keys: 0,
             expected: own.keys,
             has_seal: false,
+            origin_records: [None, None],
+            keeps_history: false,
         })
     }
 
@@ -138,8 +181,12 @@ impl StateValidator {
             }
             self.has_seal |= key[..] == [schema::Kind::SealConfig as u8];
             self.keys += 1;
+            let origin_keys = [&[schema::Kind::Init as u8], history::KEY];
+            if let Some(position) = origin_keys.iter().position(|wanted| **wanted == key[..]) {
+                self.origin_records[position] = Some(Bytes::copy_from_slice(&value));
+            }
             // A restore leaves the mode of replication alone. Members with an older release would not know that.
-            if key.first() != Some(&(schema::Kind::Replication as u8)) {
+            if key.first() != Some(&(schema::Kind::Replication as u8)) && (self.keeps_history || key != history::KEY) {
                 pairs::append_record(&mut records, &key, &value);
             }
             self.last = key;
@@ -163,31 +210,6 @@ impl StateValidator {
 
 pub(crate) fn invalid_archive(error: ArchiveError) -> Error {
     Error::invalid(error.to_string())
-}
-
-/// Replaces the cluster's state by a received snapshot. `foreign` means that the snapshot has other unseal keys.
-pub(crate) async fn restore_archive(
-    core: &Core,
-    received: &ReceivedSnapshot,
-    foreign: bool,
-) -> Result<Option<UndoReport>> {
-    let (file, cluster) = (received.file, received.cluster_id());
-    let time = received.time.map_or("an unknown time".into(), |time| format_with_age(time, core.runtime.clock.now()));
-    tracing::warn!(
-        bytes = file.len,
-        foreign,
-        "restoring a snapshot: it replaces the state of the cluster by the data of the cluster {cluster:?} at {time}"
-    );
-    let restored = restore_with_report(&core.raft, file, foreign).await;
-    if matches!(restored, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
-        received.discard(core).await;
-    }
-    let report = restored?;
-    // If the snapshot has other unseal keys, this node must be sealed before the client gets the response.
-    if let Err(error) = core.node.refresh_keys().await {
-        tracing::warn!(%error, "could not check the unseal keys after a restore; the next request checks them again");
-    }
-    Ok(report)
 }
 
 /// Writes the state of a snapshot to disk, and checks it at the same time.
@@ -225,13 +247,15 @@ pub(crate) async fn receive_archive(
         }
         let time = data_time(&reader);
         let (sums, sealed) = reader.finish().map_err(invalid_archive)?;
-        check.take().ok_or_else(|| invalid_archive(ArchiveError::Cut))?.finish().map_err(invalid_archive)?;
-        Ok((time, sums, sealed))
+        let check = check.take().ok_or_else(|| invalid_archive(ArchiveError::Cut))?;
+        let origin_records = check.origin_records.clone();
+        check.finish().map_err(invalid_archive)?;
+        Ok((decode_origin(&known, time, origin_records)?, sums, sealed))
     };
     let received = received.await;
     match (received, incoming) {
-        (Ok((time, sums, sealed)), Some(incoming)) => {
-            Ok(ReceivedSnapshot::finish(incoming, (known, time), sums, sealed).await?)
+        (Ok((origin, sums, sealed)), Some(incoming)) => {
+            Ok(ReceivedSnapshot { meta: known, origin, incoming, sums, sealed })
         }
         (Ok(_), None) => Err(invalid_archive(ArchiveError::Cut)),
         (Err(error), incoming) => {
@@ -256,15 +280,16 @@ mod tests {
         let archive = save_snapshot(&core, &unsealed).await;
         let upload = || receive_archive(&core, futures_util::stream::iter([Ok(archive.clone())]));
         let count_files = async || core.raft.disk().list(&core.raft.data_dir().join("restore")).await.unwrap().len();
-        upload().await.unwrap().discard(&core).await;
+        upload().await.unwrap().discard().await;
         assert_eq!(count_files().await, 0);
 
-        let earlier = upload().await.unwrap();
-        restore_archive(&core, &upload().await.unwrap(), false).await.unwrap();
-        earlier.discard(&core).await;
+        let stage = async || upload().await.unwrap().stage(None).await.unwrap();
+        let earlier = stage().await;
+        core.raft.restore(stage().await, false).await.unwrap();
+        core.raft.discard(&earlier).await;
         assert_eq!(count_files().await, 1, "a dry run began before the restore");
 
-        upload().await.unwrap().discard(&core).await;
+        core.raft.discard(&stage().await).await;
         assert_eq!(count_files().await, 1, "a dry run followed the restore");
         core.raft.stop().await;
     }

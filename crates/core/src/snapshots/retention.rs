@@ -1,5 +1,5 @@
 //! Stores the snapshots of a schedule, and deletes surplus ones. A cluster deletes or replaces only its *own* snapshots:
-//! those in its [`Ledger`], and local files with its id inside. It keeps and reports all others, the *foreign* ones.
+//! those in its [`Ledger`], and local files with its id inside whose writes it had. It keeps and reports all others, the *foreign* ones.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::Core;
 use crate::snapshots::ledger::Ledger;
 use crate::snapshots::log_archive::folder::BackupFolder;
+use crate::snapshots::protection::Protection;
 use crate::snapshots::records::{Schedule, Status, UnrecordedUpload};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::{ArchivePart, Reader};
@@ -42,6 +43,7 @@ pub(crate) struct Destination<'a> {
     schedule: &'a Schedule,
     /// `None` for a local directory.
     store: Option<Arc<Store>>,
+    protection: Protection,
 }
 
 /// A complete snapshot that still has its temporary name.
@@ -110,7 +112,8 @@ impl<'a> Destination<'a> {
             Some(options) => Some(Store::new(&core.runtime, options, core.mounts.environment()).await.map(Arc::new)),
             None => None,
         };
-        Ok(Destination { core, unsealed, schedule, store: store.transpose().map_err(object_store_error)? })
+        let (store, protection) = (store.transpose().map_err(object_store_error)?, schedule.protection(core).await?);
+        Ok(Destination { core, unsealed, schedule, store, protection })
     }
 
     /// Makes the present foreign snapshots this cluster's own. Returns their names.
@@ -206,7 +209,7 @@ impl<'a> Destination<'a> {
         Ok(StoreReport { url, warnings, foreign: Some(foreign), is_latest_stale, unrecorded: Vec::new() })
     }
 
-    pub(super) fn folder(&self) -> BackupFolder {
+    pub(crate) fn folder(&self) -> BackupFolder {
         match &self.store {
             Some(store) => BackupFolder::Bucket(Arc::clone(store), self.schedule.folder()),
             None => BackupFolder::Directory(self.core.raft.disk().clone(), self.schedule.path_prefix.clone().into()),
@@ -216,10 +219,22 @@ impl<'a> Destination<'a> {
     /// Returns whether the folder has a snapshot of this cluster that is newer than the one with this name.
     pub(super) async fn has_newer_snapshot(&self, name: &str) -> Result<bool> {
         let mut inventory = self.list().await?;
-        inventory.snapshots.retain(|snapshot| snapshot.name.as_str() > name);
+        inventory
+            .snapshots
+            .retain(|snapshot| snapshot.name.as_str() > name && !self.protection.belongs_to_twin(snapshot.taken_at));
         let mut txn = self.core.state.begin_in(self.unsealed, NamespaceId::ROOT);
         let ledger = Ledger::load(&mut txn, &Ledger::key(self.unsealed, self.schedule)).await?;
         Ok(!self.split_by_owner(&inventory, &ledger).await.0.is_empty())
+    }
+
+    /// Returns the time and the name of the newest snapshot of this cluster that is not after `time`.
+    pub(crate) async fn find_snapshot_before(&self, time: UnixTime) -> Result<Option<(UnixTime, String)>> {
+        let mut inventory = self.list().await?;
+        inventory.snapshots.retain(|snapshot| snapshot.taken_at <= time);
+        let mut txn = self.core.state.begin_in(self.unsealed, NamespaceId::ROOT);
+        let ledger = Ledger::load(&mut txn, &Ledger::key(self.unsealed, self.schedule)).await?;
+        let newest = self.split_by_owner(&inventory, &ledger).await.0.into_iter().next();
+        Ok(newest.map(|snapshot| (snapshot.taken_at, snapshot.name)))
     }
 
     /// Returns a warning if surplus snapshots stay.
@@ -230,8 +245,10 @@ impl<'a> Destination<'a> {
         now: UnixTime,
         before: Option<&Status>,
     ) -> Option<String> {
-        let mut names: Vec<String> =
-            self.schedule.surplus_snapshots(own, room, now).map(|old| old.name.clone()).collect();
+        let own: Vec<StoredSnapshot> =
+            own.iter().filter(|old| !self.protection.belongs_to_twin(old.taken_at)).cloned().collect();
+        let surplus = self.schedule.surplus_snapshots(&own, room, now, &self.protection);
+        let mut names: Vec<String> = surplus.map(|old| old.name.clone()).collect();
         if !names.is_empty() && before.is_some_and(|before| before.holds_retention(self.schedule)) {
             return Some("old snapshots stay until a self-check passes".into());
         }
@@ -323,8 +340,10 @@ impl<'a> Destination<'a> {
             let mut is_own = ledger.contains(&self.schedule.file_prefix, snapshot.taken_at);
             if !is_own && self.store.is_none() {
                 let path = Path::new(&self.schedule.path_prefix).join(&snapshot.name);
-                let id = read_cluster_id(self.core.raft.disk(), &path).await;
-                is_own = id.as_ref() == Some(&self.unsealed.secrets.cluster.cluster_id);
+                is_own = read_cluster_and_index(self.core.raft.disk(), &path).await.is_some_and(|(id, index)| {
+                    id == self.unsealed.secrets.cluster.cluster_id
+                        && !self.protection.has_lost_writes(index, snapshot.taken_at)
+                });
             }
             plant!("deletes-foreign-snapshots", is_own = true);
             match is_own {
@@ -336,15 +355,21 @@ impl<'a> Destination<'a> {
     }
 }
 
-/// Returns the id of the cluster that made a snapshot; `None` if the file is unreadable or from another product.
-async fn read_cluster_id(disk: &Disk, path: &Path) -> Option<String> {
+/// Returns the id of the cluster that made a snapshot, and its index; `None` if the file is unreadable or from another product.
+async fn read_cluster_and_index(disk: &Disk, path: &Path) -> Option<(String, u64)> {
     let file = disk.open(path, FileOptions::READ).await.ok()?;
     let length = file.size().await.ok()?.min(HEAD_BYTES);
     let head = file.read_at(0, usize::try_from(length).ok()?).await.ok()?;
     match Reader::default().push(&head).ok()?.into_iter().next()? {
-        ArchivePart::Meta(meta) => meta.holdfast.map(|own| own.cluster_id),
+        ArchivePart::Meta(meta) => meta.holdfast.map(|own| (own.cluster_id, meta.index)),
         ArchivePart::State(_) => None,
     }
+}
+
+/// Returns the time in the name of any schedule's snapshot.
+pub(super) fn parse_name_time(name: &str) -> Option<UnixTime> {
+    let (_, digits) = name.strip_suffix(ENDING)?.rsplit_once('-')?;
+    digits.parse().ok().filter(|_| digits.len() == TIME_DIGITS).map(UnixTime)
 }
 
 pub(super) fn object_store_error(error: StoreError) -> Error {
@@ -379,6 +404,7 @@ impl Schedule {
         kept: &'a [StoredSnapshot],
         room: u64,
         now: UnixTime,
+        protection: &'a Protection,
     ) -> impl Iterator<Item = &'a StoredSnapshot> {
         let (retain, cutoff) = (self.retain, self.age_cutoff(kept.iter().map(|old| old.taken_at), now));
         let mut sum = 0u64;
@@ -389,9 +415,9 @@ impl Schedule {
             .enumerate()
             .filter(move |(at, old)| {
                 sum = sum.saturating_add(old.size);
-                retain > 0 && *at as u64 + 1 >= retain
-                    || sum > room
-                    || cutoff.is_some_and(|cutoff| old.taken_at < cutoff)
+                let is_expired =
+                    retain > 0 && *at as u64 + 1 >= retain || cutoff.is_some_and(|cutoff| old.taken_at < cutoff);
+                is_expired && !protection.is_recent(old.taken_at) || sum > room
             })
             .map(|(_, old)| old)
     }
@@ -462,7 +488,13 @@ mod tests {
             let path = core.raft.data_dir().join("new");
             core.raft.disk().replace(&path, vec![b'x'; usize::from(number)].into()).await.unwrap();
             let new = NewSnapshot { path: &path, size: number.into(), taken_at: UnixTime(number.into()) };
-            let destination = Destination { core, unsealed, schedule: &schedule, store: Some(Arc::new(store)) };
+            let destination = Destination {
+                core,
+                unsealed,
+                schedule: &schedule,
+                store: Some(Arc::new(store)),
+                protection: Protection::default(),
+            };
             let report = destination.put(&new, term, Some(&*status)).await.unwrap();
             (status.is_latest_stale, status.unrecorded) = (report.is_latest_stale, report.unrecorded);
         }
@@ -531,7 +563,10 @@ mod tests {
         };
         let goes = |schedule: &Schedule, files: Vec<(String, u64)>, room| -> Vec<i64> {
             let kept = schedule.stored_snapshots(files.into_iter());
-            schedule.surplus_snapshots(&kept, room, day(100)).map(|old| old.taken_at.0 / day(1).0).collect()
+            schedule
+                .surplus_snapshots(&kept, room, day(100), &Protection::default())
+                .map(|old| old.taken_at.0 / day(1).0)
+                .collect()
         };
         assert_eq!(goes(&schedule, files(&[90, 99, 95, 98]), 1000), [95, 90]);
         assert_eq!(goes(&schedule, files(&[98, 99, 400, 401]), 1000), [400, 401], "the clock was ahead");

@@ -12,6 +12,7 @@ use holdfast_base::archive::{FORMAT, HoldfastMeta, Meta, Writer, pairs};
 use holdfast_base::records::{key_text, schema};
 use holdfast_base::runtime::Pool;
 use holdfast_base::telemetry::Metric;
+use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::snapshot::CheckpointReader;
 use holdfast_raft::state::StateSize;
@@ -117,6 +118,12 @@ pub(crate) fn put_record(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     pairs::append_record(page, &text, value);
 }
 
+/// Returns [`HoldfastMeta::kinds`].
+pub(crate) fn kind_names() -> std::collections::BTreeMap<u8, String> {
+    let kinds = schema::NAMES.iter().map(|(kind, name)| (*kind as u8, *name));
+    kinds.chain([(history::KEY[0], history::NAME)]).map(|(kind, name)| (kind, name.to_string())).collect()
+}
+
 fn archive_meta(core: &Core, unsealed: &UnsealedKeys, contents: &CheckpointReader, extent: StateSize) -> Meta {
     let meta = &contents.checkpoint().manifest().meta;
     let (index, term) = meta.applied.as_ref().map_or((0, 0), |id| (id.index, id.leader_id.term));
@@ -142,7 +149,7 @@ fn archive_meta(core: &Core, unsealed: &UnsealedKeys, contents: &CheckpointReade
             cluster_version: core.replication.data_version(),
             cluster_id: unsealed.secrets.cluster.cluster_id.clone(),
             keys: extent.keys,
-            kinds: schema::NAMES.iter().map(|(kind, name)| (*kind as u8, name.to_string())).collect(),
+            kinds: kind_names(),
         }),
         ..Meta::default()
     }

@@ -17,6 +17,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::{LogThrottle, Metric, MetricId};
+use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
 
 /// Time between two checks for due snapshots.
@@ -58,8 +59,11 @@ impl ScheduleJob<'_> {
             let (seal, now) = (SealDigest::of(core.raft.state()).await?, core.runtime.clock.now());
             let has_retired_keys = status.as_ref().is_some_and(|status| status.has_retired_keys(&seal));
             plant!("snapshot-keeps-retired-keys", let has_retired_keys = false);
+            let history = history::load(&core.node).await?.last().id;
+            let is_outdated =
+                has_retired_keys || status.as_ref().is_some_and(|status| status.is_from_earlier_history(&history));
             let mut status = match status {
-                Some(status) if !has_retired_keys && !status.is_next_due(schedule.interval, now) => status,
+                Some(status) if !is_outdated && !status.is_next_due(schedule.interval, now) => status,
                 before => {
                     let mut status = self.take_snapshot(&unsealed, named, before).await;
                     // If the snapshot has failed, the check reports that no backup opens with the new keys.
@@ -208,15 +212,16 @@ async fn store_snapshot(
     let writer = blake3::hash(format!("{}/{name}", unsealed.secrets.cluster.cluster_id).as_bytes());
     let unfinished = directory.join(format!("{}.unfinished", writer.to_hex()));
     let taken = async {
+        let history = Some(history::load(&core.node).await?.last().id);
         let file = write_snapshot(core, unsealed, &unfinished, 0).await?;
         if schedule.verify {
             verify_snapshot(core, unsealed, &unfinished).await?;
         }
-        let new = NewSnapshot { path: &unfinished, size: file.size, taken_at: start };
+        let new = NewSnapshot { path: &unfinished, size: file.size, taken_at: schedule.name_time(start) };
         let report = Destination::open(core, unsealed, schedule).await?.put(&new, term, before).await?;
         let node = core.raft.identity().label();
         let has_latest = schedule.latest && schedule.storage_kind() != LOCAL && !report.is_latest_stale;
-        Ok((report, SnapshotFacts { node, has_latest, content: Some(file.content), seal: Some(file.seal) }))
+        Ok((report, SnapshotFacts { node, has_latest, content: Some(file.content), seal: Some(file.seal), history }))
     };
     let taken = taken.await;
     // After a success the file was renamed or uploaded; after a failure it is useless.

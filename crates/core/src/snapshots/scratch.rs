@@ -13,16 +13,19 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::Core;
-use crate::snapshots::restore::{ReceivedSnapshot, StateValidator, are_own_sums, invalid_archive};
+use crate::snapshots::restore::{ReceivedSnapshot, StateValidator, are_own_sums, decode_origin, invalid_archive};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::pairs::{self, PairReader};
 use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, data_time};
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
+use holdfast_node::history::{self, Origin};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::command::Write;
-use holdfast_raft::restore::IncomingFile;
+use holdfast_raft::restore::{IncomingFile, StagedFile};
 use holdfast_raft::scratch::{ScratchFolder, ScratchState};
 use holdfast_raft::sites::ReplicatedStep;
 
@@ -82,7 +85,8 @@ impl ScratchSnapshot {
             for part in reader.push(&piece).map_err(invalid_archive)? {
                 match part {
                     ArchivePart::Meta(meta) => {
-                        let validator = StateValidator::new(&meta)?;
+                        let mut validator = StateValidator::new(&meta)?;
+                        validator.keeps_history = true;
                         ScratchFolder::of(&core.raft).require_space(meta.size).await.map_err(disk_error)?;
                         progress.begin("snapshot", meta.size);
                         begun = Some((validator, *meta));
@@ -121,8 +125,15 @@ impl ScratchSnapshot {
         self.state.apply_steps(steps).await.map_err(disk_error)
     }
 
+    pub(crate) async fn origin(&self) -> Result<Origin> {
+        let keys = vec![schema::key(Kind::Init, b""), Bytes::from_static(history::KEY)];
+        let mut found = self.state.state().get_all(keys).await?.into_iter().map(|found| Some(found?.value));
+        decode_origin(&self.meta, self.time, [found.next().flatten(), found.next().flatten()])
+    }
+
     /// Writes the records to a file that can be restored.
-    pub(crate) async fn stage(self, core: &Core) -> Result<ReceivedSnapshot> {
+    pub(crate) async fn write_file(&self, core: &Core) -> Result<ReceivedSnapshot> {
+        let origin = self.origin().await?;
         let (name, state) = (core.runtime.entropy.next_u64(), self.state.state());
         let begun = IncomingFile::begin(core.raft.disk(), core.raft.data_dir(), name, self.meta.size).await;
         let mut incoming = begun.map_err(disk_error)?;
@@ -130,7 +141,7 @@ impl ScratchSnapshot {
             let mut pages = state.pages(b"");
             while let Some(page) = pages.records().await? {
                 let mut records = Vec::new();
-                for (key, found) in &page {
+                for (key, found) in page.iter().filter(|(key, _)| key != history::KEY) {
                     pairs::append_record(&mut records, key, &found.value);
                 }
                 incoming.write(&records).await?;
@@ -142,8 +153,29 @@ impl ScratchSnapshot {
             incoming.discard().await;
             return Err(disk_error(error));
         }
-        ReceivedSnapshot::finish(incoming, (self.meta, self.time), self.sums, self.sealed).await.map_err(disk_error)
+        let (meta, sums, sealed) = (self.meta.clone(), self.sums.clone(), self.sealed.clone());
+        Ok(ReceivedSnapshot { meta, origin, incoming, sums, sealed })
     }
+}
+
+/// Reads a file that [`ReceivedSnapshot::stage`] has written.
+pub(crate) async fn read_staged_file(core: &Core, file: &StagedFile) -> Result<ScratchState> {
+    ScratchFolder::of(&core.raft).require_space(file.len).await.map_err(disk_error)?;
+    let mut state = ScratchState::create(&core.raft).await.map_err(disk_error)?;
+    let opened = core.raft.disk().open(&file.path(core.raft.data_dir()), FileOptions::READ).await?;
+    let (mut pieces, mut pairs, progress) = (opened.into_stream(), PairReader::default(), LoadProgress::default());
+    progress.begin("snapshot", file.len);
+    while let Some(piece) = pieces.next().await.transpose()? {
+        let mut writes = Vec::new();
+        pairs.push(&piece);
+        while let Some((key, value)) = pairs.next_pair().map_err(invalid_archive)? {
+            writes.push(Write::Put { key, value });
+        }
+        state.apply_steps(vec![ReplicatedStep::Write { writes, sealed: Vec::new() }]).await.map_err(disk_error)?;
+        progress.advance(piece.len() as u64);
+    }
+    state.flush().await.map_err(disk_error)?;
+    Ok(state)
 }
 
 /// Stores the output of a [`StateValidator`].

@@ -1,23 +1,39 @@
-//! `server -restore=FILE`: an empty node creates a cluster with the state of a snapshot. No init is needed, whose keys
-//! would be useless after the restore.
+//! `server -restore`: an empty node creates a cluster with the state of a backup. No init is needed, whose keys would be
+//! useless after the restore. The flag is safe on all nodes at once, and may stay in a unit file.
 
 use std::path::Path;
 use std::time::Duration;
 
-use futures_util::TryStreamExt;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::Core;
-use crate::snapshots::log_archive::startup::ArchiveSource;
-use crate::snapshots::restore::{receive_archive, restore_archive};
+use crate::snapshots::log_archive::startup::BackupChoices;
+use crate::snapshots::restore::describe_origin;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::records::{codec, plain};
-use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_node::history::{self, Cause, Entry, HISTORY_VERSION};
+use holdfast_node::relatives::founder::{FoundingGuard, FoundingState, RunningCluster, Target};
 use holdfast_node::seal::ClusterKey;
 use holdfast_node::unseal::init::wait_for_leadership;
 use holdfast_raft::command::{Batch, CommandBody, Write};
+
+/// File in the data directory while this node founds a cluster. It tells such a node from one that has joined a cluster,
+/// and has not received or applied its data yet.
+const MARKER_FILE: &str = "restoring";
+
+/// Returns the `retry_join` targets; `None` while `auto_join` has no result yet.
+pub type TargetSource<'a> = &'a (dyn Fn() -> Option<Vec<Target>> + Sync);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StartupOutcome {
+    Restored,
+    HasData,
+    /// Another node has restored the backup, or its cluster still runs.
+    Joins,
+}
 
 /// Maximum wait for the version of the new cluster.
 const VERSION_WAIT: Duration = Duration::from_secs(30);
@@ -28,43 +44,132 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum attempts to commit each record of the new cluster.
 const PROPOSAL_ATTEMPTS: usize = 12;
 
-/// Creates the cluster and restores the snapshot; the unseal keys of the snapshot unseal it. A node with data keeps its
-/// data, so that a restart with the same arguments changes nothing. Returns whether the snapshot was restored.
+/// Like [`restore_or_join`] without targets. Returns whether the snapshot was restored.
 ///
 /// # Errors
 /// If the snapshot is invalid, or the disk fails.
 // An `async fn` would be compiled again, with the code of Raft that it awaits, by each crate that calls it.
 #[inline(never)]
 pub fn restore_at_startup<'a>(core: &'a Core, archive: &'a Path) -> BoxFuture<'a, Result<bool>> {
-    Box::pin(restore_if_empty(core, archive))
+    Box::pin(async move { Ok(restore_or_join(core, archive, &|| Some(Vec::new())).await? == StartupOutcome::Restored) })
 }
 
-async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
-    plant!("startup-restore-not-resumed" if core.raft.identity().cluster().is_some(), return Ok(false));
-    if core.node.seal_config().await?.is_some() {
-        return Ok(false);
-    }
-    let received = match ArchiveSource::find(&core.runtime.disk, archive).await? {
-        Some(source) => source.stage(core).await?,
-        None => {
-            let file = core.runtime.disk.open(archive, FileOptions::READ).await?;
-            receive_archive(core, file.into_stream().map_err(Error::from)).await?
+/// Creates the cluster and restores the backup, unless this node has data or a target has that cluster. The unseal keys of
+/// the backup unseal it.
+///
+/// # Errors
+/// If the backup is invalid, the disk fails, or the operator seems to expect other data than this node would serve.
+#[inline(never)]
+pub fn restore_or_join<'a>(
+    core: &'a Core,
+    argument: &'a Path,
+    targets: TargetSource<'a>,
+) -> BoxFuture<'a, Result<StartupOutcome>> {
+    Box::pin(async move {
+        let (disk, marker) = (core.raft.disk(), core.raft.data_dir().join(MARKER_FILE));
+        let is_resumed = disk.read_if_exists(&marker).await?.is_some();
+        plant!("startup-restore-not-resumed", let is_resumed = false);
+        let outcome =
+            match core.node.seal_config().await?.is_some() || core.raft.identity().cluster().is_some() && !is_resumed {
+                true => require_same_source(core, argument).await.map(|()| StartupOutcome::HasData)?,
+                false => restore_if_founder(core, argument, targets, &marker).await?,
+            };
+        if disk.read_if_exists(&marker).await?.is_some() {
+            disk.remove(&marker).await?;
         }
+        Ok(outcome)
+    })
+}
+
+async fn find_backups(core: &Core, argument: &Path) -> Result<BackupChoices> {
+    BackupChoices::find(&core.runtime, core.mounts.environment(), argument).await
+}
+
+/// Refuses a corrected argument on a node that has restored another backup: it would go on serving the wrong data.
+async fn require_same_source(core: &Core, argument: &Path) -> Result<()> {
+    let own = core.raft.identity().cluster().map(|cluster| cluster.id).unwrap_or_default();
+    let entries = history::stored(&core.node).await?.map(|(history, _)| history.entries).unwrap_or_default();
+    let source = entries
+        .into_iter()
+        .rfind(|entry| entry.cluster_id == own && entry.source.is_some())
+        .and_then(|entry| entry.source);
+    let Some((first, identifier)) = source.filter(|(first, _)| Path::new(first) != argument) else { return Ok(()) };
+    // A flag that names nothing must not stop a node with data.
+    let Ok(Ok(backup)) = find_backups(core, argument).await.map(|found| found.into_only(core.runtime.clock.now()))
+    else {
+        return Ok(());
     };
+    match backup.origin().await {
+        Ok(origin) if origin.cluster_id != own && backup.identifier(&origin) != identifier => {
+            Err(Error::invalid(format!(
+                "this node has the data that -restore={first} has restored, and nothing was changed. To start from the other \
+             backup, stop all nodes and move their data directories aside. To keep the data, remove the flag"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn restore_if_founder(
+    core: &Core,
+    argument: &Path,
+    targets: TargetSource<'_>,
+    marker: &Path,
+) -> Result<StartupOutcome> {
+    let founding = FoundingGuard::new(&core.node);
+    // A node with a log cannot join a cluster.
+    if core.node.is_in_cluster() || core.raft.log_end().is_some() {
+        founding.set(FoundingState::Founding);
+    } else if let Some(cluster) = founding.choose_founder(targets).await {
+        return require_relative(core, argument, &cluster).await.map(|()| StartupOutcome::Joins);
+    }
+    let backup = find_backups(core, argument).await?.into_only(core.runtime.clock.now())?;
+    let identifier = backup.origin().await.map(|origin| backup.identifier(&origin)).unwrap_or_default();
+    let received = backup.receive(core).await?;
+    core.raft.disk().replace(marker, Bytes::new()).await?;
     core.raft.initialize(&core.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
     wait_for_leadership(&core.node).await?;
     apply_log(core).await?;
     if core.node.seal_config().await?.is_some() {
-        received.discard(core).await;
-        return Ok(false);
+        received.discard().await;
+        return Ok(StartupOutcome::HasData);
     }
     // An earlier attempt may have created the cluster already.
     if core.raft.identity().cluster().is_none() {
         create_cluster(core).await?;
     }
     wait_for_version(core).await?;
-    restore_archive(core, &received, true).await?;
-    Ok(true)
+    let (time, cluster_id) =
+        (core.runtime.clock.now(), core.raft.identity().cluster().map(|cluster| cluster.id).unwrap_or_default());
+    tracing::warn!("restoring a snapshot: the new cluster starts with {}", describe_origin(&received.origin, time));
+    let source = Some((argument.to_string_lossy().into_owned(), identifier));
+    let entry =
+        Entry { id: cluster_id.clone(), cluster_id, cause: Cause::StartupRestore, time, source, ..Entry::default() };
+    let history = (core.raft.cluster_version() >= HISTORY_VERSION).then(|| received.origin.continued_by(entry));
+    core.raft.restore(received.stage(history.as_ref()).await?, true).await?;
+    Ok(StartupOutcome::Restored)
+}
+
+/// Refuses to join a cluster that has nothing to do with the backup. Without a readable backup the node joins, because the
+/// flag may be left from an earlier disaster.
+async fn require_relative(
+    core: &Core,
+    argument: &Path,
+    RunningCluster { target, id, keys }: &RunningCluster,
+) -> Result<()> {
+    let origins = match find_backups(core, argument).await {
+        Ok(found) => found.origins().await,
+        Err(_) => Vec::new(),
+    };
+    let mut known = origins.iter().flat_map(|origin| &origin.init).flat_map(|init| &init.cluster_keys).peekable();
+    if known.peek().is_some() && !known.any(|key| keys.contains(key)) {
+        return Err(Error::invalid(format!(
+            "the cluster {id:?} runs at {target}, and the backup is from another one. Stop that cluster, or remove either \
+             the target or the flag"
+        )));
+    }
+    tracing::warn!("-restore: restoring nothing, since the cluster {id:?} runs at {target}: this node joins it");
+    Ok(())
 }
 
 /// Waits until the node has applied its whole log, which may contain the restore of an interrupted attempt. There is no

@@ -1,19 +1,19 @@
 //! The snapshots that a node saves in its data directory before the cluster's state is replaced: by a restore, or by the
 //! copy of a failback. The files of restores expire; those of failbacks stay until an operator deletes them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use crate::Core;
 use crate::snapshots::file::write_snapshot;
-use holdfast_backend::logical::Result;
+use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::disk::DirEntry;
+use holdfast_base::runtime::disk::{DirEntry, FileOptions};
+use holdfast_base::runtime::failpoint::plant;
+use holdfast_node::history::UNDO_TIME as LIFETIME;
 use holdfast_raft::undo::UndoReport;
-
-const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Time between two searches for expired files.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
@@ -28,12 +28,41 @@ pub(crate) async fn save_before_restore(core: &Core, restore_bytes: u64) -> Opti
     if matches!(core.node.seal_config().await, Ok(None)) {
         return None;
     }
-    let file = write_undo_file(core, restore_bytes).await.map(|path| path.display().to_string());
+    let saved = write_unfinished(core, restore_bytes).await;
+    Some(publish(core, saved, &file_name(core.runtime.clock.now())).await)
+}
+
+/// Gives the file of [`write_unfinished`] its name, and logs the result.
+pub(crate) async fn publish(core: &Core, saved: Result<()>, name: &str) -> UndoReport {
+    let (directory, disk) = (core.raft.data_dir(), core.raft.disk());
+    let path = directory.join(name);
+    let rename = async {
+        saved?;
+        if disk.open(&path, FileOptions::READ).await.is_ok() {
+            return Err(Error::Unavailable(format!("{} exists already", path.display())));
+        }
+        rename_durably(core, &directory.join(UNFINISHED), &path).await
+    };
+    let file = rename.await.map(|()| path.display().to_string());
     match &file {
-        Ok(path) => tracing::warn!("saved the data that the restore replaces in {path}; the file stays for seven days"),
-        Err(error) => tracing::error!(%error, "could not save the data that the restore replaces, will restore anyway"),
+        Ok(path) => {
+            tracing::warn!("saved the data that the restore replaces in {path}; the file stays {}", lifetime_text(name))
+        }
+        Err(error) => {
+            discard_unfinished(core).await;
+            tracing::error!(%error, "could not save the data that the restore replaces");
+        }
     }
-    Some(UndoReport { node: core.raft.identity().label(), file: file.map_err(|error| error.to_string()) })
+    UndoReport { node: core.raft.identity().label(), file: file.map_err(|error| error.to_string()) }
+}
+
+fn lifetime_text(name: &str) -> &'static str {
+    if parse_file_name(name).is_some() { "for seven days" } else { "until an operator deletes it" }
+}
+
+pub(crate) async fn discard_unfinished(core: &Core) {
+    // The next restore overwrites the file if this fails.
+    let _ = core.raft.disk().remove(&core.raft.data_dir().join(UNFINISHED)).await;
 }
 
 /// Saves the state of a former primary, before a copy from the new primary undoes its last writes.
@@ -41,31 +70,35 @@ pub(crate) async fn save_before_restore(core: &Core, restore_bytes: u64) -> Opti
 /// # Errors
 /// If this node is sealed, or its disk has too little space.
 pub(crate) async fn save_before_failback(core: &Core, path: &Path) -> Result<()> {
-    write_whole(core, &path.with_extension("unfinished"), path, 0).await
+    let unfinished = path.with_extension("unfinished");
+    write_whole(core, &unfinished, 0).await?;
+    rename_durably(core, &unfinished, path).await
 }
 
-async fn write_undo_file(core: &Core, restore_bytes: u64) -> Result<PathBuf> {
-    let (directory, earlier) = (core.raft.data_dir(), list_undo_files(core).await?);
-    let mut time = core.runtime.clock.now();
-    while earlier.iter().any(|(_, file)| file.name == file_name(time)) {
-        time = time.plus(Duration::from_millis(1));
-    }
-    let path = directory.join(file_name(time));
+/// Saves the present state under a temporary name. The caller has paused the writes.
+pub(crate) async fn write_unfinished(core: &Core, restore_bytes: u64) -> Result<()> {
+    plant!(
+        "restore-without-undo-file",
+        return Ok(core.raft.disk().replace(&core.raft.data_dir().join(UNFINISHED), "".into()).await?)
+    );
     // So undo files take at most about half of the space, however often the cluster is restored.
-    let keep_free = earlier.iter().fold(restore_bytes, |sum, (_, file)| sum.saturating_add(file.len));
-    write_whole(core, &directory.join(UNFINISHED), &path, keep_free).await?;
-    Ok(path)
+    let keep_free =
+        list_undo_files(core).await?.iter().fold(restore_bytes, |sum, (_, file)| sum.saturating_add(file.len));
+    write_whole(core, &core.raft.data_dir().join(UNFINISHED), keep_free).await
 }
 
-async fn write_whole(core: &Core, unfinished: &Path, path: &Path, keep_free: u64) -> Result<()> {
-    let disk = core.raft.disk();
-    if let Err(error) = write_snapshot(core, &core.node.require_unsealed().await?, unfinished, keep_free).await {
+async fn write_whole(core: &Core, unfinished: &Path, keep_free: u64) -> Result<()> {
+    let written = write_snapshot(core, &core.node.require_unsealed().await?, unfinished, keep_free).await;
+    if written.is_err() {
         // The next attempt overwrites the file if this fails.
-        let _ = disk.remove(unfinished).await;
-        return Err(error);
+        let _ = core.raft.disk().remove(unfinished).await;
     }
-    disk.rename(unfinished, path).await?;
-    Ok(disk.sync_dir(core.raft.data_dir()).await?)
+    written.map(drop)
+}
+
+async fn rename_durably(core: &Core, from: &Path, to: &Path) -> Result<()> {
+    core.raft.disk().rename(from, to).await?;
+    Ok(core.raft.disk().sync_dir(core.raft.data_dir()).await?)
 }
 
 /// Deletes this node's expired undo files, also while it is sealed or a standby. It never returns.
@@ -74,7 +107,7 @@ async fn write_whole(core: &Core, unfinished: &Path, path: &Path, keep_free: u64
 pub fn expire_undo_files(core: Core) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         // A crash may have left a part of the secrets. No restore runs before the node is unsealed.
-        let _ = core.raft.disk().remove(&core.raft.data_dir().join(UNFINISHED)).await;
+        discard_unfinished(&core).await;
         loop {
             let earlier = core.runtime.clock.now();
             tokio::time::sleep(EXPIRY_INTERVAL).await;
@@ -101,7 +134,12 @@ async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEntry)>> {
     Ok(entries.filter_map(|entry| Some((parse_file_name(&entry.name)?, entry))).collect())
 }
 
-fn file_name(time: UnixTime) -> String {
+/// Returns the name of a file that never expires, because it has keys or accounts that the restore has removed.
+pub(crate) fn kept_file_name(time: UnixTime) -> String {
+    format!("undo-{}-kept.snap", time.file_stamp())
+}
+
+pub(crate) fn file_name(time: UnixTime) -> String {
     format!("undo-{}.snap", time.file_stamp())
 }
 

@@ -32,6 +32,7 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::root_key::{self, RootKey};
 use holdfast_backend::{
     Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits,
@@ -89,6 +90,19 @@ impl Backend for AwsEngine {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        // A static role has a key that IAM knows, or a change of it that an intent completes.
+        &[
+            (config::ROOT, holdfast_backend::root_key::RECORD_CLASS),
+            ("rotation/", holdfast_backend::root_key::RECORD_CLASS),
+            (static_role::STATIC_ROLES, RecordClass::Operations),
+            ("static-user/", RecordClass::Operations),
+            (user::ORPHANS, RecordClass::Operations),
+            (role::ROLES, RecordClass::Data),
+            ("config/lease", RecordClass::Data),
+        ]
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

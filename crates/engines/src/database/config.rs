@@ -17,7 +17,7 @@ use holdfast_base::duration;
 pub(super) const CONFIGS: &str = "config/";
 
 /// Storage prefix of the passwords of the connections' users.
-const ROOTS: &str = "root/";
+pub(super) const ROOTS: &str = "root/";
 
 /// Settings that are stored and returned as sent. `disable_escaping` has no effect.
 const SHOWN_ONLY: &[&str] = &["max_open_connections", "max_idle_connections", LIFETIME, "disable_escaping"];

@@ -11,6 +11,7 @@ mod mysql;
 mod postgres;
 mod postgres_url;
 mod role;
+mod rollback;
 mod routes;
 mod schedule;
 mod sessions;
@@ -29,6 +30,7 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Response, Result};
 use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::rollback::RecordClasses;
 use holdfast_backend::{
     Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits, json,
 };
@@ -50,6 +52,10 @@ impl Backend for Database {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        rollback::CLASSES
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

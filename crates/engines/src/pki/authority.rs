@@ -356,4 +356,4 @@ fn check_name(what: &str, name: &str) -> Result<()> {
     }
 }
 
-const AUTHORITY: &str = "authority";
+pub(super) const AUTHORITY: &str = "authority";

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use x509_cert::Certificate;
 use x509_cert::crl::{RevokedCert, TbsCertList};
@@ -18,6 +19,7 @@ use super::certificate::{encode_extension, encode_octets, encode_time, encoding_
 use super::encoded::{self, CRL_ISSUER, OriginalDer};
 use super::{key_pair, store};
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{Call, MountTxn, json};
 use holdfast_base::limits;
 use holdfast_base::runtime::failpoint::plant;
@@ -144,6 +146,17 @@ pub(super) async fn raise_number(txn: &mut dyn MountTxn, issuer: &str, number: u
     let lists: IssuerCrls = json::get(txn, &path).await?.unwrap_or_default();
     json::put(txn, &path, &IssuerCrls { number: lists.number.max(number), ..lists });
     Ok(())
+}
+
+/// Continues the published numbers after a rollback, and makes the next request build both CRLs.
+pub(super) fn merge_counters(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let (past, present) = merge.load::<IssuerCrls>().await?;
+        let (past, present) = (past.unwrap_or_default(), present.unwrap_or_default());
+        let (revocations, number) = (past.revocations.max(present.revocations), past.number.max(present.number));
+        json::put(merge.past, merge.key, &IssuerCrls { revocations, number, ..IssuerCrls::default() });
+        Ok(())
+    })
 }
 
 /// Returns when a certificate was added to any CRL of the mount.
@@ -419,5 +432,5 @@ pub(super) async fn tidy(
 
 /// Storage prefix of the revocations.
 pub(super) const REVOKED: &str = "revoked/";
-const LISTS: &str = "crls/";
-const TEXTS: &str = "crl-texts/";
+pub(super) const LISTS: &str = "crls/";
+pub(super) const TEXTS: &str = "crl-texts/";

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use rcgen::SigningKey as _;
 use serde::{Deserialize, Serialize};
 use ssh_key::public::{EcdsaPublicKey, Ed25519PublicKey, KeyData, RsaPublicKey};
@@ -13,6 +14,7 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 use crate::reference::find_by_reference;
 use crate::transit::{KeyKind, KeyVersion, signing_key_pair};
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{MountTxn, json};
 
 /// Issuers of the mount, and the id of the default one.
@@ -63,6 +65,25 @@ impl Authority {
             _ => Error::invalid(format!("unable to find issuer for reference: {reference}")),
         })
     }
+}
+
+/// Keeps the issuers that were added after a backup, because hosts may trust only them.
+pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let (past, Some(present)) = merge.load::<Authority>().await? else { return Ok(()) };
+        let mut merged = past.unwrap_or_default();
+        for (id, mut issuer) in present.issuers {
+            if merged.issuers.values().any(|earlier| earlier.name == issuer.name) {
+                issuer.name.clear();
+            }
+            merged.issuers.entry(id).or_insert(issuer);
+        }
+        if merged.default.is_empty() {
+            merged.default = present.default;
+        }
+        merged.store(merge.past);
+        Ok(())
+    })
 }
 
 impl Issuer {
@@ -171,7 +192,7 @@ fn encoding_error() -> Error {
     Error::Internal("could not encode a key in the OpenSSH format".into())
 }
 
-const AUTHORITY: &str = "authority";
+pub(super) const AUTHORITY: &str = "authority";
 
 /// Bytes of an imported public key above which its comment is dropped. All issuers share one record.
 const PUBLIC_KEY_LINE_MAX: usize = 4096;

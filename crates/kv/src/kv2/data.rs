@@ -109,6 +109,12 @@ pub(super) async fn recover(call: Call<'_>, source: &str, snapshot: &mut dyn Mou
     Ok(())
 }
 
+/// Returns whether the latest version at the path of a recovery is neither deleted nor destroyed.
+pub(super) async fn has_readable_version(call: Call<'_>) -> Result<bool> {
+    let metadata = Metadata::load(call.txn, call.path.strip_prefix("data/").unwrap_or_default()).await?;
+    Ok(metadata.is_some_and(|own| own.versions.get(&own.current).is_some_and(|latest| latest.is_readable(call.now))))
+}
+
 /// Returns the data of the latest version, unless that is deleted or destroyed.
 async fn load_latest(txn: &mut dyn MountTxn, path: &str, metadata: &Metadata, now: UnixTime) -> Result<Option<Value>> {
     match metadata.versions.get(&metadata.current).is_some_and(|latest| latest.is_readable(now)) {

@@ -22,6 +22,7 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Operation, Response, Result};
 use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, MountTxn};
 use record::Config;
 
@@ -35,6 +36,10 @@ impl Backend for Kv2 {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        &[("", RecordClass::Data)]
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {
@@ -60,6 +65,10 @@ impl Backend for Kv2 {
         snapshot: &'a mut dyn MountTxn,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(data::recover(call, source, snapshot))
+    }
+
+    fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(data::has_readable_version(call))
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

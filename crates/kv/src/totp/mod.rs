@@ -13,6 +13,8 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::rollback::RecordMerge;
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, json};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
@@ -31,6 +33,10 @@ impl Backend for Totp {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        &[(FOLDER, RecordClass::Mixed(merge_key))]
     }
 
     fn issuing_reads(&self) -> &'static [&'static str] {
@@ -199,6 +205,22 @@ fn storage_key(name: &str) -> String {
 fn is_valid_name(name: &str) -> bool {
     let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     name.starts_with(word) && name.ends_with(word) && name.chars().all(|c| word(c) || "-.@".contains(c))
+}
+
+/// Authenticators have the secrets of later keys, and a used code must stay used.
+fn merge_key(mut merge: RecordMerge<'_>) -> futures_util::future::BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        match merge.load::<Key>().await? {
+            (Some(past), Some(present))
+                if !Secret::from(past.secret.as_str()).constant_time_eq(present.secret.as_bytes()) =>
+            {
+                merge.report_loss()
+            }
+            (_, Some(_)) => merge.take_present().await?,
+            (_, None) => {}
+        }
+        Ok(())
+    })
 }
 
 const FOLDER: &str = "keys/";

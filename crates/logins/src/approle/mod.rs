@@ -18,6 +18,7 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
 use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, MountTxn, RenewalLimits};
 use holdfast_base::runtime::Entropy;
 use role::Role;
@@ -36,7 +37,7 @@ mod key {
     /// Folder of a role's secret ids. `role` is the UUID of the role's record, so a role that was deleted and created
     /// again does not get the earlier secret ids.
     pub fn secret_ids_folder(role: &str) -> String {
-        format!("secret-id/{role}/")
+        format!("{}{role}/", super::secret_id::RECORDS)
     }
 
     /// Folder of the records that map accessors to secret ids. `role` is the UUID of the role's record.
@@ -82,6 +83,19 @@ impl Backend for AppRole {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        // The merge of a secret id also deletes its entries in the indexes.
+        &[
+            (secret_id::RECORDS, RecordClass::Access(secret_id::merge)),
+            ("accessor/", RecordClass::Data),
+            ("ends/", RecordClass::Data),
+            ("removed/", RecordClass::Data),
+            ("role/", RecordClass::Data),
+            ("role-id/", RecordClass::Data),
+            (key::SALT, RecordClass::Data),
+        ]
     }
 
     fn harmless_writes(&self) -> &'static [&'static str] {

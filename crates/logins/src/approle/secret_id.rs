@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -15,10 +16,14 @@ use crate::roles;
 use holdfast_backend::import::salted_hmac;
 use holdfast_backend::logical::route::FieldKind;
 use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{Call, MountTxn, fields, json as record};
 use holdfast_base::cidr::Cidr;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::mark_if;
+
+/// Folder of the secret ids of all roles.
+pub(super) const RECORDS: &str = "secret-id/";
 
 /// Folder of an index: secret ids in the order in which they expire.
 const ENDS: &str = "ends/";
@@ -297,6 +302,22 @@ fn secret_id_to_json(secret: &SecretId) -> Value {
         "metadata": secret.metadata,
         "cidr_list": secret.cidrs.to_strings(),
         "token_bound_cidrs": secret.token_cidrs.to_strings(),
+    })
+}
+
+/// A secret id survives a rollback if both sides have it. It keeps its present number of uses.
+pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let Some((role, hash)) = merge.key[RECORDS.len()..].split_once('/') else { return Ok(()) };
+        let (Some(past), present) = merge.load::<SecretId>().await? else { return Ok(()) };
+        let is_role_deleted = merge.present.get(&format!("{DELETED_ROLES}{role}")).await?.is_some();
+        let place = SecretIdLocation { role, hash: hash.to_string() };
+        match present.filter(|present| present.accessor == past.accessor && !is_role_deleted) {
+            Some(present) if present.num_uses != past.num_uses => place.insert(merge.past, &present),
+            None if merge.keeps_denial(Some(UnixTime(past.created))) => place.remove(merge.past, &past),
+            _ => {}
+        }
+        Ok(())
     })
 }
 

@@ -23,6 +23,7 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::root_key;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 use role::{Caller, Role};
@@ -36,6 +37,15 @@ impl Backend for Aws {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        &[
+            ("config", holdfast_backend::root_key::RECORD_CLASS),
+            ("rotation/", holdfast_backend::root_key::RECORD_CLASS),
+            ("role/", RecordClass::Data),
+            ("sts/", RecordClass::Data),
+        ]
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

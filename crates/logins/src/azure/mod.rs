@@ -19,6 +19,7 @@ use crate::{roles, root_rotation};
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::root_key;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 
@@ -31,6 +32,14 @@ impl Backend for Azure {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        &[
+            ("config", holdfast_backend::root_key::RECORD_CLASS),
+            ("rotation/", holdfast_backend::root_key::RECORD_CLASS),
+            ("role/", RecordClass::Data),
+        ]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

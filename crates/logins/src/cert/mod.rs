@@ -21,6 +21,7 @@ use serde_json::Value;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, ExternalContext, ExternalIntent, RecordWrite, RenewalLimits};
 
 /// The first cluster version whose nodes all read long lists, delta lists and lists of version 1, and know
@@ -36,6 +37,19 @@ impl Backend for Cert {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        // The present CRLs have the later revocations.
+        &[
+            ("cert/", RecordClass::Data),
+            ("config", RecordClass::Data),
+            (crl_store::LISTS, RecordClass::Operations),
+            (crl_store::PARTS, RecordClass::Operations),
+            ("crl-version", RecordClass::Operations),
+            ("crl-source/", RecordClass::Operations),
+            ("crl-fetched/", RecordClass::Operations),
+        ]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

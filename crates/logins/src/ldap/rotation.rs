@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use serde_json::Value;
 use subtle::ConstantTimeEq;
 
@@ -12,6 +13,7 @@ use super::config::{self, Config};
 use super::directory::LdapConnection;
 use crate::CLUSTER_VERSION;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record, passwords,
 };
@@ -19,7 +21,7 @@ use holdfast_base::runtime::TaskLock;
 
 /// Key of the last password that the directory has accepted. It is apart from the configuration, because the result of a
 /// change must not replace what an operator has written meanwhile.
-const ACCEPTED: &str = "accepted-bindpass";
+pub(super) const ACCEPTED: &str = "accepted-bindpass";
 
 /// Name of the last password that the directory has refused, in the mount's memory.
 const REFUSED: &str = "refused-bindpass";
@@ -98,6 +100,23 @@ async fn connect(outside: &mut ExternalContext<'_>) -> Result<Option<(Config, Ld
     }
     let directory = LdapConnection::connect(outside.runtime, &config).await?;
     Ok(Some((config, directory)))
+}
+
+/// After a rotation, only the present password works. Otherwise the configuration is data.
+pub(super) fn merge_config(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let Some(present) = config::load(merge.present).await? else { return Ok(()) };
+        let has_rotated = !present.next_bindpass.is_empty() || merge.has_changed(ACCEPTED).await?;
+        match config::load(merge.past).await? {
+            _ if !has_rotated => {}
+            Some(past) if past.binddn == present.binddn => {
+                let Config { bindpass, next_bindpass, .. } = present;
+                config::store(merge.past, &Config { bindpass, next_bindpass, ..past });
+            }
+            _ => merge.take_present().await?,
+        }
+        Ok(())
+    })
 }
 
 fn is_next(config: &Config, password: &str) -> bool {

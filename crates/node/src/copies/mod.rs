@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 
-use self::verdict::{Observation, Verdict, Verdicts};
+use self::verdict::{Observation, PROVEN_PREFIX, Verdict, Verdicts};
 use crate::Node;
 use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
@@ -31,6 +31,11 @@ const SUPERSEDED: &str = "this node was removed from service, because another cl
     cluster. Its data is unchanged, and may be newer than the snapshot. To join the restored cluster, stop this node, \
     move its data directory aside and start it again. To keep the old cluster, stop all nodes of both, and start only \
     the old ones";
+
+/// The message of a node whose cluster was started beside a serving relative.
+const MISTAKE: &str = "this cluster has stopped, because it was restored or recovered while a cluster with the same data \
+    served. Its data is unchanged. To join the serving cluster, stop this node, move its data directory aside and start it \
+    again. To keep this cluster, stop all nodes of both, and run `operator raft recover` here";
 
 /// Interval at which the verdicts are updated.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
@@ -56,6 +61,8 @@ struct CopyState {
     /// Whether this starting node still has to try its `retry_join` targets.
     is_searching: bool,
     is_superseded: bool,
+    /// Whether the rule for relatives has stopped this cluster permanently.
+    is_mistake: bool,
     /// Boot time of the last answer of any copy.
     last_contact: Option<Duration>,
 }
@@ -148,7 +155,31 @@ impl Node {
 
     /// Returns the message for clients of a node that [was removed](Node::is_self_removed).
     pub fn removal_message(&self) -> &'static str {
-        if self.raft.transport().removal_notice().is_some() { REMOVED } else { SUPERSEDED }
+        match self.raft.transport().removal_notice() {
+            Some(_) => REMOVED,
+            None if self.copies.state().is_mistake => MISTAKE,
+            None => SUPERSEDED,
+        }
+    }
+
+    pub(crate) fn recorded_copies(&self) -> Vec<String> {
+        self.copies.state().verdicts.recorded()
+    }
+
+    /// Stops all running members until their next start, although the cluster serves.
+    pub(crate) async fn obey_successor(&self, founding: &str) {
+        drop(self.judge_copies(&[format!("{PROVEN_PREFIX}{founding}")]));
+        self.exchange_copies().await;
+    }
+
+    /// Sets the relative beside which this cluster was started by mistake.
+    pub(crate) fn set_stopped_by(&self, relative: Option<&str>) {
+        let mut state = self.copies.state();
+        if let Some(relative) = relative.filter(|_| !state.is_mistake) {
+            tracing::error!(relative, "{MISTAKE}");
+        }
+        state.is_mistake = relative.is_some();
+        self.raft.transport().set_superseded(state.is_superseded || state.is_mistake);
     }
 
     /// Returns whether this node must stay sealed, because a successor may have replaced its cluster.
@@ -217,7 +248,7 @@ impl Node {
         let successor = state.verdicts.unrecorded(|verdict| verdict == Verdict::Obey).pop();
         if state.is_superseded != successor.is_some() {
             state.is_superseded = successor.is_some();
-            self.raft.transport().set_superseded(state.is_superseded);
+            self.raft.transport().set_superseded(state.is_superseded || state.is_mistake);
             match successor {
                 Some(successor) => tracing::error!(successor, "{SUPERSEDED}"),
                 None => tracing::warn!(

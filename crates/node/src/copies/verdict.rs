@@ -11,6 +11,9 @@ const OUTAGE: Duration = Duration::from_secs(30);
 /// Time in which a sealed node can learn that its cluster serves, or has recorded the copy.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
+/// Begins the id of a relative whose claim has shown that it is the successor. No service of this cluster changes that.
+pub(super) const PROVEN_PREFIX: &str = "successor/";
+
 /// Maximum number of unrecorded copies in memory.
 const UNRECORDED_MAX: usize = 64;
 
@@ -45,7 +48,8 @@ pub(super) struct Verdicts {
 impl Verdicts {
     pub(super) fn add(&mut self, id: &str, now: Duration) {
         if !self.recorded.contains(id) && self.unrecorded.len() < UNRECORDED_MAX {
-            self.unrecorded.entry(id.to_string()).or_insert((Verdict::Wait, now));
+            let verdict = if id.starts_with(PROVEN_PREFIX) { Verdict::Obey } else { Verdict::Wait };
+            self.unrecorded.entry(id.to_string()).or_insert((verdict, now));
         }
     }
 
@@ -54,10 +58,14 @@ impl Verdicts {
         self.recorded.insert(id.to_string());
     }
 
+    pub(super) fn recorded(&self) -> Vec<String> {
+        self.recorded.iter().cloned().collect()
+    }
+
     /// Takes note that a quorum has confirmed an unsealed leader after this node learned of the copy.
     pub(super) fn ignore(&mut self, id: &str) {
         plant!("copy-removes-original", return);
-        if let Some((verdict, _)) = self.unrecorded.get_mut(id) {
+        if let Some((verdict, _)) = self.unrecorded.get_mut(id).filter(|_| !id.starts_with(PROVEN_PREFIX)) {
             *verdict = Verdict::Ignore;
         }
     }

@@ -110,6 +110,9 @@ pub(crate) async fn run(node: &Node) {
         let pause = tokio::time::sleep(RETRY_PAUSE);
         let record_results = async {
             while let Some(result) = running.next().await {
+                if Result::is_ok(&result) {
+                    node.relatives.set_last_service(Some(node.runtime.clock.boot()));
+                }
                 record_result(node, result);
             }
             std::future::pending().await
@@ -121,6 +124,7 @@ pub(crate) async fn run(node: &Node) {
         }
         if node.cached_secrets().is_none() || node.raft.fault().is_some() {
             running.clear();
+            node.relatives.set_last_service(None);
             log.missing_since = None;
             continue;
         }

@@ -59,6 +59,11 @@ pub fn mount_change_prefix() -> Bytes {
     schema::key(Kind::Pending, b"mount/")
 }
 
+/// Returns the key of the record that says who has locked a namespace.
+pub fn lock_owner(namespace: NamespaceId) -> Bytes {
+    namespace.system_key("lock-owner", b"")
+}
+
 fn with_number(prefix: &[u8], namespace: NamespaceId) -> Bytes {
     [prefix, namespace.number().to_be_bytes().as_slice()].concat().into()
 }

@@ -213,10 +213,12 @@ impl Transport {
             return self.admit_site(hello, proven).map_err(Refusal::from);
         }
         let has_log = self.peer_table().last_log.is_some();
+        let is_restoring = self.peer_table().is_restoring;
         let rules = AdmissionContext {
             identity: &self.0.identity,
             book: &self.0.book,
             has_log,
+            is_restoring,
             removed: &|incarnation| self.removal_index(incarnation),
             old_grant: &|cluster_id| self.peer_table().old_grants.get(cluster_id).cloned(),
             cluster_version: &|| self.peer_table().cluster_version,

@@ -153,6 +153,8 @@ pub(super) struct AdmissionContext<'a> {
     pub(super) book: &'a AddressBook,
     /// Whether this node's log had entries at its start.
     pub(super) has_log: bool,
+    /// Whether this node runs `-restore`, and so answers other such nodes without a cluster.
+    pub(super) is_restoring: bool,
     /// Returns the log index of an incarnation's committed removal.
     pub(super) removed: &'a (dyn Fn(Incarnation) -> Option<u64> + Send + Sync),
     /// Returns this node's grant of an older cluster that its cluster has replaced.
@@ -178,6 +180,16 @@ pub(super) fn admit(
     }
     if hello.label.len() > MAX_LABEL {
         return Err(HelloReply::Refused("the node_id is too long".into()).into());
+    }
+    let peer = |label: &str| PeerInfo {
+        incarnation,
+        label: label.to_string(),
+        public_key: proven,
+        purpose: hello.purpose,
+        remote: None,
+    };
+    if rules.is_restoring && hello.purpose == ConnectionPurpose::Join {
+        return Ok(peer(&hello.label));
     }
     let Some(cluster) = rules.identity.cluster() else {
         // A joining node gets its grant before any entry. A recovery keeps the log and deletes the grant.
@@ -208,13 +220,6 @@ pub(super) fn admit(
     if knows < version {
         return Err(HelloReply::Refused(format_version_refusal(knows, version)).into());
     }
-    let peer = |label: &str| PeerInfo {
-        incarnation,
-        label: label.to_string(),
-        public_key: proven,
-        purpose: hello.purpose,
-        remote: None,
-    };
     match hello.purpose {
         ConnectionPurpose::Join => {
             admit_joiner(incarnation, proven, rules).map(|()| peer(&hello.label)).map_err(Refusal::from)

@@ -64,6 +64,7 @@ impl Fixture {
             identity: &self.ours,
             book: &self.book,
             has_log: false,
+            is_restoring: false,
             removed: &|incarnation| self.removed.get(&incarnation).copied(),
             old_grant: &|_| None,
             cluster_version: &|| self.version,

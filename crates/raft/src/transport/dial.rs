@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::admission::{self, Hello, HelloReply, Introduction, MAX_HELLO, PROTOCOL};
 use super::frame;
-use super::kind::MessageKind;
+use super::kind::{MessageKind, MessageType};
 use super::mux::{CallError, Mux};
 use super::refusal::RefusalCode;
 use super::{ConnectionPurpose, PeerInfo, Transport};
@@ -47,6 +47,30 @@ pub struct JoinReply {
     pub body: Bytes,
     /// The key that TLS has proved. It is the key of the granting node, unless another node has passed the answer on.
     pub public_key: PublicKey,
+}
+
+/// Sends [`MessageType::Relatives`] to any node. Returns its incarnation, and its answer.
+///
+/// # Errors
+/// [`DialError::Retry`] if the node belongs to no cluster. A node that lacks the message counts as unreachable.
+pub async fn ask_about_cluster(
+    transport: &Transport,
+    address: &str,
+    body: Bytes,
+    deadline: Duration,
+) -> Result<(Incarnation, Bytes), DialError> {
+    let admitted = transport.send_hello(address, ConnectionPurpose::Join, None).await?;
+    let incarnation = admitted.theirs.incarnation;
+    let mux = transport.start_mux(admitted, "", ConnectionPurpose::Join);
+    let result = mux.call(MessageType::Relatives, body, deadline).await;
+    mux.close();
+    let unreachable = |error: CallError| DialError::Unreachable { address: address.into(), reason: error.to_string() };
+    Ok((incarnation, result.map_err(unreachable)?))
+}
+
+/// Sets whether this node answers [`ask_about_cluster`] although it belongs to no cluster.
+pub fn set_restoring(transport: &Transport, is_restoring: bool) {
+    transport.peer_table().is_restoring = is_restoring;
 }
 
 pub(super) struct AdmittedStream {

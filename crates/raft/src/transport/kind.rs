@@ -91,6 +91,8 @@ messages! {
     FailoverPoll = 15,
     /// Asks the active node for a read index, and to count reads for the rate limits.
     CountedReads = 36,
+    /// Asks a node that is not a member of this cluster what it belongs to, and since when that cluster serves.
+    Relatives = 43,
     /// Exchanges the ids of restored copies that the cluster has not recorded.
     Copies = 51,
     /// Seals the receiver without the log, or asks for its pending seals.
@@ -157,7 +159,9 @@ impl MessageType {
     /// Returns the purpose of the connections on which this kind may be sent.
     pub(super) fn purpose(self) -> ConnectionPurpose {
         match self {
-            MessageType::JoinChallenge | MessageType::JoinAnswer | MessageType::Activate => ConnectionPurpose::Join,
+            MessageType::JoinChallenge | MessageType::JoinAnswer | MessageType::Activate | MessageType::Relatives => {
+                ConnectionPurpose::Join
+            }
             MessageType::Replicate => ConnectionPurpose::Site,
             _ => ConnectionPurpose::Member,
         }

@@ -53,7 +53,7 @@ use tokio::task::AbortHandle;
 pub use admission::{Fitness, REMOVED, RemovalNotice};
 pub(crate) use confirm_leadership::is_majority;
 pub use copies::CopyHook;
-pub use dial::{DialError, JoinReply};
+pub use dial::{DialError, JoinReply, ask_about_cluster, set_restoring};
 pub use kind::{MessageKind, MessageType};
 pub use link::has_outgoing_connection;
 pub use mux::CallError;

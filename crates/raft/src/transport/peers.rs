@@ -64,6 +64,8 @@ pub(super) struct PeerTable {
     pub(super) recovered_peer: Option<String>,
     /// Whether this node obeys a copy as the successor of its cluster.
     pub(super) is_superseded: bool,
+    /// Whether this node runs `-restore`.
+    pub(super) is_restoring: bool,
     /// On a copy: the boot time of the last hello of each unsealed node of the original.
     pub(super) unsealed_originals: BTreeMap<Incarnation, Duration>,
     /// Reasons why peers do not admit this node, by the address that it connected to.
@@ -103,6 +105,7 @@ impl PeerTable {
             removed: None,
             recovered_peer: None,
             is_superseded: false,
+            is_restoring: false,
             unsealed_originals: BTreeMap::new(),
             refusals: BTreeMap::new(),
             member_refusals: BTreeMap::new(),

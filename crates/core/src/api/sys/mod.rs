@@ -35,6 +35,7 @@ pub(crate) mod raft_snapshot;
 mod rekey;
 mod remount;
 mod replication;
+mod rollback;
 mod share_backup;
 pub(crate) mod snapshot_auto;
 mod snapshot_export;
@@ -72,6 +73,7 @@ static TABLES: &[&[Endpoint]] = &[
     raft_snapshot::ENDPOINTS,
     snapshot_load::ENDPOINTS,
     snapshot_auto::ENDPOINTS,
+    rollback::ENDPOINTS,
     leases::ENDPOINTS,
     remount::ENDPOINTS,
     kv::ENDPOINTS,

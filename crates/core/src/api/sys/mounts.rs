@@ -155,7 +155,11 @@ async fn enable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mou
     Ok(Response::empty())
 }
 
+const TRANSIT_LOSS: &str =
+    "a transit mount lacks the key versions since the snapshot, and accepts versions that were retired";
+
 /// Starts to copy the mount at `source` in a loaded snapshot to `path`. The mount appears when the copy is complete.
+/// Only a careful caller needs `force` for transit, because the callers of release 0.3.0 do not send it.
 pub(crate) async fn recover_mount(
     core: &Core,
     txn: &mut BarrierTxn,
@@ -163,7 +167,7 @@ pub(crate) async fn recover_mount(
     snapshot: &mut BarrierTxn,
     source: &str,
     snapshot_id: &str,
-    force: bool,
+    (force, is_careful): (bool, bool),
 ) -> Result<Response> {
     let [path, source] = [path, source].map(|path| full_path(MountClass::Secret, path));
     let (router, _) = core.mounts.table_in_txn(snapshot).await?;
@@ -173,6 +177,9 @@ pub(crate) async fn recover_mount(
         (MountClass::Secret, "pki") if !force => Some(
             "a PKI mount loses the certificates and revocations since the snapshot: use force to recover it".into(),
         ),
+        (MountClass::Secret, "transit") if is_careful && !force => {
+            Some(format!("{TRANSIT_LOSS}: use force to recover it"))
+        }
         (MountClass::Secret, "kv" | "transit" | "totp" | "pki") => {
             is_reserved(&path).then(|| format!("cannot mount \"{path}\""))
         }
@@ -189,7 +196,9 @@ pub(crate) async fn recover_mount(
     let namespace = txn.namespace().number();
     let mount = Mount { uuid: entropy.bytes(), accessor, path, namespace, moved: None, ..Mount::clone(old) };
     MountRecovery::begin(txn, snapshot_id, old.uuid, &mount).await?;
-    Ok(Response { accepted: true, ..Response::data(json!({ "changed": true, "uuid": uuid_text(&mount.uuid) })) })
+    let response =
+        Response { accepted: true, ..Response::data(json!({ "changed": true, "uuid": uuid_text(&mount.uuid) })) };
+    Ok(if mount.kind == "transit" && !force { response.warn(TRANSIT_LOSS) } else { response })
 }
 
 /// Returns the record for a new mount, without the `config` of the request.

@@ -1,6 +1,5 @@
 //! `sys/namespaces/api-lock/*`: stops all requests to a namespace and those below it. Tokens and leases still expire.
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -13,7 +12,6 @@ use holdfast_backend::policy::AclRequest;
 use holdfast_backend::policy::aliases::find_denial;
 use holdfast_backend::policy::path::with_trailing_slash;
 use holdfast_base::records::codec::{self, Record};
-use holdfast_base::records::namespace::NamespaceId;
 use holdfast_node::namespace::{Namespace, NamespaceRecord};
 
 /// Characters of an unlock key.
@@ -71,10 +69,6 @@ impl Record for LockOwner {
     const NAME: &'static str = "owner of a namespace's lock";
 }
 
-fn owner_key(namespace: NamespaceId) -> Bytes {
-    namespace.system_key("lock-owner", b"")
-}
-
 /// Returns the depth of the highest namespace whose policies, with those above it, allow the request: 0 for the root. The
 /// administrators of a namespace can add anybody from above to their groups. That neither raises nor lowers a caller.
 async fn level(core: &Core, context: &mut EndpointContext<'_>, needs_sudo: bool) -> Result<u32> {
@@ -100,7 +94,7 @@ async fn owner_level(context: &mut EndpointContext<'_>, record: &NamespaceRecord
     if record.lock.is_none() {
         return Ok(None);
     }
-    let key = owner_key(record.id());
+    let key = holdfast_node::namespace::keys::lock_owner(record.id());
     let Some(stored) = context.txn.get(&key).await? else { return Ok(None) };
     let owner: LockOwner = codec::decode(&key, &stored)?;
     Ok((owner.lock == record.lock).then_some(owner.level))
@@ -139,7 +133,9 @@ async fn lock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response
     let key = core.runtime.entropy.base62(KEY_LENGTH);
     record.lock = Some(context.unsealed.secrets.salt.hash(&key));
     record.update(&mut *context.txn);
-    context.txn.put_record(owner_key(record.id()), &LockOwner { lock: record.lock, level });
+    context
+        .txn
+        .put_record(holdfast_node::namespace::keys::lock_owner(record.id()), &LockOwner { lock: record.lock, level });
     Ok(Response::data(json!({ "unlock_key": key })))
 }
 
@@ -168,7 +164,7 @@ async fn unlock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respon
         }
     };
     record.lock = None;
-    context.txn.delete(owner_key(record.id()));
+    context.txn.delete(holdfast_node::namespace::keys::lock_owner(record.id()));
     record.update(&mut *context.txn);
     Ok(response)
 }

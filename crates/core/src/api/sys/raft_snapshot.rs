@@ -1,13 +1,16 @@
 //! `sys/storage/raft/snapshot`: saves the whole state as one archive, and restores it, on any unsealed node.
 
+use serde_json::json;
+
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
-use crate::snapshots::changes::count_changes;
-use crate::snapshots::log_archive::flush::flush_before_restore;
-use crate::snapshots::restore::{receive_archive, restore_archive};
+use crate::rollback::{self, RestoreOptions, RestoreResult};
+use crate::snapshots::restore::{ReceivedSnapshot, check_version, receive_archive, unrelated_error};
 use crate::snapshots::save::save_archive;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_base::runtime::UnixTime;
+use holdfast_node::history::{self, Origin, Relation};
 use holdfast_raft::undo::UndoReport;
 
 const OPTIONS: &[Field] = &[
@@ -15,7 +18,7 @@ const OPTIONS: &[Field] = &[
     Field::new("report", FieldKind::Flag, "In the query: whether a restore returns its result instead of status 204."),
 ];
 
-const REPORT: &[Field] = &[
+pub(super) const REPORT: &[Field] = &[
     Field::new("id", FieldKind::Text, "Name of the archive."),
     Field::new("index", FieldKind::Integer, "Log index at which the archive was taken."),
     Field::new("cluster_id", FieldKind::Text, "Id of the cluster that the archive is from."),
@@ -26,9 +29,20 @@ const REPORT: &[Field] = &[
         "Whether a restore would seal all nodes, since the archive needs other unseal keys.",
     ),
     Field::new("changes", FieldKind::Any, "For each kind of data, how many keys would be added, changed and removed."),
+    Field::new("merged", FieldKind::Flag, "Whether leases, keys, schedules and audit devices stay as they are."),
+    Field::new("refused", FieldKind::Integer, "Number of the archive's credentials that stay refused."),
+    Field::new("revived", FieldKind::Integer, "Number of refused credentials that work again."),
+    Field::new("lost", FieldKind::List, "Later mounts and keys that other systems may use, and that are removed."),
     Field::new("undo_node", FieldKind::Text, "Node that has saved the replaced data."),
-    Field::new("undo_file", FieldKind::Text, "Path of that snapshot on the node, which keeps it for seven days."),
+    Field::new(
+        "undo_file",
+        FieldKind::Text,
+        "Path of that snapshot on the node, which keeps it for at least seven days.",
+    ),
 ];
+
+const REPLACEMENT_WARNING: &str = "this restore replaces everything: credentials that were revoked since the backup work \
+    again, and leases, rotated passwords, key versions, schedules and audit devices are those of its time";
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -41,7 +55,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .this_node()
                 .for_dr_operators(),
             update(
-                "Replaces the whole state with that of an archive from this cluster.",
+                "Returns to an archive of this cluster. Leases, keys, schedules and audit devices stay as they are.",
                 serve!(restore, value(false)).journaled(),
             )
             .risky("All changes since the archive was made are lost.")
@@ -52,10 +66,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         path: "storage/raft/snapshot-force",
-        about: "Restore of an archive that needs other unseal keys than this cluster.",
+        about: "Restore that replaces everything, also from an archive of another cluster.",
         fields: OPTIONS,
         verbs: &[update(
-            "Restores the archive and seals all nodes. Unseal them with the keys of the archive.",
+            "Replaces the whole state. If the archive has other unseal keys, all nodes are sealed and need those.",
             serve!(restore, value(true)).journaled(),
         )
         .risky("All changes since the archive was made are lost.")
@@ -69,39 +83,75 @@ async fn save(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response
     save_archive(core, context.unsealed).await
 }
 
-/// Restores an archive; with `force`, also an archive that needs other unseal keys.
+/// Restores an archive. `force` replaces everything, and accepts the archives of other clusters.
 async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) -> Result<Response> {
     let upload = context.request.upload.as_ref().and_then(|upload| upload.take());
     let upload = upload.ok_or_else(|| Error::invalid("the body must be an archive"))?;
     let is_set = |name| context.request.flag(name).map(|flag| flag.unwrap_or(false));
     let (is_dry_run, wants_report) = (is_set("dry_run")?, is_set("report")?);
     let received = receive_archive(core, upload).await?;
-    received.check_version(core).await?;
-    let is_own = received.is_from_this_cluster(context.unsealed);
-    if !is_own && !force {
-        received.discard(core).await;
+    let (origin, id, foreign) =
+        (received.origin.clone(), received.meta.id.clone(), !received.has_own_keys(context.unsealed));
+    let result = match choose_merge(core, &received, foreign, force).await {
+        Ok(true) => rollback::roll_back_to_upload(core, received, is_dry_run).await?,
+        Ok(false) => {
+            rollback::replace(core, received, RestoreOptions { is_dry_run, foreign, ..RestoreOptions::default() })
+                .await?
+        }
+        Err(error) => {
+            received.discard().await;
+            return Err(error);
+        }
+    };
+    Ok(if is_dry_run || wants_report { report(&id, &origin, foreign, result) } else { Response::empty() })
+}
+
+/// Returns whether the restore is a rollback.
+async fn choose_merge(core: &Core, received: &ReceivedSnapshot, foreign: bool, force: bool) -> Result<bool> {
+    check_version(core, &received.meta)?;
+    if force {
+        return Ok(false);
+    }
+    if foreign {
         return Err(Error::invalid(
             "could not verify hash file, possibly the snapshot is using a different set of unseal keys; use the \
              snapshot-force API to bypass this check",
         ));
     }
-    let mut report = received.to_json(!is_own);
-    if is_dry_run {
-        let changes = count_changes(core, context.unsealed, &received.file, !is_own).await;
-        received.discard(core).await;
-        report["changes"] = changes?;
-        return Ok(Response::data(report));
+    core.state.linearize().await?;
+    match history::relation(&core.node, &received.origin).await? {
+        Relation::Unrelated => Err(unrelated_error(core, &received.origin)),
+        relation => Ok(relation == Relation::LivedThrough),
     }
-    flush_before_restore(core).await;
-    Ok(match restore_archive(core, &received, !is_own).await? {
-        _ if !wants_report => Response::empty(),
+}
+
+pub(super) fn report(
+    id: &str,
+    origin: &Origin,
+    seals: bool,
+    RestoreResult { undo, merge, changes }: RestoreResult,
+) -> Response {
+    let (Origin { cluster_id, index, .. }, time) = (origin, origin.time.map(UnixTime::rfc3339));
+    let mut data = json!({ "id": id, "index": index, "cluster_id": cluster_id, "time": time, "seals": seals, "merged": merge.is_some() });
+    let mut warnings = match &merge {
+        Some(summary) => summary.warnings(),
+        None => vec![REPLACEMENT_WARNING.to_string()],
+    };
+    if let Some(report) = merge.map(|summary| summary.report) {
+        (data["refused"], data["revived"], data["lost"]) =
+            (report.refused.into(), report.revived.into(), report.lost.into());
+    }
+    if let Some(changes) = changes {
+        data["changes"] = changes;
+    }
+    match undo {
         Some(UndoReport { node, file: Ok(path) }) => {
-            (report["undo_node"], report["undo_file"]) = (node.into(), path.into());
-            Response::data(report)
+            (data["undo_node"], data["undo_file"]) = (node.into(), path.into())
         }
         Some(UndoReport { node, file: Err(reason) }) => {
-            Response::data(report).warn(format!("{node} could not save the replaced data: {reason}"))
+            warnings.push(format!("{node} could not save the replaced data: {reason}"))
         }
-        None => Response::data(report),
-    })
+        None => {}
+    }
+    warnings.into_iter().fold(Response::data(data), |response, warning| response.warn(warning))
 }

@@ -7,13 +7,15 @@ use serde_json::{Map, Value, json};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
-use crate::snapshots::loaded::{LoadSource, start_load};
+use crate::api::sys::snapshot_load::{FORCE, begin_load};
+use crate::snapshots::loaded::LoadSource;
 use crate::snapshots::log_archive::CLUSTER_VERSION;
 use crate::snapshots::log_archive::folder::{BackupFolder, FILES_MAX};
 use crate::snapshots::log_archive::inventory::RestoreTarget;
 use crate::snapshots::log_archive::job::archive_status;
 use crate::snapshots::log_archive::point::RestorePoint;
 use crate::snapshots::log_archive::replay::Replay;
+use crate::snapshots::protection::new_tag;
 use crate::snapshots::records::{
     self, CONFIGS, LOCAL, SCHEDULES_MAX, SECRETS, STATUSES, Schedule, Status, load_schedules, schedule_names,
 };
@@ -149,7 +151,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 Field::new(
                     "foreign_snapshots",
                     FieldKind::Integer,
-                    "Number of snapshots that are kept because another cluster or an earlier release stored them.",
+                    "Number of snapshots that are kept because they are from another cluster or have lost writes.",
                 ),
                 Field::new("verify_status", FieldKind::Text, "`verified`, `failed`, `not verified` or `off`."),
                 Field::new("verify_error", FieldKind::Text, "Why the backup is not verified; empty if it is."),
@@ -186,6 +188,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("url", FieldKind::Text, "URL of a snapshot, in the form of `last_snapshot_url`."),
             Field::new("time", FieldKind::Text, "Instead of `url`: a time in the log archive (RFC 3339), or `latest`."),
             Field::new("timeline", FieldKind::Text, "Name of the timeline, if several have that time."),
+            FORCE,
         ],
         verbs: &[update("Begins to load this state beside the live data.", serve!(load_snapshot).journaled())
             .with_response_fields(super::snapshot_load::STATUS)],
@@ -260,14 +263,7 @@ async fn load_snapshot(core: &Core, context: &mut EndpointContext<'_>) -> Result
         }
         _ => return Err(Error::invalid("give either `url`, or `time` with an optional `timeline`")),
     };
-    // The caller may have lost its permission during the wait for the bucket.
-    if context.txn.raw_txn().is_outdated().await? {
-        return Err(Error::Conflict);
-    }
-    let loaded = start_load(core, LoadSource { schedule: Some(name), url }, progress, fill)?;
-    // The load has begun, so the request must not run again.
-    context.txn.raw_txn().retain_reads(|_| false);
-    Ok(Response::data(loaded.to_json()))
+    begin_load(core, context, LoadSource { schedule: Some(name), url, ..LoadSource::default() }, progress, fill).await
 }
 
 async fn adopt_snapshots(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -276,14 +272,25 @@ async fn adopt_snapshots(core: &Core, context: &mut EndpointContext<'_>) -> Resu
     let schedule = records::read::<Schedule>(context.txn, CONFIGS, &name).await?;
     let schedule = schedule.ok_or_else(|| Error::invalid(format!("there is no schedule {name:?}")))?;
     let names = Destination::open(core, context.unsealed, &schedule).await?.adopt(context.txn, dry_run).await?;
+    if !dry_run && schedule.protection(core).await?.exists() {
+        records::put_schedule(context.txn, &name, &Schedule { adopted: Some(context.now), ..schedule }).await?;
+    }
     Ok(Response::data(json!({ "snapshots": names })))
 }
 
-async fn delete_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn delete_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name = context.param().to_string();
     // An unreadable schedule can be deleted too.
-    if matches!(records::read::<Schedule>(context.txn, CONFIGS, &name).await, Ok(Some(found)) if found.archives()) {
-        RestorePoint::end_timeline(context.txn);
+    if let Ok(Some(found)) = records::read::<Schedule>(context.txn, CONFIGS, &name).await {
+        if found.archives() {
+            RestorePoint::end_timeline(context.txn);
+        }
+        // A schedule without a tag counts the snapshots of this one from now on.
+        for (other, twin, _) in load_schedules(core, context.unsealed).await.unwrap_or_default() {
+            if other != name && twin.destination() == found.destination() {
+                records::put_schedule(context.txn, &other, &Schedule { began: Some(context.now), ..twin }).await?;
+            }
+        }
     }
     settings::delete(context.txn, &format!("{CONFIGS}{name}"));
     settings::delete(context.txn, &format!("{STATUSES}{name}"));
@@ -297,7 +304,10 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
         return Err(Error::invalid(format!("there are already {SCHEDULES_MAX} schedules, which is the maximum")));
     }
     let has_archived = before.as_ref().is_some_and(Schedule::archives);
-    let schedule = update_schedule(before, context.request)?;
+    let mut schedule = update_schedule(before.clone(), context.request)?;
+    if before.is_none_or(|before| before.destination() != schedule.destination()) {
+        (schedule.began, schedule.tag) = (Some(context.now), None);
+    }
     if schedule.archives() {
         require_only_archive(context, &name).await?;
         context.txn.raw_txn().require_cluster_version(CLUSTER_VERSION);
@@ -309,14 +319,18 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
         check_directory(core, &schedule.path_prefix).await?;
     }
     let others = load_schedules(core, context.unsealed).await?;
-    let twin = others.iter().find(|(other, found, _)| *other != name && found.destination() == schedule.destination());
-    records::put_schedule(context.txn, &name, &schedule).await?;
+    let is_twin = |other: &str, found: &Schedule| other != name && found.destination() == schedule.destination();
+    let twin = others.iter().find(|(other, found, _)| is_twin(other, found) && found.tag.is_none());
     let mut response = Response::empty();
-    if let Some((other, ..)) = twin {
-        response = response.warn(format!(
-            "{other:?} has the same location and file_prefix: each schedule will delete snapshots of the other one"
-        ));
+    if let Some((other, ..)) = twin.filter(|_| schedule.tag.is_none()) {
+        schedule.tag = Some(new_tag(&core.runtime.entropy));
+        if core.raft.cluster_version() < holdfast_node::history::HISTORY_VERSION {
+            response = response.warn(format!(
+                "{other:?} has the same location and file_prefix: older nodes delete the snapshots of both"
+            ));
+        }
     }
+    records::put_schedule(context.txn, &name, &schedule).await?;
     let seals = core.node.seals.enabled();
     let mut key_ids = seals.iter().flat_map(|seal| &seal.kms).map(|kms| kms.key_id());
     let unseals = |key: &str| key_ids.any(|other| is_same_key(&other, key));
@@ -424,6 +438,9 @@ fn update_schedule(before: Option<Schedule>, request: &Request) -> Result<Schedu
             .duration("verify_interval")?
             .or(was.map(|was| was.verify_interval))
             .unwrap_or_else(records::default_verify_interval),
+        began: was.and_then(|was| was.began),
+        adopted: was.and_then(|was| was.adopted),
+        tag: was.and_then(|was| was.tag),
     };
     if !schedule.verify_interval.is_zero() && schedule.verify_interval < INTERVAL_MIN {
         return Err(Error::field("verify_interval", "must be 0, or at least a second"));

@@ -15,9 +15,13 @@ use holdfast_node::mounts::table::uuid_text;
 
 const ID: Field = Field::new("snapshot_id", FieldKind::Text, "Id of the loaded snapshot.");
 
+pub(super) const FORCE: Field =
+    Field::new("force", FieldKind::Flag, "Whether to accept the snapshot of a clone or a rehearsal.");
+
 pub(super) const STATUS: &[Field] = &[
     ID,
     Field::new("cluster_id", FieldKind::Text, "Id of this cluster."),
+    Field::new("data_cluster_id", FieldKind::Text, "Id of the cluster that the data is from."),
     Field::new("created_at", FieldKind::Text, "When the load began (RFC 3339)."),
     Field::new("expires_at", FieldKind::Text, "When the server unloads the snapshot (RFC 3339)."),
     Field::new("status", FieldKind::Text, "`loading`, `ready` or `error`."),
@@ -27,6 +31,7 @@ pub(super) const STATUS: &[Field] = &[
     Field::new("time", FieldKind::Text, "Time of the loaded data (RFC 3339)."),
     Field::new("auto_snapshot_config", FieldKind::Text, "Schedule that the snapshot is from."),
     Field::new("url", FieldKind::Text, "Location that the snapshot is from."),
+    Field::new("undo_file", FieldKind::Text, "Undo file that the snapshot is from."),
     Field::new("mount_recovery", FieldKind::Any, "While a mount is recovered: its new `uuid` and `copied_records`."),
     Field::new("mount_error", FieldKind::Text, "Reason for the last failed recovery of a mount."),
 ];
@@ -35,7 +40,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "storage/raft/snapshot-load",
         about: "A snapshot beside the live data, from which secrets, policies and mounts can be recovered.",
-        fields: &[],
+        fields: &[FORCE],
         verbs: &[
             update("Loads an archive of this cluster. The live data does not change.", serve!(load).journaled())
                 .sudo()
@@ -73,11 +78,31 @@ async fn load(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response
     let progress = LoadProgress::default();
     let (owned, reported) = (core.clone(), progress.clone());
     let fill = Box::pin(async move { ScratchSnapshot::read_archive(&owned, upload, &reported).await });
-    let loaded = start_load(core, LoadSource::default(), progress, fill)?;
+    let force = context.request.flag(FORCE.name)?.unwrap_or(false);
+    let loaded = start_load(core, LoadSource { force, ..LoadSource::default() }, progress, fill)?;
     if let Err(error) = loaded.wait_until_ready().await {
         core.loaded_snapshot.unload(Some(&loaded.id), "its load has failed");
         return Err(error);
     }
+    Ok(Response::data(loaded.to_json()))
+}
+
+/// Begins a load that continues after the response.
+pub(super) async fn begin_load(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    source: LoadSource,
+    progress: LoadProgress,
+    fill: futures_util::future::BoxFuture<'static, Result<ScratchSnapshot>>,
+) -> Result<Response> {
+    let force = context.request.flag(FORCE.name)?.unwrap_or(false);
+    // The caller may have lost its permission during the wait for the bucket.
+    if context.txn.raw_txn().is_outdated().await? {
+        return Err(Error::Conflict);
+    }
+    let loaded = start_load(core, LoadSource { force, ..source }, progress, fill)?;
+    // The load has begun, so the request must not run again.
+    context.txn.raw_txn().retain_reads(|_| false);
     Ok(Response::data(loaded.to_json()))
 }
 

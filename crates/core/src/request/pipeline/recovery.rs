@@ -25,6 +25,9 @@ use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 use holdfast_raft::barrier::BarrierTxn;
 
+/// Field in the answer of a recovery.
+const EXISTS: &str = "exists";
+
 /// Makes the checks that a recovery needs if it reads another path than its own.
 pub(super) async fn authorize(
     core: &Core,
@@ -90,7 +93,8 @@ impl Dispatch<'_> {
         let mut dropped = self.core.state.begin_in(self.unsealed, self.authorized.namespace.id());
         let response = Dispatch { txn: &mut dropped, ..*self }.write_object(id).await;
         self.txn.raw_txn().expect_reads_of(dropped.raw_txn());
-        response.map(|_| changed_response(!dropped.is_read_only()))
+        let exists = response?.data.is_some_and(|data| data.get(EXISTS) == Some(&json!(true)));
+        Ok(changed_response(!dropped.is_read_only(), exists))
     }
 
     async fn write_object(&mut self, id: &str) -> Result<Response> {
@@ -103,20 +107,30 @@ impl Dispatch<'_> {
         if !is_supported || request.operation != Operation::Update {
             return Err(unsupported_error(Some(mount)));
         }
-        let fields: &[&str] = if is_mount { &[snapshot::DRY_RUN, snapshot::FORCE] } else { &[snapshot::DRY_RUN] };
+        let fields: &[&str] = if is_mount {
+            &[snapshot::DRY_RUN, snapshot::FORCE, snapshot::OVERWRITE]
+        } else {
+            &[snapshot::DRY_RUN, snapshot::OVERWRITE]
+        };
         if request.data.keys().any(|name| !fields.contains(&name.as_str())) {
-            return Err(Error::invalid(format!(
-                "a recovery from a loaded snapshot takes only {}",
-                fields.join(" and ")
-            )));
+            return Err(Error::invalid(format!("a recovery from a loaded snapshot takes only {}", fields.join(", "))));
         }
         if !is_mount && [path, source].iter().any(|path| path.is_empty() || path.ends_with('/')) {
             return Err(Error::invalid(
                 "a request recovers one object: for a folder, use `holdfast recover -recursive`",
             ));
         }
-        let loaded = loaded::find(core, id)?;
+        let (loaded, overwrite) = (loaded::find(core, id)?, request.flag(snapshot::OVERWRITE)?);
         let mut old = begin_in_mount(core, unsealed, authorized, &loaded).await?;
+        let exists = match overwrite {
+            Some(_) if !is_mount => has_live_object(core, txn, authorized, request, target).await?,
+            _ => false,
+        };
+        // The object is still written, so that the caller learns whether it differs.
+        let mut dropped =
+            (exists && overwrite == Some(false)).then(|| core.state.begin_in(unsealed, authorized.namespace.id()));
+        let is_skipped = dropped.is_some();
+        let txn = dropped.as_mut().unwrap_or(txn);
         if let Some(backend) = target.backend_endpoint.and(core.mounts.backend(mount)) {
             let (caller, kept) = (authorized.caller()?, core.mounts.mount_cache(mount));
             let mut view = core.view_for_caller(txn, mount, Some(caller)).await?;
@@ -140,12 +154,30 @@ impl Dispatch<'_> {
                     core.mounts.namespaces.descend(unsealed, &root, names).await?.0.require_unlocked()?;
                 }
                 let mut old = old.in_namespace(owner);
-                return mounts::recover_mount(core, txn, name, &mut old, inner, id, force).await;
+                return mounts::recover_mount(core, txn, name, &mut old, inner, id, (force, overwrite.is_some())).await;
             }
             policies::recover_policy(core, unsealed, txn, name, &mut old, source).await?;
         }
-        Ok(changed_response(!txn.is_read_only()))
+        Ok(changed_response(!txn.is_read_only() && !is_skipped, exists && !txn.is_read_only()))
     }
+}
+
+/// Returns whether a recovery would replace a secret or a policy.
+async fn has_live_object(
+    core: &Core,
+    txn: &mut BarrierTxn,
+    authorized: &AuthorizedRequest,
+    request: &Request,
+    target: &Target,
+) -> Result<bool> {
+    let (mount, path, caller) = (&authorized.mount, authorized.rest.as_str(), authorized.caller()?);
+    let Some(backend) = target.backend_endpoint.and(core.mounts.backend(mount)) else {
+        let name = holdfast_backend::policy::name::normalize(object_name(target, path)?);
+        return Ok(txn.get(&holdfast_node::state::policies::key(&name)).await?.is_some());
+    };
+    let (kept, mut view) = (core.mounts.mount_cache(mount), core.view_for_caller(txn, mount, Some(caller)).await?);
+    let call = core.mounts.call_context(request, mount, path, &mut view, &kept);
+    backend.has_live_object(Call { caller: Some(&caller.entry), cubbyhole: Some(&caller.hash), ..call }).await
 }
 
 /// Begins a transaction on the snapshot, if the data of the request's mount has the same owner and layout there.
@@ -198,8 +230,9 @@ fn object_name<'a>(target: &Target, path: &'a str) -> Result<&'a str> {
     params.and_then(|params| params.first().copied()).ok_or_else(Error::unsupported_path)
 }
 
-fn changed_response(changed: bool) -> Response {
-    Response::data(json!({ "changed": changed }))
+/// `exists` means that a live object differs from that of the snapshot. It is known only with the field `overwrite`.
+fn changed_response(changed: bool, exists: bool) -> Response {
+    Response::data(if exists { json!({ "changed": changed, EXISTS: true }) } else { json!({ "changed": changed }) })
 }
 
 pub(super) fn unsupported_error(mount: Option<&Mount>) -> Error {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 
-use super::inventory::{FileName, Inventory, is_timeline};
+use super::inventory::{Inventory, is_timeline};
 use crate::Core;
 use crate::snapshots::records::Schedule;
 use crate::snapshots::retention::object_store_error;
@@ -51,10 +51,15 @@ impl BackupFolder {
         let unsealed = core.node.require_unsealed().await?;
         let id = unsealed.secrets.cluster.cluster_id.as_str();
         plant!("archive-shared-by-copies", let id = "all");
-        Ok(match BackupFolder::of_schedule(core, schedule).await? {
-            BackupFolder::Directory(disk, root) => BackupFolder::Directory(disk, root.join("archive").join(id)),
-            BackupFolder::Bucket(store, prefix) => BackupFolder::Bucket(store, format!("{prefix}archive/{id}/")),
-        })
+        Ok(BackupFolder::of_schedule(core, schedule).await?.child(&format!("archive/{id}")))
+    }
+
+    pub(crate) fn child(&self, path: &str) -> BackupFolder {
+        match self {
+            _ if path.is_empty() => self.clone(),
+            BackupFolder::Directory(disk, root) => BackupFolder::Directory(disk.clone(), root.join(path)),
+            BackupFolder::Bucket(store, prefix) => BackupFolder::Bucket(Arc::clone(store), format!("{prefix}{path}/")),
+        }
     }
 
     pub(crate) fn url(&self, path: &str) -> String {
@@ -76,29 +81,37 @@ impl BackupFolder {
     }
 
     pub(super) async fn list_without_keys(&self) -> Result<Inventory> {
+        let mut inventory = Inventory::default();
+        self.visit_files(is_timeline, &mut |path, size, is_cold| inventory.insert_path(path, size, is_cold)).await?;
+        Ok(inventory)
+    }
+
+    /// Calls `visit` with the path and the size of each file, and whether it is in cold storage. It enters only the
+    /// directories whose paths `enters` accepts.
+    pub(super) async fn visit_files(
+        &self,
+        enters: fn(&str) -> bool,
+        visit: &mut (dyn FnMut(&str, u64, bool) + Send),
+    ) -> Result<()> {
         let too_long = || Error::invalid(format!("{} has more than {FILES_MAX} files: move some aside", self.url("")));
-        let (mut inventory, mut count) = (Inventory::default(), 0);
+        let mut count = 0;
         let mut add = |path: &str, size: u64, is_cold: bool| {
-            if let Some((timeline, name)) = FileName::parse(path) {
-                inventory.insert(timeline, name, size);
-                if is_cold {
-                    inventory.mark_cold(timeline, name);
-                }
-            }
+            visit(path, size, is_cold);
             count += 1;
             if count > FILES_MAX { Err(too_long()) } else { Ok(()) }
         };
         match self {
             BackupFolder::Directory(disk, root) => {
-                for entry in self.list_directory(disk, root, "").await? {
-                    add(&entry.name, entry.len, false)?;
-                    if entry.is_dir && is_timeline(&entry.name) {
-                        for file in self.list_directory(disk, root, &entry.name).await? {
-                            add(&format!("{}/{}", entry.name, file.name), file.len, false)?;
-                        }
+                let mut waiting = std::collections::VecDeque::from([String::new()]);
+                while let Some(directory) = waiting.pop_front() {
+                    for entry in self.list_directory(disk, root, &directory).await? {
+                        let path =
+                            if directory.is_empty() { entry.name } else { format!("{directory}/{}", entry.name) };
+                        add(&path, entry.len, false)?;
+                        waiting.extend((entry.is_dir && enters(&path)).then_some(path));
                     }
                 }
-                Ok(inventory)
+                Ok(())
             }
             BackupFolder::Bucket(store, prefix) => {
                 let mut from: Option<String> = None;
@@ -112,7 +125,7 @@ impl BackupFolder {
                         )?;
                     }
                     if next.is_none() {
-                        return Ok(inventory);
+                        return Ok(());
                     }
                     from = next;
                 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::snapshots::protection::Protection;
 use crate::snapshots::records::Schedule;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
@@ -189,6 +190,15 @@ impl Inventory {
             FileName::Snapshot(name) => timeline.snapshots.insert(name, size),
             FileName::Segment(name) => timeline.segments.insert(name, size),
         };
+    }
+
+    /// Adds a listed file, if the archive has created it.
+    pub(super) fn insert_path(&mut self, path: &str, size: u64, is_cold: bool) {
+        let Some((timeline, name)) = FileName::parse(path) else { return };
+        self.insert(timeline, name, size);
+        if is_cold {
+            self.mark_cold(timeline, name);
+        }
     }
 
     /// Notes that a file is in cold storage.
@@ -387,6 +397,19 @@ impl Inventory {
             FileName::Segment(name) => name.until,
         });
         expired
+    }
+
+    /// Removes from expired files those of each timeline that has a protected one.
+    pub(super) fn keep_protected(&self, expired: &mut Vec<(String, FileName)>, protection: &Protection) {
+        let is_protected = |files: &Timeline| {
+            let segments = files.segments.keys().map(|one| (one.last, one.until));
+            let mut all =
+                segments.chain(files.snapshots.keys().map(|one| (one.index, one.time))).filter(|(_, time)| time.0 > 0);
+            all.any(|(index, time)| protection.is_recent(time) || protection.has_lost_writes(index, time))
+        };
+        let protected: BTreeSet<&String> =
+            self.timelines.iter().filter(|(_, files)| is_protected(files)).map(|(name, _)| name).collect();
+        expired.retain(|(timeline, _)| !protected.contains(timeline));
     }
 
     /// Returns the earliest time that must stay restorable. `retain` counts both intervals and snapshots, so neither

@@ -12,7 +12,7 @@
 //! | `job` | runs the writer on the active node, and reports its status |
 //! | `flush` | stores the rest of the log before a restore or a stop |
 //! | `replay` | builds the state of a time |
-//! | `startup` | `server -restore=FOLDER@TIME` |
+//! | `startup` | the argument of `server -restore` |
 
 mod end_hint;
 pub mod flush;

@@ -20,7 +20,9 @@ use crate::Core;
 use crate::snapshots::records::Schedule;
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
 use holdfast_backend::logical::{Error, Result};
+use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::sites::ReplicatedStep;
 
@@ -55,6 +57,12 @@ impl Replay {
         timeline: Option<&str>,
     ) -> Result<Replay> {
         let _files_stay = core.log_archive.hold_files();
+        if let RestoreTarget::Time(time) = target
+            && let Some((folder, plan)) = plan_in_ancestor(core, schedule, time, timeline).await?
+        {
+            let unsealed = Some(core.node.require_unsealed().await?);
+            return Ok(Replay { core: core.clone(), folder, plan, unsealed, _files_stay });
+        }
         let (folder, plan) = match core.log_archive.writer(name).filter(|writer| writer.schedule == *schedule) {
             Some(writer) => (writer.folder.clone(), plan_with_writer(core, &writer, target, timeline).await?),
             None if schedule.archives() && target == RestoreTarget::Latest => {
@@ -193,6 +201,28 @@ impl Replay {
         };
         Err(refuse(SegmentError::Foreign(reason)))
     }
+}
+
+/// Chooses the files for a time at which another cluster had this data: before a promotion, or before this one was restored.
+async fn plan_in_ancestor(
+    core: &Core,
+    schedule: &Schedule,
+    time: UnixTime,
+    timeline: Option<&str>,
+) -> Result<Option<(BackupFolder, ReplayPlan)>> {
+    let (history, own) = (history::load(&core.node).await?, core.node.health().cluster_id);
+    let mut ids = Vec::from_iter(history.cluster_at(time).map(str::to_string));
+    // An earlier release has recorded its ancestors without times.
+    if history.entries.first().is_some_and(|first| time < first.time) {
+        ids.extend(history::ancestors(&core.node, &history).await?);
+    }
+    for id in ids.into_iter().filter(|id| *id != own) {
+        let folder = BackupFolder::of_schedule(core, schedule).await?.child(&format!("archive/{id}"));
+        if let Ok(plan) = folder.list(core).await?.plan(RestoreTarget::Time(time), timeline) {
+            return Ok(Some((folder, plan)));
+        }
+    }
+    Ok(None)
 }
 
 /// Chooses the files in an archive that this node writes.

@@ -1,66 +1,298 @@
-//! `server -restore=FOLDER@TIME`: a copy of a lost cluster's archive, or of one timeline, as the source of a new cluster.
+//! The argument of `server -restore`: a snapshot, or a time in a folder of backups. The folder is a directory or the URL of
+//! a bucket. It is that of a schedule, of one cluster's archive, or of one timeline.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
 
 use super::folder::BackupFolder;
-use super::inventory::{FileName, ReplayPlan, RestoreTarget, refusal};
+use super::inventory::{FileName, Inventory, ReplayPlan, RestoreTarget, is_timeline, refusal};
 use super::replay::Replay;
 use crate::Core;
-use crate::snapshots::restore::ReceivedSnapshot;
+use crate::snapshots::restore::{ReceivedSnapshot, read_origin, receive_archive};
+use crate::snapshots::retention::{object_store_error, parse_name_time};
 use crate::snapshots::scratch::LoadProgress;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::clock::format_with_age;
 use holdfast_base::runtime::disk::{Disk, FileOptions};
+use holdfast_base::runtime::{Runtime, UnixTime};
+use holdfast_base::secret::Secret;
+use holdfast_node::history::Origin;
+use holdfast_node::object_store::{AzureAccess, AzureOptions, Options, S3Access, S3Options, Store};
 
-/// A time in a local copy of a log archive.
-pub struct ArchiveSource {
-    folder: BackupFolder,
-    plan: ReplayPlan,
+/// Number of snapshots that are opened to find the clusters that write to a folder.
+const HEADS_MAX: usize = 50;
+
+/// Bytes at the start of a snapshot that contain its origin.
+const HEAD_BYTES: u64 = 256 << 10;
+
+pub type Environment = Arc<BTreeMap<String, String>>;
+
+/// The backups that an argument may mean, one for each cluster.
+pub struct BackupChoices {
+    /// The argument without its time.
+    base: String,
+    backups: Vec<Result<Backup>>,
 }
 
-impl ArchiveSource {
-    /// Reads the argument of `-restore`. Returns `None` unless it names a directory; the name of a snapshot may also
-    /// contain `@`.
-    ///
+pub struct Backup {
+    /// Its argument, relative to the folder.
+    path: String,
+    content: Content,
+}
+
+enum Content {
+    File(Disk, PathBuf),
+    /// A snapshot in a folder, with its time and size if it was listed.
+    Snapshot(BackupFolder, Option<(UnixTime, u64)>),
+    Archive(BackupFolder, ReplayPlan),
+}
+
+/// The backups in a folder.
+#[derive(Default)]
+struct FolderContents {
+    /// By their paths in the folder.
+    archives: BTreeMap<String, Inventory>,
+    snapshots: Vec<(UnixTime, String, u64)>,
+}
+
+/// Returns whether an argument names a bucket.
+pub fn is_url(argument: &Path) -> bool {
+    ["s3://", "gs://", "azure://"].iter().any(|scheme| argument.to_string_lossy().starts_with(scheme))
+}
+
+impl BackupChoices {
     /// # Errors
-    /// If the time is missing, malformed or not restorable.
-    pub async fn find(disk: &Disk, argument: &Path) -> Result<Option<ArchiveSource>> {
-        let (directory, time) = if disk.list(argument).await.is_ok() {
-            (argument, None)
-        } else if let Some((directory, time)) = argument.to_str().and_then(|text| text.rsplit_once('@'))
-            && disk.open(argument, FileOptions::READ).await.is_err()
-        {
-            disk.list(Path::new(directory)).await.map_err(|error| Error::invalid(format!("{directory}: {error}")))?;
-            (Path::new(directory), Some(time))
-        } else {
-            return Ok(None);
+    /// If the folder cannot be listed, or the time is missing or malformed.
+    pub async fn find(runtime: &Runtime, environment: &Environment, argument: &Path) -> Result<BackupChoices> {
+        let (disk, text) = (&runtime.disk, argument.to_string_lossy());
+        let one = |path: &str, content| BackupChoices {
+            base: String::new(),
+            backups: vec![Ok(Backup { path: path.into(), content })],
         };
-        let folder = BackupFolder::Directory(disk.clone(), directory.to_path_buf());
-        let inventory = folder.list_without_keys().await?;
-        if inventory.last_segment().is_none() {
-            return Err(Error::invalid(
-                "this directory has no segments: name a snapshot file, or a copy of the folder archive/CLUSTER_ID",
-            ));
+        let (base, time) = text.rsplit_once('@').map_or((&*text, None), |(base, time)| (base, Some(time)));
+        let (folder, base, time) = if is_url(argument) {
+            if let Some((base, name)) = text.rsplit_once('/').filter(|_| text.ends_with(".snap")) {
+                return Ok(one(name, Content::Snapshot(open_bucket(runtime, environment, base).await?, None)));
+            }
+            (open_bucket(runtime, environment, base).await?, base, time)
+        } else if disk.list(argument).await.is_ok() {
+            (BackupFolder::Directory(disk.clone(), argument.into()), &*text, None)
+        // The name of a snapshot may contain `@` too.
+        } else if time.is_some() && disk.open(argument, FileOptions::READ).await.is_err() {
+            disk.list(Path::new(base)).await.map_err(|error| Error::invalid(format!("{base}: {error}")))?;
+            (BackupFolder::Directory(disk.clone(), base.into()), base, time)
+        } else {
+            return Ok(one("", Content::File(disk.clone(), argument.into())));
+        };
+        let contents = FolderContents::list(&folder).await?;
+        let Some(time) = time else {
+            let periods = contents.archives.values().flat_map(Inventory::periods).collect::<Vec<_>>();
+            return Err(refusal("add @TIME or @latest to the directory", &periods, UnixTime(i64::MAX)));
+        };
+        let backups = contents.choose_for_each_cluster(&folder, RestoreTarget::parse(time)?).await?;
+        Ok(BackupChoices { base: base.trim_end_matches('/').into(), backups })
+    }
+
+    /// Returns the origins of all backups that can be read.
+    pub(crate) async fn origins(&self) -> Vec<Origin> {
+        let mut origins = Vec::new();
+        for backup in self.backups.iter().flatten() {
+            origins.extend(backup.origin().await);
         }
-        let no_time = || refusal("add @TIME or @latest to the directory", &inventory.periods(), UnixTime(i64::MAX));
-        let plan = inventory.plan(RestoreTarget::parse(time.ok_or_else(no_time)?)?, None)?;
-        Ok(Some(ArchiveSource { folder, plan }))
+        origins
     }
 
-    /// Returns a text that differs between two sources that restore different states.
-    pub fn identifier(&self) -> String {
-        format!("{}@{}", FileName::Snapshot(self.plan.snapshot.0).path(""), self.plan.time.0)
+    /// # Errors
+    /// Unless exactly one cluster has a backup of the time. The error lists the arguments to choose from.
+    pub fn into_only(self, now: UnixTime) -> Result<Backup> {
+        let count = self.backups.len();
+        let (mut found, mut errors) = (Vec::new(), Vec::new());
+        self.backups
+            .into_iter()
+            .for_each(|backup| backup.map_or_else(|error| errors.push(error), |backup| found.push(backup)));
+        if count == 1 {
+            return found.pop().ok_or_else(|| errors.remove(0));
+        }
+        found.sort_by_key(|backup| std::cmp::Reverse(backup.time()));
+        let choices = found.iter().map(|backup| {
+            let time = backup.time().unwrap_or_default();
+            let suffix = if matches!(backup.content, Content::Archive(..)) {
+                format!("@{}", time.rfc3339())
+            } else {
+                String::new()
+            };
+            format!("-restore={}/{}{suffix} has the data of {}", self.base, backup.path, format_with_age(time, now))
+        });
+        let lines: Vec<String> = choices.chain(errors.iter().map(Error::to_string)).collect();
+        Err(Error::invalid(match count {
+            0 => "this folder has no snapshot of that time, and no segments: name a snapshot file, or a folder of backups".into(),
+            _ => format!("{count} clusters have written to this folder, and the newest may be a clone. Choose one:\n{}", lines.join("\n")),
+        }))
+    }
+}
+
+impl FolderContents {
+    async fn list(folder: &BackupFolder) -> Result<FolderContents> {
+        let enters = |path: &str| match path.strip_prefix("archive") {
+            Some(rest) => rest.is_empty() || rest.starts_with('/') && rest.matches('/').count() <= 2,
+            None => is_timeline(path),
+        };
+        let mut contents = FolderContents::default();
+        let mut add = |path: &str, size: u64, is_cold: bool| {
+            let of_cluster = path.strip_prefix("archive/").and_then(|rest| rest.split_once('/'));
+            let (archive, rest) =
+                of_cluster.map_or((String::new(), path), |(id, rest)| (format!("archive/{id}"), rest));
+            if FileName::parse(rest).is_some() {
+                contents.archives.entry(archive).or_default().insert_path(rest, size, is_cold);
+            } else if let Some(time) = parse_name_time(path).filter(|_| !path.contains('/')) {
+                contents.snapshots.push((time, path.to_string(), size));
+            }
+        };
+        folder.visit_files(enters, &mut add).await?;
+        contents.archives.retain(|_, inventory| inventory.last_segment().is_some());
+        contents.snapshots.sort();
+        Ok(contents)
     }
 
-    /// Replays the archive, and writes the result to a file that can be restored.
-    pub(crate) async fn stage(self, core: &Core) -> Result<ReceivedSnapshot> {
-        tracing::info!("-restore: reading a snapshot and {} segments of the log archive", self.plan.segments.len());
-        let scratch = Replay::without_keys(core, self.folder, self.plan).run(LoadProgress::default()).await?;
+    /// Returns for each cluster its archive, or its last snapshot before the time if that has later data.
+    async fn choose_for_each_cluster(
+        self,
+        folder: &BackupFolder,
+        target: RestoreTarget,
+    ) -> Result<Vec<Result<Backup>>> {
+        let mut backups = BTreeMap::new();
+        for (path, inventory) in self.archives {
+            let plan = inventory.plan(target, None).map_err(|error| match path.is_empty() {
+                true => error,
+                false => Error::invalid(format!("{path}: {error}")),
+            });
+            let backup =
+                plan.map(|plan| Backup { content: Content::Archive(folder.child(&path), plan), path: path.clone() });
+            backups.insert(path, backup);
+        }
+        let is_early = |time: UnixTime| !matches!(target, RestoreTarget::Time(wanted) if time > wanted);
+        for (time, path, size) in self.snapshots.into_iter().rev().filter(|(time, ..)| is_early(*time)).take(HEADS_MAX)
+        {
+            let snapshot = Backup { path, content: Content::Snapshot(folder.clone(), Some((time, size))) };
+            let origin = match snapshot.origin().await {
+                Ok(origin) => origin,
+                Err(outage @ Error::Unavailable(_)) => return Err(outage),
+                Err(error) => {
+                    tracing::warn!(%error, "-restore: ignoring {}, which cannot be read", snapshot.path);
+                    continue;
+                }
+            };
+            // An archive that lacks the time stays an error: the snapshot would silently lose more.
+            let key = format!("archive/{}", origin.cluster_id);
+            if backups.get(&key).is_none_or(|other| other.as_ref().is_ok_and(|other| other.time() < Some(time))) {
+                backups.insert(key, Ok(snapshot));
+            }
+        }
+        Ok(backups.into_values().collect())
+    }
+}
+
+impl Backup {
+    /// Returns a text that differs between two backups in folders. Returns `None` for a local file.
+    pub fn identifier_in_folder(&self) -> Option<String> {
+        match &self.content {
+            Content::File(..) => None,
+            Content::Snapshot(..) => Some(self.path.clone()),
+            Content::Archive(_, plan) => {
+                Some(format!("{}@{}", FileName::Snapshot(plan.snapshot.0).path(""), plan.time.0))
+            }
+        }
+    }
+
+    /// Returns a text that differs between two backups with different states, wherever they are.
+    pub(crate) fn identifier(&self, origin: &Origin) -> String {
+        match &self.content {
+            Content::Archive(_, plan) => format!("{}@{}", origin.cluster_id, plan.time.0),
+            Content::File(..) | Content::Snapshot(..) => format!("{}-{}", origin.cluster_id, origin.index),
+        }
+    }
+
+    fn time(&self) -> Option<UnixTime> {
+        match &self.content {
+            Content::File(..) => None,
+            Content::Snapshot(_, listed) => listed.map(|(time, _)| time),
+            Content::Archive(_, plan) => Some(plan.time),
+        }
+    }
+
+    /// Reads the origin of the snapshot with which the backup begins.
+    pub(crate) async fn origin(&self) -> Result<Origin> {
+        read_origin(self.open_snapshot(HEAD_BYTES).await?).await
+    }
+
+    async fn open_snapshot(&self, bytes_max: u64) -> Result<BoxStream<'static, Result<bytes::Bytes>>> {
+        match &self.content {
+            Content::File(disk, path) => {
+                Ok(disk.open(path, FileOptions::READ).await?.into_stream().map_err(Error::from).boxed())
+            }
+            Content::Snapshot(folder, listed) => {
+                folder.get(&self.path, listed.map(|(_, size)| size.min(bytes_max))).await
+            }
+            Content::Archive(folder, ReplayPlan { timeline, snapshot: (name, size), .. }) => {
+                folder.get(&FileName::Snapshot(*name).path(timeline), Some(bytes_max.min(*size))).await
+            }
+        }
+    }
+
+    /// Writes the state to a file that can be restored.
+    pub(crate) async fn receive(self, core: &Core) -> Result<ReceivedSnapshot> {
+        let Content::Archive(folder, plan) = self.content else {
+            return receive_archive(core, self.open_snapshot(u64::MAX).await?).await;
+        };
+        tracing::info!("-restore: reading a snapshot and {} segments of the log archive", plan.segments.len());
+        let scratch = Replay::without_keys(core, folder, plan).run(LoadProgress::default()).await?;
         tracing::warn!(
             "-restore: restoring the state of {}. Tokens, secret ids and certificates that were revoked later will be \
              valid again",
             scratch.time.unwrap_or_default().rfc3339()
         );
-        scratch.stage(core).await
+        scratch.write_file(core).await
     }
+}
+
+/// Opens a bucket with the credentials of the machine, and the variables of its vendor's tools.
+async fn open_bucket(runtime: &Runtime, environment: &Environment, url: &str) -> Result<BackupFolder> {
+    let variable =
+        |names: &[&str]| names.iter().find_map(|name| environment.get(*name).filter(|text| !text.is_empty()).cloned());
+    let (scheme, rest) = url.split_once("://").unwrap_or_default();
+    let mut names = rest.split('/').filter(|name| !name.is_empty());
+    let mut next =
+        || names.next().map(str::to_string).ok_or_else(|| Error::invalid("the URL names no bucket or container"));
+    let bucket = next()?;
+    let options = match scheme {
+        "s3" => {
+            let region = variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]);
+            let region = region.ok_or_else(|| Error::invalid("set AWS_REGION to the region of the bucket"))?;
+            let (endpoint, access) =
+                (variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]), S3Access::Aws { region, keys: None });
+            Options::S3(S3Options { bucket, endpoint, path_style: false, access, encryption: None })
+        }
+        "gs" => {
+            let endpoint = variable(&["STORAGE_EMULATOR_HOST"]);
+            Options::S3(S3Options {
+                bucket,
+                endpoint,
+                path_style: true,
+                access: S3Access::Google(None),
+                encryption: None,
+            })
+        }
+        _ => {
+            let key = variable(&["AZURE_STORAGE_KEY"]).map(|key| AzureAccess::Shared(Secret::from(key.as_str())));
+            let access = key.unwrap_or(AzureAccess::Tokens { client_id: None, takes_secret: true });
+            let endpoint = variable(&["AZURE_STORAGE_SERVICE_ENDPOINT"]);
+            Options::Azure(AzureOptions { container: next()?, account: bucket, endpoint, environment: None, access })
+        }
+    };
+    let store = Store::new(runtime, options, environment).await.map_err(object_store_error)?;
+    Ok(BackupFolder::Bucket(Arc::new(store), names.map(|name| format!("{name}/")).collect()))
 }

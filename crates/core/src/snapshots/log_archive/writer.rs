@@ -299,6 +299,7 @@ impl ArchiveWriter {
         self.needs_listing.store(false, Ordering::Relaxed);
         self.files.lock().recent.clear();
         let inventory = self.folder.list(core).await?;
+        let protection = self.schedule.protection(core).await?;
         self.require_same_schedule(core).await?;
         // A self-check counts as a replay until its result is stored, so the order of these two readings matters.
         let is_read = || Arc::strong_count(&core.log_archive.replays) > 1;
@@ -310,6 +311,7 @@ impl ArchiveWriter {
             let awaits_check = lost.is_some() && !self.schedule.verify_interval.is_zero();
             if !is_held && !is_read() && !awaits_check {
                 expired = inventory.expired_files(&self.schedule, &summary.timeline, core.runtime.clock.now());
+                inventory.keep_protected(&mut expired, &protection);
             }
             // The status stops advertising a time before its files are deleted.
             expired.iter().for_each(|(timeline, name)| inventory.remove(timeline, *name));

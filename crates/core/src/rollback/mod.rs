@@ -1,0 +1,218 @@
+//! Restores in place (protocol.md, "Rules of recovery"). A *rollback* merges a backup with the present state, by the class
+//! of each record. A *replacement* takes everything from the backup. Both first save the present state in an undo file.
+//!
+//! | file | content |
+//! |---|---|
+//! | `merge` | the class of each kind of record; settings and namespaces |
+//! | `mounts` | the records of mounts, by the classes that their backends declare |
+//! | `tokens` | tokens and disabled entities |
+//! | `leases` | leases |
+//! | `overlay` | the differences from the backup, and the merged records |
+
+mod leases;
+pub(crate) mod merge;
+mod mounts;
+pub(crate) mod overlay;
+mod tokens;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use self::merge::{MergeOptions, MergeSummary, merge};
+use crate::Core;
+use crate::snapshots::changes::count_changes;
+use crate::snapshots::log_archive::flush::flush_before_restore;
+use crate::snapshots::restore::{ReceivedSnapshot, describe_origin};
+use crate::snapshots::scratch::read_staged_file;
+use crate::snapshots::undo;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rollback::Denials;
+use holdfast_base::records::codec;
+use holdfast_node::history::{self, Cause, Entry, HISTORY_VERSION, Origin, Relation};
+use holdfast_raft::ProposeError;
+use holdfast_raft::join::{decode, encode};
+use holdfast_raft::restore::{RestoreOrder, StagedFile, restore_prepared, restore_with_report, send_order};
+use holdfast_raft::state::State;
+use holdfast_raft::undo::UndoReport;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct RestoreResult {
+    pub(crate) undo: Option<UndoReport>,
+    /// `None` after a replacement.
+    pub(crate) merge: Option<MergeSummary>,
+    /// The result of a dry run.
+    #[serde(skip)]
+    pub(crate) changes: Option<Value>,
+}
+
+/// The settings of a restore.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct RestoreOptions {
+    pub(crate) is_dry_run: bool,
+    /// Whether the restore is refused if its undo file cannot be saved.
+    pub(crate) needs_undo_file: bool,
+    /// Whether the backup is the undo file of the last restore.
+    pub(crate) is_undo: bool,
+    /// Whether the backup has other unseal keys.
+    pub(crate) foreign: bool,
+}
+
+/// The argument of a [`RestoreOrder`].
+#[derive(Serialize, Deserialize)]
+enum Order {
+    Replace { options: RestoreOptions, undo_file: String },
+    Merge { origin: Box<Origin> },
+}
+
+/// Replaces all records by those of the backup.
+pub(crate) async fn replace(core: &Core, received: ReceivedSnapshot, options: RestoreOptions) -> Result<RestoreResult> {
+    if options.is_dry_run {
+        let changes = count_and_discard(core, received.stage(None).await?, options.foreign).await?;
+        return Ok(RestoreResult { changes: Some(changes), ..RestoreResult::default() });
+    }
+    let what = describe_origin(&received.origin, core.runtime.clock.now());
+    tracing::warn!(foreign = options.foreign, "restoring a snapshot: it replaces the state of the cluster by {what}");
+    flush_before_restore(core).await;
+    let result = if core.raft.cluster_version() < HISTORY_VERSION {
+        let undo = restore_with_report(&core.raft, received.stage(None).await?, options.foreign).await?;
+        RestoreResult { undo, ..RestoreResult::default() }
+    } else {
+        let entry = new_entry(core, Cause::Replacement, options);
+        let undo_file = undo::file_name(entry.time);
+        let history = received.origin.continued_by(Entry { undo_file: Some(undo_file.clone()), ..entry });
+        order(core, received.stage(Some(&history)).await?, &Order::Replace { options, undo_file }).await?
+    };
+    // If the snapshot has other unseal keys, this node must be sealed before the client gets the response.
+    if let Err(error) = core.node.refresh_keys().await {
+        tracing::warn!(%error, "could not check the unseal keys after a restore; the next request checks them again");
+    }
+    Ok(result)
+}
+
+/// Rolls back to an uploaded snapshot, on any node. Like a restore of Vault, it brings revoked credentials back.
+pub(crate) async fn roll_back_to_upload(
+    core: &Core,
+    received: ReceivedSnapshot,
+    is_dry_run: bool,
+) -> Result<RestoreResult> {
+    let origin = Box::new(received.origin.clone());
+    let file = received.stage(None).await?;
+    if !is_dry_run {
+        return order(core, file, &Order::Merge { origin }).await;
+    }
+    let result = roll_back_to_file(core, file, &origin, true).await;
+    core.raft.discard(&file).await;
+    result
+}
+
+async fn roll_back_to_file(core: &Core, file: StagedFile, origin: &Origin, is_dry_run: bool) -> Result<RestoreResult> {
+    let (past, options) =
+        (read_staged_file(core, &file).await?, RestoreOptions { is_dry_run, ..RestoreOptions::default() });
+    let merging = MergeOptions { denials: Denials::Lift, is_descendant: true, caller: None };
+    roll_back(core, (past.state(), file.len), origin, merging, options).await
+}
+
+/// Merges the backup `past`, which has about `size` bytes, with the present state. Only a dry run works on a standby.
+pub(crate) fn roll_back<'a>(
+    core: &'a Core,
+    (past, size): (State, u64),
+    origin: &'a Origin,
+    merging: MergeOptions,
+    options: RestoreOptions,
+) -> BoxFuture<'a, Result<RestoreResult>> {
+    Box::pin(async move {
+        if options.is_dry_run {
+            let (mut merged, summary) = merge(core, past, merging).await?;
+            let changes = count_and_discard(core, merged.write_file(core, size).await?, false).await?;
+            return Ok(RestoreResult { undo: None, merge: Some(summary), changes: Some(changes) });
+        }
+        tracing::warn!("rolling back to {}: writes wait", describe_origin(origin, core.runtime.clock.now()));
+        flush_before_restore(core).await;
+        let began = core.runtime.clock.boot();
+        let prepare: BoxFuture<'_, _> = Box::pin(prepare_rollback(core, (past, size), origin, merging, options));
+        let result = restore_prepared(&core.raft, None, false, prepare).await?;
+        tracing::warn!(paused = ?core.runtime.clock.boot().saturating_sub(began), "the rollback is complete");
+        result.merge.iter().flat_map(MergeSummary::warnings).for_each(|warning| tracing::warn!("rollback: {warning}"));
+        Ok(result)
+    })
+}
+
+/// Saves the undo file and writes the merged state, while writes are paused.
+async fn prepare_rollback(
+    core: &Core,
+    (past, size): (State, u64),
+    origin: &Origin,
+    merging: MergeOptions,
+    options: RestoreOptions,
+) -> Result<(StagedFile, RestoreResult)> {
+    core.state.linearize().await?;
+    if history::relation(&core.node, origin).await? != Relation::LivedThrough {
+        return Err(Error::Unavailable("another restore finished first".into()));
+    }
+    let saving: BoxFuture<'_, _> = Box::pin(undo::write_unfinished(core, size));
+    let (saved, merged) = join(saving, merge(core, past, merging)).await;
+    if merged.is_err() {
+        undo::discard_unfinished(core).await;
+    }
+    let ((mut merged, summary), entry) = (merged?, new_entry(core, Cause::Rollback, options));
+    let name =
+        if summary.report.lost_count > 0 { undo::kept_file_name(entry.time) } else { undo::file_name(entry.time) };
+    let undo = publish_undo_file(core, saved, &name, options).await?;
+    let (predecessor_end, undo_file) = (core.raft.state().applied(), undo.file.is_ok().then_some(name));
+    let history =
+        history::load(&core.node).await?.with(Entry { predecessor_end, data_time: origin.time, undo_file, ..entry });
+    merged.set(Bytes::from_static(history::KEY), Some(codec::encode(&history))).await?;
+    Ok((merged.write_file(core, size).await?, RestoreResult { undo: Some(undo), merge: Some(summary), changes: None }))
+}
+
+async fn publish_undo_file(core: &Core, saved: Result<()>, name: &str, options: RestoreOptions) -> Result<UndoReport> {
+    match undo::publish(core, saved, name).await {
+        UndoReport { node, file: Err(reason) } if options.needs_undo_file => Err(Error::Unavailable(format!(
+            "nothing was changed, because {node} could not save the present data: {reason}"
+        ))),
+        report => Ok(report),
+    }
+}
+
+fn new_entry(core: &Core, cause: Cause, options: RestoreOptions) -> Entry {
+    let (id, cluster_id, time) = (core.runtime.entropy.uuid(), core.node.health().cluster_id, core.runtime.clock.now());
+    Entry { id, cluster_id, cause, time, is_undo: options.is_undo, ..Entry::default() }
+}
+
+async fn count_and_discard(core: &Core, file: StagedFile, foreign: bool) -> Result<Value> {
+    let changes = async { count_changes(core, &core.node.require_unsealed().await?, &file, foreign).await }.await;
+    core.raft.discard(&file).await;
+    changes
+}
+
+async fn order(core: &Core, file: StagedFile, order: &Order) -> Result<RestoreResult> {
+    let is_final = matches!(order, Order::Replace { .. });
+    let answer = send_order(&core.raft, RestoreOrder { file, is_final, argument: encode(order) }).await?;
+    decode(&answer).map_err(|error| Error::Unknown(format!("a malformed answer of the leader: {error}")))
+}
+
+/// Carries out the order of any member, on the leader.
+pub(crate) async fn handle_order(
+    core: &Core,
+    RestoreOrder { file, argument, .. }: RestoreOrder,
+) -> Result<Bytes, ProposeError> {
+    let result = match decode(&argument).map_err(|error| ProposeError::Refused(error.to_string()))? {
+        Order::Merge { origin } => roll_back_to_file(core, file, &origin, false).await,
+        Order::Replace { options, undo_file } => {
+            let prepare: BoxFuture<'_, Result<_>> = Box::pin(async {
+                let saved = undo::write_unfinished(core, file.len).await;
+                let undo = Some(publish_undo_file(core, saved, &undo_file, options).await?);
+                Ok((file, RestoreResult { undo, ..RestoreResult::default() }))
+            });
+            restore_prepared(&core.raft, Some(file), options.foreign, prepare).await
+        }
+    };
+    result.map(|result| encode(&result)).map_err(|error| match error {
+        Error::Unknown(reason) => ProposeError::Unknown(reason),
+        Error::Unavailable(reason) => ProposeError::Refused(reason),
+        Error::Standby => ProposeError::NotLeader,
+        error => ProposeError::Refused(error.to_string()),
+    })
+}

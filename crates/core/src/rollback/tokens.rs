@@ -1,0 +1,151 @@
+//! Merges tokens and the entities that they depend on. A token of the backup stays if a request with it would pass the
+//! check of its token today. It then has today's expiry, parent and remaining uses. Later tokens end.
+
+use super::merge::Merge;
+use super::overlay::UnionCursor;
+use holdfast_backend::logical::Result;
+use holdfast_backend::rollback::Denials;
+use holdfast_backend::token::{Entry, Hash, keys};
+use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::runtime::failpoint::plant;
+use holdfast_kv::cubbyhole;
+use holdfast_node::identity::{Entity, store};
+use holdfast_node::token_store;
+use holdfast_raft::barrier::BarrierTxn;
+
+impl Merge<'_> {
+    pub(super) async fn merge_tokens(&mut self) -> Result<()> {
+        let past = self.past.clone();
+        let router = self.core.mounts.table_of(&self.unsealed, NamespaceId::ROOT).await?;
+        let cubbyholes =
+            router.by_path("cubbyhole/").map(|found| schema::mount_prefix(found.record.namespace, &found.record.uuid));
+        let mut pages = past.pages(&schema::key(Kind::Token, b""));
+        while let Some(page) = pages.records().await? {
+            for (key, stored) in page {
+                let then = Entry::decode(&key, &self.unsealed.keyring.open(&key, &stored.value)?)?;
+                let Some(hash) = keys::parse_token(&key).filter(|_| !then.orphaning) else { continue };
+                if self.merge_token(&hash, &then).await?
+                    && let Some(prefix) = &cubbyholes
+                {
+                    self.delete_all(&[prefix, cubbyhole::prefix(&hash).trim_end_matches('/').as_bytes()].concat())
+                        .await?;
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        self.keep_caller().await
+    }
+
+    /// Returns whether the token ends.
+    async fn merge_token(&mut self, hash: &Hash, then: &Entry) -> Result<bool> {
+        let (mut txn, denials) = (self.begin_past(NamespaceId::ROOT), self.options.denials);
+        let now = self.valid_token(hash).await?.filter(|now| now.accessor == then.accessor);
+        let ends = match &now {
+            Some(_) => false,
+            None if then.is_expired(self.core.runtime.clock.now()) || then.is_used_up() => denials == Denials::Keep,
+            None => self.summary.report.keeps_denial(denials, None, Some(then.created)),
+        };
+        plant!("rollback-revives-tokens", let ends = false);
+        if let Some(now) = now.filter(|now| now != then) {
+            if let Some(parent) = then.parent.filter(|parent| now.parent != Some(*parent)) {
+                txn.delete(keys::child(&parent, hash));
+            }
+            token_store::update(&mut txn, hash, then, &now);
+        } else if ends && denials == Denials::Keep && self.options.is_descendant {
+            // Its children end in the same way, and its leases are the present ones. So no work is left for a job.
+            token_store::remove_record(&mut txn, &self.unsealed.secrets.salt, hash, then);
+        } else if ends {
+            token_store::revoke(&mut txn, &self.unsealed.secrets.salt, hash, then);
+        }
+        self.merged.apply(txn).await?;
+        Ok(ends)
+    }
+
+    /// Returns the present record of a valid token. Its entities may be disabled, because the merge keeps that flag.
+    async fn valid_token(&self, hash: &Hash) -> Result<Option<Entry>> {
+        let mut txn = self.begin_present(NamespaceId::ROOT);
+        let Some(found) = self.core.access.valid_token_by_hash(&self.unsealed, &mut txn, hash).await? else {
+            return Ok(None);
+        };
+        let own = (NamespaceId::new(found.entry.namespace), found.entry.entity_id.clone());
+        for (namespace, id) in found.sources.iter().chain([&own]).filter(|(_, id)| !id.is_empty()) {
+            if find_entity(&mut txn.enter(*namespace), id).await?.is_none() {
+                return Ok(None);
+            }
+        }
+        let mut entry = Entry::clone(&found.entry);
+        // The parent was revoked without its children, and the job has not reached this one yet.
+        if let Some(parent) = entry.parent
+            && token_store::get(&mut txn, &parent).await?.is_none()
+        {
+            entry.parent = None;
+        }
+        Ok(Some(entry))
+    }
+
+    /// Keeps the caller's token, so that the operator can undo the rollback. Its parents stay too: they can revoke it.
+    async fn keep_caller(&mut self) -> Result<()> {
+        let (mut txn, mut next) = (self.begin_past(NamespaceId::ROOT), self.options.caller);
+        while let Some(hash) = next {
+            let Some(entry) =
+                self.valid_token(&hash).await?.filter(|entry| NamespaceId::new(entry.namespace).is_root())
+            else {
+                break;
+            };
+            let lacks_entity = !entry.entity_id.is_empty() && find_entity(&mut txn, &entry.entity_id).await?.is_none();
+            let lacks_mount = entry.login.as_ref().is_some_and(|login| !self.shared_mounts.contains_key(&login.mount));
+            self.summary.ends_caller |= lacks_entity || lacks_mount;
+            if token_store::get_including_revoked(&mut txn, &hash).await?.is_some() {
+                break;
+            }
+            token_store::create(&mut txn, &self.unsealed.secrets.salt, &hash, &entry);
+            next = entry.parent;
+        }
+        self.merged.apply(txn).await
+    }
+
+    async fn delete_all(&mut self, prefix: &[u8]) -> Result<()> {
+        let past = self.past.clone();
+        let mut pages = past.pages(prefix);
+        while let Some(page) = pages.keys().await? {
+            for key in page {
+                self.merged.set(key, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps entities disabled.
+    pub(super) async fn merge_entities(&mut self) -> Result<()> {
+        plant!("rollback-enables-entities", return Ok(()));
+        let (past, present) = (self.past.clone(), self.present.clone());
+        for namespace in self.shared_namespaces.keys().copied().collect::<Vec<_>>() {
+            let mut cursor = UnionCursor::new(&past, &present, &namespace.stored_key(&schema::key(Kind::Entity, b"")));
+            while let Some((key, then, now)) = cursor.next().await? {
+                let Some(then) = then.filter(|then| now.as_ref().is_none_or(|now| now.value != then.value)) else {
+                    continue;
+                };
+                let then: Entity = self.decode(&key, &then)?;
+                let is_disabled =
+                    find_entity(&mut self.begin_present(namespace), &then.id).await?.is_some_and(|now| now.disabled);
+                // The entity may have been merged into a disabled one.
+                if is_disabled && !then.disabled && self.keeps_denial(Some(now.map_or(0, |now| now.revision))) {
+                    let mut txn = self.begin_past(namespace);
+                    txn.put_record(store::entity_key(&then.id), &Entity { disabled: true, ..then });
+                    self.merged.apply(txn).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns an entity, or the one into which it was merged.
+async fn find_entity(txn: &mut BarrierTxn, id: &str) -> Result<Option<Entity>> {
+    if let Some(entity) = store::entity(txn, id).await? {
+        return Ok(Some(entity));
+    }
+    let Some(other) = store::merged_into(txn, id).await? else { return Ok(None) };
+    Ok(store::entity(txn, &other).await?)
+}

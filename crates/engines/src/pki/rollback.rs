@@ -1,0 +1,86 @@
+//! What a rollback keeps of a PKI mount: all issuers, certificates and revocations, because clients have seen them.
+
+use futures_util::future::BoxFuture;
+
+use super::authority::{AUTHORITY, Authority};
+use super::store::{self, CERTS, StoredCertificate};
+use super::{ROLES, crl};
+use holdfast_backend::logical::Result;
+use holdfast_backend::rollback::{Denials, RecordClass, RecordClasses, RecordMerge};
+
+pub(super) const CLASSES: RecordClasses = &[
+    (AUTHORITY, RecordClass::Mixed(merge_authority)),
+    (CERTS, RecordClass::Mixed(merge_certificate)),
+    (crl::REVOKED, RecordClass::Mixed(merge_revocation)),
+    (crl::LISTS, RecordClass::Mixed(crl::merge_counters)),
+    (crl::TEXTS, RecordClass::Data),
+    (ROLES, RecordClass::Data),
+    ("auto-tidy", RecordClass::Data),
+    ("tidy", RecordClass::Operations),
+    ("acme/settings", RecordClass::Data),
+    // Clients have the keys of their accounts, and a binding works once.
+    ("acme/", RecordClass::Operations),
+];
+
+fn merge_authority(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let (mut merged, present) = match merge.load::<Authority>().await? {
+            (Some(past), Some(present)) => (past, present),
+            (None, _) => return merge.take_present().await,
+            (Some(_), None) => return Ok(()),
+        };
+        for (id, mut key) in present.keys {
+            if merged.keys.values().any(|earlier| earlier.name == key.name) {
+                key.name.clear();
+            }
+            merged.keys.entry(id).or_insert(key);
+        }
+        for (id, mut issuer) in present.issuers {
+            if let Some(earlier) = merged.issuers.get_mut(&id) {
+                // A revocation also ends the permission to issue.
+                if issuer.revoked.is_some() {
+                    (earlier.revoked, earlier.usage) = (issuer.revoked, issuer.usage);
+                }
+                if earlier.key.is_empty() {
+                    earlier.key = issuer.key;
+                }
+                continue;
+            }
+            if merged.issuers.values().any(|earlier| earlier.name == issuer.name) {
+                issuer.name.clear();
+            }
+            merged.issuers.insert(id, issuer);
+        }
+        let defaults =
+            [(&mut merged.default_issuer, present.default_issuer), (&mut merged.default_key, present.default_key)];
+        defaults.into_iter().filter(|(past, _)| past.is_empty()).for_each(|(past, present)| *past = present);
+        merged.store(merge.past);
+        Ok(())
+    })
+}
+
+fn merge_certificate(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        match merge.load::<StoredCertificate>().await? {
+            (Some(past), Some(present)) if past.revoked.is_some() || present.revoked.is_none() => Ok(()),
+            (Some(_), Some(_)) if !merge.keeps_denial(None) => Ok(()),
+            (_, Some(_)) => merge.take_present().await,
+            (_, None) => Ok(()),
+        }
+    })
+}
+
+/// Lifts the same revocations as [`merge_certificate`].
+fn merge_revocation(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let serial = &merge.key[crl::REVOKED.len()..];
+        let was_valid = store::get(merge.past, serial).await?.is_some_and(|past| past.revoked.is_none());
+        let is_marked = store::get(merge.present, serial).await?.is_some_and(|present| present.revoked.is_some());
+        let may_lift = merge.denials == Denials::Lift
+            || merge.is_unchanged_since_undone_rollback(&format!("{CERTS}{serial}")).await?;
+        match merge.revision.is_none() || was_valid && is_marked && may_lift {
+            true => Ok(()),
+            false => merge.take_present().await,
+        }
+    })
+}

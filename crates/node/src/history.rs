@@ -1,0 +1,332 @@
+//! The history of the state: the foundings, promotions and rollbacks that have led to it (protocol.md, "Rules of
+//! recovery"). Each backup contains this record, so a cluster can tell whether it has lived through a backup's state.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::Node;
+use crate::relatives::service_record;
+use crate::state::UnsealedKeys;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_base::records::codec::{self, Record};
+use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::records::plain::Init;
+use holdfast_base::records::schema::Kind;
+use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::failpoint::plant;
+use holdfast_raft::lineage::{self, SERVICE, ServiceRecord};
+use holdfast_raft::sites::Mode;
+
+pub use holdfast_raft::lineage::HISTORY_VERSION;
+
+/// Key of the record. It is plain, so that a node without keys can read it in a backup. [`Kind`] is a released type and
+/// cannot get a variant.
+pub const KEY: &[u8] = &[0x0b];
+
+/// Name of the record for operators.
+pub const NAME: &str = "core/history";
+
+/// Number of entries that the record keeps. A backup from before them is restored like that of an ancestor.
+const ENTRIES_MAX: usize = 256;
+
+/// Time for which the state before a restore or a recovery stays available: as an undo file, and in backups.
+pub const UNDO_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Time after a restore without a merge in which jobs spare the accounts that have expired in the restored data.
+const HOLD_TIME: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct History {
+    /// The oldest first.
+    pub entries: Vec<Entry>,
+}
+
+impl Record for History {
+    const NAME: &'static str = "history";
+    const SINCE: u32 = HISTORY_VERSION;
+}
+
+/// The beginning of a period in which one cluster has only appended to its log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub id: String,
+    pub cluster_id: String,
+    pub cause: Cause,
+    pub time: UnixTime,
+    /// The last log index of the previous period, in the log of that period's cluster.
+    pub predecessor_end: u64,
+    /// Time of the restored data.
+    pub data_time: Option<UnixTime>,
+    /// Name of the snapshot with the replaced state, in the data directory of the node that was the leader.
+    pub undo_file: Option<String>,
+    /// Whether the restored backup was the undo file of the previous entry.
+    pub is_undo: bool,
+    /// The argument of `-restore`, and the identifier of the backup that it named.
+    pub source: Option<(String, String)>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cause {
+    #[default]
+    Init,
+    Promotion,
+    /// `raft recover` or `peers.json`.
+    Recovery,
+    StartupRestore,
+    /// A restore in place without a merge.
+    Replacement,
+    Rollback,
+}
+
+impl Cause {
+    pub fn name(self) -> &'static str {
+        match self {
+            Cause::Init => "init",
+            Cause::Promotion => "promotion",
+            Cause::Recovery => "recovery",
+            Cause::StartupRestore => "startup-restore",
+            Cause::Replacement => "replacement",
+            Cause::Rollback => "rollback",
+        }
+    }
+}
+
+/// What a backup says about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub cluster_id: String,
+    pub index: u64,
+    /// Time of the data.
+    pub time: Option<UnixTime>,
+    pub init: Option<Init>,
+    /// `None` below [`HISTORY_VERSION`].
+    pub history: Option<History>,
+}
+
+/// How a backup is related to the present state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relation {
+    /// The present state descends from that of the backup, so it knows all that has happened since.
+    LivedThrough,
+    /// The backup is from this cluster, an ancestor or another site, but may have writes that this state lacks.
+    Related,
+    /// The backup is from a clone, a rehearsal or a stranger.
+    Unrelated,
+}
+
+impl Origin {
+    /// Returns the history of the backup, which is one entry if it has no record.
+    pub fn history(&self) -> History {
+        let created = self.init.as_ref().map(|init| init.created).unwrap_or_default();
+        let stored = self.history.clone().filter(|history| !history.entries.is_empty());
+        stored.unwrap_or_else(|| History::first(&self.cluster_id, created))
+    }
+
+    /// Returns the history of a cluster that takes all of its state from the backup.
+    pub fn continued_by(&self, entry: Entry) -> History {
+        let history = self.history();
+        // The index of a secondary's snapshot is not one of its primary's log.
+        let predecessor_end = if history.last().cluster_id == self.cluster_id { self.index } else { 0 };
+        history.with(Entry { predecessor_end, data_time: self.time, ..entry })
+    }
+}
+
+impl History {
+    fn first(cluster_id: &str, created: UnixTime) -> History {
+        let first = Entry { id: cluster_id.into(), cluster_id: cluster_id.into(), time: created, ..Entry::default() };
+        History { entries: vec![first] }
+    }
+
+    /// Returns the entry of the present period.
+    pub fn last(&self) -> Entry {
+        self.entries.last().cloned().unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn with(mut self, entry: Entry) -> History {
+        self.entries.push(entry);
+        self.entries.drain(..self.entries.len().saturating_sub(ENTRIES_MAX));
+        self
+    }
+
+    /// Returns the id of the cluster that had this data at a time.
+    pub fn cluster_at(&self, time: UnixTime) -> Option<&str> {
+        let entry = self.entries.iter().rfind(|entry| entry.time <= time).or(self.entries.first());
+        entry.map(|entry| entry.cluster_id.as_str())
+    }
+
+    /// Returns whether a backup of this cluster has writes that a recovery has lost. Only entries after `after` count.
+    pub fn lacks_writes_of(&self, index: u64, time: UnixTime, after: UnixTime) -> bool {
+        let recoveries = self.entries.iter().filter(|entry| entry.cause == Cause::Recovery && entry.time > after);
+        recoveries.into_iter().any(|entry| time <= entry.time && index > entry.predecessor_end)
+    }
+
+    /// Returns the time of the last restore or recovery.
+    pub fn last_break(&self) -> Option<UnixTime> {
+        let entry = self.entries.iter().rfind(|entry| !matches!(entry.cause, Cause::Init | Cause::Promotion));
+        entry.map(|entry| entry.time)
+    }
+
+    fn has_lived_through(&self, origin: &Origin, applied: u64) -> bool {
+        let theirs = origin.history().last();
+        let is_same = |entry: &Entry| entry.id == theirs.id && entry.cluster_id == origin.cluster_id;
+        let Some(position) = self.entries.iter().position(is_same) else { return false };
+        origin.index <= self.entries.get(position + 1).map_or(applied, |next| next.predecessor_end)
+    }
+}
+
+/// Returns the stored record with its revision.
+///
+/// # Errors
+/// If it cannot be read.
+pub async fn stored(node: &Node) -> Result<Option<(History, u64)>> {
+    let Some(found) = node.raft.state().get(KEY).await? else { return Ok(None) };
+    Ok(Some((codec::decode(KEY, &found.value)?, found.revision)))
+}
+
+/// Returns the history, including the entries that [`record`] has yet to commit.
+///
+/// # Errors
+/// If a record cannot be read.
+pub async fn load(node: &Node) -> Result<History> {
+    let init: Init = node.state.read_plain(Kind::Init).await?.ok_or(Error::Sealed)?;
+    let (standing, cluster_id) = (node.raft.state().site().standing, init.cluster_id);
+    let stored = stored(node).await?.map(|(history, _)| history);
+    let mut history = stored.unwrap_or_else(|| History::first(&cluster_id, init.created));
+    if standing.mode == Mode::Secondary {
+        return Ok(history);
+    }
+    let own = Entry { cluster_id: cluster_id.clone(), ..Entry::default() };
+    if history.last().cluster_id != cluster_id {
+        let (id, time) = (format!("{cluster_id}-{}", standing.turn), node.runtime.clock.now());
+        let predecessor_end = standing.source.and_then(|source| source.fork).map_or(0, |fork| fork.index);
+        history = history.with(Entry { id, cause: Cause::Promotion, time, predecessor_end, ..own.clone() });
+    }
+    if let Some(ServiceRecord { founding: id, recovery: Some((predecessor_end, time)), .. }) =
+        service_record(node).await?
+        && history.entries.iter().all(|entry| entry.id != id)
+    {
+        history = history.with(Entry { id, cause: Cause::Recovery, time, predecessor_end, ..own });
+    }
+    Ok(history)
+}
+
+/// Background job: commits the entries of the init, a promotion or a recovery.
+///
+/// # Errors
+/// If the commit fails.
+pub async fn record(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
+    if node.raft.cluster_version() < HISTORY_VERSION {
+        return Ok(());
+    }
+    let mut txn = node.state.begin_job(unsealed, NamespaceId::ROOT, term);
+    let (txn_keys, service_key) = (txn.raw_txn(), lineage::key(SERVICE));
+    let (before, service) = (txn_keys.get(KEY).await?, txn_keys.get(&service_key).await?);
+    let history = codec::encode(&load(node).await?);
+    if before.is_none_or(|before| before.value != history) {
+        txn_keys.put_plain(Bytes::from_static(KEY), history);
+    }
+    let service: Option<ServiceRecord> = service.map(|found| codec::decode(&service_key, &found.value)).transpose()?;
+    if let Some(service) = service.filter(|service| service.recovery.is_some()) {
+        txn_keys.put_plain(service_key, codec::encode(&ServiceRecord { recovery: None, ..service }));
+    }
+    node.state.commit(txn).await
+}
+
+/// Compares a backup with the state that this node has applied.
+///
+/// # Errors
+/// If a record cannot be read.
+pub async fn relation(node: &Node, origin: &Origin) -> Result<Relation> {
+    if node.raft.cluster_version() < HISTORY_VERSION {
+        return Ok(Relation::Related);
+    }
+    let (history, owner) = (load(node).await?, origin.history().last().cluster_id);
+    if history.has_lived_through(origin, node.raft.state().applied()) {
+        return Ok(Relation::LivedThrough);
+    }
+    // Such a cluster has its keys from its init or from replication, so with these keys it is another site.
+    let was_never_restored =
+        origin.history.is_none() && origin.init.as_ref().is_none_or(|init| init.cluster_keys.len() == 1);
+    let is_related = was_never_restored || ancestors(node, &history).await?.contains(&owner);
+    plant!("clone-passes-as-own", let is_related = true);
+    Ok(if is_related { Relation::Related } else { Relation::Unrelated })
+}
+
+/// Returns the ids of all clusters that have had this data, the latest first.
+///
+/// # Errors
+/// If a record cannot be read.
+pub async fn ancestors(node: &Node, history: &History) -> Result<Vec<String>> {
+    let mut ids: Vec<String> = history.entries.iter().rev().map(|entry| entry.cluster_id.clone()).collect();
+    ids.dedup();
+    ids.extend(node.replaced_cluster_ids().await?);
+    Ok(ids)
+}
+
+/// Returns the time of a recent restore without a merge, and the end of its hold. If that restore was a mistake, the next
+/// one still finds the accounts whose leases had expired in its data.
+///
+/// # Errors
+/// If the record cannot be read.
+pub async fn hold(node: &Node, now: UnixTime) -> Result<Option<(UnixTime, UnixTime)>> {
+    plant!("restore-without-hold", return Ok(None));
+    let Some(last) = stored(node).await?.map(|(history, _)| history.last()) else { return Ok(None) };
+    let is_held =
+        matches!(last.cause, Cause::StartupRestore | Cause::Replacement) && now.abs_diff(last.time) < HOLD_TIME;
+    Ok(is_held.then(|| (last.time, last.time.plus(HOLD_TIME))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn origin(cluster_id: &str, index: u64, history: Option<&History>) -> Origin {
+        Origin { cluster_id: cluster_id.into(), index, history: history.cloned(), ..Origin::default() }
+    }
+
+    fn entry(id: &str, cluster_id: &str, cause: Cause, predecessor_end: u64) -> Entry {
+        Entry {
+            id: id.into(),
+            cluster_id: cluster_id.into(),
+            cause,
+            predecessor_end,
+            time: UnixTime(100),
+            ..Entry::default()
+        }
+    }
+
+    #[test]
+    fn a_cluster_has_lived_through_a_period_up_to_its_end() {
+        let first = History::first("a", UnixTime(0));
+        let rolled_back = first.clone().with(entry("r", "a", Cause::Rollback, 50));
+        assert!(rolled_back.has_lived_through(&origin("a", 50, None), 60), "its undo file");
+        assert!(rolled_back.has_lived_through(&origin("a", 60, Some(&rolled_back)), 60));
+        assert!(!rolled_back.has_lived_through(&origin("a", 61, Some(&rolled_back)), 60), "all disks are older");
+        assert!(!rolled_back.has_lived_through(&origin("b", 5, Some(&first)), 60), "a secondary has its own log");
+
+        let clone = origin("a", 20, Some(&first)).continued_by(entry("c", "c", Cause::StartupRestore, 0));
+        assert!(clone.has_lived_through(&origin("a", 20, Some(&first)), 3));
+        assert!(!clone.has_lived_through(&origin("a", 21, Some(&first)), 90));
+        assert!(!rolled_back.has_lived_through(&origin("c", 3, Some(&clone)), 60));
+        assert_eq!([99, 100].map(|time| clone.cluster_at(UnixTime(time))), [Some("a"), Some("c")]);
+    }
+
+    #[test]
+    fn a_recovery_lacks_the_later_writes_of_earlier_backups() {
+        let history = History::first("a", UnixTime(0)).with(entry("r", "a", Cause::Recovery, 50));
+        let lacks = |index, time, after| history.lacks_writes_of(index, UnixTime(time), UnixTime(after));
+        assert_eq!(
+            [lacks(51, 99, 0), lacks(50, 99, 0), lacks(51, 101, 0), lacks(51, 99, 100)],
+            [true, false, false, false]
+        );
+    }
+
+    #[test]
+    fn the_record_has_a_fixed_form() {
+        let history = History::first("a", UnixTime(1)).with(entry("r", "a", Cause::Rollback, 50));
+        assert_eq!(hex::encode(codec::encode(&history)), "010201610161000200000000000172016105c8013200000000");
+    }
+}

@@ -1,0 +1,255 @@
+//! Of two related clusters that reach each other, only one serves (protocol.md, "Rules of recovery").
+//!
+//! *Relatives* have the same cluster key, but different foundings: one has restored the other's snapshot, or both were
+//! recovered from the same cluster. The active node asks each stranger at its own `retry_join` targets for a signed
+//! [`Claim`], and decides only about its own cluster. So a clone cannot stop a cluster that does not list it.
+
+mod claim;
+pub mod founder;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use self::claim::{Claim, Decision};
+use self::founder::FoundingState;
+use crate::Node;
+use crate::state::UnsealedKeys;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_base::records::codec;
+use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::sync::Mutex;
+use holdfast_raft::grant::{PublicKey, SignatureBytes};
+use holdfast_raft::join::{decode, encode};
+use holdfast_raft::lineage::{self, HISTORY_VERSION, SERVICE, ServiceRecord};
+use holdfast_raft::transport::{DialError, MessageType, ask_about_cluster};
+use holdfast_raft::types::Incarnation;
+
+/// Time without service that counts as a break. An election or the restart of a node takes less.
+const BREAK: Duration = Duration::from_secs(30);
+
+/// Time between two rounds of questions, while there are strangers.
+const ASK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Deadline for the answer of one node.
+const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+
+/// Maximum number of strangers in memory, and of recorded mistakes.
+const RELATIVES_MAX: usize = 64;
+
+type Nonce = [u8; 16];
+
+#[derive(Default)]
+pub(crate) struct Relatives(Mutex<RelativesState>);
+
+#[derive(Default)]
+struct RelativesState {
+    /// Cluster addresses of targets at which a node of another cluster has answered.
+    strangers: BTreeSet<String>,
+    /// Boot time of the last probe that has shown the cluster serving.
+    last_service: Option<Duration>,
+    /// Whether the record does not show the last break yet.
+    has_unrecorded_break: bool,
+    founding: FoundingState,
+}
+
+/// The answer to [`MessageType::Relatives`].
+#[derive(Serialize, Deserialize)]
+enum Answer {
+    /// The node runs `-restore`.
+    Restoring(FoundingState),
+    Member(MemberAnswer),
+}
+
+#[derive(Serialize, Deserialize)]
+struct MemberAnswer {
+    cluster_id: String,
+    keys: Vec<PublicKey>,
+    /// The cluster address of the leader, unless the cluster is stopped or an operator has sealed it.
+    leader: Option<String>,
+    /// Only from the active node.
+    claim: Option<(Claim, SignatureBytes)>,
+}
+
+impl Relatives {
+    pub(crate) fn set_stranger(&self, address: &str, is_stranger: bool) {
+        let strangers = &mut self.0.lock().strangers;
+        if !is_stranger {
+            strangers.remove(address);
+        } else if strangers.len() < RELATIVES_MAX {
+            strangers.insert(address.to_string());
+        }
+    }
+
+    /// `None` means that this node is sealed, so that it cannot know of a break.
+    pub(crate) fn set_last_service(&self, at: Option<Duration>) {
+        self.0.lock().last_service = at;
+    }
+}
+
+pub(crate) async fn service_record(node: &Node) -> Result<Option<ServiceRecord>> {
+    let key = lineage::key(SERVICE);
+    Ok(node.raft.state().get(&key).await?.map(|found| codec::decode(&key, &found.value)).transpose()?)
+}
+
+/// Answers the questions of other clusters, and of nodes that run `-restore`.
+pub fn serve_questions(node: &Node) {
+    let this = node.clone();
+    node.raft.transport().register_by_type(
+        MessageType::Relatives,
+        Arc::new(move |_, body| {
+            let node = this.clone();
+            Box::pin(async move {
+                let nonce: Nonce = decode(&body).map_err(|error| error.to_string())?;
+                Ok(encode(&answer(&node, &nonce).await.map_err(|error| error.to_string())?))
+            })
+        }),
+    );
+}
+
+async fn answer(node: &Node, nonce: &Nonce) -> Result<Answer> {
+    let founding = node.relatives.0.lock().founding;
+    if founding != FoundingState::Off {
+        return Ok(Answer::Restoring(founding));
+    }
+    let cluster = node.raft.identity().cluster().filter(|_| !node.runtime.is_rehearsal()).ok_or(Error::Sealed)?;
+    let may_serve = node.raft.has_leader() && !node.is_self_removed() && node.seal_record().await?.is_none();
+    let leader = node.raft.leader().filter(|_| may_serve).and_then(|leader| node.raft.member_map().remove(&leader));
+    let mut claim = None;
+    // The read index of this call is the confirmation by a quorum.
+    if let Ok(unsealed) = node.require_unsealed_active().await
+        && let Some(record) = present_record(node, &unsealed).await?.filter(|record| record.stopped_by.is_none())
+    {
+        let own = own_claim(node, &unsealed, &record).await?;
+        let signature = SignatureBytes::sign(unsealed.secrets.cluster_key.signing_key(), &own.signed_bytes(nonce));
+        claim = Some((own, signature));
+    }
+    let leader = leader.map(|leader| leader.address);
+    Ok(Answer::Member(MemberAnswer { cluster_id: cluster.id, keys: cluster.keys, leader, claim }))
+}
+
+async fn ask(node: &Node, address: &str, nonce: &Nonce) -> std::result::Result<(Incarnation, Answer), DialError> {
+    let unreachable = |reason: String| DialError::Unreachable { address: address.into(), reason };
+    let asked = ask_about_cluster(node.raft.transport(), address, Bytes::copy_from_slice(nonce), ANSWER_DEADLINE);
+    let asked = tokio::time::timeout(ANSWER_DEADLINE, asked).await;
+    let (incarnation, body) = asked.map_err(|_| unreachable("no answer in time".into()))??;
+    Ok((incarnation, decode(&body).map_err(|error| unreachable(error.to_string()))?))
+}
+
+/// Returns the claim of a stranger's cluster, if that is a relative and serves.
+async fn fetch_claim(node: &Node, key: PublicKey, mut address: String) -> Option<Claim> {
+    let nonce: Nonce = node.runtime.entropy.bytes();
+    // The second question goes to the leader.
+    for _ in 0..2 {
+        let (incarnation, Answer::Member(answer)) = ask(node, &address, &nonce).await.ok()? else { return None };
+        // The members that a recovery has removed learn that at their first contact.
+        if node.removal_index(incarnation).is_some() || !answer.keys.contains(&key) {
+            return None;
+        }
+        match answer.claim {
+            Some((claim, signature)) => return signature.verify(&key, &claim.signed_bytes(&nonce)).then_some(claim),
+            None => address = answer.leader?,
+        }
+    }
+    None
+}
+
+async fn own_claim(node: &Node, unsealed: &UnsealedKeys, record: &ServiceRecord) -> Result<Claim> {
+    Ok(Claim {
+        founding: record.founding.clone(),
+        cluster_id: unsealed.secrets.cluster.cluster_id.clone(),
+        replaced: node.replaced_cluster_ids().await?,
+        first_served: record.first_served,
+        serves_since: record.serves_since,
+        mistakes: record.mistakes.clone(),
+        now: node.runtime.clock.now(),
+    })
+}
+
+/// Returns the record as it should be stored; `None` if this cluster keeps none.
+async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<ServiceRecord>> {
+    if node.raft.cluster_version() < HISTORY_VERSION
+        || node.runtime.is_rehearsal()
+        || node.raft.state().mode() == holdfast_raft::sites::Mode::Secondary
+    {
+        return Ok(None);
+    }
+    let (init, now) = (&unsealed.secrets.cluster, node.runtime.clock.now());
+    let (founding, key) = (init.cluster_id.clone(), Some(unsealed.secrets.cluster_key.public()));
+    let new = ServiceRecord { founding, key, first_served: now, serves_since: now, ..ServiceRecord::default() };
+    Ok(Some(match service_record(node).await? {
+        // The cluster is new, or was upgraded. An earlier release has served beside its recorded copies.
+        None => ServiceRecord { first_served: init.created.min(now), mistakes: node.recorded_copies(), ..new },
+        Some(stored) if stored.key.is_none() => {
+            ServiceRecord { founding: stored.founding, recovery: stored.recovery, ..new }
+        }
+        // The cluster has restored the snapshot of another one.
+        Some(stored) if stored.key != key => new,
+        Some(stored) if node.relatives.0.lock().has_unrecorded_break => ServiceRecord { serves_since: now, ..stored },
+        Some(stored) => stored,
+    }))
+}
+
+/// Runs before a node becomes active. After a break, it asks the relatives before the cluster serves again.
+pub(crate) async fn check_before_service(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
+    let has_break = {
+        let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
+        state.has_unrecorded_break = state.last_service.is_none_or(|at| now.saturating_sub(at) >= BREAK);
+        state.has_unrecorded_break
+    };
+    // The previous active node may have stopped the cluster.
+    node.load_lineage().await?;
+    match update_record(node, unsealed, term, has_break).await {
+        Err(error @ (Error::Unknown(_) | Error::Conflict | Error::Standby)) => return Err(error),
+        // A cluster with full disks must still serve reads.
+        Err(error) => tracing::warn!(%error, "could not record since when the cluster serves, will retry"),
+        Ok(()) => {}
+    }
+    if node.is_self_removed() { Err(Error::Standby) } else { Ok(()) }
+}
+
+/// Keeps the record current and asks the strangers while this node is active, until it stops.
+pub(crate) async fn run(node: &Node) {
+    loop {
+        tokio::time::sleep(ASK_INTERVAL).await;
+        let Some(term) = node.active_term() else { continue };
+        let round = async { update_record(node, &node.require_unsealed().await?, term, true).await };
+        if let Err(error) = round.await {
+            tracing::debug!(%error, "could not compare this cluster with its relatives, will retry");
+        }
+    }
+}
+
+async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_strangers: bool) -> Result<()> {
+    let (key, mut txn) = (lineage::key(SERVICE), node.state.begin_job(unsealed, NamespaceId::ROOT, term));
+    let stored = txn.raw_txn().get(&key).await?.map(|found| found.value);
+    let Some(mut record) = present_record(node, unsealed).await? else { return Ok(()) };
+    let strangers = if asks_strangers { node.relatives.0.lock().strangers.clone() } else { BTreeSet::new() };
+    plant!("relatives-not-asked", let strangers = BTreeSet::<String>::new());
+    let public = unsealed.secrets.cluster_key.public();
+    let claims: Vec<_> = strangers.into_iter().map(|address| fetch_claim(node, public, address)).collect();
+    for theirs in join_all(claims).await.into_iter().flatten() {
+        match own_claim(node, unsealed, &record).await?.decide(&theirs) {
+            Decision::Continue => {}
+            Decision::TheyAreMistake => {
+                record.mistakes.push(theirs.founding);
+                record.mistakes.drain(..record.mistakes.len().saturating_sub(RELATIVES_MAX));
+            }
+            Decision::StopAsMistake => record.stopped_by = Some(theirs.cluster_id),
+            Decision::StopForSuccessor => node.obey_successor(&theirs.founding).await,
+        }
+    }
+    let value = codec::encode(&record);
+    if stored.as_ref() != Some(&value) {
+        txn.raw_txn().put_plain(key, value);
+        node.state.commit(txn).await?;
+        node.load_lineage().await?;
+    }
+    node.relatives.0.lock().has_unrecorded_break = false;
+    Ok(())
+}
