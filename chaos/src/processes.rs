@@ -360,6 +360,7 @@ impl ProcessCluster {
             | ClusterChange::Upgrade(_)
             | ClusterChange::Rehearse(..)
             | ClusterChange::Restore(..)
+            | ClusterChange::SetTargets(..)
             | ClusterChange::Reset { .. }
             | ClusterChange::BlockPort(_)
             | ClusterChange::AddBucket

@@ -15,7 +15,6 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain::Init;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::lineage::{self, SERVICE, ServiceRecord};
 use holdfast_raft::sites::Mode;
 
@@ -251,7 +250,6 @@ pub async fn relation(node: &Node, origin: &Origin) -> Result<Relation> {
     let was_never_restored =
         origin.history.is_none() && origin.init.as_ref().is_none_or(|init| init.cluster_keys.len() == 1);
     let is_related = was_never_restored || ancestors(node, &history).await?.contains(&owner);
-    plant!("clone-passes-as-own", let is_related = true);
     Ok(if is_related { Relation::Related } else { Relation::Unrelated })
 }
 
@@ -272,7 +270,6 @@ pub async fn ancestors(node: &Node, history: &History) -> Result<Vec<String>> {
 /// # Errors
 /// If the record cannot be read.
 pub async fn hold(node: &Node, now: UnixTime) -> Result<Option<(UnixTime, UnixTime)>> {
-    plant!("restore-without-hold", return Ok(None));
     let Some(last) = stored(node).await?.map(|(history, _)| history.last()) else { return Ok(None) };
     let is_held =
         matches!(last.cause, Cause::StartupRestore | Cause::Replacement) && now.abs_diff(last.time) < HOLD_TIME;

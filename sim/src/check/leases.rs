@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Evidence;
 use super::support::rewind::Rewind;
 use crate::base::outcome::Violation;
+use crate::check::support::restores::RESTORED;
 use crate::history::SKEW;
 use crate::history::kv::KvOutcome;
 use crate::history::leases::{Account, LeaseCall, LeaseRecord, Outage};
@@ -16,6 +17,9 @@ const SLACK: Duration = Duration::from_secs(60);
 
 /// The longest pause before a revocation that failed is tried again.
 const RETRY: Duration = Duration::from_secs(330);
+
+/// Time for which a restore without a merge spares the accounts that have expired in its data.
+const HOLD: Duration = Duration::from_secs(15 * 60);
 
 /// Longest duration of a call whose outcome is unknown.
 const CALL: Duration = Duration::from_secs(60);
@@ -37,6 +41,16 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         // The earlier state may have the intent without its lease. The server then rolls the creation back.
         if let Some(rewind) = rewind.filter(|rewind| is_lease_lost && loan.made.start_ns <= rewind.saved_ns.1) {
             loan.revoked_ns = Some(loan.revoked_ns.unwrap_or(u64::MAX).min(rewind.restored_ns.0));
+        }
+        // A restore holds the leases that have expired in its data. That data may lack all renewals.
+        let first_end = loan.made.start_ns + to_nanos(loan.made.ttl).saturating_sub(to_nanos(SKEW));
+        let mut outages = outages.clone();
+        let restores = evidence.events.iter().filter(|event| event.kind == "world" && event.text.starts_with(RESTORED));
+        for restored in restores.filter(|restored| {
+            first_end <= restored.ns
+                && account.is_some_and(|account| account.removed_ns.is_none_or(|at| at > restored.ns))
+        }) {
+            outages.insert(0, Outage { start_ns: 0, end_ns: restored.ns + to_nanos(HOLD) });
         }
         // Otherwise nobody removes the account of a lost lease.
         check_lease(&loan, account, &outages, if is_lease_lost { 0 } else { evidence.end_ns })

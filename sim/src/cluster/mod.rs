@@ -93,6 +93,8 @@ pub enum ClusterChange {
     Rehearse(usize, bytes::Bytes),
     /// Lets a wiped node start with `-restore` of this snapshot. Only the simulator can do this.
     Restore(usize, bytes::Bytes),
+    /// Sets whether the node's configuration has `retry_join` from its next start until it is wiped.
+    SetTargets(usize, bool),
     /// Starts the host of the bucket, unless it runs. Only the simulator has one.
     AddBucket,
     /// Changes the behaviour of a KMS.
@@ -149,6 +151,7 @@ impl fmt::Display for ClusterChange {
             ClusterChange::Readdress(it, generation) => write!(f, "readdress {} {generation}", node(it)),
             ClusterChange::Upgrade(it) => write!(f, "upgrade {}", node(it)),
             ClusterChange::Rehearse(it, _) => write!(f, "rehearse {}", node(it)),
+            ClusterChange::SetTargets(it, has_targets) => write!(f, "targets {} {has_targets}", node(it)),
             ClusterChange::Restore(it, _) => write!(f, "restore {}", node(it)),
             ClusterChange::AddBucket => f.write_str("add bucket"),
             ClusterChange::Recover(it) => write!(f, "recover {}", node(it)),

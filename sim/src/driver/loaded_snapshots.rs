@@ -14,10 +14,10 @@ use crate::base::outcome::Violation;
 use crate::check::plaintext::secret_marker;
 use crate::cluster::http::HttpResponse;
 
-const LOAD: &str = "sys/storage/raft/snapshot-load";
+pub(super) const LOAD: &str = "sys/storage/raft/snapshot-load";
 
 /// Longest time for one request with its repetitions, and for the copy of the mount.
-const WITHIN: Duration = Duration::from_secs(150);
+pub(super) const WITHIN: Duration = Duration::from_secs(150);
 
 /// Number of secrets in each mount. Most seeds have smaller pages.
 const SECRETS: usize = 8;
@@ -210,7 +210,7 @@ impl Driver {
         }
     }
 
-    async fn unload_any_snapshot(&self) -> StepResult {
+    pub(super) async fn unload_any_snapshot(&self) -> StepResult {
         let listed = self.read_as_root(&format!("{LOAD}?list=true")).await?;
         let Some(id) = listed.body["data"]["keys"][0].as_str() else { return Ok(()) };
         self.call_until_served(&self.keys.token, Method::DELETE, &format!("{LOAD}/{id}?force=true"), Value::Null)
@@ -218,24 +218,24 @@ impl Driver {
             .map(drop)
     }
 
-    async fn create_token(&self, policy: &str) -> Result<String, Violation> {
+    pub(super) async fn create_token(&self, policy: &str) -> Result<String, Violation> {
         let body = json!({ "policies": [policy] });
         let answer = self.call_successfully(&self.keys.token, Method::POST, "auth/token/create", body).await?;
         Ok(answer.body["auth"]["client_token"].as_str().unwrap_or_default().to_string())
     }
 
-    async fn revoke_token(&self, token: &str) -> StepResult {
+    pub(super) async fn revoke_token(&self, token: &str) -> StepResult {
         self.call_successfully(&self.keys.token, Method::POST, "auth/token/revoke", json!({ "token": token }))
             .await
             .map(drop)
     }
 
-    async fn read_as_root(&self, path: &str) -> Result<HttpResponse, Violation> {
+    pub(super) async fn read_as_root(&self, path: &str) -> Result<HttpResponse, Violation> {
         self.call_until_served(&self.keys.token, Method::GET, path, Value::Null).await
     }
 
     /// Sends a request that must succeed.
-    async fn call_successfully(
+    pub(super) async fn call_successfully(
         &self,
         token: &str,
         method: Method,
@@ -247,7 +247,7 @@ impl Driver {
     }
 
     /// Repeats a request through random nodes until its answer is complete and certain.
-    async fn call_until_served(
+    pub(super) async fn call_until_served(
         &self,
         token: &str,
         method: Method,
@@ -266,7 +266,7 @@ impl Driver {
     }
 
     /// Pauses before the next attempt, or reports `failure` after `end`.
-    async fn pause_or_fail(&self, end: Instant, failure: &str) -> StepResult {
+    pub(super) async fn pause_or_fail(&self, end: Instant, failure: &str) -> StepResult {
         if Instant::now() > self.extended_deadline(end) {
             return Err(Violation::liveness("serves-again", failure));
         }
@@ -287,7 +287,7 @@ fn has_names(answer: &HttpResponse, expected: &Secrets) -> bool {
     answer.body["data"]["keys"] == json!(expected.keys().collect::<Vec<_>>())
 }
 
-fn require(holds: bool, property: &'static str, request: &str, answer: &HttpResponse) -> StepResult {
+pub(super) fn require(holds: bool, property: &'static str, request: &str, answer: &HttpResponse) -> StepResult {
     if holds {
         Ok(())
     } else {

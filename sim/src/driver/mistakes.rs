@@ -33,7 +33,7 @@ impl Driver {
                 let snapshot = self.saved_snapshot(image)?;
                 self.restore_began = self.restore_began.or(Some(self.step_began));
                 for node in self.select_nodes(who, bind).await? {
-                    self.call_snapshot_api(node, Method::POST, snapshot.clone()).await;
+                    self.send_restore(node, snapshot.clone()).await;
                 }
             }
             MistakeAction::FollowAdvice { who, within } => {
@@ -45,10 +45,11 @@ impl Driver {
                     self.expect_true_health(node).await?;
                 }
             }
-            MistakeAction::StartFromSnapshot { image, who, is_copy } => {
-                let node = self.select_one_node(who, bind).await?;
-                self.start_from_snapshot(image, node, *is_copy).await?;
-            }
+            MistakeAction::StartFromSnapshot { image, who, is_copy } => match self.select_nodes(who, bind).await?[..] {
+                [node] => self.start_from_snapshot(image, node, *is_copy).await?,
+                ref nodes @ [_, ..] if !is_copy => self.rebuild_on_all(image, nodes).await?,
+                _ => return Err(Violation::harness("this step needs exactly one node")),
+            },
             MistakeAction::RebuildByForce { image, who } => {
                 let node = self.select_one_node(who, bind).await?;
                 self.rebuild_by_force(image, node).await?;
@@ -64,6 +65,21 @@ impl Driver {
             MistakeAction::RecoverBehind(who) => {
                 let node = self.select_one_node(who, bind).await?;
                 self.recover_behind(node).await?;
+            }
+            MistakeAction::RollBackAndUndo(who) => {
+                let dying = match who {
+                    Some(who) => self.select_nodes(who, bind).await?,
+                    None => Vec::new(),
+                };
+                Box::pin(self.roll_back_and_undo(&dying)).await?;
+            }
+            MistakeAction::ConnectCopy(who) => {
+                let node = self.select_one_node(who, bind).await?;
+                self.connect_copy(node).await?;
+            }
+            MistakeAction::ExpectOneWriter(who) => {
+                let expected = self.select_nodes(who, bind).await?;
+                self.expect_one_writer(&expected).await?;
             }
             MistakeAction::DiscardCopy(who) => {
                 for node in self.select_nodes(who, bind).await? {

@@ -27,8 +27,8 @@ const REHEARSAL_TIME: Duration = Duration::from_secs(35);
 /// Number of log entries with which `-restore` founds a cluster and restores the snapshot.
 const RESTORE_ENTRIES: usize = 5;
 
-/// Time after which a start is interrupted even if the node has applied fewer entries.
-const INTERRUPT_WITHIN: Duration = Duration::from_secs(3);
+/// Time after which a start is interrupted even if the node has applied fewer entries. It first waits for its targets.
+const INTERRUPT_WITHIN: Duration = Duration::from_secs(15);
 
 /// Path that is written after each snapshot. A restore must remove it.
 const LATER: &str = "/v1/secret/data/later-than-the-snapshot";
@@ -115,8 +115,7 @@ impl Driver {
         let first = self.scenario.sites.nodes(self.cluster.primary()).start;
         let through = self.members().into_iter().find(|node| !dying.contains(node)).unwrap_or(first);
         let when = self.draw.duration(&(Duration::ZERO..Duration::from_millis(600)));
-        let restoring =
-            async { self.call_snapshot_api(through, Method::POST, snapshot.clone()).await.map(|said| said.0) };
+        let restoring = async { self.send_restore(through, snapshot.clone()).await };
         let killing = async {
             if dying.is_empty() {
                 return Ok(());
@@ -139,7 +138,7 @@ impl Driver {
                 return Err(liveness_violation(format!("the snapshot was not restored within {WITHIN:?}: {said:?}")));
             }
             tokio::time::sleep(PAUSE).await;
-            said = self.call_snapshot_api(through, Method::POST, snapshot.clone()).await.map(|said| said.0);
+            said = self.send_restore(through, snapshot.clone()).await;
         }
         self.expect_restored(end).await
     }
@@ -251,6 +250,8 @@ impl Driver {
         self.note_foreign_backups(node);
         self.cluster.trace_event(format_args!("{NEW_CLUSTER}n{}", node + 1));
         self.cluster.apply_change(ClusterChange::Restore(node, snapshot)).await?;
+        // With targets, the node would join the serving cluster.
+        self.cluster.apply_change(ClusterChange::SetTargets(node, !is_copy)).await?;
         for _ in 0..self.draw.index(3) {
             self.start_and_interrupt(node).await?;
         }
@@ -259,6 +260,42 @@ impl Driver {
         if !is_copy {
             self.note_snapshot(RESTORED, name, began);
         }
+        result
+    }
+
+    /// Wipes these nodes and starts all of them with `-restore`, as a shared unit file would.
+    pub(super) async fn rebuild_on_all(&mut self, name: &str, nodes: &[usize]) -> StepResult {
+        let (snapshot, began) = (self.saved_snapshot(name)?, self.cluster.trace().now());
+        self.keys = self.snapshot_keys[name].clone();
+        self.cluster.apply_change(ClusterChange::Crash(self.members())).await?;
+        for &node in nodes {
+            self.cluster.apply_change(ClusterChange::Wipe(node)).await?;
+            self.note_foreign_backups(node);
+            self.cluster.apply_change(ClusterChange::Restore(node, snapshot.clone())).await?;
+        }
+        self.cluster.trace_event(format_args!("{NEW_CLUSTER}n{}", nodes[0] + 1));
+        for &node in nodes {
+            self.cluster.apply_change(ClusterChange::Start(node)).await?;
+            if self.draw.one_in(2) {
+                tokio::time::sleep(self.draw.duration(&(Duration::ZERO..Duration::from_secs(6)))).await;
+            }
+        }
+        let founders = || {
+            self.cluster.trace().with_events(|events| {
+                let recent = events.iter().rev().take_while(|event| u128::from(event.ns) >= began.as_nanos());
+                recent.filter(|event| event.kind == "restore" && event.text == "founding").count()
+            })
+        };
+        let end = tokio::time::Instant::now() + WITHIN;
+        while founders() == 0 && tokio::time::Instant::now() < self.extended_deadline(end) {
+            tokio::time::sleep(PAUSE).await;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if founders() > 1 {
+            return Err(Violation::safety("one-cluster", format!("{} nodes have restored the snapshot", founders())));
+        }
+        let result = self.follow_advice(nodes, WITHIN).await;
+        self.note_snapshot(RESTORED, name, began);
         result
     }
 
@@ -422,6 +459,14 @@ impl Driver {
             }
             tokio::time::sleep(PAUSE).await;
         }
+    }
+
+    /// Returns the status of a restore that rewinds all records of the loads. Only `force` does that for tokens and leases.
+    pub(super) async fn send_restore(&self, node: usize, snapshot: Bytes) -> Option<u16> {
+        let scenario = &self.scenario;
+        let has_merged_records = scenario.access.is_some() || scenario.leases.is_some() || scenario.objects.is_some();
+        let path = if has_merged_records { format!("{SNAPSHOT}-force") } else { SNAPSHOT.to_string() };
+        self.call_raw_as(&self.keys.token, node, Method::POST, &path, snapshot).await.map(|(status, _)| status)
     }
 
     pub(super) async fn call_snapshot_api(&self, node: usize, method: Method, body: Bytes) -> Option<(u16, Bytes)> {

@@ -69,6 +69,18 @@ pub async fn prepare_restore(node: &NodeStorage<'_>, snapshot: bytes::Bytes) -> 
     disk.replace(Path::new(RESTORE_FILE), snapshot).await
 }
 
+/// While a node has this file, its configuration has no `retry_join`.
+pub const NO_TARGETS_FILE: &str = "/no-targets";
+
+pub async fn set_targets(node: &NodeStorage<'_>, has_targets: bool) -> io::Result<()> {
+    let (disk, path) = (node.disk.disk(), Path::new(NO_TARGETS_FILE));
+    match (has_targets, disk.read_if_exists(path).await?) {
+        (false, None) => disk.replace(path, bytes::Bytes::new()).await,
+        (true, Some(_)) => disk.remove(path).await.and(disk.sync_dir(Path::new("/")).await),
+        _ => Ok(()),
+    }
+}
+
 /// Writes the snapshot and the marker with which `server -restore -rehearsal` starts a node.
 pub async fn prepare_rehearsal(node: &NodeStorage<'_>, snapshot: bytes::Bytes) -> io::Result<()> {
     prepare_restore(node, snapshot).await?;

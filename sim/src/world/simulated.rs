@@ -618,6 +618,9 @@ impl Cluster for SimCluster {
                 ClusterChange::Restore(node, snapshot) => {
                     damage::prepare_restore(&nodes[node].storage(), snapshot).await.map_err(failed)?
                 }
+                ClusterChange::SetTargets(node, has_targets) => {
+                    damage::set_targets(&nodes[node].storage(), has_targets).await.map_err(failed)?
+                }
                 ClusterChange::AddBucket => self.queue_command(WorldCommand::Bucket).await,
                 ClusterChange::Recover(node) => {
                     damage::write_peers_file(&nodes[node].storage()).await.map_err(failed)?
@@ -667,10 +670,11 @@ async fn run_process(hands: SimCluster, node: Arc<Node>) {
     let sizes = SeededRng::new(seed, "sizes");
     let (segment_bytes, checkpoint_log_bytes) = (1 << (15 + sizes.number_below(5)), 1 << (13 + sizes.number_below(6)));
     let own_site = hands.sites().nodes(hands.sites().site_of(node.index));
+    let has_targets = !node.disk.paths().iter().any(|path| path.as_os_str() == damage::NO_TARGETS_FILE);
     let spec = host::ProcessSpec {
         label: node.name.clone(),
         address: hands.address(node.index),
-        others: own_site.filter(|i| *i != node.index).map(|i| hands.address(i)).collect(),
+        others: own_site.filter(|i| *i != node.index && has_targets).map(|i| hands.address(i)).collect(),
         disk: node.disk.disk(),
         tls: hands.0.tls.clone(),
         audit: hands.0.settings.audit.clone(),

@@ -14,20 +14,24 @@ pub(crate) fn save_snapshot(cluster: &Cluster) -> PathBuf {
     file
 }
 
-fn move_data_aside(node: &mut Node) {
+pub(super) fn move_data_aside(node: &mut Node) {
     node.kill();
+    let _ = std::fs::remove_dir_all(node.folder.join("old-data"));
     std::fs::rename(node.data_dir(), node.folder.join("old-data")).expect("its data");
 }
 
-fn restore_at_start(node: &mut Node, snapshot: &Path) {
+pub(super) fn restore_at_start(node: &mut Node, snapshot: &Path) {
     node.spawn(&[&format!("-config={}", node.config_path().display()), &format!("-restore={}", snapshot.display())]);
     node.wait_for_api();
 }
 
-fn restore_by_force(node: &mut Node, snapshot: &Path) {
-    // A node that has found a cluster refuses init.
+/// A node that has found a cluster restores nothing, and refuses init.
+pub(super) fn remove_targets(node: &Node) {
     let config = std::fs::read_to_string(node.config_path()).expect("a file");
     std::fs::write(node.config_path(), config.replace("retry_join", "# retry_join")).expect("a file");
+}
+
+fn restore_by_force(node: &mut Node, snapshot: &Path) {
     node.start();
     let keys = node.http("PUT", "sys/init", "", &json!({ "secret_shares": 1, "secret_threshold": 1 })).ok();
     node.http("PUT", "sys/unseal", "", &json!({ "key": keys["keys"][0] })).ok();
@@ -59,6 +63,7 @@ fn original_survives(restore: fn(&mut Node, &Path)) {
     let mut cluster = Cluster::start_ready(3);
     let snapshot = save_snapshot(&cluster);
     move_data_aside(&mut cluster.nodes[2]);
+    remove_targets(&cluster.nodes[2]);
     restore(&mut cluster.nodes[2], &snapshot);
     cluster.unseal(&cluster.nodes[2]);
 

@@ -8,6 +8,8 @@ mod ownership;
 mod recovery;
 mod recovery_rules;
 mod rehearsal;
+mod relatives;
+mod rollback;
 mod schedules;
 mod self_check;
 mod snapshots;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::support::{Cluster, assert_contains_all, call, find_program, poll_until, wait_for_audited_response};
 
 #[track_caller]
-fn run(cluster: &Cluster, node: usize, line: &str) -> String {
+pub(super) fn run(cluster: &Cluster, node: usize, line: &str) -> String {
     let (code, text) = cluster.run_own_cli(node, line);
     assert_eq!(code, Some(0), "{line}: {text}");
     text
@@ -43,7 +43,7 @@ fn a_mount_comes_back_through_a_standby_under_writes() {
 
     let file = cluster.folder.path().join("export.snap");
     let said = run(&cluster, standby, &format!("operator raft snapshot save -snapshot-id={id} {}", file.display()));
-    assert_contains_all(&said, &["WARNING", "secret ids"]);
+    assert_contains_all(&said, &["WARNING", "operator rollback"]);
     let changes = run(&cluster, standby, &format!("operator raft snapshot restore -dry-run {}", file.display()));
     assert_contains_all(&changes, &["Would be removed"]);
 

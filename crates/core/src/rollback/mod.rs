@@ -57,6 +57,8 @@ pub(crate) struct RestoreOptions {
     pub(crate) is_undo: bool,
     /// Whether the backup has other unseal keys.
     pub(crate) foreign: bool,
+    /// The restore is refused if another one has followed this epoch, so that a repeated request rolls back only once.
+    pub(crate) epoch: Option<u64>,
 }
 
 /// The argument of a [`RestoreOrder`].
@@ -148,9 +150,7 @@ async fn prepare_rollback(
     options: RestoreOptions,
 ) -> Result<(StagedFile, RestoreResult)> {
     core.state.linearize().await?;
-    if history::relation(&core.node, origin).await? != Relation::LivedThrough {
-        return Err(Error::Unavailable("another restore finished first".into()));
-    }
+    require_first(core, options, history::relation(&core.node, origin).await? == Relation::LivedThrough)?;
     let saving: BoxFuture<'_, _> = Box::pin(undo::write_unfinished(core, size));
     let (saved, merged) = join(saving, merge(core, past, merging)).await;
     if merged.is_err() {
@@ -165,6 +165,13 @@ async fn prepare_rollback(
         history::load(&core.node).await?.with(Entry { predecessor_end, data_time: origin.time, undo_file, ..entry });
     merged.set(Bytes::from_static(history::KEY), Some(codec::encode(&history))).await?;
     Ok((merged.write_file(core, size).await?, RestoreResult { undo: Some(undo), merge: Some(summary), changes: None }))
+}
+
+fn require_first(core: &Core, options: RestoreOptions, is_still_possible: bool) -> Result<()> {
+    match is_still_possible && options.epoch.is_none_or(|epoch| epoch == core.raft.state().epoch()) {
+        true => Ok(()),
+        false => Err(Error::Unavailable("another restore finished first".into())),
+    }
 }
 
 async fn publish_undo_file(core: &Core, saved: Result<()>, name: &str, options: RestoreOptions) -> Result<UndoReport> {
@@ -202,6 +209,7 @@ pub(crate) async fn handle_order(
         Order::Merge { origin } => roll_back_to_file(core, file, &origin, false).await,
         Order::Replace { options, undo_file } => {
             let prepare: BoxFuture<'_, Result<_>> = Box::pin(async {
+                require_first(core, options, true)?;
                 let saved = undo::write_unfinished(core, file.len).await;
                 let undo = Some(publish_undo_file(core, saved, &undo_file, options).await?);
                 Ok((file, RestoreResult { undo, ..RestoreResult::default() }))

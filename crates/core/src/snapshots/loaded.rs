@@ -50,7 +50,7 @@ pub(crate) struct LoadedSnapshot {
     pub(crate) id: String,
     /// Raft term and epoch of the live state at the start of the load.
     term: u64,
-    epoch: u64,
+    pub(crate) epoch: u64,
     /// Log index of the last change of the replication mode.
     turn: u64,
     cluster_id: String,

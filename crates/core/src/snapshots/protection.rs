@@ -7,7 +7,6 @@
 use crate::Core;
 use crate::snapshots::records::{Schedule, load_schedules};
 use holdfast_backend::logical::Result;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Entropy, UnixTime};
 use holdfast_node::history::{self, History, UNDO_TIME};
 
@@ -30,7 +29,6 @@ pub(crate) fn new_tag(entropy: &Entropy) -> i64 {
 
 impl Schedule {
     pub(crate) async fn protection(&self, core: &Core) -> Result<Protection> {
-        plant!("retention-ignores-history", return Ok(Protection::default()));
         let (history, now) = (history::load(&core.node).await?, core.runtime.clock.now());
         let adopted = self.adopted.unwrap_or_default();
         let until = history.last_break().max(self.began).filter(|at| *at > adopted && now.since(*at) < UNDO_TIME);

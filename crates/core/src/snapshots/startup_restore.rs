@@ -123,6 +123,7 @@ async fn restore_if_founder(
     } else if let Some(cluster) = founding.choose_founder(targets).await {
         return require_relative(core, argument, &cluster).await.map(|()| StartupOutcome::Joins);
     }
+    core.runtime.trace.event("restore", format_args!("founding"));
     let backup = find_backups(core, argument).await?.into_only(core.runtime.clock.now())?;
     let identifier = backup.origin().await.map(|origin| backup.identifier(&origin)).unwrap_or_default();
     let received = backup.receive(core).await?;

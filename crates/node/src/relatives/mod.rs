@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 use self::claim::{Claim, Decision};
 use self::founder::FoundingState;
@@ -44,8 +45,9 @@ const RELATIVES_MAX: usize = 64;
 
 type Nonce = [u8; 16];
 
+/// The signal reports a new stranger.
 #[derive(Default)]
-pub(crate) struct Relatives(Mutex<RelativesState>);
+pub(crate) struct Relatives(Mutex<RelativesState>, Notify);
 
 #[derive(Default)]
 struct RelativesState {
@@ -81,8 +83,8 @@ impl Relatives {
         let strangers = &mut self.0.lock().strangers;
         if !is_stranger {
             strangers.remove(address);
-        } else if strangers.len() < RELATIVES_MAX {
-            strangers.insert(address.to_string());
+        } else if strangers.len() < RELATIVES_MAX && strangers.insert(address.to_string()) {
+            self.1.notify_one();
         }
     }
 
@@ -216,7 +218,7 @@ pub(crate) async fn check_before_service(node: &Node, unsealed: &UnsealedKeys, t
 /// Keeps the record current and asks the strangers while this node is active, until it stops.
 pub(crate) async fn run(node: &Node) {
     loop {
-        tokio::time::sleep(ASK_INTERVAL).await;
+        let _ = tokio::time::timeout(ASK_INTERVAL, node.relatives.1.notified()).await;
         let Some(term) = node.active_term() else { continue };
         let round = async { update_record(node, &node.require_unsealed().await?, term, true).await };
         if let Err(error) = round.await {

@@ -54,10 +54,20 @@ pub(super) const KINDS: &[StepKind] = &[
         "start-copy",
         &["image", "who"],
         &["as"],
-        "wipes a node and starts it with `-restore` beside its cluster; clients avoid it",
+        "wipes a node and starts it with `-restore` and without join targets beside its cluster; clients avoid it",
         |fields| parse_start_from_snapshot(fields, true),
     )
     .simulator_only(FROM_SNAPSHOT),
+    step("connect-copy", &["who"], &["as"], "restarts a copy with its original's nodes as join targets", |fields| {
+        Ok(Action::Mistake(MistakeAction::ConnectCopy(fields.take_selector()?)))
+    })
+    .simulator_only(FROM_SNAPSHOT),
+    step("expect-one-writer", &["who"], &["as"], "checks that within a minute only these nodes acknowledge writes", |fields| {
+        Ok(Action::Mistake(MistakeAction::ExpectOneWriter(fields.take_selector()?)))
+    }),
+    step("roll-back-and-undo", &[], &["who", "as"], "stops the load, rolls back to a new snapshot, and undoes that; these nodes are killed meanwhile and start again", |fields| {
+        Ok(Action::Mistake(MistakeAction::RollBackAndUndo(fields.take_optional_selector()?)))
+    }),
     step("discard-copy", &["who"], &["as"], "kills and wipes a copy or a rehearsal", |fields| {
         Ok(Action::Mistake(MistakeAction::DiscardCopy(fields.take_selector()?)))
     })
@@ -66,7 +76,7 @@ pub(super) const KINDS: &[StepKind] = &[
         "rebuild",
         &["image", "who"],
         &["as", "force"],
-        "kills all nodes, wipes one and starts it with `-restore` for the clients; with `force`, it continues like `take-over`",
+        "kills all nodes, wipes these and starts them with `-restore` for the clients; with `force`, one continues like `take-over`",
         |fields| parse_start_from_snapshot(fields, false),
     )
     .simulator_only(FROM_SNAPSHOT),
@@ -106,6 +116,9 @@ pub enum MistakeAction {
         is_copy: bool,
     },
     DiscardCopy(NodeSelector),
+    ConnectCopy(NodeSelector),
+    ExpectOneWriter(NodeSelector),
+    RollBackAndUndo(Option<NodeSelector>),
     RebuildByForce {
         image: String,
         who: NodeSelector,

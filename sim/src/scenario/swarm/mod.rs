@@ -94,6 +94,7 @@ impl ScenarioGenerator {
             self.add_outage();
             self.add_scheduled_snapshots(1);
             self.add_archive_check();
+            self.add_rollback();
         }
     }
 

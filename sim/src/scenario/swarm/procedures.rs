@@ -198,6 +198,18 @@ impl ScenarioGenerator {
         }
     }
 
+    /// This comes last, because it stops the load. The first token of a cluster that has initialised itself is no root token.
+    pub(super) fn add_rollback(&mut self) {
+        if self.features.self_init || !self.draw.one_in(5) {
+            return;
+        }
+        self.add_step("roll-back-and-undo", &[]);
+        if self.draw.one_in(2) {
+            self.set_key("who", self.draw.choose(&["leader", "any"]).into());
+        }
+        self.add_return_to_service();
+    }
+
     fn add_recovery_from_snapshot(&mut self) {
         self.add_step("delete-by-mistake", &[]);
         self.add_step("begin-recovery", &[]);
@@ -218,6 +230,10 @@ impl ScenarioGenerator {
         self.add_step("start-copy", &[SNAPSHOT, ("who", "copy")]);
         // A serving node contacts its join targets every 30 seconds.
         self.add_step("wait", &[("for", "36s")]);
+        if !self.has_old_nodes && self.draw.one_in(2) {
+            self.add_step("connect-copy", &[("who", "copy")]);
+            self.add_step("expect-one-writer", &[("who", "others:copy")]);
+        }
         if self.draw.one_in(2) {
             self.add_step("crash", &[("who", "others:copy")]);
         }
@@ -263,9 +279,10 @@ impl ScenarioGenerator {
             DataLoss::Rebuild => {
                 self.add_seal_config("all", self.snapshot_seal);
                 self.seal = self.snapshot_seal.unwrap_or(self.seal);
-                self.add_step("rebuild", &[SNAPSHOT, ("who", self.draw.choose(&["leader", "any"]))]);
+                let who = self.draw.choose(&["leader", "any", "all"]);
+                self.add_step("rebuild", &[SNAPSHOT, ("who", who)]);
                 // Clients cannot avoid the only node while it has an empty cluster.
-                if self.seal == "shares" && self.node_count() > 1 && self.draw.one_in(3) {
+                if self.seal == "shares" && self.node_count() > 1 && who != "all" && self.draw.one_in(3) {
                     self.set_key("force", true.into());
                 }
                 // The schedule retains three snapshots.

@@ -71,6 +71,10 @@ const NOT_CALLED: &[(&str, &[&str])] = &[
             "POST sys/storage/raft/snapshot-auto/config/{name}",
         ],
     ),
+    (
+        "the step `roll-back-and-undo` calls it",
+        &["POST sys/storage/raft/history/load", "POST sys/storage/raft/rollback"],
+    ),
     ("the step `expect-restore-points` calls it", &["POST sys/storage/raft/snapshot-auto/snapshot-load/{name}"]),
     (
         "the steps for two sites or the free operator call it",

@@ -181,6 +181,7 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
         needs_undo_file: true,
         is_undo: undone.is_some(),
         foreign: false,
+        epoch: Some(loaded.epoch),
     };
     let result: RestoreResult = match history::relation(&core.node, &origin).await? {
         Relation::LivedThrough => {

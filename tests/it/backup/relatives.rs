@@ -1,0 +1,205 @@
+//! Clusters with the same data: after `server -restore` on several nodes, beside a clone, and after two recoveries.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use super::copies::{move_data_aside, remove_targets, restore_at_start, save_snapshot};
+use super::log_archive::{post, start_archive, status, write_and_archive};
+use super::recovery::run;
+use crate::support::bucket::MockBucket;
+use crate::support::{Cluster, Node, assert_contains_all, poll_until};
+
+fn spawn_with_restore(node: &mut Node, argument: &str) {
+    node.spawn(&[&format!("-config={}", node.config_path().display()), &format!("-restore={argument}")]);
+}
+
+fn cluster_id(node: &Node) -> String {
+    node.get("sys/seal-status", "").json()["cluster_id"].as_str().expect("an id").into()
+}
+
+fn run_raft_recover(node: &Node) -> String {
+    let mut command = std::process::Command::new(crate::support::tested_program());
+    let done = command
+        .args(["operator", "raft", "recover", &format!("-config={}", node.config_path().display())])
+        .output()
+        .expect("it runs");
+    let text = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+    assert!(done.status.success(), "{text}");
+    text
+}
+
+#[test]
+fn one_command_on_all_nodes_brings_one_cluster_back_from_the_bucket() {
+    let mut cluster = Cluster::start_ready(3);
+    let bucket = MockBucket::start(cluster.ports.next());
+    let mut schedule = bucket.schedule("1h", "1s");
+    schedule["path_prefix"] = "raft".into();
+    start_archive(&cluster, &schedule);
+    let (earlier, lost) = (write_and_archive(&cluster, "earlier"), cluster_id(&cluster.nodes[0]));
+    write_and_archive(&cluster, "last");
+    let endpoint = schedule["aws_s3_endpoint"].as_str().expect("a URL");
+    let variables = [
+        ("AWS_REGION", "us-east-1"),
+        ("AWS_ACCESS_KEY_ID", "a"),
+        ("AWS_SECRET_ACCESS_KEY", "b"),
+        ("AWS_ENDPOINT_URL_S3", endpoint),
+    ];
+    cluster.nodes.iter_mut().for_each(move_data_aside);
+    for node in &mut cluster.nodes {
+        node.environment.extend(variables.map(|(name, value)| (name.to_string(), value.to_string())));
+        spawn_with_restore(node, "s3://backups/raft@latest");
+    }
+    cluster.nodes.iter_mut().for_each(Node::wait_for_api);
+    let founders: Vec<&Node> =
+        cluster.nodes.iter().filter(|node| node.log().contains("the new cluster starts from")).collect();
+    assert_eq!(founders.len(), 1);
+    cluster.unseal(founders[0]);
+    cluster.unseal_all();
+    cluster.wait_for_voters(3);
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("last"));
+
+    // The new cluster reads the archive of the lost one.
+    run(&cluster, 0, &format!("recover -at={} -from=secret/app secret/copy", earlier.rfc3339()));
+    assert_eq!(cluster.read(0, "copy").as_deref(), Some("earlier"));
+
+    // The flag stays in the unit: one node restarts, and another one loses its disk.
+    write_and_archive(&cluster, "new");
+    for (number, end) in [Node::kill, move_data_aside].into_iter().enumerate() {
+        end(&mut cluster.nodes[number]);
+        poll_until("a leader", 30, || cluster.put(2, "other", "a").then_some(()));
+        restore_at_start(&mut cluster.nodes[number], Path::new("s3://backups/raft@latest"));
+        cluster.unseal(&cluster.nodes[number]);
+        assert_eq!(poll_until("a read", 30, || cluster.read(number, "app")), "new");
+    }
+
+    let second = cluster_id(&cluster.nodes[0]);
+    cluster.nodes.iter_mut().for_each(move_data_aside);
+    let node = &mut cluster.nodes[0];
+    remove_targets(node);
+    spawn_with_restore(node, "s3://backups/raft@latest");
+    assert!(!node.wait_for_exit(60).success());
+    assert_contains_all(
+        &node.log(),
+        &["2 clusters", &format!("raft/archive/{lost}@"), &format!("raft/archive/{second}@"), "ago)"],
+    );
+}
+
+#[test]
+fn an_emptied_standby_with_the_flag_joins_its_cluster_and_no_other() {
+    let (mut cluster, stranger) = (Cluster::start_ready(3), Cluster::start_ready(1));
+    let (snapshot, standby) = (save_snapshot(&cluster), cluster.standby_index());
+    assert!(cluster.put(standby, "app", "later"));
+    move_data_aside(&mut cluster.nodes[standby]);
+    let node = &mut cluster.nodes[standby];
+    spawn_with_restore(node, &save_snapshot(&stranger).display().to_string());
+    assert!(!node.wait_for_exit(30).success());
+    assert_contains_all(&node.log(), &["the backup is from another one"]);
+
+    restore_at_start(node, &snapshot);
+    cluster.unseal(&cluster.nodes[standby]);
+    assert_eq!(poll_until("a read", 30, || cluster.read(standby, "app")), "later");
+}
+
+#[test]
+fn a_corrected_argument_is_not_ignored() {
+    let mut cluster = Cluster::start_ready(1);
+    let wrong = cluster.folder.path().join("wrong.snap");
+    std::fs::rename(save_snapshot(&cluster), &wrong).expect("a file");
+    assert!(cluster.put(0, "app", "right"));
+    let (right, renamed) = (save_snapshot(&cluster), cluster.folder.path().join("renamed.snap"));
+    std::fs::copy(&wrong, &renamed).expect("a file");
+    let node = &mut cluster.nodes[0];
+    move_data_aside(node);
+    for argument in [&wrong, &wrong, &renamed, Path::new("/missing.snap")] {
+        restore_at_start(node, argument);
+        node.kill();
+    }
+    spawn_with_restore(node, &right.display().to_string());
+    assert!(!node.wait_for_exit(30).success());
+    assert_contains_all(&node.log(), &["wrong.snap has restored", "remove the flag"]);
+}
+
+#[test]
+fn the_snapshot_of_a_clone_needs_force() {
+    let (cluster, mut staging) = (Cluster::start_ready(1), Cluster::prepare(1, &Default::default()));
+    (staging.shares, staging.threshold, staging.root) =
+        (cluster.shares.clone(), cluster.threshold, cluster.root.clone());
+    let original = save_snapshot(&cluster);
+    restore_at_start(&mut staging.nodes[0], &original);
+    staging.unseal_all();
+    poll_until("the clone serves", 30, || staging.put(0, "app", "staging").then_some(()));
+    let file = save_snapshot(&staging);
+    for command in ["operator raft snapshot restore ", "operator raft snapshot load ", "operator rollback -to="] {
+        let (code, said) = cluster.run_own_cli(0, &format!("{command}{}", file.display()));
+        assert_ne!(code, Some(0), "{command}: {said}");
+        assert_contains_all(&said, &[&cluster_id(&staging.nodes[0]), "force"]);
+    }
+    assert_eq!(cluster.read(0, "app"), None);
+    run(&staging, 0, &format!("operator rollback -to={}", original.display()));
+    run(&cluster, 0, &format!("operator rollback -force -to={}", file.display()));
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("staging"));
+    run(&cluster, 0, "operator rollback -undo");
+    assert_eq!(cluster.read(0, "app"), None);
+}
+
+#[test]
+fn of_two_recovered_nodes_only_one_serves() {
+    let mut cluster = Cluster::start_ready(3);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    for node in 0..2 {
+        run_raft_recover(&cluster.nodes[node]);
+    }
+    cluster.nodes[0].start();
+    cluster.unseal(&cluster.nodes[0]);
+    poll_until("the first one serves", 30, || cluster.put(0, "app", "first").then_some(()));
+    cluster.nodes[1].start();
+    for share in &cluster.shares {
+        cluster.nodes[1].http("PUT", "sys/unseal", "", &json!({ "key": share }));
+    }
+    poll_until("the second one stops", 60, || (cluster.nodes[1].health() == 530).then_some(()));
+    assert!(cluster.put(0, "app", "first"));
+
+    // It stays stopped, until the operator chooses it.
+    cluster.nodes[..2].iter_mut().for_each(Node::kill);
+    cluster.nodes[1].start();
+    poll_until("it is still stopped", 30, || (cluster.nodes[1].health() == 530).then_some(()));
+    assert_contains_all(&cluster.nodes[1].get("secret/data/app", &cluster.root).text(), &["raft recover", "aside"]);
+    cluster.nodes[1].kill();
+    run_raft_recover(&cluster.nodes[1]);
+    cluster.nodes[1].start();
+    poll_until("it has applied its recovery", 30, || (cluster.nodes[1].health() == 503).then_some(()));
+    cluster.unseal(&cluster.nodes[1]);
+    poll_until("it serves", 30, || cluster.put(1, "app", "second").then_some(()));
+}
+
+#[test]
+fn a_stale_survivor_keeps_the_snapshot_with_the_lost_writes() {
+    let mut cluster = Cluster::start_ready(3);
+    let (folder, stale) = (cluster.folder.path().join("backup"), cluster.standby_index());
+    let schedule = json!({ "interval": "1s", "verify_interval": 0, "storage_type": "local", "local_max_space": 0, "path_prefix": folder });
+    post(&cluster, "sys/storage/raft/snapshot-auto/config/log", &schedule);
+    let last_url = |cluster: &Cluster| {
+        status(cluster)["last_snapshot_url"].as_str().filter(|url| !url.is_empty()).map(String::from)
+    };
+    let next_url = |cluster: &Cluster, before: Option<String>| {
+        poll_until("a snapshot", 30, || last_url(cluster).filter(|url| Some(url) != before.as_ref()))
+    };
+    next_url(&cluster, None);
+    assert!(cluster.put(stale, "known", "a") && cluster.read(stale, "known").is_some());
+    cluster.nodes[stale].terminate();
+    assert!(cluster.put(cluster.active_index(), "app", "lost"));
+    (0..2).fold(last_url(&cluster), |before, _| Some(next_url(&cluster, before)));
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let files = std::fs::read_dir(&folder).expect("a folder").map(|entry| entry.expect("a file").path());
+    let newest =
+        files.filter(|path| path.extension().is_some_and(|ending| ending == "snap")).max().expect("a snapshot");
+
+    assert_contains_all(&run_raft_recover(&cluster.nodes[stale]), &["ago)", "is newer, restore that"]);
+    cluster.nodes[stale].start();
+    cluster.unseal(&cluster.nodes[stale]);
+    (0..3).fold(None, |before, _| Some(next_url(&cluster, before)));
+    assert!(newest.exists() && status(&cluster)["foreign_snapshots"] != 0, "{}", status(&cluster));
+    run(&cluster, stale, &format!("recover -at={} secret/app", newest.display()));
+    assert_eq!(cluster.read(stale, "app").as_deref(), Some("lost"));
+}
