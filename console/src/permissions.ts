@@ -3,7 +3,7 @@
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
 import { matches, type OwnRule } from "./access";
-import { isAboutOwnToken } from "./namespace";
+import { isAboutOwnToken, namespaces } from "./namespace";
 
 // `write` is `create` or `update`.
 export type Capability = "read" | "list" | "scan" | "create" | "update" | "write" | "patch" | "delete" | "recover";
@@ -18,6 +18,11 @@ export class Permissions {
     private readonly rules?: OwnRule[],
     private readonly prefix = "",
   ) {}
+
+  // Returns the permissions for the root's paths, from a page of any namespace.
+  inRoot(): Permissions {
+    return new Permissions(namespaces.token ? [] : this.rules);
+  }
 
   allows(capability: Capability, inner: string, { sudo = false } = {}): boolean {
     if (!this.rules) return true;

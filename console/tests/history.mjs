@@ -10,6 +10,7 @@ import {
   confirm,
   copied,
   data,
+  destroy,
   downloaded,
   field,
   follow,
@@ -51,6 +52,38 @@ await runCases({
     await tab(page, "History");
     await follow(page, "shop");
     await recoverAndUnload(page, "shop");
+  },
+
+  async "a scheduled snapshot serves a namespace, a rollback and its undo"(page) {
+    await api("POST", "sys/namespaces/team", {});
+    await api("POST", "team/sys/mounts/kv", { type: "kv" });
+    await api("POST", "team/kv/app", { password: "old" });
+    const folder = mkdtempSync(`${tmpdir()}/snapshots-`);
+    process.on("exit", () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
+    await api("POST", `${SCHEDULES}/config/daily`, {
+      interval: "24h",
+      storage_type: "local",
+      path_prefix: folder,
+      local_max_space: 0,
+    });
+    for (let attempt = 0; !(await read(`${SCHEDULES}/status/daily`)).last_snapshot_end && attempt < 600; attempt += 1)
+      await pause(100);
+    await api("POST", "team/kv/app", { password: "new" });
+    await open(page, "secrets/kv/app?namespace=team");
+    await tab(page, "History");
+    await submit(page, "Load this time", { "Time (UTC)": "latest" });
+    await heading(page, "Fields in the snapshot");
+    same(await copied(page, "password"), "old");
+
+    await open(page, "snapshots/");
+    for (const password of ["old", "new"]) {
+      await heading(page, "Roll the cluster back");
+      await check(page, `rollback-${password}`);
+      await destroy(page, "Roll back", "rollback");
+      await heading(page, "Load earlier data");
+      same(await read("team/kv/app"), { password });
+      if (password === "old") await page.getByRole("button", { name: "Load the replaced data" }).click();
+    }
   },
 
   async "a secret is shown as it was at a time"(page) {

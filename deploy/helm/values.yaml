@@ -24,6 +24,10 @@ initialize:
   # `false` if your own stanzas enable `auth/kubernetes`, or for `operator init`.
   enabled: auto
 
+# After the loss of all volumes: the backup from which the empty pods restore the cluster, such as s3://BUCKET/PREFIX@latest, or a file
+# in `volumeMounts`. Pods with data ignore it.
+restore: ""
+
 # A stopping server is not ready, but serves for this time, so that load balancers notice the stop. At most 600.
 shutdownDelaySeconds: 10
 

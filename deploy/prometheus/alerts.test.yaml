@@ -260,7 +260,7 @@ tests:
             exp_annotations:
               summary: "Another cluster answers"
               description: "The nodes of vault have reported several cluster ids within a day. If nobody restored a snapshot, the new cluster is empty."
-              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/back-up-and-restore.html#restore-a-backup-into-a-new-cluster"
+              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/recover.html#all-nodes-are-lost"
       - { eval_time: 25h, alertname: VaultClusterIdChanged }
       - eval_time: 2h
         alertname: VaultBackupForeign
@@ -295,7 +295,7 @@ tests:
             exp_annotations:
               summary: "The log archive lacks recent writes"
               description: "A loss of the cluster would lose 600 s of writes. See the status of the schedule log."
-              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/log-archive.html#turn-the-log-archive-on"
+              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/back-up-and-restore.html#archive-the-log"
       - { eval_time: 20m, alertname: VaultArchiveFailing }
       - eval_time: 32m
         alertname: VaultArchiveFailing
@@ -304,7 +304,7 @@ tests:
             exp_annotations:
               summary: "The log archive cannot store or delete its files"
               description: "The status of the schedule log has the reason."
-              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/log-archive.html#turn-the-log-archive-on"
+              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/back-up-and-restore.html#archive-the-log"
       - { eval_time: 37m, alertname: VaultArchiveLagging }
 
   - name: no snapshot since the start, and one at last
@@ -560,7 +560,7 @@ tests:
             exp_annotations:
               summary: "A restored copy of this cluster runs"
               description: "vault-1:8200 found the copy at a retry_join target. Its log has the address."
-              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/back-up-and-restore.html#if-the-old-cluster-still-runs-or-returns"
+              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/recover.html#two-clusters-have-the-same-data"
       - eval_time: 3m
         alertname: VaultOriginalRunning
         exp_alerts:
@@ -568,7 +568,7 @@ tests:
             exp_annotations:
               summary: "This cluster is a restored copy, and its original still runs"
               description: "An unsealed node of the original contacts vault-3:8200. Stop one of the two clusters."
-              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/back-up-and-restore.html#if-the-old-cluster-still-runs-or-returns"
+              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/recover.html#two-clusters-have-the-same-data"
       - { eval_time: 4m, alertname: VaultCopyRunning }
       - { eval_time: 4m, alertname: VaultOriginalRunning }
 

@@ -154,7 +154,7 @@ groups:
         annotations:
           summary: "A restored copy of this cluster runs"
           description: "{{ $labels.instance }} found the copy at a retry_join target. Its log has the address."
-          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#if-the-old-cluster-still-runs-or-returns'
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/recover.html#two-clusters-have-the-same-data'
 
       - alert: VaultOriginalRunning
         expr: vault_core_original_running == 1
@@ -164,7 +164,7 @@ groups:
         annotations:
           summary: "This cluster is a restored copy, and its original still runs"
           description: "An unsealed node of the original contacts {{ $labels.instance }}. Stop one of the two clusters."
-          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#if-the-old-cluster-still-runs-or-returns'
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/recover.html#two-clusters-have-the-same-data'
 
       - alert: VaultRaftLeaderLost
         expr: vault_raft_leader_lastContact_seconds > 0.5
@@ -357,7 +357,7 @@ groups:
         annotations:
           summary: "The log archive lacks recent writes"
           description: "A loss of the cluster would lose {{ $value }} s of writes. See the status of the schedule {{ $labels.snapshot_config_name }}."
-          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/log-archive.html#turn-the-log-archive-on'
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#archive-the-log'
 
       - alert: VaultArchiveFailing
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_archive_failing) > 0
@@ -367,7 +367,7 @@ groups:
         annotations:
           summary: "The log archive cannot store or delete its files"
           description: "The status of the schedule {{ $labels.snapshot_config_name }} has the reason."
-          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/log-archive.html#turn-the-log-archive-on'
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#archive-the-log'
 
       - alert: VaultBackupForeign
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_foreign) > 0
@@ -386,7 +386,7 @@ groups:
         annotations:
           summary: "Another cluster answers"
           description: "The nodes of {{ $labels.job }} have reported several cluster ids within a day. If nobody restored a snapshot, the new cluster is empty."
-          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/back-up-and-restore.html#restore-a-backup-into-a-new-cluster'
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/recover.html#all-nodes-are-lost'
 
       - alert: VaultRecoveryKeysMissing
         expr: max by (job) (vault_core_recovery_keys_missing) == 1

@@ -16,6 +16,7 @@ vault() {
         command vault operator unseal "$SHARE"
         until_ok command vault token lookup
         ;;
+    "write "*archive_interval=*) command vault "$@" ;;
     "write "*path_prefix=/opt/vault/snapshots*)
         command vault "${@/path_prefix=*/path_prefix=/opt/elsewhere}" 2>/refusal && return 1
         grep ReadWritePaths= /refusal

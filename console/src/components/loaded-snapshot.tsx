@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
-import { bare, call, list, orNone, read, send } from "../api";
+import { bare, call, type Listing, orNone, send } from "../api";
 import { time } from "../format";
 import { useAction, useInputs, useLoaded } from "../hooks";
 import { usePermissions } from "../permissions";
@@ -15,6 +15,18 @@ import { Facts } from "./values";
 export const SNAPSHOT_LOAD = "sys/storage/raft/snapshot-load";
 const SCHEDULES = "sys/storage/raft/snapshot-auto";
 const sudo = true;
+export const HISTORY_LOAD = "sys/storage/raft/history/load";
+
+// Only the root namespace has these paths, but its snapshot serves the pages of all namespaces.
+const inRoot = { namespace: "" };
+const read = async <T,>(path: string) => (await call<T>("GET", path, undefined, inRoot)).data;
+
+async function list(path: string): Promise<Listing> {
+  const answer = await orNone(
+    call<Listing | undefined>("GET", path, undefined, { ...inRoot, query: { list: "true" } }),
+  );
+  return { keys: answer?.data?.keys ?? [] };
+}
 
 interface Status {
   snapshot_id: string;
@@ -46,22 +58,23 @@ export function LoadedSnapshot({ children }: { children?: (id: string) => Compon
     return () => clearTimeout(timer);
   }, [status, found.error]);
   const action = useAction();
-  const permissions = usePermissions();
+  const permissions = usePermissions().inRoot();
   if (status === undefined) return <Loading of={found} />;
   if (!status || status.status === "error") {
-    const loadsTime = permissions.allowsSome("update", `${SCHEDULES}/snapshot-load/{name}`, { sudo });
+    const findsBackup = permissions.allows("update", HISTORY_LOAD, { sudo });
+    const loadsTime = findsBackup || permissions.allowsSome("update", `${SCHEDULES}/snapshot-load/{name}`, { sudo });
     const loadsFile = permissions.allows("update", SNAPSHOT_LOAD, { sudo });
     return (
       <Card title="Load earlier data" about="You can then view and recover single secrets. Loading changes no data.">
         {status && <Messages error={new Error(status.error)} />}
-        {loadsTime && <TimeForm onLoad={found.reload} />}
+        {loadsTime && <TimeForm findsBackup={findsBackup} onLoad={found.reload} />}
         {loadsFile && <FileForm onLoad={found.reload} />}
         {!loadsTime && !loadsFile && <Empty title="No snapshot is loaded.">Ask an operator to load one.</Empty>}
       </Card>
     );
   }
   const path = `${SNAPSHOT_LOAD}/${status.snapshot_id}`;
-  const unload = () => call("DELETE", path).finally(found.reload);
+  const unload = () => call("DELETE", path, undefined, inRoot).finally(found.reload);
   const button = permissions.allows("delete", path, { sudo }) && (
     <ActionButton label="Unload" question="Unload the snapshot for all users?" action={action} task={unload} />
   );
@@ -92,24 +105,29 @@ async function findArchive() {
   return null;
 }
 
-function TimeForm({ onLoad }: { onLoad: () => unknown }) {
+// With `findsBackup`, the server chooses among the archive and the snapshots of all schedules.
+function TimeForm({ findsBackup, onLoad }: { findsBackup: boolean; onLoad: () => unknown }) {
   const archive = useLoaded("archive", findArchive);
   const [values, bind] = useInputs({ schedule: "", time: "" });
-  if (archive.value === null)
+  if (archive.value === null && !findsBackup)
     return <p class="quiet">To load any time, give a snapshot schedule an archive interval.</p>;
-  if (!archive.value && !archive.error) return <Loading of={archive} />;
+  if (archive.value === undefined && !archive.error) return <Loading of={archive} />;
   const load = async () => {
     // Also accepts the form in which the console shows times.
     const moment = values.time.trim().replace(/^([\d-]+)[ T]([\d:.]+)( UTC)?$/, "$1T$2Z");
-    await call("POST", `${SCHEDULES}/snapshot-load/${archive.value?.name ?? values.schedule}`, { time: moment });
+    const path = findsBackup ? HISTORY_LOAD : `${SCHEDULES}/snapshot-load/${archive.value?.name ?? values.schedule}`;
+    await call("POST", path, { time: moment }, inRoot);
     await onLoad();
   };
   const periods = archive.value?.periods.map(({ from, to }) => `${time(from)} to ${time(to)}`).join(", ");
-  const hint = periods && `The log archive has ${periods}.`;
+  const hint =
+    archive.value === null
+      ? "Loads the last scheduled snapshot before this time."
+      : periods && `The log archive has ${periods}.`;
   return (
     <Form submit="Load this time" onSubmit={load}>
       {/* A user who may not list the schedules types the name. */}
-      {!archive.value && <Field label="Schedule" required {...bind("schedule")} />}
+      {!archive.value && !findsBackup && <Field label="Schedule" required {...bind("schedule")} />}
       <Field label="Time (UTC)" required placeholder={time(new Date().toISOString())} hint={hint} {...bind("time")} />
     </Form>
   );
@@ -124,7 +142,7 @@ function FileForm({ onLoad }: { onLoad: () => unknown }) {
     if (!leader.is_self && leader.leader_address) {
       throw new Error(`Only the active node accepts a file: use the console at ${leader.leader_address}.`);
     }
-    await send("POST", SNAPSHOT_LOAD, { body: file, mediaType: "application/octet-stream" });
+    await send("POST", SNAPSHOT_LOAD, { body: file, mediaType: "application/octet-stream", ...inRoot });
     await onLoad();
   };
   return (

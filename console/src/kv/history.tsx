@@ -10,14 +10,13 @@ import { Secrets } from "../components/values";
 import { toText } from "../format";
 import { useAction, useLoaded } from "../hooks";
 import { link } from "../location";
-import { namespaces } from "../namespace";
 import { listPage, usePages } from "../paging";
 import { type Permissions, usePermissions } from "../permissions";
 import { apiPath, type KvPath, readVersion } from "./api";
 
 // Only the root namespace lists the loaded snapshots.
 export function canSeeHistory(permissions: Permissions): boolean {
-  return !namespaces.page && permissions.allows("list", SNAPSHOT_LOAD);
+  return permissions.inRoot().allows("list", SNAPSHOT_LOAD);
 }
 
 export function SecretHistory(props: { at: KvPath; onChange: () => Promise<unknown> }) {

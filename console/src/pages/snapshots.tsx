@@ -8,6 +8,7 @@ import { LinkButton } from "../components/controls";
 import { Badge, Card, Empty, NameLink, PageHead } from "../components/layout";
 import { LoadedSnapshot, SNAPSHOT_LOAD } from "../components/loaded-snapshot";
 import { Loading, Messages } from "../components/messages";
+import { HISTORY, Restores, ROLLBACK, Rollback } from "../components/rollback";
 import { Table } from "../components/table";
 import { download } from "../download";
 import { time } from "../format";
@@ -38,8 +39,29 @@ export function Snapshots({ at }: { at: Location }) {
       </PageHead>
       <Messages {...action} />
       {permissions.allows("list", `${SCHEDULES}/config`, { sudo: true }) && <Schedules />}
-      {permissions.allows("list", SNAPSHOT_LOAD) && <LoadedSnapshot />}
+      {permissions.allows("list", SNAPSHOT_LOAD) && <PastData />}
       {permissions.allows("update", "sys/storage/raft/snapshot") && <Restore />}
+    </>
+  );
+}
+
+function PastData() {
+  const permissions = usePermissions();
+  const action = useAction();
+  // A new number reads the status and the history again.
+  const [changes, setChanges] = useState(0);
+  const reload = () => setChanges((count) => count + 1);
+  const done = (message: string) => {
+    action.run(async () => message);
+    reload();
+  };
+  return (
+    <>
+      <Messages {...action} />
+      <LoadedSnapshot key={changes}>
+        {(id) => permissions.allows("update", ROLLBACK, { sudo: true }) && <Rollback id={id} onDone={done} />}
+      </LoadedSnapshot>
+      {permissions.allows("read", HISTORY) && <Restores key={`history ${changes}`} onLoad={reload} />}
     </>
   );
 }
@@ -145,7 +167,10 @@ function Restore() {
     return ["The snapshot was restored.", undo, ...(warnings ?? [])].filter(Boolean).join(" ");
   };
   return (
-    <Card title="Restore" about="A restore replaces all data of this cluster.">
+    <Card
+      title="Restore"
+      about="Like a rollback, but tokens and passwords that were revoked since the snapshot work again."
+    >
       <Form submit="Restore" onSubmit={restore}>
         <div class="field">
           <label for={id}>Snapshot file</label>

@@ -76,7 +76,7 @@ spec:
         - name: vault
           image: {{ include "image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [server, -config=/vault/config/vault.hcl]
+          args: [server, -config=/vault/config/vault.hcl{{ with .Values.restore }}, {{ printf "-restore=%s" . | quote }}{{ end }}]
           env:
             - name: VAULT_RAFT_NODE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -119,7 +119,8 @@ spec:
           startupProbe:
             tcpSocket: { port: https }
             periodSeconds: 2
-            failureThreshold: 150
+            # The port opens after a restore.
+            failureThreshold: {{ if .Values.restore }}3600{{ else }}150{{ end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:

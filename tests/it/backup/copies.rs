@@ -14,7 +14,7 @@ pub(crate) fn save_snapshot(cluster: &Cluster) -> PathBuf {
     file
 }
 
-pub(super) fn move_data_aside(node: &mut Node) {
+pub(crate) fn move_data_aside(node: &mut Node) {
     node.kill();
     let _ = std::fs::remove_dir_all(node.folder.join("old-data"));
     std::fs::rename(node.data_dir(), node.folder.join("old-data")).expect("its data");

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use serde_json::json;
 
+use crate::backup::copies::{move_data_aside, save_snapshot};
 use crate::support::cluster::STATIC_SEAL;
 use crate::support::discovery::{Directory, Provider};
 use crate::support::kubernetes::KubernetesApi;
@@ -205,6 +206,21 @@ fn the_configuration_of_the_chart_gives_a_cluster_with_an_administrator_and_back
     let folder = tempfile::tempdir().expect("a folder");
     std::fs::write(folder.path().join("token"), backup).expect("a file");
     assert_contains_all(&run_backup_job(&objects, folder.path(), &cluster, ""), &["sys/policy"]);
+
+    // All volumes are lost, and the operator sets `restore`.
+    cluster.active().http("POST", "sys/policies/acl/kept", &cluster.root, &json!({ "policy": "# kept" })).ok();
+    let objects = rendered(&helm, &[&format!("restore={}", save_snapshot(&cluster).display())]);
+    let flag = objects.split('"').find(|text| text.starts_with("-restore=")).expect("an argument");
+    cluster.nodes.iter_mut().for_each(move_data_aside);
+    for node in &mut cluster.nodes {
+        node.spawn(&[&format!("-config={}", node.config_path().display()), flag]);
+    }
+    for node in &cluster.nodes {
+        poll_until("the restored policy", 60, || {
+            (node.get("sys/policies/acl/kept", &cluster.root).status == 200).then_some(())
+        });
+    }
+    cluster.wait_for_voters(3);
 }
 
 /// Runs the script of the CronJob with `folder` as its volumes. Returns its output.
