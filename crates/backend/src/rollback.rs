@@ -77,7 +77,7 @@ impl MergeReport {
     pub fn keeps_denial(&mut self, denials: Denials, revision: Option<u64>, created: Option<UnixTime>) -> bool {
         let is_kept = match (denials, revision, created) {
             (Denials::Keep, ..) => true,
-            (Denials::Lift, ..) | (Denials::Undo { .. }, None, None) => false,
+            (Denials::Lift, ..) => false,
             _ if denials.is_from_undone_rollback(revision) => return false,
             (Denials::Undo { data_time, .. }, None, Some(created)) if created > data_time => return false,
             (Denials::Undo { .. }, ..) => true,
@@ -172,8 +172,8 @@ mod tests {
         assert_eq!(report, MergeReport::default());
         assert!(report.keeps_denial(undo, None, Some(UnixTime(99))), "it was revoked after the rollback");
         assert!(report.keeps_denial(undo, Some(8), None), "it was disabled after the rollback");
-        assert!(!report.keeps_denial(undo, None, None));
-        assert_eq!((report.refused, report.revived), (2, 1));
+        assert!(report.keeps_denial(undo, None, None), "its age is unknown");
+        assert_eq!((report.refused, report.revived), (3, 0));
     }
 
     #[test]

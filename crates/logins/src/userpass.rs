@@ -21,7 +21,7 @@ use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams};
 use holdfast_backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields};
 use holdfast_base::limits;
-use holdfast_base::runtime::{Entropy, Offload, Pool};
+use holdfast_base::runtime::{Entropy, Offload, Pool, UnixTime};
 
 pub struct Userpass;
 
@@ -85,6 +85,9 @@ struct User {
     /// In the form `$argon2id$...`, or a bcrypt hash until the user's first login.
     password_hash: String,
     token: TokenParams,
+    /// An undo needs it to tell a deleted user from one that its rollback has discarded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created: Option<UnixTime>,
 }
 
 /// A rollback brings neither a replaced password nor a deleted user back.
@@ -98,7 +101,7 @@ fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
                     holdfast_backend::json::put(merge.past, merge.key, &User { password_hash, ..past });
                 }
             }
-            (Some(_), None) if merge.keeps_denial(None) => merge.past.delete(merge.key),
+            (Some(past), None) if merge.keeps_denial(past.created) => merge.past.delete(merge.key),
             _ => {}
         }
         Ok(())
@@ -153,7 +156,7 @@ impl Role for User {
     async fn write(mut call: Call<'_>, name: &str, found: Option<User>) -> Result<Effect> {
         let request = call.request;
         let is_new = found.is_none();
-        let mut user = found.unwrap_or_default();
+        let mut user = found.unwrap_or_else(|| User { created: Some(call.now), ..User::default() });
         match requested_hash(&mut call).await? {
             Some(hash) => user.password_hash = hash,
             None if is_new => return Err(missing_password_error()),

@@ -10,6 +10,7 @@ use crate::Node;
 use crate::relatives::service_record;
 use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::token::Hash;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain::Init;
@@ -64,6 +65,8 @@ pub struct Entry {
     pub is_undo: bool,
     /// The argument of `-restore`, and the identifier of the backup that it named.
     pub source: Option<(String, String)>,
+    /// The later tokens that a rollback has kept for its caller.
+    pub kept_tokens: Vec<Hash>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +151,12 @@ impl History {
         self.entries.push(entry);
         self.entries.drain(..self.entries.len().saturating_sub(ENTRIES_MAX));
         self
+    }
+
+    /// Returns the entries that the restore of an undo file reverses, beginning with the one that has saved it.
+    pub fn undone_by(&self, undo_file: Option<&str>) -> &[Entry] {
+        let saves = |entry: &Entry| undo_file.is_some() && entry.undo_file.as_deref() == undo_file;
+        &self.entries[self.entries.iter().rposition(saves).unwrap_or(self.entries.len())..]
     }
 
     /// Returns the id of the cluster that had this data at a time.
@@ -324,6 +333,6 @@ mod tests {
     #[test]
     fn the_record_has_a_fixed_form() {
         let history = History::first("a", UnixTime(1)).with(entry("r", "a", Cause::Rollback, 50));
-        assert_eq!(hex::encode(codec::encode(&history)), "010201610161000200000000000172016105c8013200000000");
+        assert_eq!(hex::encode(codec::encode(&history)), "01020161016100020000000000000172016105c801320000000000");
     }
 }

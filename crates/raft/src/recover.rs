@@ -257,8 +257,13 @@ async fn recover_data_dir(
     let mut writes = removal_writes(gone);
     if stored.identity.required_cluster_version() >= HISTORY_VERSION {
         let recovery = Some((end.map_or(0, |id| id.index), runtime.clock.now()));
-        let service = ServiceRecord { founding: runtime.entropy.uuid(), recovery, ..ServiceRecord::default() };
-        writes.push(Write::Put { key: lineage::key(SERVICE), value: codec::encode(&service) });
+        // Otherwise a clone that still runs would count as the successor of this cluster.
+        let (key, founding) = (lineage::key(SERVICE), runtime.entropy.uuid());
+        let before = stored.state.get(&key).await.map_err(unreadable_error)?;
+        let before = before.and_then(|found| codec::decode::<ServiceRecord>(&key, &found.value).ok());
+        let mistakes = before.map(|record| record.mistakes).unwrap_or_default();
+        let service = ServiceRecord { founding, recovery, mistakes, ..ServiceRecord::default() };
+        writes.push(Write::Put { key, value: codec::encode(&service) });
     }
     let epochs = latest.or_epoch.into_iter().chain([latest.epoch]).collect();
     stored.append_membership(&setup.advertise, epochs, kept, writes).await.map_err(unreadable_error)?;

@@ -102,6 +102,23 @@ fn an_emptied_standby_with_the_flag_joins_its_cluster_and_no_other() {
 }
 
 #[test]
+fn a_forgotten_flag_waits_for_a_cluster_without_a_leader() {
+    let mut cluster = Cluster::start_ready(3);
+    let snapshot = save_snapshot(&cluster);
+    assert!(cluster.put(0, "app", "later"));
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    move_data_aside(&mut cluster.nodes[2]);
+    cluster.nodes[0].start();
+    let node = &mut cluster.nodes[2];
+    spawn_with_restore(node, &snapshot.display().to_string());
+    poll_until("the wait", 30, || node.log().contains("-restore: waiting for this node").then_some(()));
+    cluster.nodes[1].start();
+    cluster.nodes[2].wait_for_api();
+    cluster.unseal_all();
+    assert_eq!(poll_until("a read", 60, || cluster.read(2, "app")), "later");
+}
+
+#[test]
 fn a_corrected_argument_is_not_ignored() {
     let mut cluster = Cluster::start_ready(1);
     let wrong = cluster.folder.path().join("wrong.snap");

@@ -339,6 +339,61 @@ fn a_rollback_keeps_every_kind_of_refusal() {
     }
 }
 
+fn logs_in(cluster: &Cluster, user: &str) -> bool {
+    post(cluster, &format!("auth/userpass/login/{user}"), &json!({ "password": "p" })).status == 200
+}
+
+#[test]
+fn a_rollback_keeps_a_later_entity_disabled_and_names_the_mounts_that_return() {
+    let cluster = Cluster::start_ready(1);
+    for line in [
+        "auth enable userpass",
+        "write auth/userpass/users/a password=p",
+        "secrets enable pki",
+        "namespace create team",
+        "auth enable -namespace=team approle",
+    ] {
+        run(&cluster, 0, line);
+    }
+    let snapshot = save_snapshot(&cluster);
+    let login = write(&cluster, "auth/userpass/login/a", &json!({ "password": "p" }));
+    let entity = format!("identity/entity/id/{}", login["auth"]["entity_id"].as_str().expect("an id"));
+    write(&cluster, &entity, &json!({ "disabled": true }));
+    run(&cluster, 0, "secrets disable pki");
+    run(&cluster, 0, "delete sys/namespaces/team");
+    poll_until("the deletion", 30, || {
+        (cluster.active().get("sys/namespaces/team", &cluster.root).status == 404).then_some(())
+    });
+    let said = run(&cluster, 0, &format!("operator rollback -to={}", snapshot.display()));
+    assert_contains_all(&said, &["team/auth/approle/", "pki/"]);
+    assert!(!logs_in(&cluster, "a"));
+    write(&cluster, &entity, &json!({ "disabled": false }));
+    assert!(logs_in(&cluster, "a"));
+}
+
+#[test]
+fn an_undo_keeps_later_refusals_and_reverses_several_rollbacks() {
+    let mut cluster = Cluster::start_ready(1);
+    run(&cluster, 0, "auth enable userpass");
+    run(&cluster, 0, "write auth/userpass/users/earlier password=p");
+    let rollback = format!("operator rollback -to={}", save_snapshot(&cluster).display());
+    run(&cluster, 0, "write auth/userpass/users/later password=p");
+    let [operator, later] = [(); 2].map(|()| create_token(&cluster, &json!({ "policies": ["root"] })));
+    let root = std::mem::replace(&mut cluster.root, operator.clone());
+    run(&cluster, 0, &rollback);
+    run(&cluster, 0, "token revoke -self");
+    cluster.root = root;
+    run(&cluster, 0, "delete auth/userpass/users/earlier");
+    run(&cluster, 0, &rollback);
+    assert!(!is_accepted(&cluster, &later) && !logs_in(&cluster, "later"));
+
+    let history = cluster.active().get("sys/storage/raft/history", &cluster.root).ok();
+    let first = history["data"]["entries"][1]["undo_file"].as_str().expect("a name");
+    run(&cluster, 0, &format!("operator rollback -undo={first}"));
+    assert!(is_accepted(&cluster, &later) && logs_in(&cluster, "later"));
+    assert!(!is_accepted(&cluster, &operator) && !logs_in(&cluster, "earlier"));
+}
+
 #[test]
 fn a_recovery_at_a_time_replaces_a_secret_only_on_request() {
     let cluster = Cluster::start_ready(1);

@@ -1,6 +1,6 @@
 //! Merges a backup with the present state. The merge begins with the backup's records, and writes only the differences.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -20,7 +20,7 @@ use holdfast_node::lease::MountId;
 use holdfast_node::namespace::{NamespaceRecord, keys};
 use holdfast_node::state::{UnsealedKeys, settings};
 use holdfast_node::token_store::imported;
-use holdfast_raft::barrier::{BarrierTxn, Txn};
+use holdfast_raft::barrier::{BarrierTxn, NameHashing, Txn};
 use holdfast_raft::state::{State, VersionedValue};
 
 #[derive(Clone, Copy)]
@@ -35,8 +35,9 @@ pub(crate) struct MergeOptions {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct MergeSummary {
     pub(crate) report: MergeReport,
-    /// The first auth methods that were disabled since the backup.
-    pub(super) returned_logins: Vec<String>,
+    /// The first mounts with credentials that were disabled since the backup.
+    pub(super) returned_mounts: Vec<String>,
+    pub(super) kept_tokens: Vec<Hash>,
     pub(super) ends_caller: bool,
 }
 
@@ -49,10 +50,12 @@ impl MergeSummary {
                  rollback` keeps them refused"
             ));
         }
-        if !self.returned_logins.is_empty() {
-            let paths = self.returned_logins.join(", ");
-            warnings
-                .push(format!("disabled auth methods return with all passwords and secret ids of their time: {paths}"));
+        if !self.returned_mounts.is_empty() {
+            warnings.push(format!(
+                "disabled mounts return with the passwords, secret ids and certificates of their time, so revoke again \
+                 what was revoked since: {}",
+                self.returned_mounts.join(", ")
+            ));
         }
         if *lost_count > 0 {
             warnings.push(format!(
@@ -81,6 +84,7 @@ pub(super) struct Merge<'a> {
     pub(super) shared_namespaces: BTreeMap<NamespaceId, String>,
     /// The mounts that both states have, and whether each is disabled at present.
     pub(super) shared_mounts: BTreeMap<MountId, bool>,
+    pub(super) shared_accessors: BTreeSet<String>,
 }
 
 /// Returns the backup `past` with the records that the present state keeps.
@@ -100,9 +104,11 @@ pub(crate) fn merge(
             summary: MergeSummary::default(),
             shared_namespaces: BTreeMap::from([(NamespaceId::ROOT, String::new())]),
             shared_mounts: BTreeMap::new(),
+            shared_accessors: BTreeSet::new(),
         };
         merge.merge_namespaces().await?;
-        // Leases need the mounts, which come before them. The keyring comes last, so that it has the keys of all records.
+        // Tokens, leases and entities need the mounts, which come before them. The keyring comes last, so that it has the
+        // keys of all records.
         let (encrypted, plain): (Vec<Kind>, Vec<Kind>) =
             schema::NAMES.iter().map(|(kind, _)| *kind).partition(|kind| *kind as u8 >= schema::SEALED_FROM);
         for kind in encrypted.into_iter().chain(plain) {
@@ -161,9 +167,12 @@ impl Merge<'_> {
         let (past, present) = (self.past.clone(), self.present.clone());
         let mut cursor = UnionCursor::new(&past, &present, &keys::record_prefix());
         while let Some((key, past, present)) = cursor.next().await? {
-            let Some(present) = present else { continue };
-            let now: NamespaceRecord = self.decode(&key, &present)?;
             let then = past.map(|past| self.decode::<NamespaceRecord>(&key, &past)).transpose()?;
+            let now = present.as_ref().map(|present| self.decode::<NamespaceRecord>(&key, present)).transpose()?;
+            if let Some(then) = then.as_ref().filter(|then| now.as_ref().is_none_or(|now| now.uuid != then.uuid)) {
+                self.report_returned_namespace(then).await?;
+            }
+            let (Some(present), Some(now)) = (present, now) else { continue };
             let Some(then) = then.filter(|then| then.uuid == now.uuid) else {
                 self.report_later_namespace(&now).await?;
                 continue;
@@ -229,7 +238,11 @@ impl Merge<'_> {
     /// Begins a transaction that reads the backup. [`MergedState::apply`] takes its writes.
     pub(super) fn begin_past(&self, namespace: NamespaceId) -> BarrierTxn {
         let (keyring, entropy) = (Arc::clone(&self.unsealed.keyring), self.core.runtime.entropy.clone());
-        BarrierTxn::new(Txn::new(self.past.clone()), keyring, entropy).in_namespace(namespace)
+        let hashing =
+            NameHashing { salt: self.unsealed.secrets.salt.0, cluster_version: self.core.raft.cluster_version() };
+        BarrierTxn::new(Txn::new(self.past.clone()), keyring, entropy)
+            .with_name_hashing(hashing)
+            .in_namespace(namespace)
     }
 
     pub(super) fn begin_present(&self, namespace: NamespaceId) -> BarrierTxn {

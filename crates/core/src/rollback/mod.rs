@@ -5,10 +5,12 @@
 //! |---|---|
 //! | `merge` | the class of each kind of record; settings and namespaces |
 //! | `mounts` | the records of mounts, by the classes that their backends declare |
-//! | `tokens` | tokens and disabled entities |
+//! | `tokens` | tokens |
+//! | `entities` | disabled entities |
 //! | `leases` | leases |
 //! | `overlay` | the differences from the backup, and the merged records |
 
+mod entities;
 mod leases;
 pub(crate) mod merge;
 mod mounts;
@@ -161,8 +163,9 @@ async fn prepare_rollback(
         if summary.report.lost_count > 0 { undo::kept_file_name(entry.time) } else { undo::file_name(entry.time) };
     let undo = publish_undo_file(core, saved, &name, options).await?;
     let (predecessor_end, undo_file) = (core.raft.state().applied(), undo.file.is_ok().then_some(name));
+    let (data_time, kept_tokens) = (origin.time, summary.kept_tokens.clone());
     let history =
-        history::load(&core.node).await?.with(Entry { predecessor_end, data_time: origin.time, undo_file, ..entry });
+        history::load(&core.node).await?.with(Entry { predecessor_end, data_time, undo_file, kept_tokens, ..entry });
     merged.set(Bytes::from_static(history::KEY), Some(codec::encode(&history))).await?;
     Ok((merged.write_file(core, size).await?, RestoreResult { undo: Some(undo), merge: Some(summary), changes: None }))
 }

@@ -24,8 +24,8 @@ const IDENTITY_CLASSES: RecordClasses = &[
     ("mfa/ends/", RecordClass::Operations),
 ];
 
-/// Maximum number of auth methods that the summary names.
-const RETURNED_LOGINS_MAX: usize = 20;
+/// Maximum number of returned mounts that the summary names.
+const RETURNED_MOUNTS_MAX: usize = 20;
 
 impl Merge<'_> {
     pub(super) async fn merge_mounts(&mut self) -> Result<()> {
@@ -41,18 +41,14 @@ impl Merge<'_> {
                 let (then, now) = (then?, now?);
                 if let (Some(_), Some(now)) = (&then, &now) {
                     self.shared_mounts.insert(now.uuid, now.disabling);
+                    self.shared_accessors.insert(now.accessor.clone());
                     self.take_present(&schema::key(Kind::Intent, &now.uuid)).await?;
                 }
                 // Such a mount has only a part of its records.
                 match [then, now].map(|mount| mount.filter(|mount| !mount.disabling && !mount.is_moving())) {
                     [Some(then), Some(_)] => self.merge_records(&then, &format!("{path}{}", then.path)).await?,
                     [None, Some(now)] => self.report_later_mount(&now, &path).await?,
-                    [Some(then), None]
-                        if then.class == MountClass::Auth
-                            && self.summary.returned_logins.len() < RETURNED_LOGINS_MAX =>
-                    {
-                        self.summary.returned_logins.push(format!("{path}{}", then.path));
-                    }
+                    [Some(then), None] => self.report_returned_mount(&then, &path),
                     _ => {}
                 }
             }
@@ -121,6 +117,28 @@ impl Merge<'_> {
         })
         .await?;
         self.merged.apply(past).await
+    }
+
+    pub(super) async fn report_returned_namespace(&mut self, namespace: &NamespaceRecord) -> Result<()> {
+        let past = self.past.clone();
+        let mut pages = past.pages(&namespace.id().stored_key(&schema::key(Kind::Mount, b"")));
+        while let Some(page) = pages.records().await? {
+            for (key, stored) in page {
+                self.report_returned_mount(&self.decode(&key, &stored)?, &namespace.path);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports a mount that only the backup has. Its later revocations were deleted with it.
+    fn report_returned_mount(&mut self, mount: &Mount, namespace_path: &str) {
+        let has_denials = match mount.class {
+            MountClass::Auth => self.core.mounts.backend(mount).is_some(),
+            _ => self.classes(mount).iter().any(|(_, class)| matches!(class, RecordClass::Mixed(_))),
+        };
+        if has_denials && self.summary.returned_mounts.len() < RETURNED_MOUNTS_MAX {
+            self.summary.returned_mounts.push(format!("{namespace_path}{}", mount.path));
+        }
     }
 
     pub(super) async fn report_later_namespace(&mut self, namespace: &NamespaceRecord) -> Result<()> {

@@ -1,8 +1,10 @@
-//! Merges tokens and the entities that they depend on. A token of the backup stays if a request with it would pass the
-//! check of its token today. It then has today's expiry, parent and remaining uses. Later tokens end.
+//! Merges tokens. A token of the backup stays if a request with it would pass the check of its token today. It then has
+//! today's expiry, parent and remaining uses. Later tokens end.
 
+use std::collections::BTreeSet;
+
+use super::entities::find_entity;
 use super::merge::Merge;
-use super::overlay::UnionCursor;
 use holdfast_backend::logical::Result;
 use holdfast_backend::rollback::Denials;
 use holdfast_backend::token::{Entry, Hash, keys};
@@ -10,9 +12,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_kv::cubbyhole;
-use holdfast_node::identity::{Entity, store};
-use holdfast_node::token_store;
-use holdfast_raft::barrier::BarrierTxn;
+use holdfast_node::{history, token_store};
 
 impl Merge<'_> {
     pub(super) async fn merge_tokens(&mut self) -> Result<()> {
@@ -20,12 +20,14 @@ impl Merge<'_> {
         let router = self.core.mounts.table_of(&self.unsealed, NamespaceId::ROOT).await?;
         let cubbyholes =
             router.by_path("cubbyhole/").map(|found| schema::mount_prefix(found.record.namespace, &found.record.uuid));
+        let entries = history::load(&self.core.node).await?.entries;
+        let kept: BTreeSet<Hash> = entries.into_iter().flat_map(|entry| entry.kept_tokens).collect();
         let mut pages = past.pages(&schema::key(Kind::Token, b""));
         while let Some(page) = pages.records().await? {
             for (key, stored) in page {
                 let then = Entry::decode(&key, &self.unsealed.keyring.open(&key, &stored.value)?)?;
                 let Some(hash) = keys::parse_token(&key).filter(|_| !then.orphaning) else { continue };
-                if self.merge_token(&hash, &then).await?
+                if self.merge_token(&hash, &then, kept.contains(&hash)).await?
                     && let Some(prefix) = &cubbyholes
                 {
                     self.delete_all(&[prefix, cubbyhole::prefix(&hash).trim_end_matches('/').as_bytes()].concat())
@@ -37,14 +39,14 @@ impl Merge<'_> {
         self.keep_caller().await
     }
 
-    /// Returns whether the token ends.
-    async fn merge_token(&mut self, hash: &Hash, then: &Entry) -> Result<bool> {
+    /// Returns whether the token ends. If a rollback has kept it, its age does not show that a rollback has discarded it.
+    async fn merge_token(&mut self, hash: &Hash, then: &Entry, was_kept: bool) -> Result<bool> {
         let (mut txn, denials) = (self.begin_past(NamespaceId::ROOT), self.options.denials);
         let now = self.valid_token(hash).await?.filter(|now| now.accessor == then.accessor);
         let ends = match &now {
             Some(_) => false,
             None if then.is_expired(self.core.runtime.clock.now()) || then.is_used_up() => denials == Denials::Keep,
-            None => self.summary.report.keeps_denial(denials, None, Some(then.created)),
+            None => self.summary.report.keeps_denial(denials, None, (!was_kept).then_some(then.created)),
         };
         plant!("rollback-revives-tokens", let ends = false);
         if let Some(now) = now.filter(|now| now != then) {
@@ -100,6 +102,7 @@ impl Merge<'_> {
                 break;
             }
             token_store::create(&mut txn, &self.unsealed.secrets.salt, &hash, &entry);
+            self.summary.kept_tokens.push(hash);
             next = entry.parent;
         }
         self.merged.apply(txn).await
@@ -115,37 +118,4 @@ impl Merge<'_> {
         }
         Ok(())
     }
-
-    /// Keeps entities disabled.
-    pub(super) async fn merge_entities(&mut self) -> Result<()> {
-        plant!("rollback-enables-entities", return Ok(()));
-        let (past, present) = (self.past.clone(), self.present.clone());
-        for namespace in self.shared_namespaces.keys().copied().collect::<Vec<_>>() {
-            let mut cursor = UnionCursor::new(&past, &present, &namespace.stored_key(&schema::key(Kind::Entity, b"")));
-            while let Some((key, then, now)) = cursor.next().await? {
-                let Some(then) = then.filter(|then| now.as_ref().is_none_or(|now| now.value != then.value)) else {
-                    continue;
-                };
-                let then: Entity = self.decode(&key, &then)?;
-                let is_disabled =
-                    find_entity(&mut self.begin_present(namespace), &then.id).await?.is_some_and(|now| now.disabled);
-                // The entity may have been merged into a disabled one.
-                if is_disabled && !then.disabled && self.keeps_denial(Some(now.map_or(0, |now| now.revision))) {
-                    let mut txn = self.begin_past(namespace);
-                    txn.put_record(store::entity_key(&then.id), &Entity { disabled: true, ..then });
-                    self.merged.apply(txn).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Returns an entity, or the one into which it was merged.
-async fn find_entity(txn: &mut BarrierTxn, id: &str) -> Result<Option<Entity>> {
-    if let Some(entity) = store::entity(txn, id).await? {
-        return Ok(Some(entity));
-    }
-    let Some(other) = store::merged_into(txn, id).await? else { return Ok(None) };
-    Ok(store::entity(txn, &other).await?)
 }

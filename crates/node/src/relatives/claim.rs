@@ -54,7 +54,9 @@ impl Claim {
             _ => (self.first_served, &self.founding) > (theirs.first_served, &theirs.founding),
         };
         let (older, younger) = if is_younger { (theirs, self) } else { (self, theirs) };
-        match (is_younger, older.serves_since <= younger.first_served) {
+        // A cluster from a backup that is older than the other cluster, as by a forgotten `-restore`, lacks all its writes.
+        let may_succeed = younger.cluster_id == older.cluster_id || descends(younger, older);
+        match (is_younger, older.serves_since <= younger.first_served || !may_succeed) {
             (true, true) => Decision::StopAsMistake,
             (false, true) => Decision::TheyAreMistake,
             (true, false) => Decision::Continue,
@@ -86,11 +88,15 @@ mod tests {
     }
 
     #[test]
-    fn the_younger_stops_only_if_the_older_had_no_break() {
-        let younger = claim("b", [50, 50, 100]);
+    fn the_older_stops_only_for_a_descendant_and_after_a_break() {
+        let sibling = claim("b", [50, 50, 100]);
+        assert_eq!(decide(&claim("a", [0, 51, 100]), &sibling), [TheyAreMistake, StopAsMistake]);
+        assert_eq!(decide(&claim("a", [50, 50, 101]), &sibling), [TheyAreMistake, StopAsMistake], "a tie");
+        let recovered = Claim { cluster_id: "a".into(), ..sibling.clone() };
+        assert_eq!(decide(&claim("a", [0, 51, 100]), &recovered), [StopForSuccessor, Continue]);
+        let younger = Claim { replaced: vec!["a".into()], ..sibling };
         assert_eq!(decide(&claim("a", [0, 49, 100]), &younger), [TheyAreMistake, StopAsMistake]);
         assert_eq!(decide(&claim("a", [0, 51, 100]), &younger), [StopForSuccessor, Continue]);
-        assert_eq!(decide(&claim("a", [50, 50, 101]), &younger), [TheyAreMistake, StopAsMistake], "a tie");
         assert_eq!(decide(&younger, &younger), [Continue, Continue]);
     }
 

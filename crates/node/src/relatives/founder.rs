@@ -53,7 +53,7 @@ pub struct FoundingGuard<'a>(&'a Node);
 #[derive(Default)]
 struct Survey {
     cluster: Option<RunningCluster>,
-    /// The target that restores, or whose claim comes before that of this node.
+    /// A target that restores, has an earlier claim than this node, or has the data of a cluster without a leader.
     ahead: Option<String>,
     has_rival: bool,
     silent: Vec<String>,
@@ -106,7 +106,8 @@ impl<'a> FoundingGuard<'a> {
             if let Some(target) = awaited.filter(|target| throttle.allows(&node.runtime.clock, target)) {
                 tracing::info!(
                     target,
-                    "-restore: waiting for this node, which may restore the backup or have a cluster"
+                    "-restore: waiting for this node, which may restore the backup or have a cluster; if its cluster is \
+                     lost, stop it and move its data directory aside"
                 );
             }
             if !is_new_claim {
@@ -142,6 +143,8 @@ async fn ask_all(node: &Node, targets: &[Target]) -> Survey {
                 Answer::Member(MemberAnswer { cluster_id: id, keys, leader: Some(_), .. }) => {
                     survey.cluster = Some(RunningCluster { target: target.name.clone(), id, keys });
                 }
+                // Its cluster may be in an election, or its other nodes may be about to start.
+                Answer::Member(MemberAnswer { is_retired: false, .. }) => survey.ahead = Some(target.name.clone()),
                 Answer::Restoring(_) | Answer::Member(_) => {}
             }
         }

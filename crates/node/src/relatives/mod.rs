@@ -74,6 +74,8 @@ struct MemberAnswer {
     keys: Vec<PublicKey>,
     /// The cluster address of the leader, unless the cluster is stopped or an operator has sealed it.
     leader: Option<String>,
+    /// Whether the node is stopped or removed, or an operator has sealed the cluster.
+    is_retired: bool,
     /// Only from the active node.
     claim: Option<(Claim, SignatureBytes)>,
 }
@@ -120,7 +122,8 @@ async fn answer(node: &Node, nonce: &Nonce) -> Result<Answer> {
         return Ok(Answer::Restoring(founding));
     }
     let cluster = node.raft.identity().cluster().filter(|_| !node.runtime.is_rehearsal()).ok_or(Error::Sealed)?;
-    let may_serve = node.raft.has_leader() && !node.is_self_removed() && node.seal_record().await?.is_none();
+    let is_retired = node.is_self_removed() || node.seal_record().await?.is_some();
+    let may_serve = node.raft.has_leader() && !is_retired;
     let leader = node.raft.leader().filter(|_| may_serve).and_then(|leader| node.raft.member_map().remove(&leader));
     let mut claim = None;
     // The read index of this call is the confirmation by a quorum.
@@ -132,7 +135,7 @@ async fn answer(node: &Node, nonce: &Nonce) -> Result<Answer> {
         claim = Some((own, signature));
     }
     let leader = leader.map(|leader| leader.address);
-    Ok(Answer::Member(MemberAnswer { cluster_id: cluster.id, keys: cluster.keys, leader, claim }))
+    Ok(Answer::Member(MemberAnswer { cluster_id: cluster.id, keys: cluster.keys, leader, is_retired, claim }))
 }
 
 async fn ask(node: &Node, address: &str, nonce: &Nonce) -> std::result::Result<(Incarnation, Answer), DialError> {
@@ -184,15 +187,20 @@ async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<S
     let (init, now) = (&unsealed.secrets.cluster, node.runtime.clock.now());
     let (founding, key) = (init.cluster_id.clone(), Some(unsealed.secrets.cluster_key.public()));
     let new = ServiceRecord { founding, key, first_served: now, serves_since: now, ..ServiceRecord::default() };
+    let has_break = node.relatives.0.lock().has_unrecorded_break;
     Ok(Some(match service_record(node).await? {
         // The cluster is new, or was upgraded. An earlier release has served beside its recorded copies.
-        None => ServiceRecord { first_served: init.created.min(now), mistakes: node.recorded_copies(), ..new },
+        None => {
+            let first_served = init.created.min(now);
+            let serves_since = if has_break { now } else { first_served };
+            ServiceRecord { first_served, serves_since, mistakes: node.recorded_copies(), ..new }
+        }
         Some(stored) if stored.key.is_none() => {
-            ServiceRecord { founding: stored.founding, recovery: stored.recovery, ..new }
+            ServiceRecord { founding: stored.founding, recovery: stored.recovery, mistakes: stored.mistakes, ..new }
         }
         // The cluster has restored the snapshot of another one.
         Some(stored) if stored.key != key => new,
-        Some(stored) if node.relatives.0.lock().has_unrecorded_break => ServiceRecord { serves_since: now, ..stored },
+        Some(stored) if has_break => ServiceRecord { serves_since: now, ..stored },
         Some(stored) => stored,
     }))
 }

@@ -173,25 +173,19 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
     let contents = loaded.contents()?;
     check_version(core, &contents.meta)?;
     let origin = contents.origin().await?;
-    let undone = history::stored(&core.node).await?.map(|(history, revision)| (history.last(), revision));
-    let undone = undone.filter(|(last, _)| last.undo_file.is_some() && last.undo_file == loaded.source.undo_file);
-    plant!("undo-keeps-all-denials", let undone = undone.filter(|_| false));
+    let (history, revision) = history::stored(&core.node).await?.unwrap_or_default();
+    let undone = history.undone_by(loaded.source.undo_file.as_deref());
+    plant!("undo-keeps-all-denials", let undone = &undone[..0]);
     let options = RestoreOptions {
         is_dry_run: request.is_dry_run,
         needs_undo_file: true,
-        is_undo: undone.is_some(),
+        is_undo: undone.len() == 1,
         foreign: false,
         epoch: Some(loaded.epoch),
     };
     let result: RestoreResult = match history::relation(&core.node, &origin).await? {
         Relation::LivedThrough => {
-            let denials = match undone {
-                _ if request.keeps_tokens => Denials::Lift,
-                Some((Entry { cause: Cause::Rollback, data_time: Some(data_time), .. }, revision)) => {
-                    Denials::Undo { index: Some(revision), data_time }
-                }
-                _ => Denials::Keep,
-            };
+            let denials = if request.keeps_tokens { Denials::Lift } else { denials_of_undo(undone, revision) };
             let merging = MergeOptions { denials, is_descendant: true, caller: Some(request.caller) };
             rollback::roll_back(core, (contents.state.state(), contents.meta.size), &origin, merging, options).await?
         }
@@ -207,4 +201,13 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
         }
     };
     Ok(report(&contents.meta.id, &origin, false, result))
+}
+
+/// `revision` is that of the records that the last entry has written.
+fn denials_of_undo(undone: &[Entry], revision: u64) -> Denials {
+    let times: Option<Vec<UnixTime>> =
+        undone.iter().map(|entry| entry.data_time.filter(|_| entry.cause == Cause::Rollback)).collect();
+    // An older credential was valid between two of these rollbacks, and a later rollback has rewritten the denials of that time.
+    let (latest, index) = (times.and_then(|times| times.into_iter().max()), (undone.len() == 1).then_some(revision));
+    latest.map_or(Denials::Keep, |data_time| Denials::Undo { index, data_time })
 }
