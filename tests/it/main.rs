@@ -45,3 +45,7 @@ mod replication;
 mod seal;
 mod security;
 mod tidy;
+
+/// `api::rows::costs` reads the counts.
+#[global_allocator]
+static ALLOCATOR: holdfast_allocator::counting::CountingAllocator = holdfast_allocator::counting::CountingAllocator;

@@ -237,6 +237,15 @@ impl Cluster {
         self.nodes.iter().flatten().filter_map(|child| resident_bytes(child.id())).collect()
     }
 
+    /// Returns the highest resident memory of a node's process so far: 0 if it has ended, and `None` if it was killed.
+    pub fn peak_resident_bytes(&self, node: usize) -> Option<u64> {
+        let status =
+            fs::read_to_string(format!("/proc/{}/status", self.nodes[node].as_ref()?.id())).unwrap_or_default();
+        let kibibytes =
+            status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
+        Some(1024 * kibibytes.unwrap_or(0u64))
+    }
+
     fn write_config(&self, node: usize) -> std::io::Result<()> {
         let (api, cluster) = (self.address(node), self.cluster_address(node));
         let data = self.data_dir(node);

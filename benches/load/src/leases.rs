@@ -92,7 +92,7 @@ pub async fn measure(ours: &mut Cluster, theirs: Option<&Cluster>, args: &Args) 
     })
 }
 
-async fn set_up(cluster: &Cluster, active: usize, database: &str) -> Result<(), String> {
+pub async fn set_up(cluster: &Cluster, active: usize, database: &str) -> Result<(), String> {
     let nothing = "SELECT 1";
     let role = json!({
         "db_name": "main", "creation_statements": nothing, "revocation_statements": nothing, "default_ttl": "24h"
@@ -146,7 +146,7 @@ async fn revoke_by_prefix(cluster: &Cluster, active: usize) -> Result<(), String
     if status < 300 { Ok(()) } else { Err(format!("{}: {path}: {status} {answer}", cluster.name)) }
 }
 
-async fn wait_all_revoked(cluster: &Cluster) -> Result<(), String> {
+pub async fn wait_all_revoked(cluster: &Cluster) -> Result<(), String> {
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {
         let listed = cluster

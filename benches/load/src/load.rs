@@ -21,6 +21,8 @@ pub enum RequestKind {
     ReadAtStandby,
     /// A new service token.
     Token,
+    /// A login with AppRole.
+    Login,
     /// Encryption of 256 bytes with an AES key.
     Encrypt,
     /// Decryption of that ciphertext.
@@ -127,6 +129,9 @@ pub fn build_requests(kind: RequestKind, connection: usize, cluster: &Cluster) -
                 RequestKind::Token => {
                     format_request("POST", "auth/token/create", token, r#"{"policies":["default"],"ttl":"1h"}"#)
                 }
+                RequestKind::Login => {
+                    format_request("POST", "auth/approle/login", "", r#"{"role_id":"load","secret_id":"load"}"#)
+                }
                 RequestKind::Encrypt => {
                     format_request("POST", "transit/encrypt/aes", token, &format!("{{\"plaintext\":\"{text}\"}}"))
                 }
@@ -150,6 +155,12 @@ pub fn build_requests(kind: RequestKind, connection: usize, cluster: &Cluster) -
 
 pub fn secret_body() -> String {
     format!("{{\"data\":{{\"value\":\"{}\"}}}}", "x".repeat(VALUE))
+}
+
+pub async fn prepare_logins(cluster: &Cluster) -> Result<(), String> {
+    cluster.call_active("POST", "sys/auth/approle", &json!({ "type": "approle" })).await?;
+    cluster.call_active("POST", "auth/approle/role/load", &json!({ "role_id": "load", "token_ttl": "1h" })).await?;
+    cluster.call_active("POST", "auth/approle/role/load/custom-secret-id", &json!({ "secret_id": "load" })).await
 }
 
 /// Creates the keys for the transit loads, and the ciphertext and signatures that they use.

@@ -11,6 +11,8 @@ mod audit;
 mod cluster;
 mod cold_start;
 mod disk;
+mod flood;
+mod flood_requests;
 mod http;
 mod leases;
 mod load;
@@ -70,7 +72,7 @@ struct Args {
     /// Leave OpenBao out.
     #[arg(long)]
     alone: bool,
-    /// Run only the loads with this text in their names.
+    /// Run only the loads with this text in their names. Commas separate several texts.
     #[arg(long, default_value = "")]
     load: String,
     /// Instead of the loads: write this many megabytes to a Holdfast cluster, then kill and restart all nodes.
@@ -101,9 +103,20 @@ struct Args {
     /// Instead of the loads: measure the self-check of a backup with this many secrets.
     #[arg(long)]
     self_check: Option<u64>,
-    /// Instead of the loads: create tokens with a TTL of ten seconds for this many seconds.
+    /// Instead of the loads: create tokens with a TTL of ten seconds for this many seconds. With `--database`, leases
+    /// expire meanwhile.
     #[arg(long)]
     token_churn: Option<u64>,
+    /// Instead of the loads: fill a tenant with its worst records, and send its worst requests for this many seconds. The
+    /// active node is killed at half time.
+    #[arg(long)]
+    flood: Option<u64>,
+    /// Let `--flood` use an ordinary token of the root namespace, under rate limits and a lease count quota.
+    #[arg(long)]
+    flood_in_root: bool,
+    /// End the fill of `--flood` after this many megabytes of requests, unless a quota ends it earlier.
+    #[arg(long, default_value_t = 4000)]
+    flood_mb: u64,
     /// Instead of the loads: send requests over 2000 connections to a Holdfast cluster for a minute.
     #[arg(long)]
     overload: bool,
@@ -120,7 +133,7 @@ struct Args {
 }
 
 /// The loads of a round, in order: name, kind, connections.
-const LOADS: [(&str, RequestKind, usize); 15] = [
+const LOADS: [(&str, RequestKind, usize); 16] = [
     ("writes, 64 connections", RequestKind::Write, 64),
     ("writes, 1 connection", RequestKind::Write, 1),
     ("reads, 64 connections", RequestKind::Read, 64),
@@ -128,6 +141,7 @@ const LOADS: [(&str, RequestKind, usize); 15] = [
     ("reads at a standby, 64", RequestKind::ReadAtStandby, 64),
     ("reads at a standby, 1", RequestKind::ReadAtStandby, 1),
     ("tokens, 16 connections", RequestKind::Token, 16),
+    ("logins, 16 connections", RequestKind::Login, 16),
     ("transit encrypt, 16", RequestKind::Encrypt, 16),
     ("transit decrypt, 16", RequestKind::Decrypt, 16),
     ("transit sign P-256, 16", RequestKind::Sign("p256"), 16),
@@ -169,6 +183,7 @@ async fn measure(args: &Args) -> Result<String, String> {
         _ if args.log_archive.is_some() => log_archive::measure(args, &directory, args.log_archive.unwrap_or(0)).await,
         _ if args.self_check.is_some() => self_check::measure(args, &directory, args.self_check.unwrap_or(0)).await,
         _ if args.token_churn.is_some() => token_churn::measure(args, &directory, args.token_churn.unwrap_or(0)).await,
+        _ if args.flood.is_some() => flood::measure(args, &directory, args.flood.unwrap_or(0)).await,
         _ if args.two_sites.is_some() => sites::measure(args, &directory).await,
         (Some(megabytes), _) => measure_cold_start(args, &directory, megabytes)
             .await
@@ -289,11 +304,14 @@ async fn start_clusters(args: &Args, directory: &std::path::Path, is_production:
 async fn compare_servers(args: &Args, directory: &std::path::Path, is_production: bool) -> Result<Report, String> {
     let mut clusters = start_clusters(args, directory, is_production).await?;
     let mut report = Report::new(&clusters)?;
-    let loads = LOADS.into_iter().filter(|(name, ..)| name.contains(&args.load));
+    let loads = LOADS.into_iter().filter(|(name, ..)| args.load.split(',').any(|text| name.contains(text)));
     let reads = loads.clone().any(|(_, kind, _)| matches!(kind, RequestKind::Read | RequestKind::ReadAtStandby));
     for cluster in &mut clusters {
         if loads.clone().any(|(name, ..)| name.starts_with("transit")) {
             load::prepare_transit(cluster).await?;
+        }
+        if loads.clone().any(|(_, kind, _)| kind == RequestKind::Login) {
+            load::prepare_logins(cluster).await?;
         }
         if reads {
             load::write_all_keys(cluster, cluster.active_node().await?, 64).await?;

@@ -1,5 +1,7 @@
 //! How the process allocates memory: Rust's part by mimalloc, that of RocksDB by the C library, from one arena. The only
-//! unsafe call of the workspace stands here, which is why this is a package.
+//! unsafe code of the workspace stands here, which is why this is a package.
+
+pub mod counting;
 
 /// Rust's allocator.
 pub use mimalloc::MiMalloc as Allocator;

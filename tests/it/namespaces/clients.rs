@@ -73,6 +73,30 @@ fn our_commands_manage_namespaces() {
 }
 
 #[test]
+fn a_terminal_asks_before_a_mount_moves_into_the_root() {
+    needs!("script");
+    let server = DevServer::holdfast();
+    let client = server.client();
+    for line in ["namespace create a", "namespace create b", "secrets enable -ns=a kv", "secrets enable -ns=a totp"] {
+        client.run(line).expect_success();
+    }
+    let on_terminal = |paths: &str, answer: &str| {
+        let command = format!("'{}' secrets move {paths}", env!("CARGO_BIN_EXE_holdfast"));
+        let output =
+            client.clone().with_program(Path::new("script")).run_args(&["-qec", &command, "/dev/null"], answer);
+        (output.code, output.stdout.contains("Type yes"))
+    };
+    assert_eq!(on_terminal("a/kv biling/kv", "no\n"), (1, true));
+    assert_eq!(on_terminal("a/kv b/kv", ""), (0, false));
+    assert_eq!(on_terminal("b/kv biling/kv", "yes\n"), (0, true));
+    let piped = client.run("secrets move a/totp biling/totp");
+    assert!(
+        piped.code == 0 && piped.stderr.contains("root namespace") && !piped.stderr.contains("Type yes"),
+        "{piped}"
+    );
+}
+
+#[test]
 fn the_agent_logs_in_above_its_secrets() {
     let (server, folder) = (DevServer::holdfast(), tempfile::tempdir().expect("a folder"));
     let requests = r#"

@@ -7,13 +7,21 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use holdfast_backend::logical::Operation::{Delete, Read, Update};
 use holdfast_backend::logical::{Error, Request};
+use holdfast_backend::token::Entry;
+use holdfast_base::limits::Limits;
 use holdfast_base::runtime::offload::{Job, OffloadSource};
-use holdfast_base::runtime::{Offload, Pool, Runtime};
+use holdfast_base::runtime::{Offload, Pool, Runtime, UnixTime};
 use holdfast_base::secret::Secret;
 use holdfast_core::request::pipeline::process_request;
+use holdfast_node::namespace::Namespace;
+use holdfast_node::state::SharedState;
+use holdfast_node::token_store;
 use serde_json::{Value, json};
 
-use super::host_access::{administrator, start};
+use super::groups::log_in;
+use super::host_access::{SILENT, administrator, postgres, start};
+use super::jobs::store_expired_lease;
+use super::tree::Tree;
 use crate::support::local::LocalNode;
 use crate::support::{assert_contains_all, wait_until};
 
@@ -163,7 +171,7 @@ async fn a_small_tenant_keeps_its_large_records_but_gets_no_new_ones() {
         let error = write(path, body).await.expect_err(path).to_string();
         assert_contains_all(&error, &["exceeds the limit", "large_inputs is false"]);
     }
-    write("identity/group/name/old", json!({ "metadata": { "a": "b".repeat(100) } })).await.unwrap_err();
+    write("identity/group/name/old", json!({ "metadata": { "a": "b" } })).await.unwrap_err();
     write("identity/group/name/old", json!({ "policies": ["one"] })).await.unwrap();
     write("auth/token/renew", json!({ "token": large.auth.unwrap().client_token })).await.unwrap();
     write("cubbyhole/s", json!({ "v": "x".repeat(100_000) })).await.unwrap();
@@ -198,4 +206,104 @@ async fn the_deletion_of_an_mfa_method_names_the_children_that_use_it() {
     login.headers.insert("x-vault-mfa".into(), format!("{method}:123456"));
     let error = format!("{:?}", process_request(node.core(), &login).await.unwrap_err());
     assert_contains_all(&error, &[&format!("the method {method} was deleted")]);
+}
+
+/// Adds an entity to large groups of a namespace.
+async fn add_to_groups(tree: &Tree, namespace: &str, entity: &str, groups: usize) {
+    for number in 0..groups {
+        let group = json!({ "policies": names(9000), "member_entity_ids": [entity] });
+        tree.ok(&format!("[{namespace}] POST identity/group/name/{number} {group}")).await;
+    }
+}
+
+#[tokio::test]
+async fn the_groups_of_a_tenant_hide_no_policies_of_another() {
+    let tree = Tree::start().await;
+    let (token, entity) = log_in(&tree, "root").await;
+    add_to_groups(&tree, "a", &entity, 2).await;
+    // The search visits namespaces in a random order.
+    for name in ["c", "d", "e", "f"] {
+        tree.ok(&format!("POST sys/namespaces/{name}")).await;
+        tree.ok(&format!(r#"[{name}] POST identity/group {{"policies":"of-{name}","member_entity_ids":"{entity}"}}"#))
+            .await;
+    }
+    let answer = tree.send(&token, "GET auth/token/lookup-self").await.1.to_string();
+    assert_contains_all(&answer, &["of-c", "of-d", "of-e", "of-f", "lacks some of them"]);
+    assert!(answer.len() < 10_000, "{} bytes", answer.len());
+}
+
+#[tokio::test]
+async fn the_records_of_running_requests_count_for_their_owner() {
+    let (node, network) = start(&[]).await;
+    let tree = Tree { root: node.root.clone(), node };
+    let (admin, other) = (administrator(&tree.node, "a/").await, administrator(&tree.node, "b/").await);
+    let (member, entity) = log_in(&tree, "a").await;
+    add_to_groups(&tree, "a", &entity, 2).await;
+    tree.ok(r#"[a] POST sys/policies/acl/own {"policy":"path \"db/*\" { policy = \"sudo\" }"}"#).await;
+    tree.ok(r#"[a] POST sys/mounts/db {"type":"database"}"#).await;
+    tree.ok(r#"POST sys/quotas/namespace/a {"max_memory_bytes":1000}"#).await;
+    tree.check(&member, "[a] GET auth/token/lookup-self => 200").await;
+
+    let (node, token) = (Arc::clone(&tree.node), member.clone());
+    let config = postgres(&format!("postgres://a:b@{SILENT}/c"));
+    let waiting = tokio::spawn(async move { node.call(Update, "a/db/config/silent", &token, config).await });
+    wait_until("one request exceeds the limit", async || network.has_reached(SILENT)).await;
+    let usage = async || read(&tree.node, "sys/quotas/namespace/a").await["usage"]["memory_bytes"].take();
+    assert!(usage().await.as_u64() > Some(1000));
+    tree.check(&member, "[a] GET auth/token/lookup-self => 429 max_memory_bytes\n[b] GET kv/s => 429").await;
+    tree.check(&admin, "[a] GET identity/group/name/0 => 429\n[a] GET sys/mounts => 200").await;
+    tree.check(&other, "[b] GET sys/mounts => 200").await;
+    let operator = administrator(&tree.node, "").await;
+    tree.check(&operator, "[a] GET identity/group/name/0 => 200").await;
+    tree.check(&member, "[a] POST auth/token/revoke-self => 204").await;
+    waiting.abort();
+    wait_until("the memory is free", async || usage().await == 0).await;
+}
+
+#[tokio::test]
+async fn the_mounts_of_a_namespace_fit_into_its_memory() {
+    let tree = Tree::start().await;
+    tree.ok(r#"POST sys/quotas/namespace/a {"max_memory_bytes":3200000}"#).await;
+    let mount = |bytes: usize| json!({ "type": "kv", "description": "x".repeat(bytes) });
+    let (large, smaller, small) = (mount(60_000), mount(50_000), mount(7000));
+    let lines = format!(
+        "[a] POST sys/mounts/first {large} => 204
+         [a] POST sys/mounts/second {large} => 429 max_memory_bytes
+         [a] POST sys/mounts/kv/tune {large} => 429 max_memory_bytes
+         [a/x] POST sys/mounts/second {large} => 204
+         [a] POST sys/mounts/small {small} => 204"
+    );
+    let admin = tree.admin("a").await;
+    tree.check(&admin, &lines).await;
+    tree.ok(r#"POST sys/quotas/namespace/a {"max_memory_bytes":1}"#).await;
+    tree.check(&admin, &format!("[a] POST sys/mounts/first/tune {smaller} => 204\n[a] DELETE sys/mounts/first => 204"))
+        .await;
+}
+
+#[tokio::test]
+async fn an_expired_lease_counts_for_no_quota() {
+    let tree = Tree::start().await;
+    let admin = tree.admin("a").await;
+    store_expired_lease(&tree, "a").await;
+    tree.ok(r#"POST sys/quotas/lease-count/a {"path":"a/","max_leases":2}"#).await;
+    tree.check(&tree.root, r#"GET sys/quotas/lease-count/a => 200 "counter":1"#).await;
+    tree.check(&admin, "[a] POST auth/token/create => 200\n[a] POST auth/token/create => 429").await;
+}
+
+#[tokio::test]
+async fn an_expired_token_counts_for_no_storage() {
+    let limits = Limits { job_pause: Duration::from_secs(3600), ..Limits::PRODUCTION };
+    let tree = Tree::create_on(LocalNode::start_with_env(&[], limits).await).await;
+    let stored = async || read(&tree.node, "sys/quotas/namespace/a").await["usage"]["storage_bytes"].as_u64().unwrap();
+    let before = stored().await;
+    let (core, hash) = (tree.node.core(), [7; 32]);
+    let unsealed = core.node.require_unsealed().await.unwrap();
+    let namespace = core.mounts.namespaces.child(&unsealed, &Namespace::ROOT, "a").await.unwrap().unwrap().id();
+    let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
+    let mut txn = state.begin_in(&unsealed, namespace);
+    let expires = Some(UnixTime(core.runtime.clock.now().0 - 1_000_000_000));
+    let entry = Entry { namespace: namespace.number(), display_name: "x".repeat(100_000), expires, ..Entry::default() };
+    token_store::create(&mut txn, &unsealed.secrets.salt, &hash, &entry);
+    state.commit(txn).await.unwrap();
+    assert!(stored().await < before + 10_000);
 }

@@ -38,7 +38,24 @@ pub(super) async fn store_broken_lease(tree: &Tree, name: &str, failures: u32) -
     store_lease(tree, name, "db/", json!(0), failures).await
 }
 
+/// Stores a lease that has expired, and waits an hour for the next attempt to revoke it.
+pub(super) async fn store_expired_lease(tree: &Tree, name: &str) {
+    tree.ok(&format!(r#"[{name}] POST sys/mounts/db {{"type":"database"}}"#)).await;
+    store_lease_until(tree, name, "db/", json!(0), 1, Some(UnixTime(1000))).await;
+}
+
 async fn store_lease(tree: &Tree, name: &str, mount: &str, secret: Value, failures: u32) -> String {
+    store_lease_until(tree, name, mount, secret, failures, None).await
+}
+
+async fn store_lease_until(
+    tree: &Tree,
+    name: &str,
+    mount: &str,
+    secret: Value,
+    failures: u32,
+    expires: Option<UnixTime>,
+) -> String {
     let (core, path) = (tree.node.core(), format!("{name}/{mount}"));
     let unsealed = core.node.require_unsealed().await.expect("the keys");
     let (namespace, _) = core.mounts.split_path(&unsealed, Namespace::ROOT, &path).await.expect("a namespace");
@@ -50,7 +67,7 @@ async fn store_lease(tree: &Tree, name: &str, mount: &str, secret: Value, failur
         mount,
         secret: secret.to_string().into_bytes(),
         failures,
-        expires: later,
+        expires: expires.unwrap_or(later),
         retry: later,
         ..Lease::default()
     };

@@ -98,3 +98,16 @@ async fn a_move_outlives_a_restart_and_the_namespace_of_its_source() {
     wait_for_move(&tree, &status).await;
     tree.check(&tree.root, "GET db/roles/app => 200 SELECT 1").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_that_could_never_end_is_refused() {
+    let data = tempfile::tempdir().expect("a folder");
+    let mut tree = Tree::create_on(LocalNode::start_in(Some(data.path()), &[], SMALL_PAGES).await).await;
+    tree.ok(&format!("POST a/kv/large {}", json!({ "v": "x".repeat(900_000) }))).await;
+    tree.node = tree.node.restart_with_config(|config, _| config.storage.max_entry_size = 500_000).await;
+    let lines = r#"POST sys/remount {"from":"a/kv","to":"b/moved"} => 400 raise max_entry_size
+                   GET a/kv/s => 200 <a>
+                   DELETE a/kv/large => 204"#;
+    tree.check(&tree.root, lines).await;
+    wait_for_move(&tree, &begin_move(&tree, "a/kv", "b/moved").await).await;
+}

@@ -115,10 +115,18 @@ impl LocalNode {
 
     /// Starts a node with a data directory again, after `adjust` has changed its settings, and unseals it.
     pub async fn restart_with(self: Arc<LocalNode>, adjust: impl FnOnce(&mut Tuning)) -> Arc<LocalNode> {
-        let old = Arc::into_inner(self).expect("nobody else has the node");
+        self.restart_with_config(|_, tuning| adjust(tuning)).await
+    }
+
+    /// Does the same as [`LocalNode::restart_with`], and also changes the configuration.
+    pub async fn restart_with_config(
+        self: Arc<LocalNode>,
+        adjust: impl FnOnce(&mut Config, &mut Tuning),
+    ) -> Arc<LocalNode> {
+        let mut old = Arc::into_inner(self).expect("nobody else has the node");
         old.node.shutdown().await;
         let mut tuning = old.tuning.clone();
-        adjust(&mut tuning);
+        adjust(&mut old.config, &mut tuning);
         let node = Node::launch(old.config.clone(), Runtime::real(), tuning).await.expect("the node starts");
         let local = LocalNode { node, ..old };
         local.unseal().await;

@@ -6,11 +6,27 @@ pub const REQUESTS: usize = 1024;
 /// Default number of open connections from one node to other services.
 pub const CONNECTIONS: usize = 512;
 
-/// Default size of the keys, CRLs, key sets and answers of other services in the memory of one node, in bytes.
+/// Default size of the keys, CRLs, key sets, answers of other services and records of running requests in the memory of one node, in bytes.
 pub const MEMORY_BYTES: usize = 256 * 1024 * 1024;
 
 /// Bytes that each call may receive beyond the tenant's memory, so that revocations work while caches fill that.
 pub const FREE_ANSWER_BYTES: usize = 64 * 1024;
+
+/// Memory of a decoded record for each of its stored bytes. Lists of short texts need that much.
+pub const DECODED_FACTOR: usize = 10;
+
+/// Memory of records that each request may take beyond the tenant's memory: 64 KiB as they are stored.
+pub const FREE_RECORD_BYTES: usize = DECODED_FACTOR * 64 * 1024;
+
+/// Bytes by which one request at a time may exceed the tenant's memory. It can read the largest record.
+pub const EXCESS_MEMORY_BYTES: usize = 128 * 1024 * 1024;
+
+/// Further bytes for revocations, locks and deletions, and as many again for the tokens of the root namespace.
+pub const RESERVED_MEMORY_BYTES: usize = 32 * 1024 * 1024;
+
+/// The mounts of one namespace are decoded together. A large one is refused if all store more than the tenant's memory
+/// divided by this number.
+pub const MOUNT_TABLE_DIVISOR: usize = 32;
 
 /// Default size of the stored keys and values, in bytes.
 pub const STORAGE_BYTES: usize = 1024 * 1024 * 1024;

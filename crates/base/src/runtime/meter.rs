@@ -11,7 +11,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use super::Runtime;
-use super::slots::Account;
+use super::delay::hold_point;
+use super::shares::TenantId;
+use super::slots::{Account, Owner};
 
 /// Work that is linear in this number of bytes takes less than a millisecond.
 pub const INLINE_BYTES: usize = 64 * 1024;
@@ -32,6 +34,12 @@ thread_local! {
     static BYTES: Cell<usize> = const { Cell::new(0) };
     /// Whether this poll has ended inside a [`shared`] section.
     static IS_SHARED: Cell<bool> = const { Cell::new(false) };
+    static TENANT: Cell<Option<TenantId>> = const { Cell::new(None) };
+}
+
+/// Returns the tenant of the request that this thread polls. Its jobs in the pools count for that tenant.
+pub(super) fn current_tenant() -> Option<TenantId> {
+    TENANT.get()
 }
 
 /// Counts bytes that the caller is about to decode or search. Work that they make heavy leaves the workers first.
@@ -71,6 +79,7 @@ pub struct Meter<'a> {
     runtime: &'a Runtime,
     bytes: usize,
     is_shared: bool,
+    tenant: Option<TenantId>,
     /// The time of all polls beside the workers.
     pub slot_time: Duration,
 }
@@ -78,7 +87,7 @@ pub struct Meter<'a> {
 impl<'a> Meter<'a> {
     /// `bytes` is the size of the request.
     pub fn new(runtime: &'a Runtime, bytes: usize) -> Meter<'a> {
-        Meter { runtime, bytes, is_shared: false, slot_time: Duration::ZERO }
+        Meter { runtime, bytes, is_shared: false, tenant: None, slot_time: Duration::ZERO }
     }
 
     /// Makes all later polls run in slots.
@@ -91,6 +100,7 @@ impl<'a> Meter<'a> {
     where
         F::Output: Send,
     {
+        self.tenant = account.owner.tenant();
         let while_light = |context: &mut Context<'_>| {
             if !self.is_heavy()
                 && let Poll::Ready(output) = self.poll_at(Place::Worker, work.as_mut(), context)
@@ -105,12 +115,12 @@ impl<'a> Meter<'a> {
         Box::pin(self.run_in_slots(account, work)).await
     }
 
-    /// Runs background jobs. They share one task, so they need no slot: a poll runs beside the workers if the one
-    /// before it has counted much.
-    pub async fn run_jobs<T>(mut self, mut jobs: Pin<&mut (dyn Future<Output = T> + Send + '_)>) -> T {
+    /// Runs work that has only one task, such as the background jobs, and so needs no slot. A poll runs beside the workers
+    /// if the one before it has counted much.
+    pub async fn run_without_slots<T>(mut self, mut work: Pin<&mut (dyn Future<Output = T> + Send + '_)>) -> T {
         poll_fn(|context| match std::mem::take(&mut self.bytes) > INLINE_BYTES {
-            true => self.poll_beside_workers(Place::Slot, jobs.as_mut(), context),
-            false => self.poll_at(Place::Worker, jobs.as_mut(), context),
+            true => self.poll_beside_workers(Place::Slot, work.as_mut(), context),
+            false => self.poll_at(Place::Worker, work.as_mut(), context),
         })
         .await
     }
@@ -127,6 +137,10 @@ impl<'a> Meter<'a> {
         let slots = self.runtime.offload.slots();
         loop {
             let slot = if self.is_shared { None } else { Some(slots.acquire(account).await) };
+            // A simulated poll takes no time. Here a scenario lets one last.
+            if slot.is_some() && matches!(account.owner, Owner::Tenant(_)) {
+                hold_point("tenant-slot").await;
+            }
             let place = if slot.is_some() { Place::Slot } else { Place::Spare };
             let polled = poll_fn(|context| Poll::Ready(self.poll_beside_workers(place, work.as_mut(), context))).await;
             drop(slot);
@@ -158,7 +172,8 @@ impl<'a> Meter<'a> {
         work: Pin<&mut F>,
         context: &mut Context<'_>,
     ) -> Poll<F::Output> {
-        let _outer = OuterPoll(PLACE.replace(place), BYTES.replace(self.bytes), IS_SHARED.replace(false));
+        let tenant = TENANT.replace(self.tenant);
+        let _outer = OuterPoll(PLACE.replace(place), BYTES.replace(self.bytes), IS_SHARED.replace(false), tenant);
         let polled = work.poll(context);
         (self.bytes, self.is_shared) = (BYTES.get(), IS_SHARED.get());
         polled
@@ -166,13 +181,14 @@ impl<'a> Meter<'a> {
 }
 
 /// Restores the thread's variables, also after a panic.
-struct OuterPoll(Place, usize, bool);
+struct OuterPoll(Place, usize, bool, Option<TenantId>);
 
 impl Drop for OuterPoll {
     fn drop(&mut self) {
         PLACE.set(self.0);
         BYTES.set(self.1);
         IS_SHARED.set(self.2);
+        TENANT.set(self.3);
     }
 }
 
@@ -182,8 +198,6 @@ mod tests {
 
     use super::*;
     use crate::runtime::Offload;
-    use crate::runtime::shares::TenantId;
-    use crate::runtime::slots::Owner;
 
     const ACCOUNT: Account<'static> = Account { owner: Owner::Tenant(TenantId(1)), caller: b"a" };
 

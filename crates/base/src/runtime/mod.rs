@@ -22,6 +22,7 @@ pub mod net;
 pub mod offload;
 pub mod raft_rt;
 pub mod real;
+pub mod record_memory;
 pub mod sandbox;
 pub mod shares;
 pub mod slots;

@@ -10,15 +10,6 @@ use super::shares::{SemaphoreTable, TenantId};
 use super::slots::Slots;
 use crate::limits;
 
-tokio::task_local! {
-    static CURRENT_TENANT: TenantId;
-}
-
-/// Counts all computations of `work` for a tenant, through whichever handle they are started.
-pub fn on_behalf_of<F: Future>(tenant: TenantId, work: F) -> impl Future<Output = F::Output> {
-    CURRENT_TENANT.scope(tenant, work)
-}
-
 /// Kinds of blocking work. Each has its own thread pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Pool {
@@ -160,7 +151,7 @@ impl Offload {
 
     /// Waits for one of the client's places. Its other jobs wait here, and not in the pool before those of other clients.
     async fn acquire_permits(&self) -> (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>) {
-        let tenant = CURRENT_TENANT.try_with(|tenant| *tenant).ok().or(self.tenant);
+        let tenant = super::meter::current_tenant().or(self.tenant);
         let places = limits::COMPUTE_THREADS_PER_CLIENT;
         let of_client = self.shared.client_permits.acquire((tenant, self.client.clone()), places).await;
         match tenant {
@@ -181,6 +172,9 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+    use crate::runtime::Runtime;
+    use crate::runtime::meter::Meter;
+    use crate::runtime::slots::{Account, Owner};
     use crate::sync::Mutex;
 
     /// A pool whose jobs wait until the test runs them.
@@ -217,10 +211,14 @@ mod tests {
     fn the_clients_of_one_tenant_cannot_take_all_threads() {
         let queue = Queue::default();
         let offload = Offload::new(queue.clone());
+        let runtime = Runtime { offload: offload.clone(), ..Runtime::real() };
         let start = |tenant: u32, host: u8| {
             let client = offload.for_client(&format!("192.0.2.{host}").into());
-            let mut job =
-                Box::pin(on_behalf_of(TenantId(tenant), async move { client.run(Pool::Compute, || {}).await }));
+            let account = Account { owner: Owner::Tenant(TenantId(tenant)), caller: b"" };
+            let runtime = &runtime;
+            let mut job = Box::pin(async move {
+                Meter::new(runtime, 0).run(account, std::pin::pin!(client.run(Pool::Compute, || {}))).await
+            });
             assert!((&mut job).now_or_never().is_none());
             job
         };

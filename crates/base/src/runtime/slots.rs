@@ -12,8 +12,19 @@ pub enum Owner {
     /// The checks of a tenant's or the root's requests, and their revocations and locks. This work is linear in its input,
     /// and must not wait behind a long computation.
     Brief(TenantId),
+    /// The checks of a token that come before its request's body is read. Its tenant is not known yet.
+    Unchecked,
     Root,
     Tenant(TenantId),
+}
+
+impl Owner {
+    pub(super) fn tenant(self) -> Option<TenantId> {
+        match self {
+            Owner::Brief(tenant) | Owner::Tenant(tenant) => (tenant != TenantId::default()).then_some(tenant),
+            Owner::Operators | Owner::Unchecked | Owner::Root => None,
+        }
+    }
 }
 
 /// The client for which a request runs.
@@ -53,7 +64,7 @@ impl Slots {
     pub async fn acquire(&self, Account { owner, caller }: Account<'_>) -> Slot {
         let (size, set) = match owner {
             Owner::Operators | Owner::Root => (self.size, None),
-            Owner::Brief(_) => (self.size / 2, Some(Level::AllBrief)),
+            Owner::Brief(_) | Owner::Unchecked => (self.size / 2, Some(Level::AllBrief)),
             Owner::Tenant(_) => (self.size / 2, Some(Level::AllTenants)),
         };
         let of_caller = self.semaphores.acquire(Level::Caller(owner, caller.to_vec()), size.div_ceil(2)).await;

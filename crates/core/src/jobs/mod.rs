@@ -96,7 +96,7 @@ pub(crate) async fn run_jobs(core: Core, term: u64) {
         biased;
         // A demoted primary closes its sessions with other services.
         () = core.raft.state().wait_for_mode_change(turn) => core.mounts.memory.clear(),
-        () = Meter::new(&core.runtime, 0).run_jobs(jobs.as_mut()) => {}
+        () = Meter::new(&core.runtime, 0).run_without_slots(jobs.as_mut()) => {}
     }
 }
 

@@ -13,7 +13,7 @@ use holdfast_backend::token::Entry;
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind, NAMESPACE_ROOT};
-use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::{UnixTime, meter};
 use holdfast_base::telemetry::Metric;
 use holdfast_kv::kv2;
 use holdfast_node::lease::{self, MountId};
@@ -307,7 +307,7 @@ async fn name_largest(core: &Core, counts: Vec<(u32, u64)>) -> Result<BTreeMap<u
     Ok(names)
 }
 
-/// Decrypts and counts all tokens, page by page, on other threads than those that serve requests.
+/// Decrypts and counts all tokens, page by page.
 async fn count_tokens(core: &Core, unsealed: &UnsealedKeys) -> Result<TokenCounts> {
     let now = core.runtime.clock.now();
     let mut tokens =
@@ -315,9 +315,8 @@ async fn count_tokens(core: &Core, unsealed: &UnsealedKeys) -> Result<TokenCount
     let mut pages = core.raft.state().pages(&[Kind::Token as u8]);
     let mut began = tokio::time::Instant::now();
     while let Some(page) = pages.records().await? {
-        let bytes = page.iter().map(|(_, stored)| stored.value.len()).sum();
-        let keyring = unsealed.keyring.clone();
-        tokens = core.runtime.offload.compute(bytes, move || tokens.add_page(&page, &keyring, now)).await?;
+        meter::charge(page.iter().map(|(_, stored)| stored.value.len()).sum()).await;
+        tokens.add_page(&page, &unsealed.keyring, now)?;
         began = pause_after_page(&pages, began).await;
     }
     Ok(tokens)
@@ -357,7 +356,7 @@ async fn pause_after_page(pages: &PageCursor<'_>, began: tokio::time::Instant) -
 }
 
 impl TokenCounts {
-    fn add_page(mut self, page: &[Pair], keyring: &Keyring, now: UnixTime) -> Result<TokenCounts> {
+    fn add_page(&mut self, page: &[Pair], keyring: &Keyring, now: UnixTime) -> Result<()> {
         for (key, stored) in page {
             let entry = Entry::decode(key, &keyring.open(key, &stored.value)?)?;
             if entry.is_expired(now) || entry.is_used_up() || entry.orphaning {
@@ -372,7 +371,7 @@ impl TokenCounts {
                 self.by_policy.add(namespace, policy.as_str(), 1);
             }
         }
-        Ok(self)
+        Ok(())
     }
 }
 

@@ -9,6 +9,7 @@ use crate::request::batch_key::{self, BatchKeyView};
 use crate::request::cors::{self, CorsView};
 use crate::request::imported_tokens::{self, ImportedKeysView};
 use crate::request::policies::PolicyBudget;
+use crate::request::record_sizes::{measure_policy, measure_token, memory_of_rules};
 use crate::request::revocations::{self, RevokedPrefixes, RevokedPrefixesView};
 use crate::request::source::Source;
 use crate::request::source_entities::SourceEntities;
@@ -27,7 +28,7 @@ use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::runtime::{Runtime, UnixTime};
 use holdfast_base::secret::Secret;
 use holdfast_base::sync::Mutex;
-use holdfast_base::text::json::{memory_of, memory_of_text};
+use holdfast_base::text::json::memory_of_text;
 use holdfast_node::identity::Group;
 use holdfast_node::identity::cache::EntityCache;
 use holdfast_node::identity::lower_groups::LowerGroups;
@@ -37,7 +38,7 @@ use holdfast_node::mounts::view::MountView;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::cache::WeightedCache;
 use holdfast_node::state::policies::PolicyRecord;
-use holdfast_node::state::views::{VersionedRecord, View};
+use holdfast_node::state::views::{VersionedRecord, View, measured_view};
 use holdfast_node::state::{SharedState, UnsealedKeys};
 use holdfast_node::token_store::{self, batch};
 use holdfast_raft::barrier::BarrierTxn;
@@ -192,8 +193,9 @@ impl AccessControl {
         entities: Arc<EntityCache>,
         mounts: Arc<Mounts>,
     ) -> AccessControl {
-        let tokens = View::new(|key, bytes| Ok(Entry::decode(key, bytes)?), runtime.limits.view_bytes);
-        let policies = View::new(PolicyRecord::decode, runtime.limits.view_bytes);
+        let tokens =
+            measured_view(|key, bytes| Ok(Entry::decode(key, bytes)?), measure_token, runtime.limits.view_bytes);
+        let policies = measured_view(PolicyRecord::decode, measure_policy, runtime.limits.view_bytes);
         let acls = AclCache(Mutex::new(WeightedCache::new(runtime.limits.acl_rules)));
         AccessControl {
             runtime,
@@ -654,21 +656,7 @@ pub(crate) fn mount_aliases(mounts: &Mounts, mount: &Mount) -> MountAliases {
 }
 
 /// Memory of a usual rule, which is the unit of weight in the [`AclCache`].
-const RULE_BYTES: usize = 128;
-
-/// Returns the weight of a policy in the [`AclCache`]. Each combination has its own copy of paths and parameters.
-fn cache_weight(policy: &Policy) -> usize {
-    let mut bytes = 0;
-    for rule in &policy.rules {
-        let limits = &rule.parameters;
-        bytes +=
-            RULE_BYTES.max(rule.path.len()) + limits.required.iter().map(|name| memory_of_text(name)).sum::<usize>();
-        for (name, values) in limits.allowed.iter().chain(&limits.denied) {
-            bytes += memory_of_text(name) + values.iter().map(memory_of).sum::<usize>();
-        }
-    }
-    bytes / RULE_BYTES
-}
+const RULE_BYTES: usize = 256;
 
 /// Cache of combined rules, by the names of their policies.
 pub(crate) struct AclCache(Mutex<WeightedCache<Vec<String>, CompiledAcl>>);
@@ -722,7 +710,7 @@ impl AclCache {
         // The names count too, because a token may name thousands of policies that do not exist.
         let bytes = acl.template_bytes() + names.iter().map(|name| memory_of_text(name)).sum::<usize>();
         // Adds one for the memory of the cache entry itself.
-        let rules = 1 + policies.map(|policy| cache_weight(policy)).sum::<usize>() + bytes / RULE_BYTES;
+        let rules = 1 + (policies.map(|policy| memory_of_rules(policy)).sum::<usize>() + bytes) / RULE_BYTES;
         self.0.lock().insert(
             names.to_vec(),
             CompiledAcl { namespace, revisions: revisions.to_vec(), acl: Arc::clone(&acl) },

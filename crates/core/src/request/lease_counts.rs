@@ -11,14 +11,14 @@ use crate::request::rate_limits::{QuotaId, is_same_role, match_in_namespace, mat
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::{Entry, entry, keys};
 use holdfast_base::limits;
-use holdfast_base::records::codec::Record;
+use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::delay::{DelayPoint, delay};
 use holdfast_base::runtime::meter;
 use holdfast_base::runtime::shares::SemaphoreTable;
 use holdfast_base::sync::Mutex;
-use holdfast_node::lease;
+use holdfast_node::lease::{self, Lease};
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::UnsealedKeys;
@@ -180,7 +180,7 @@ impl ClientLimits {
         Ok(count)
     }
 
-    /// Counts the leases and tokens whose paths begin with `below`, in one namespace or else in all.
+    /// Counts the unexpired leases and tokens whose paths begin with `below`, in one namespace or else in all.
     async fn count_in(
         &self,
         unsealed: &UnsealedKeys,
@@ -189,7 +189,7 @@ impl ClientLimits {
         role: &str,
         most: u64,
     ) -> Result<u64> {
-        let (state, mut count) = (self.state.replicated(), 0);
+        let (state, now, mut count) = (self.state.replicated(), self.runtime.clock.now(), 0);
         // Leases of secrets have no role.
         if role.is_empty() {
             let mut pages = match namespace {
@@ -197,15 +197,18 @@ impl ClientLimits {
                 None => state.pages(&[Kind::Lease as u8]),
             };
             while count < most
-                && let Some(page) = pages.keys().await?
+                && let Some(page) = pages.records().await?
             {
-                count += page.len() as u64;
+                meter::charge(page.iter().map(|(_, stored)| stored.value.len()).sum()).await;
+                for (key, stored) in page {
+                    let lease: Lease = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
+                    count += u64::from(lease.expires > now);
+                }
             }
         }
         if !counts_tokens(below) {
             return Ok(count);
         }
-        let now = self.runtime.clock.now();
         let child = namespace.filter(|namespace| !namespace.is_root());
         let mut pages = match child {
             Some(child) => state.pages(&keys::namespace_prefix(child)),
@@ -261,7 +264,6 @@ pub(crate) fn login_role(login: &entry::Login) -> Option<&String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_base::records::codec;
 
     #[test]
     fn new_leases_are_added_to_the_last_count() {

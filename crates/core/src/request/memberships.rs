@@ -1,6 +1,6 @@
 //! Finds all namespaces in which an entity from above has policies, for answers that show them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Core;
 use holdfast_backend::logical::{Error, Result};
@@ -13,11 +13,14 @@ use holdfast_node::state::UnsealedKeys;
 /// Any tenant can add an entity to its groups, so the search stops at this number of namespaces and groups.
 const OBJECTS_MAX: usize = 2000;
 
-/// The size of all names of policies in the result.
-const NAME_BYTES_MAX: usize = 256 * 1024;
+/// The memory of all groups that the search loads, in bytes. This also limits the names of policies in the result.
+const GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The size of all groups that the search loads, in bytes.
-const GROUP_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The part of [`GROUP_BYTES_MAX`] that one tenant may use, so that its groups hide no policies of other tenants.
+const TENANT_BYTES_MAX: usize = 512 * 1024;
+
+/// The least that a group uses of its tenant's part, which so has room for a quarter of [`OBJECTS_MAX`].
+const GROUP_BYTES_MIN: usize = 1024;
 
 #[derive(Default)]
 pub(crate) struct LowerPolicies {
@@ -50,7 +53,7 @@ impl Core {
         }
         let mut members: Vec<String> = identity.member_ids().cloned().collect();
         let (mut seen, mut groups, mut bytes) = (BTreeSet::new(), 0, 0);
-        let (entities, mut bytes_left) = (&self.access.entities, Some(GROUP_BYTES_MAX));
+        let (entities, mut left_by_tenant) = (&self.access.entities, BTreeMap::new());
         while let Some(member) = members.pop() {
             let numbers = upper_members::namespaces_of(&mut reads, &member, OBJECTS_MAX + 1).await?;
             for number in numbers {
@@ -58,20 +61,31 @@ impl Core {
                     continue;
                 }
                 let Some(namespace) = registry.get(unsealed, number).await? else { continue };
-                let way = (home, &namespace);
+                let tenant = namespace.tenant().map(|tenant| tenant.id);
+                let left = left_by_tenant.entry(tenant).or_insert(TENANT_BYTES_MAX);
+                if seen.len() + groups > OBJECTS_MAX || bytes > GROUP_BYTES_MAX {
+                    return Ok(LowerPolicies { is_truncated: true, ..found });
+                }
+                if *left == 0 {
+                    found.is_truncated = true;
+                    continue;
+                }
+                let (way, mut bytes_left) = ((home, &namespace), Some(*left));
                 let loaded =
                     entities.load_lower_groups_within(unsealed, &mut reads, way, identity, &mut bytes_left).await;
                 let mut levels = match loaded {
-                    // The entity has too many or too large groups there.
-                    Err(Error::Forbidden(_)) => return Ok(LowerPolicies { is_truncated: true, ..found }),
+                    // The entity has too many or too large groups there, or the tenant's memory is full.
+                    Err(Error::Forbidden(_) | Error::TooMany { .. }) => {
+                        bytes += std::mem::take(left);
+                        found.is_truncated = true;
+                        continue;
+                    }
                     loaded => loaded?,
                 };
-                groups += levels.iter().map(|level| level.groups.len()).sum::<usize>();
+                let count = levels.iter().map(|level| level.groups.len()).sum::<usize>();
+                let used = (*left - bytes_left.unwrap_or(0)).max(count * GROUP_BYTES_MIN).min(*left);
+                (*left, bytes, groups) = (*left - used, bytes + used, groups + count);
                 let Some(level) = levels.pop().filter(|level| level.namespace == number) else { continue };
-                bytes += level.policies.iter().map(String::len).sum::<usize>();
-                if seen.len() + groups > OBJECTS_MAX || bytes > NAME_BYTES_MAX {
-                    return Ok(LowerPolicies { is_truncated: true, ..found });
-                }
                 members.extend(level.groups.iter().map(|group| group.record.id.clone()));
                 if !level.policies.is_empty() {
                     found.by_namespace.push((namespace, level.policies));

@@ -10,18 +10,24 @@ use holdfast_backend::token;
 use holdfast_base::limits::tenant::UNFINISHED_CHANGES;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::shares::TenantId;
+use holdfast_base::runtime::{TaskLock, UnixTime};
 use holdfast_base::sync::Mutex;
 use holdfast_kv::cubbyhole;
+use holdfast_node::lease::keys::DueTime;
+use holdfast_node::lease::{self, MountId};
 use holdfast_node::namespace::{Namespace, Tenant, keys};
 use holdfast_node::state::UnsealedKeys;
+use holdfast_node::token_store::queues;
 
 /// Shortest pause between two counts of a tenant. After a slow count, the pause is five times as long as the count.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Age at which the next write starts a count anyway, because jobs and remounts add data too.
 const COUNT_LIFE: Duration = Duration::from_secs(3600);
+
+/// Number of expired tokens of a namespace, and of expired leases of a mount, that a count leaves out.
+const EXPIRED_MAX: usize = 100_000;
 
 /// The kinds of writes, in the order in which a tenant loses them.
 #[derive(Clone, Copy)]
@@ -166,6 +172,8 @@ async fn recount(core: Core, namespace: Namespace, basis: CountBasis, included: 
 }
 
 /// Returns the size of a tenant's keys and values, with its leases, intents, tokens, cubbyholes and deleted namespaces.
+/// Expired tokens and leases do not count: their jobs keep pace. A lease whose revocation has failed counts, because it
+/// can stay forever.
 pub(crate) async fn count_bytes(core: &Core, tenant: Tenant<'_>) -> Result<usize> {
     // The count needs no keys, and must not keep them after a seal.
     let (namespaces, cubbyholes) = {
@@ -178,7 +186,7 @@ pub(crate) async fn count_bytes(core: &Core, tenant: Tenant<'_>) -> Result<usize
         namespaces.extend(deleted_namespaces(core, &unsealed, tenant.id).await?);
         (namespaces, cubbyholes)
     };
-    let mut bytes = 0;
+    let (now, mut bytes) = (core.lease_time(), 0);
     for namespace in namespaces {
         for kind in [Kind::Data, Kind::Lease, Kind::TokenRole] {
             bytes += bytes_below(core, &schema::key(kind, &namespace.number().to_be_bytes())).await?;
@@ -186,11 +194,29 @@ pub(crate) async fn count_bytes(core: &Core, tenant: Tenant<'_>) -> Result<usize
         for key in core.state.reader(namespace).all_keys(&[Kind::Mount as u8]).await? {
             let uuid = &key[1..];
             bytes += bytes_below(core, &schema::key(Kind::Intent, uuid)).await?;
+            let Ok(mount) = MountId::try_from(uuid) else { continue };
+            // Requested revocations have the times 0 and 1.
+            let due = lease::keys::due_key(&mount, DueTime::At(UnixTime(2)), "");
+            let due = core
+                .raft
+                .state()
+                .keys(&due, &lease::keys::due_range_end(Kind::LeaseDue, &mount, now), EXPIRED_MAX)
+                .await?;
+            for (.., id) in due.iter().filter_map(|key| lease::keys::parse_schedule_key(key)) {
+                let record = namespace.into_stored_key(lease::keys::record_key(id));
+                bytes = bytes.saturating_sub(bytes_below(core, &record).await?);
+            }
         }
+        let [from, to] = [token::keys::expiry(UnixTime(0), &[0; 32]), token::keys::expiry_upper_bound(now)]
+            .map(|key| queues::key_in(namespace, key));
+        let expired = core.raft.state().keys(&from, &to, EXPIRED_MAX).await?;
+        let expired: BTreeSet<_> = expired.iter().filter_map(|key| Some(queues::parse_expiry(key)?.1)).collect();
         let mut index = core.raft.state().pages(&token::keys::namespace_prefix(namespace));
         while let Some(page) = index.keys().await? {
             for key in page {
-                let Some(hash) = token::keys::parse_of_namespace(&key) else { continue };
+                let Some(hash) = token::keys::parse_of_namespace(&key).filter(|hash| !expired.contains(hash)) else {
+                    continue;
+                };
                 bytes += bytes_below(core, &token::keys::token(&hash)).await?;
                 if let Some(mount) = &cubbyholes {
                     let own = [mount.as_slice(), cubbyhole::prefix(&hash).trim_end_matches('/').as_bytes()].concat();

@@ -81,17 +81,12 @@ pub(super) async fn resign_crls(call: Call<'_>, reference: &str) -> Result<Respo
     let mut has_other_times = false;
     for (number, text) in call.request.list("crls")?.unwrap_or_default().into_iter().enumerate() {
         let unfit = move || Error::invalid(format!("failed decoding crl {number}: expected one list in PEM"));
-        let own = own.clone();
-        let read = move || {
-            let block = pem::parse(text).map_err(|_| unfit())?;
-            let list = der::decode_crl(block.contents()).map_err(|_| unfit())?;
-            let signed = encoded::signed_part(block.contents())?;
-            match key_pair::is_signed(&own, list.signature_algorithm.oid, signed, list.signature.raw_bytes()) {
-                true => Ok(list),
-                false => Err(Error::invalid(format!("CRL index: {number} was not signed by requested issuer"))),
-            }
-        };
-        let list = call.offload.run(Pool::Compute, read).await?;
+        let block = pem::parse(text).map_err(|_| unfit())?;
+        let list = der::decode_crl(block.contents()).map_err(|_| unfit())?;
+        let signed = encoded::signed_part(block.contents())?;
+        if !key_pair::is_signed(&own, list.signature_algorithm.oid, signed, list.signature.raw_bytes()) {
+            return Err(Error::invalid(format!("CRL index: {number} was not signed by requested issuer")));
+        }
         for entry in list.tbs_cert_list.revoked_certificates.unwrap_or_default() {
             let when = entry.revocation_date.to_unix_duration();
             let serial = entry.serial_number.as_bytes().to_vec();

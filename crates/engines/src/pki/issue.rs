@@ -69,7 +69,7 @@ pub(super) async fn issue(mut call: Call<'_>, role: &str, issuer: Option<&str>) 
 /// Creates a certificate from a CSR.
 pub(super) async fn sign(mut call: Call<'_>, role: &str, issuer: Option<&str>) -> Result<IssueResult> {
     let role = load_role(&mut call, role).await?;
-    let csr = parse_csr_field(call.request, call.offload).await?;
+    let csr = parse_csr_field(call.request)?;
     check_key(&role, &csr.info.public_key)?;
     issue_leaf(call, &role, issuer, PublicKeySource::Csr(Box::new(csr))).await
 }
@@ -85,7 +85,7 @@ pub(super) async fn sign_verbatim(mut call: Call<'_>, role: Option<&str>, issuer
         None => Role { server_flag: false, client_flag: false, ..Role::default() },
     };
     let role = Role { ttl: role.ttl, max_ttl: role.max_ttl, ..unrestricted_role(request, role)? };
-    let csr = parse_csr_field(request, call.offload).await?;
+    let csr = parse_csr_field(request)?;
     let content = VerbatimParts { subject: csr.subject()?, extensions: extensions(&csr)? };
     let public = PublicKeySource::Csr(Box::new(csr));
     let response =

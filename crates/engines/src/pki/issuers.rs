@@ -177,7 +177,7 @@ pub(super) async fn sign_intermediate_at_root(call: Call<'_>) -> Result<Response
 /// Issues a certificate for an intermediate CA.
 pub(super) async fn sign_intermediate(mut call: Call<'_>, reference: &str) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
-    let csr = parse_csr_field(call.request, call.offload).await?;
+    let csr = parse_csr_field(call.request)?;
     let mut request = call.request.clone();
     if request.text("common_name")?.is_none_or(|name| name.is_empty()) {
         request.data.insert("common_name".into(), json!(super::issue::common_name(&csr).unwrap_or_default()));

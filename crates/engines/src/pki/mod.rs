@@ -40,8 +40,7 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::policy::aliases::{ObjectNames, PathAlias};
 use holdfast_backend::signature::{is_signed, is_signed_with_sha1};
-use holdfast_backend::{Backend, Call, ExternalContext, MountTxn, der, fields, json, tools};
-use holdfast_base::runtime::Offload;
+use holdfast_backend::{Backend, Call, ExternalContext, MountTxn, fields, json, tools};
 
 pub struct Pki;
 
@@ -149,27 +148,23 @@ async fn delete_role(call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 /// Reads the field `csr`. Its signature proves that the client has the private key.
-async fn parse_csr_field(request: &Request, offload: &Offload) -> Result<OriginalDer<CertReq>> {
+fn parse_csr_field(request: &Request) -> Result<OriginalDer<CertReq>> {
     let text =
         request.text("csr")?.filter(|text| !text.is_empty()).ok_or_else(|| Error::invalid("\"csr\" is empty"))?;
     let block = pem::parse(text).map_err(|_| Error::invalid("csr contains no data"))?;
-    verify_csr(block.into_contents(), offload).await
+    verify_csr(block.contents())
 }
 
 /// Parses a CSR in DER, and checks its signature.
-async fn verify_csr(bytes: Vec<u8>, offload: &Offload) -> Result<OriginalDer<CertReq>> {
-    let cost = bytes.len() * der::COST_PER_BYTE;
-    let check = move || {
-        let unread = |why| Error::invalid(format!("certificate request could not be parsed: {why}"));
-        let csr = OriginalDer::<CertReq>::parse(&bytes).map_err(unread)?;
-        let signed = signed_part(&bytes)?;
-        let (key, algorithm, signature) = (&csr.info.public_key, csr.algorithm.oid, csr.signature.raw_bytes());
-        match is_signed(key, algorithm, signed, signature) || is_signed_with_sha1(key, algorithm, signed, signature) {
-            true => Ok(csr),
-            false => Err(Error::invalid("request signature invalid")),
-        }
-    };
-    offload.compute(cost, check).await
+fn verify_csr(bytes: &[u8]) -> Result<OriginalDer<CertReq>> {
+    let unread = |why| Error::invalid(format!("certificate request could not be parsed: {why}"));
+    let csr = OriginalDer::<CertReq>::parse(bytes).map_err(unread)?;
+    let signed = signed_part(bytes)?;
+    let (key, algorithm, signature) = (&csr.info.public_key, csr.algorithm.oid, csr.signature.raw_bytes());
+    match is_signed(key, algorithm, signed, signature) || is_signed_with_sha1(key, algorithm, signed, signature) {
+        true => Ok(csr),
+        false => Err(Error::invalid("request signature invalid")),
+    }
 }
 
 fn role_path(name: &str) -> String {

@@ -25,9 +25,7 @@ use holdfast_base::runtime::{Pool, UnixTime};
 pub(super) async fn serve_request(mut call: Call<'_>, request: Vec<u8>) -> Result<Response> {
     let parsed = match request.len() {
         bytes if bytes > limits::OCSP_BYTES => None,
-        bytes => {
-            call.offload.compute(bytes * der::COST_PER_BYTE, move || der::decode::<OcspRequest>(&request).ok()).await
-        }
+        _ => der::decode::<OcspRequest>(&request).ok(),
     };
     let answer = match parsed {
         Some(request) if request.tbs_request.request_list.len() <= limits::OCSP_CERTIFICATES => {

@@ -61,10 +61,7 @@ pub(super) async fn read(mut call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
     let lists = crl_store::load_all(&mut call).await?;
     let crl = lists.by_name.get(&name).ok_or_else(|| Error::invalid(format!("no such CRL {name}")))?;
-    let mut serials = Map::new();
-    call.offload.run_on_this_thread(crl.revoked.len() > 1000, || {
-        serials.extend(crl.revoked.keys().map(|serial| (BigUint::from_bytes_be(serial).to_string(), json!({}))));
-    });
+    let serials = crl.revoked.keys().map(|serial| (BigUint::from_bytes_be(serial).to_string(), json!({}))).collect();
     let mut shown = Map::from_iter([("serials".to_string(), Value::Object(serials))]);
     if let Some(source) = crl_source::get(call.txn, &name).await? {
         shown.insert("url".into(), source.url.into());

@@ -3,7 +3,7 @@
 use crate::identity::upper_members::{self, Memberships, UpperMembers};
 use crate::identity::{Entity, Group};
 use crate::state::SharedState;
-use crate::state::views::{TableView, View};
+use crate::state::views::{RecordMemorySize, TableView, View, measured_view};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::has_kind;
 use holdfast_base::records::schema::Kind;
@@ -22,8 +22,10 @@ pub struct EntityCache {
 impl EntityCache {
     /// Creates an empty cache of the records in `state`.
     pub fn new(runtime: Runtime, state: SharedState) -> EntityCache {
-        let entities = View::new(|key, bytes| Ok(codec::decode(key, bytes)?), runtime.limits.view_bytes);
-        let groups = View::new(|key, bytes| Ok(codec::decode(key, bytes)?), runtime.limits.view_bytes);
+        let of_entity = |entity: &Entity| RecordMemorySize { bytes: entity.size_in_memory(), owner: None };
+        let of_group = |group: &Group| RecordMemorySize { bytes: group.size_in_memory(), owner: None };
+        let entities = measured_view(|key, bytes| Ok(codec::decode(key, bytes)?), of_entity, runtime.limits.view_bytes);
+        let groups = measured_view(|key, bytes| Ok(codec::decode(key, bytes)?), of_group, runtime.limits.view_bytes);
         EntityCache { runtime, state, entities, groups, upper_members: upper_members::new_cache() }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::state::views::{memory_of_map, memory_of_texts};
 use holdfast_base::records::codec::Record;
 use holdfast_base::runtime::UnixTime;
 
@@ -74,9 +75,21 @@ pub struct Group {
 impl Group {
     /// Returns the approximate size of the group's lists, in bytes.
     pub(super) fn size_in_memory(&self) -> usize {
-        let metadata = self.metadata.iter().flat_map(|(name, value)| [name, value]);
-        let texts = [&self.policies, &self.parents, &self.members].into_iter().flatten().chain(metadata);
-        texts.map(|text| size_of::<String>() + text.len()).sum()
+        let lists = memory_of_texts([&self.policies, &self.parents, &self.members].into_iter().flatten());
+        lists + memory_of_map(&self.metadata) + self.alias.as_ref().map_or(0, Alias::size_in_memory)
+    }
+}
+
+impl Entity {
+    pub(super) fn size_in_memory(&self) -> usize {
+        let lists = memory_of_texts([&self.policies, &self.groups, &self.merged].into_iter().flatten());
+        lists + memory_of_map(&self.metadata) + self.aliases.iter().map(Alias::size_in_memory).sum::<usize>()
+    }
+}
+
+impl Alias {
+    fn size_in_memory(&self) -> usize {
+        size_of::<Alias>() + self.name.len() + memory_of_map(&self.metadata) + memory_of_map(&self.custom_metadata)
     }
 }
 

@@ -9,7 +9,10 @@ pub mod table;
 pub mod view;
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
+
+use futures_util::future::BoxFuture;
 
 use crate::mounts::engine_memory::EngineMemory;
 use crate::mounts::intents::IntentTracker;
@@ -27,7 +30,9 @@ use holdfast_base::records::namespace::{NamespaceId, split_namespace};
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::runtime::meter::{self, Meter};
 use holdfast_base::runtime::sandbox::{Sandbox, SandboxAccounts, SandboxRules};
+use holdfast_base::runtime::shares::{SemaphoreTable, TenantId};
 use holdfast_raft::barrier::BarrierTxn;
 
 /// The mounts of the cluster, and this node's data in memory for them.
@@ -35,6 +40,7 @@ pub struct Mounts {
     runtime: Runtime,
     state: SharedState,
     table: TableView<Mount, Router>,
+    table_loads: SemaphoreTable<TenantId>,
     /// TTL limits for tokens and leases of mounts that have none of their own.
     bounds: TtlBounds,
     pub catalog: &'static Catalog,
@@ -63,6 +69,7 @@ impl Mounts {
             runtime,
             state,
             table,
+            table_loads: SemaphoreTable::default(),
             bounds,
             catalog: &Catalog::EMPTY,
             memory,
@@ -83,7 +90,27 @@ impl Mounts {
 
     /// Returns the mount table from the state that is applied on this node.
     pub async fn table_of(&self, unsealed: &UnsealedKeys, namespace: NamespaceId) -> Result<Arc<Router>> {
-        self.table.get_in(self.state.replicated(), &unsealed.keyring, namespace).await
+        if namespace.is_root() {
+            return self.table.get(self.state.replicated(), &unsealed.keyring).await;
+        }
+        match self.table.cached_of_child(namespace) {
+            Some(router) => Ok(router),
+            None => self.load_child_table(unsealed, namespace).await,
+        }
+    }
+
+    /// Jobs and operators wait for this load too, and a request needs it before its caller is known. So the load waits for
+    /// no slot and is never refused. Instead, each tenant loads one table at a time.
+    fn load_child_table<'a>(
+        &'a self,
+        unsealed: &'a UnsealedKeys,
+        namespace: NamespaceId,
+    ) -> BoxFuture<'a, Result<Arc<Router>>> {
+        Box::pin(meter::shared(async move {
+            let permit = async { Ok(self.table_loads.acquire(self.tenant_of(unsealed, namespace).await?, 1).await) };
+            let load = pin!(self.table.load_child(self.state.replicated(), &unsealed.keyring, namespace, permit));
+            Meter::new(&self.runtime, 0).run_without_slots(load).await
+        }))
     }
 
     /// Returns true if the cached table of the root shows that no namespace has the first name of `path`.

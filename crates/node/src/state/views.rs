@@ -10,14 +10,15 @@ use bytes::Bytes;
 
 use crate::state::cache::WeightedCache;
 use holdfast_backend::logical::Result;
+use holdfast_base::limits::tenant::DECODED_FACTOR;
 use holdfast_base::records::namespace::{NamespaceId, split_namespace};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::delay::{DelayPoint, delay, misses_cache};
 use holdfast_base::runtime::failpoint::{mark_if, plant};
-use holdfast_base::runtime::meter;
 use holdfast_base::runtime::shares::SemaphoreTable;
+use holdfast_base::runtime::{meter, record_memory};
 use holdfast_base::sync::Mutex;
-use holdfast_raft::barrier::{BarrierTxn, Keyring};
+use holdfast_raft::barrier::{BarrierError, BarrierTxn, Keyring};
 use holdfast_raft::state::State;
 
 /// A decoded record and the revision it was decoded from.
@@ -36,15 +37,45 @@ impl<T> Clone for VersionedRecord<T> {
 /// Decodes one kind of record from its storage key and its plain value.
 pub type RecordDecoder<T> = fn(&[u8], &[u8]) -> Result<T>;
 
+/// The memory of a decoded record whose size a client chooses.
+#[derive(Clone, Copy, Default)]
+pub struct RecordMemorySize {
+    pub bytes: usize,
+    /// The namespace of a record whose key names none.
+    pub owner: Option<NamespaceId>,
+}
+
+/// Creates a view whose records count in the memory of their tenants.
+pub fn measured_view<T: Send + Sync + 'static>(
+    decode: RecordDecoder<T>,
+    measure: fn(&T) -> RecordMemorySize,
+    capacity: usize,
+) -> View<T> {
+    View { measure, ..View::new(decode, capacity) }
+}
+
+/// Returns the memory of the texts in a list or a map, in bytes.
+pub fn memory_of_texts<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
+    // The allocator rounds sizes up, and lists and maps have unused places.
+    texts.into_iter().map(|text| 2 * size_of::<String>() + text.len()).sum()
+}
+
+pub fn memory_of_map(map: &BTreeMap<String, String>) -> usize {
+    memory_of_texts(map.keys().chain(map.values()))
+}
+
 /// A cache for records of one kind, by storage key, with a limit for its size.
 pub struct View<T> {
     decode: RecordDecoder<T>,
+    measure: fn(&T) -> RecordMemorySize,
     cache: Mutex<ViewCache<T>>,
 }
 
+type MeasuredRecord<T> = (VersionedRecord<T>, RecordMemorySize);
+
 struct ViewCache<T> {
-    /// The weight of a record is its approximate size in memory, in bytes.
-    cached: WeightedCache<Bytes, VersionedRecord<T>>,
+    /// The weight of a record is about its stored size in bytes, but at least its memory divided by [`MEMORY_PER_WEIGHT`].
+    cached: WeightedCache<Bytes, MeasuredRecord<T>>,
     /// Loads in progress for each key: their number, and whether the key has been written since they started.
     loading: BTreeMap<Bytes, (usize, bool)>,
 }
@@ -64,10 +95,17 @@ impl<T> Drop for LoadGuard<'_, T> {
 /// Approximate size of a decoded record in memory without its texts, in bytes.
 const RECORD_ALLOWANCE: usize = 512;
 
+/// Usual policies take about this many times their stored size.
+const MEMORY_PER_WEIGHT: usize = 4;
+
+/// Stored size of a usual mount, in bytes. Further bytes of a child's record may be lists of short texts.
+const USUAL_RECORD_BYTES: usize = 256;
+
 impl<T: Send + Sync + 'static> View<T> {
     /// `capacity` is the maximum size of all records in bytes. A single record may be larger.
     pub fn new(decode: RecordDecoder<T>, capacity: usize) -> View<T> {
-        View { decode, cache: Mutex::new(ViewCache { cached: WeightedCache::new(capacity), loading: BTreeMap::new() }) }
+        let cache = Mutex::new(ViewCache { cached: WeightedCache::new(capacity), loading: BTreeMap::new() });
+        View { decode, measure: |_| RecordMemorySize::default(), cache }
     }
 
     /// Returns the record of `key` at the current index of the state; `None` if there is none.
@@ -75,13 +113,40 @@ impl<T: Send + Sync + 'static> View<T> {
     /// # Errors
     /// If the store or the barrier fails, or the record has an unknown format.
     pub async fn get(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<VersionedRecord<T>>> {
-        if let Some((found, bytes)) = self.get_or_begin_load(key) {
-            meter::charge(bytes).await;
-            return Ok(Some(found));
-        }
-        let guard = LoadGuard { cache: &self.cache, key };
-        // Each request awaits several views, and seldom needs space for a load.
-        let loaded = Box::pin(self.load(state, keyring, key)).await;
+        self.get_stored(state, keyring, NamespaceId::ROOT, key).await
+    }
+
+    async fn get_stored(
+        &self,
+        state: &State,
+        keyring: &Keyring,
+        namespace: NamespaceId,
+        key: &Bytes,
+    ) -> Result<Option<VersionedRecord<T>>> {
+        let found = match self.get_or_begin_load(key) {
+            Some(found) => Some(found),
+            None => {
+                let guard = LoadGuard { cache: &self.cache, key };
+                // Each request awaits several views, and seldom needs space for a load.
+                Box::pin(self.load_and_cache(state, keyring, namespace, guard)).await?
+            }
+        };
+        let Some(((found, size), weight)) = found else { return Ok(None) };
+        let owner = size.owner.unwrap_or(namespace);
+        record_memory::charge_cached(owner.number(), key, size.bytes).await.map_err(BarrierError::Io)?;
+        meter::charge(weight).await;
+        Ok(Some(found))
+    }
+
+    async fn load_and_cache(
+        &self,
+        state: &State,
+        keyring: &Keyring,
+        namespace: NamespaceId,
+        guard: LoadGuard<'_, T>,
+    ) -> Result<Option<(MeasuredRecord<T>, usize)>> {
+        let key = guard.key;
+        let loaded = self.load(state, keyring, namespace, key).await;
         delay(DelayPoint::View).await;
         // The load ends below, under the same lock as the insertion.
         std::mem::forget(guard);
@@ -92,10 +157,10 @@ impl<T: Send + Sync + 'static> View<T> {
         if !stale {
             cache.cached.insert(key.clone(), found.clone(), bytes);
         }
-        Ok(Some(found))
+        Ok(Some((found, bytes)))
     }
 
-    fn get_or_begin_load(&self, key: &Bytes) -> Option<(VersionedRecord<T>, usize)> {
+    fn get_or_begin_load(&self, key: &Bytes) -> Option<(MeasuredRecord<T>, usize)> {
         let mut cache = self.lock();
         if misses_cache() {
             cache.cached.remove(key);
@@ -116,17 +181,31 @@ impl<T: Send + Sync + 'static> View<T> {
         key: &Bytes,
     ) -> Result<Option<VersionedRecord<T>>> {
         match namespace.stored_key(key) {
-            Cow::Borrowed(_) => self.get(state, keyring, key).await,
-            Cow::Owned(stored) => self.get(state, keyring, &stored.into()).await,
+            Cow::Borrowed(_) => self.get_stored(state, keyring, namespace, key).await,
+            Cow::Owned(stored) => self.get_stored(state, keyring, namespace, &stored.into()).await,
         }
     }
 
-    /// Returns the record and its approximate size in memory, in bytes.
-    async fn load(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<(VersionedRecord<T>, usize)>> {
+    /// Returns the record and its weight.
+    async fn load(
+        &self,
+        state: &State,
+        keyring: &Keyring,
+        namespace: NamespaceId,
+        key: &Bytes,
+    ) -> Result<Option<(MeasuredRecord<T>, usize)>> {
         let Some(stored) = state.get(key).await? else { return Ok(None) };
+        record_memory::charge_stored(namespace.number(), stored.value.len()).await.map_err(BarrierError::Io)?;
         meter::charge(stored.value.len()).await;
+        // Requests that miss the cache together have taken turns for a slot. Only the first one decodes the record.
+        if let Some((cached, weight)) = self.lock().cached.get_with_weight(key)
+            && cached.0.revision == stored.revision
+        {
+            return Ok(Some((cached.clone(), weight)));
+        }
         let found = decode_record(self.decode, key, stored.revision, &keyring.open(key, &stored.value)?)?;
-        Ok(Some((found, RECORD_ALLOWANCE + stored.value.len())))
+        let size = (self.measure)(&found.record);
+        Ok(Some(((found, size), RECORD_ALLOWANCE + stored.value.len().max(size.bytes / MEMORY_PER_WEIGHT))))
     }
 
     /// Removes the record of `key`, or all records, from the cache.
@@ -255,32 +334,40 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     pub async fn get_in(&self, state: &State, keyring: &Keyring, namespace: NamespaceId) -> Result<Arc<D>> {
         match namespace.is_root() {
             true => self.get(state, keyring).await,
-            false => Box::pin(self.get_of_child(state, keyring, namespace)).await,
+            false => match self.cached_of_child(namespace) {
+                Some(built) => Ok(built),
+                // Jobs, and requests from above, wait for this load too.
+                None => Box::pin(meter::shared(self.load_child(state, keyring, namespace, async { Ok(()) }))).await,
+            },
         }
     }
 
-    async fn get_of_child(&self, state: &State, keyring: &Keyring, namespace: NamespaceId) -> Result<Arc<D>> {
-        let cached = || self.lock().children.get(&namespace).filter(|_| !misses_cache()).map(Arc::clone);
-        if let Some(built) = cached() {
+    pub(crate) fn cached_of_child(&self, namespace: NamespaceId) -> Option<Arc<D>> {
+        self.lock().children.get(&namespace).filter(|_| !misses_cache()).map(Arc::clone)
+    }
+
+    /// Loads the table of a child, unless another request does so. It holds the result of `permit` during the load.
+    pub(crate) async fn load_child<P>(
+        &self,
+        state: &State,
+        keyring: &Keyring,
+        namespace: NamespaceId,
+        permit: impl Future<Output = Result<P>>,
+    ) -> Result<Arc<D>> {
+        let _turn = self.child_loads.acquire(namespace, 1).await;
+        if let Some(built) = self.cached_of_child(namespace) {
             return Ok(built);
         }
-        let load = async {
-            let _turn = self.child_loads.acquire(namespace, 1).await;
-            if let Some(built) = cached() {
-                return Ok(built);
-            }
-            self.lock().unchanged_children.insert(namespace);
-            let (table, bytes) = self.load(state, keyring, namespace).await?;
-            let built = Arc::new((self.build)(table));
-            delay(DelayPoint::View).await;
-            let mut cache = self.lock();
-            if cache.unchanged_children.remove(&namespace) {
-                cache.children.insert(namespace, Arc::clone(&built), bytes);
-            }
-            Ok(built)
-        };
-        // Jobs, and requests from above, wait for this load too.
-        meter::shared(load).await
+        let _permit = permit.await?;
+        self.lock().unchanged_children.insert(namespace);
+        let (table, bytes) = self.load(state, keyring, namespace).await?;
+        let built = Arc::new((self.build)(table));
+        delay(DelayPoint::View).await;
+        let mut cache = self.lock();
+        if cache.unchanged_children.remove(&namespace) {
+            cache.children.insert(namespace, Arc::clone(&built), bytes);
+        }
+        Ok(built)
     }
 
     /// Calls `read` with the root's value, if that is cached. `read` runs under a lock.
@@ -315,7 +402,8 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
                 meter::charge(page.iter().map(|(_, stored)| stored.value.len()).sum()).await;
                 for (key, stored) in page {
                     let found = decode_record(self.decode, &key, stored.revision, &keyring.open(&key, &stored.value)?)?;
-                    bytes += RECORD_ALLOWANCE + stored.value.len();
+                    let usual = stored.value.len().min(USUAL_RECORD_BYTES);
+                    bytes += RECORD_ALLOWANCE + usual + DECODED_FACTOR * (stored.value.len() - usual);
                     table.insert(namespace.local_key(key), found);
                 }
             }

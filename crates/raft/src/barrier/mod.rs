@@ -132,6 +132,9 @@ impl From<BarrierError> for holdfast_base::error::Error {
                 mark("key-rotated-during-request");
                 Self::Conflict
             }
+            BarrierError::Io(error) if holdfast_base::runtime::record_memory::is_refusal(&error) => {
+                Self::TooMany { message: error.to_string(), headers: vec![("Retry-After", "1".to_string())] }
+            }
             error => Self::Internal(error.to_string()),
         }
     }

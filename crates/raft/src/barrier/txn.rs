@@ -11,15 +11,20 @@ use super::{BarrierError, Keyring};
 use crate::barrier::Txn;
 use crate::command::Batch;
 use crate::state::VersionedValue;
+use holdfast_base::limits::tenant::DECODED_FACTOR;
 use holdfast_base::records::codec::{self, Record};
-use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::records::schema;
+use holdfast_base::records::namespace::{NamespaceId, has_kind};
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::mark_if;
-use holdfast_base::runtime::{Clock, Entropy, meter};
+use holdfast_base::runtime::{Clock, Entropy, meter, record_memory};
 
 /// Size of the values that a transaction keeps after it has read them, in bytes. It reads further keys from the store each
 /// time. The read set has their first revision, so a change in between is a conflict.
 const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Size from which a record of the core counts until its transaction ends, in bytes. A request may collect a thousand groups
+/// or entities. A scan of smaller records, or of an engine's data, may be of any length.
+const COLLECTED_BYTES_MIN: usize = 4096;
 
 /// A [`Txn`] that encrypts and decrypts. Reads see the transaction's own writes.
 /// The transaction belongs to one namespace: callers use the keys of the root, and it maps them.
@@ -31,6 +36,10 @@ pub struct BarrierTxn {
     /// By stored key.
     cached: BTreeMap<Bytes, CachedValue>,
     kept_bytes: usize,
+    /// Size of all values that were put, including replaced ones.
+    put_bytes: usize,
+    /// See [`COLLECTED_BYTES_MIN`].
+    collected_bytes: usize,
     /// Keys and plain values of [`BarrierTxn::put_in_prior_commit`].
     ahead: Vec<(Bytes, Bytes)>,
     name_hashing: Option<NameHashing>,
@@ -68,6 +77,10 @@ fn size_of_pair(key: &[u8], value: Option<&Bytes>) -> usize {
     value.map_or(0, |value| key.len() + value.len())
 }
 
+fn total_and_largest<'a>(values: impl Iterator<Item = &'a VersionedValue>) -> (usize, usize) {
+    values.fold((0, 0), |(total, largest), found| (total + found.value.len(), largest.max(found.value.len())))
+}
+
 impl BarrierTxn {
     /// Wraps `txn`, which must not have written anything yet.
     pub fn new(txn: Txn, keyring: Arc<Keyring>, entropy: Entropy) -> BarrierTxn {
@@ -78,6 +91,8 @@ impl BarrierTxn {
             entropy,
             cached: BTreeMap::new(),
             kept_bytes: 0,
+            put_bytes: 0,
+            collected_bytes: 0,
             ahead: Vec::new(),
             name_hashing: None,
             clock: None,
@@ -147,7 +162,11 @@ impl BarrierTxn {
         }
         let begun = self.clock.as_ref().map(Clock::boot);
         let found = self.txn.get(key).await?;
-        meter::charge(found.as_ref().map_or(0, |found| found.value.len())).await;
+        let bytes = found.as_ref().map_or(0, |found| found.value.len());
+        if bytes >= COLLECTED_BYTES_MIN && !has_kind(key, Kind::Data) {
+            self.collected_bytes += bytes;
+        }
+        self.charge((bytes, bytes)).await?;
         let value = self.decrypt_and_cache(Bytes::copy_from_slice(key), found);
         self.read_times.extend(self.elapsed_since(begun));
         value
@@ -161,11 +180,19 @@ impl BarrierTxn {
         let stored = keys.into_iter().map(|key| self.namespace.into_stored_key(key));
         let keys: Vec<Bytes> = stored.filter(|key| !self.cached.contains_key(key)).collect();
         let found = self.txn.state().get_first(keys.clone(), KEPT_BYTES_MAX.saturating_sub(self.kept_bytes)).await?;
-        meter::charge(found.iter().flatten().map(|found| found.value.len()).sum()).await;
+        self.charge(total_and_largest(found.iter().flatten())).await?;
         for (key, found) in keys.into_iter().zip(found) {
             self.txn.expect_revision(&key, found.as_ref().map_or(0, |found| found.revision));
             self.decrypt_and_cache(key, found)?;
         }
+        Ok(())
+    }
+
+    /// Counts `read` bytes for the request's meter and its tenant's memory. The caller decodes `decoded` of them at a time.
+    async fn charge(&mut self, (read, decoded): (usize, usize)) -> Result<(), BarrierError> {
+        let memory = self.kept_bytes + self.put_bytes + read + DECODED_FACTOR * decoded.max(self.collected_bytes);
+        record_memory::charge_transaction(self.namespace.number(), memory).await?;
+        meter::charge(read).await;
         Ok(())
     }
 
@@ -185,6 +212,7 @@ impl BarrierTxn {
     /// Writes a value. `key` must be of an encrypted kind.
     pub fn put(&mut self, key: Bytes, value: &[u8]) {
         assert!(schema::is_encrypted(&key), "a value to be sealed under a plain key");
+        self.put_bytes += value.len();
         let value = Bytes::from_owner(zeroize::Zeroizing::new(value.to_vec()));
         self.write(key, Some(value));
     }
@@ -276,7 +304,8 @@ impl BarrierTxn {
     pub async fn scan(&mut self, from: &[u8], to: &[u8], limit: u32) -> Result<Vec<(Bytes, u64, Bytes)>, BarrierError> {
         let (from, to) = self.namespace.stored_range(from, to);
         let pairs = self.txn.list(&from, &to, limit).await?;
-        meter::charge(pairs.iter().map(|(_, found)| found.value.len()).sum()).await;
+        let (bytes, _) = total_and_largest(pairs.iter().map(|(_, found)| found));
+        self.charge((bytes, bytes)).await?;
         let open = |(key, found): (Bytes, VersionedValue)| {
             let plain = self.keyring.open(&key, &found.value)?;
             Ok((self.namespace.local_key(key), found.revision, Bytes::from_owner(plain)))
@@ -297,7 +326,7 @@ impl BarrierTxn {
     ) -> Result<Vec<(Bytes, Bytes)>, BarrierError> {
         let (from, to) = self.namespace.stored_range(from, to);
         let pairs = self.txn.state().scan(&from, &to, limit).await?;
-        meter::charge(pairs.iter().map(|(_, found)| found.value.len()).sum()).await;
+        self.charge(total_and_largest(pairs.iter().map(|(_, found)| found))).await?;
         let open = |(key, found): (Bytes, VersionedValue)| {
             let plain = self.keyring.open(&key, &found.value)?;
             Ok((self.namespace.local_key(key), Bytes::from_owner(plain)))

@@ -114,9 +114,11 @@ pub(super) fn plan_second_factor(params: &PlanParams) -> RequestPlan {
 }
 
 /// Codes of the server's own OpenID provider. An access token survives rotations of its key, but needs an enabled entity.
+/// A code ends with the token that has asked for it.
 pub(super) fn plan_oidc_codes(params: &PlanParams) -> RequestPlan {
     /// The cells before this one are the unused codes.
     const DISABLED: usize = 3;
+    const REVOKED: usize = 4;
     let (name, redirect, verifier) = (&params.name, "https://app.test/", "v".repeat(43));
     let [key, client, provider] = ["key", "client", "provider"].map(|kind| format!("identity/oidc/{kind}/{name}"));
     let mut set_up = create_user(name);
@@ -142,7 +144,7 @@ pub(super) fn plan_oidc_codes(params: &PlanParams) -> RequestPlan {
             // A refusal also uses the code up.
             let is_valid = cells.has_value(code);
             cells.set(code, 0);
-            require(is_valid && is_proven && !cells.has_value(DISABLED), 400)
+            require(is_valid && is_proven && !cells.has_value(DISABLED) && !cells.has_value(REVOKED), 400)
         })
     };
     set_up.push(exchange(0, "<secret>", &verifier).capture("access", "/access_token"));
@@ -153,6 +155,7 @@ pub(super) fn plan_oidc_codes(params: &PlanParams) -> RequestPlan {
         exchange(code, "<secret>", "wrong"),
         post(format!("{key}/rotate"), json!({})),
         post("identity/entity/id/<entity>", json!({ "disabled": disabled == 1 })).sets_cell(DISABLED, disabled),
+        post("auth/token/revoke", json!({ "token": "<token>" })).sets_cell(REVOKED, 1),
     ];
     let probes = vec![
         get(format!("{provider}/userinfo"))

@@ -2,6 +2,7 @@
 //! `tests/it/fixtures/row-samples.toml` has the values that their requests need.
 
 mod aliases;
+mod costs;
 mod defaults;
 mod fields;
 mod forms;
@@ -173,6 +174,8 @@ fn assert_none(faults: &[String]) {
 struct Server {
     node: Node,
     root: String,
+    /// The only unseal share.
+    share: Value,
     /// The namespace of all requests; empty for the root.
     namespace: &'static str,
     has_tokens_above: bool,
@@ -208,23 +211,28 @@ impl Server {
             .try_init();
         let real = Runtime::real();
         let mut ports = Ports::reserve();
-        // The cluster port is the next one after the API port.
-        let (api, _cluster) = (ports.next(), ports.next());
         let iam_port = ports.next();
         crate::support::iam::start_stand_in(iam_port);
         let iam = format!("127.0.0.1:{iam_port}");
         let runtime = Runtime { net: Network::new(OnlyIam { real: real.net.clone(), iam }), ..real };
+        Server::launch(runtime, Tuning::default(), ports, data).await
+    }
+
+    async fn launch(runtime: Runtime, tuning: Tuning, mut ports: Ports, data: Option<&Path>) -> Server {
+        // The cluster port is the next one after the API port.
+        let (api, _cluster) = (ports.next(), ports.next());
         let listen = format!("127.0.0.1:{api}");
         let config = data.map_or_else(|| Config::dev(&listen), |data| Config::dev_member(&listen, "rows", data, &[]));
         let config = config.expect("a configuration");
-        let disk_engine = data.map_or(EngineKind::Memory, |_| Tuning::default().disk_engine);
+        let disk_engine = data.map_or(EngineKind::Memory, |_| tuning.disk_engine);
         let environment = Environment(Arc::new(
             NO_METADATA.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
         ));
-        let tuning = Tuning { disk_engine, segment_bytes: 1 << 20, environment, ..Tuning::default() };
+        let tuning = Tuning { disk_engine, segment_bytes: 1 << 20, environment, ..tuning };
         let mut server = Server {
             node: Node::launch(config, runtime, tuning).await.expect("the node starts"),
             root: String::new(),
+            share: Value::Null,
             namespace: "",
             has_tokens_above: false,
             samples: fixture("row-samples.toml"),
@@ -233,13 +241,18 @@ impl Server {
             _ports: ports,
         };
         let made = server.written("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await;
-        server.written("sys/unseal", json!({ "key": made["keys"][0] })).await;
-        while !server.node.core().node.is_active() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        server.share = made["keys"][0].clone();
+        server.unseal().await;
         server.root = made["root_token"].as_str().expect("a token").to_string();
         server.enable_mounts().await;
         server
+    }
+
+    async fn unseal(&self) {
+        self.written("sys/unseal", json!({ "key": self.share })).await;
+        while !self.node.core().node.is_active() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     /// Creates a child of the root with a mount of each type, and sends all later requests there.

@@ -86,11 +86,7 @@ async fn read_document(core: &Core, context: &mut EndpointContext<'_>) -> Result
     let turn = core.traffic.documents.acquire_turn(&context.authorized.namespace).await?;
     let mut share = core.traffic.documents.acquire_permit().await?;
     let text = match mount {
-        Some(mount) => {
-            let mounts = Arc::clone(&core.mounts);
-            let offload = core.runtime.offload.for_client(&context.request.client.address);
-            offload.run(Pool::Compute, move || forms::describe_mount(&mounts, &mount).to_string().into_bytes()).await
-        }
+        Some(mount) => forms::describe_mount(&core.mounts, &mount).to_string().into_bytes(),
         None => build_document(core, &router, Some(context.authorized), context.request).await?,
     };
     drop(share.split(limits::OPENAPI_BYTES.saturating_sub(text.len())));

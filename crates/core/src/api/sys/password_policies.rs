@@ -14,7 +14,6 @@ use holdfast_backend::passwords::{StoredPolicy, generate_from, policy_key};
 use holdfast_backend::policy::password::PasswordPolicy;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::schema;
-use holdfast_base::runtime::Pool;
 
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the policy.");
 const POLICY: Field =
@@ -94,8 +93,7 @@ async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     let text = context.request.text("policy")?.filter(|text| !text.is_empty());
     let text = decode_base64(text.ok_or_else(|| Error::invalid("missing policy"))?);
     let (policy, entropy) = (PasswordPolicy::parse(&text).map_err(invalid_policy)?, core.runtime.entropy.fork());
-    let offload = core.runtime.offload.for_client(&context.request.client.address);
-    offload.run(Pool::Compute, move || policy.check(&entropy)).await.map_err(invalid_policy)?;
+    policy.check(&entropy).map_err(invalid_policy)?;
     super::policies::check_trailing_commas(core, &text)?;
     let source = context.request.text("entropy_source")?.unwrap_or_default();
     let (key, source_key) = (policy_key(context.param()), source_key(context.param()));

@@ -86,9 +86,7 @@ pub(super) async fn list_tokens(core: &Core, context: &mut EndpointContext<'_>) 
     for _ in 0..PAGES_MAX {
         let page = pages.records().await?.unwrap_or_default();
         position = page.last().filter(|_| !pages.is_at_end()).and_then(|(key, _)| keys::parse_token(key));
-        let bytes = page.iter().map(|(_, stored)| stored.value.len()).sum();
-        let (of_records, keyring) = (filter.clone(), unsealed.keyring.clone());
-        let matching = core.runtime.offload.compute(bytes, move || of_records.select(&page, &keyring)).await?;
+        let matching = filter.select(&page, &unsealed.keyring)?;
         // The request's transaction would keep the parents and entities of all pages.
         let mut txn = core.state.begin_in(unsealed, context.namespace());
         for (index, (hash, entry)) in matching.into_iter().enumerate() {

@@ -38,15 +38,14 @@ pub(super) async fn lookup_accessor(core: &Core, context: &mut EndpointContext<'
 }
 
 /// Serves `accessors`: the accessors of all tokens that have not expired. An accessor is only in its token's
-/// record, and all records are encrypted. So this decrypts the records page by page, on other threads than those
-/// that serve requests.
+/// record, and all records are encrypted. So this decrypts the records page by page.
 pub(super) async fn list_accessors(core: &Core, context: &EndpointContext<'_>) -> Result<Response> {
     let after = hex::decode(context.list_position).map_err(|error| Error::Internal(error.to_string()))?;
     let mut pages = core.state.reader(context.namespace()).token_pages(&after);
     let mut list = ListPage::default();
     while let Some(page) = pages.records().await? {
         let last = page.last().and_then(|(key, _)| keys::parse_token(key));
-        accessors_in_page(core, context, page).await?.into_iter().for_each(|accessor| list.push_name(accessor));
+        accessors_in_page(core, context, page)?.into_iter().for_each(|accessor| list.push_name(accessor));
         if let Some(last) = last.filter(|_| list.is_full()) {
             return list.continue_at(&hex::encode(last));
         }
@@ -60,7 +59,7 @@ pub(super) async fn accessor_of_hash(core: &Core, context: &EndpointContext<'_>,
     let is_it = |accessor: &String| redactors.iter().any(|(_, redactor)| redactor.hash(accessor.as_bytes()) == hash);
     let mut pages = core.state.reader(context.namespace()).token_pages(&[]);
     while let Some(page) = pages.records().await? {
-        if let Some(found) = accessors_in_page(core, context, page).await?.into_iter().find(is_it) {
+        if let Some(found) = accessors_in_page(core, context, page)?.into_iter().find(is_it) {
             return Ok(Some(found));
         }
     }
@@ -71,16 +70,14 @@ pub(super) async fn accessor_of_hash(core: &Core, context: &EndpointContext<'_>,
 pub(crate) async fn count_tokens(core: &Core, context: &EndpointContext<'_>) -> Result<usize> {
     let (mut pages, mut count) = (core.state.reader(context.namespace()).token_pages(&[]), 0);
     while let Some(page) = pages.records().await? {
-        count += accessors_in_page(core, context, page).await?.len();
+        count += accessors_in_page(core, context, page)?.len();
     }
     Ok(count)
 }
 
 /// Returns the accessors of a page of token records.
-async fn accessors_in_page(core: &Core, context: &EndpointContext<'_>, page: Vec<Pair>) -> Result<Vec<String>> {
-    let (now, namespace) = (core.runtime.clock.now(), context.namespace().number());
-    let (bytes, keyring) = (page.iter().map(|(_, stored)| stored.value.len()).sum(), context.unsealed.keyring.clone());
-    core.runtime.offload.compute(bytes, move || decrypt_accessors(&page, &keyring, namespace, now)).await
+fn accessors_in_page(core: &Core, context: &EndpointContext<'_>, page: Vec<Pair>) -> Result<Vec<String>> {
+    decrypt_accessors(&page, &context.unsealed.keyring, context.namespace().number(), core.runtime.clock.now())
 }
 
 /// Returns the answer to a lookup of another token than the caller's.

@@ -5,7 +5,9 @@ use crate::api::{BuiltinEndpoint, path_case};
 use crate::request::authorize::{AccessRequest, AuthorizedRequest, Caller, RouteMatch};
 use crate::request::pipeline::attempt::Attempt;
 use crate::request::pipeline::recovery;
+use crate::request::pipeline::tenants::memory_priority;
 use holdfast_backend::logical::{Operation, Result};
+use holdfast_base::runtime::record_memory::raise_priority;
 
 pub(super) struct Access {
     /// The valid token of the request, also if the request is refused.
@@ -25,6 +27,7 @@ impl Attempt<'_> {
             let authorized = core.authorize_anonymous(txn, namespace, routed, request, &target.source);
             return Ok(Access { caller: None, authorized: Ok(authorized), is_by_token: false });
         }
+        raise_priority(memory_priority(target, None));
         let needs_operator = target.operation_spec.is_some_and(|verb| verb.needs_operation_token);
         let mut caller = match needs_operator && core.replication.is_secondary() {
             true => match Box::pin(core.authenticate_dr_operator(unsealed, txn, request)).await {
@@ -35,6 +38,7 @@ impl Attempt<'_> {
                 core.access.authenticate(unsealed, txn, request, target.wrapping_use(), self.state.use_consumed).await?
             }
         };
+        raise_priority(memory_priority(target, caller.as_ref()));
         if let Some(refusal) = self.state.namespace_refusal {
             let authorized = Err(refusal.error(namespace, request, caller.as_ref()));
             return Ok(Access { caller, authorized, is_by_token: false });

@@ -3,21 +3,27 @@
 //! These checks only refuse. The pipeline checks an admitted request again, and counts it for the rate limits.
 
 use std::borrow::Cow;
+use std::pin::pin;
 
 use futures_util::future::BoxFuture;
 
 use crate::Core;
 use crate::api;
+use crate::request::authorize::Caller;
 use crate::request::pipeline::election::linearize_after_election;
 use crate::request::pipeline::namespace::locate;
 use crate::request::rate_limits::{CountMode, RateDecision};
+use crate::request::record_sizes::new_account;
 use holdfast_backend::logical::route::{AccessRule, OperationSpec, WrappingUse};
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::limits::http as limits;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::box_in_place;
+use holdfast_base::runtime::meter::Meter;
+use holdfast_base::runtime::slots::{Account, Owner};
 use holdfast_node::replication::secondary_error;
 use holdfast_node::state::UnsealedKeys;
+use holdfast_raft::barrier::BarrierTxn;
 
 /// A limit for the body of one request, below that of the listener.
 #[derive(Debug)]
@@ -146,5 +152,18 @@ async fn check_token(core: &Core, request: &Request) -> Result<()> {
 
 async fn has_valid_token(core: &Core, unsealed: &UnsealedKeys, request: &Request) -> Result<bool> {
     let mut txn = core.state.begin_in(unsealed, NamespaceId::ROOT);
-    Ok(core.access.authenticate(unsealed, &mut txn, request, WrappingUse::None, false).await?.is_some())
+    Ok(authenticate_early(core, unsealed, &mut txn, request).await?.is_some())
+}
+
+/// Checks the token of a request whose body is not read yet. The token and its groups may be large, as in an attempt.
+pub(super) async fn authenticate_early(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    txn: &mut BarrierTxn,
+    request: &Request,
+) -> Result<Option<Caller>> {
+    let account = Account { owner: Owner::Unchecked, caller: request.client.address.as_bytes() };
+    let check =
+        pin!(new_account(core).scope(core.access.authenticate(unsealed, txn, request, WrappingUse::None, false)));
+    Meter::new(&core.runtime, 0).run(account, check).await
 }

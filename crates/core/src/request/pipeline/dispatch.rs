@@ -18,9 +18,7 @@ use crate::request::source::Source;
 use crate::request::upgrades::upgrading_error;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::{Call, Effect, endpoint};
-use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::meter::Meter;
-use holdfast_base::runtime::offload::on_behalf_of;
 use holdfast_base::runtime::slots::Account;
 use holdfast_base::telemetry::RequestStep;
 use holdfast_node::mounts::table::MountClass;
@@ -53,12 +51,13 @@ impl Attempt<'_> {
         if !self.state.target.is_inline {
             meter.leave_workers();
         }
-        let name = caller.map_or(request.client.address.as_bytes(), |caller| caller.hash.as_slice());
-        let account = Account { owner: tenants::slot_owner(self.state, caller), caller: name };
+        let (owner, hash) = (tenants::slot_owner(self.state, caller), caller.map(|caller| caller.hash));
+        let name = hash.as_ref().map_or(request.client.address.as_bytes(), |hash| hash.as_slice());
+        let account = Account { owner, caller: name };
         let next = meter.run(account, pin!(self.serve_and_wrap(&authorized))).await?;
         let mut done = AttemptResult { authorized, next };
         if is_limited {
-            self.admit_commit(&mut done).await?;
+            meter.run(account, pin!(self.admit_commit(&mut done))).await?;
         }
         if self.core.backlogs.exist() && !std::mem::replace(&mut self.state.has_met_backlog, true) {
             Box::pin(self.wait_for_cleanup(&done)).await;
@@ -78,11 +77,7 @@ impl Attempt<'_> {
             tenants::check_small_fields(request, &state.target).map_err(tenants::name_the_setting)?;
         }
         let _audited = state.audit_receipt()?;
-        let dispatch = Dispatch { core, request, state, unsealed, txn, authorized, _audited };
-        let done = match tenant {
-            None => dispatch.run().await,
-            Some(tenant) => on_behalf_of(tenant, box_in_place(|| dispatch.run())).await,
-        };
+        let done = Dispatch { core, request, state, unsealed, txn, authorized, _audited }.run().await;
         let response = if let Ok(NextStep::Respond(response)) = &done { Some(response) } else { None };
         let took = state.record_time(core, RequestStep::Engine).saturating_sub(began);
         core.record_request_metrics(request, state.target.operation_spec, &authorized.mount, took, response);

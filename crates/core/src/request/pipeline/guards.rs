@@ -12,6 +12,7 @@ use crate::request::pipeline::consistency::catch_up;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::tenants::brief_owner;
 use crate::request::pipeline::{namespace, standby};
+use crate::request::record_sizes::new_account;
 use crate::request::wrap::consumes_caller_token;
 use crate::snapshots::loaded;
 use holdfast_backend::logical::contract::size_in_memory;
@@ -37,15 +38,17 @@ pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut Requ
     let mut attempt = Attempt::begin(core, request, state, &unsealed, proof);
     let epoch = attempt.txn.raw_txn().epoch();
     let mut meter = Meter::new(&core.runtime, size_in_memory(request));
+    // This replaces the account of the previous attempt. The answer may contain the records, so they count until the end.
+    let memory = attempt.state.record_memory.insert(new_account(core)).clone();
     // This future is large and seldom waits. On the heap, the next request reuses its memory while that is in the cache.
-    let done = box_in_place(|| async {
+    let steps = box_in_place(|| async {
         let account = Account { owner: brief_owner(attempt.state), caller: request.client.address.as_bytes() };
         // 3 to 6 are the checks below. Large inputs and records move them off the worker threads.
         let authorized = meter.run(account, pin!(attempt.run_checks())).await?;
         // 7. The endpoint runs, within the limits of its tenant.
         attempt.dispatch(authorized, &mut meter).await
-    })
-    .await;
+    });
+    let done = memory.scope(steps).await;
     attempt.report_slot_time(meter.slot_time);
     // 8. An answer without a commit comes from one state, which has all acknowledged writes.
     attempt.verify_reads(epoch, &done).await?;

@@ -2,6 +2,7 @@
 //! that a large folder is never whole in memory.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use crate::request::authorize::{AuthorizedRequest, mount_aliases};
 use crate::request::external::NextStep;
 use crate::request::pipeline::dispatch::Dispatch;
 use crate::request::pipeline::progress::RequestState;
+use crate::request::pipeline::tenants::slot_owner;
 use crate::request::upgrades::upgrading_error;
 use crate::snapshots::loaded;
 use holdfast_backend::endpoint::{self, Endpoint};
@@ -26,6 +28,8 @@ use holdfast_backend::{Call, Effect, fields};
 use holdfast_base::limits::PAGE_BYTES;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark, plant};
+use holdfast_base::runtime::meter::Meter;
+use holdfast_base::runtime::slots::{Account, Owner};
 use holdfast_base::text::json::{memory_of, memory_of_text};
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::state::UnsealedKeys;
@@ -83,6 +87,7 @@ struct ListSource {
     request: Request,
     /// Epoch of the state at the start of the list.
     epoch: u64,
+    slot_owner: Owner,
 }
 
 /// Writes the elements of a JSON list or object to the client.
@@ -158,6 +163,7 @@ impl Dispatch<'_> {
             authorized: self.authorized.clone(),
             request: self.request.clone(),
             epoch: self.core.raft.state().epoch(),
+            slot_owner: slot_owner(self.state, self.authorized.caller.as_ref()),
         }
     }
 }
@@ -375,7 +381,12 @@ impl ListSource {
     fn send(self, cursor: Cursor, first: Page) -> Response {
         let (parts, rest) = mpsc::channel(1);
         tokio::spawn(async move {
-            if let Err(error) = self.send_pages(cursor, first, parts).await {
+            // A new task has no meter, and its pages are as heavy as the first one.
+            let (core, hash) = (self.core.clone(), self.authorized.caller.as_ref().map(|caller| caller.hash));
+            let account = Account { owner: self.slot_owner, caller: &hash.unwrap_or_default() };
+            let mut meter = Meter::new(&core.runtime, 0);
+            meter.leave_workers();
+            if let Err(error) = meter.run(account, pin!(self.send_pages(cursor, first, parts))).await {
                 // The listener breaks off a transfer whose JSON is incomplete.
                 tracing::warn!(%error, "reading a long list failed: the response is broken off");
             }

@@ -12,6 +12,7 @@ use crate::request::pipeline::namespace::{NamespaceRefusal, Resolution};
 use crate::request::pipeline::target::Target;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::runtime::answer_memory::AnswerMemory;
+use holdfast_base::runtime::record_memory::RecordMemory;
 use holdfast_base::runtime::shares::Share;
 use holdfast_base::telemetry::{RequestStep, RequestTimes};
 use holdfast_config::initialize::RequestName;
@@ -59,6 +60,7 @@ pub(super) struct RequestState {
     pub(super) outdated_attempts: u32,
 
     // Results of the latest attempt.
+    pub(super) record_memory: Option<RecordMemory>,
     /// Whether this node serves the request as a standby.
     pub(super) on_standby: bool,
     /// Whether the resolution of the namespace was outdated, so that the request must start again.

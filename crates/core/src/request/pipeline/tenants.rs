@@ -9,6 +9,7 @@ use crate::jobs::backlog::Queue;
 use crate::request::authorize::{AuthorizedRequest, Caller};
 use crate::request::external::NextStep;
 use crate::request::lease_counts::LeaseRequest;
+use crate::request::pipeline::admission::authenticate_early;
 use crate::request::pipeline::attempt::{Attempt, AttemptResult};
 use crate::request::pipeline::namespace::locate;
 use crate::request::pipeline::progress::RequestState;
@@ -17,11 +18,13 @@ use crate::request::related_paths::is_transfer;
 use crate::request::tenant_storage::{Purpose, StorageRequest, admit_write};
 use crate::request::wrap::is_wrappable;
 use holdfast_backend::logical::namespace::ROOT;
-use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::{Error, Request, Result};
+use holdfast_base::limits::MOUNTS_MAX;
 use holdfast_base::limits::tenant as limits;
-use holdfast_base::records::namespace::split_namespace;
-use holdfast_base::records::schema::Kind;
+use holdfast_base::records::namespace::{has_kind, split_namespace};
+use holdfast_base::records::schema::{Kind, prefix_end};
+use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::runtime::record_memory::Priority;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::runtime::slots::Owner;
 use holdfast_base::telemetry::MetricId;
@@ -31,6 +34,9 @@ use holdfast_raft::barrier::{BarrierTxn, Change};
 
 /// Growth that is too small for a certificate, and enough for the time or the flag of a deletion, in bytes.
 const MARK_BYTES: usize = 128;
+
+/// Growth of a token by the times of a renewal, in bytes.
+const RENEWAL_BYTES: usize = 32;
 
 const LONG_COMPUTATION: Duration = Duration::from_secs(1);
 
@@ -67,8 +73,22 @@ pub(super) fn slot_owner(state: &RequestState, caller: Option<&Caller>) -> Owner
     match state.namespace.tenant() {
         _ if caller.is_some_and(|caller| caller.entry.is_root()) => Owner::Operators,
         _ if target.marks().is_urgent || target.endpoint.is_some() && target.frees_space() => brief_owner(state),
-        Some(tenant) => Owner::Tenant(tenant.id),
+        Some(tenant) => {
+            let id = tenant.id;
+            plant!("tenants-share-slots", let id = TenantId(1));
+            Owner::Tenant(id)
+        }
         None => Owner::Root,
+    }
+}
+
+/// Returns how far a request may exceed the memory of the tenants whose records it loads.
+pub(super) fn memory_priority(target: &Target, caller: Option<&Caller>) -> Priority {
+    match caller {
+        Some(caller) if caller.entry.is_root() => Priority::RootToken,
+        Some(caller) if caller.namespace().is_root() => Priority::Operator,
+        _ if target.marks().is_urgent || target.frees_space() => Priority::Urgent,
+        _ => Priority::Ordinary,
     }
 }
 
@@ -106,17 +126,45 @@ pub(super) fn name_the_setting(error: Error) -> Error {
 }
 
 /// Refuses a change that enlarges one of the records that are decoded for many requests.
-async fn check_small_records(core: &Core, txn: &BarrierTxn) -> Result<Result<()>> {
+async fn check_small_records(core: &Core, unsealed: &UnsealedKeys, txn: &BarrierTxn) -> Result<Result<()>> {
     let large: Vec<_> = txn.changes().filter_map(|change| Some((limit_error(&change)?, change))).collect();
-    for (error, Change { stored_key, after, .. }) in large {
-        // Tokens and mounts come from views, so the transaction lacks their old size. The few bytes of the encryption
-        // leave room for the time of a renewal.
-        let stored = core.raft.state().get(stored_key).await?;
-        if stored.is_none_or(|stored| after > stored_key.len() + stored.value.len()) {
+    for (error, change) in large {
+        // A renewal changes only the times of a token, so this room cannot add up.
+        let room = if has_kind(change.stored_key, Kind::Token) { RENEWAL_BYTES } else { 0 };
+        if change.after > stored_size(core, unsealed, change.stored_key).await? + room {
             return Ok(Err(error));
         }
     }
     Ok(Ok(()))
+}
+
+/// Returns the size of a key and its plain value. Tokens and mounts come from views, so a transaction lacks their old size.
+async fn stored_size(core: &Core, unsealed: &UnsealedKeys, key: &[u8]) -> Result<usize> {
+    let Some(stored) = core.raft.state().get(key).await? else { return Ok(0) };
+    Ok(key.len() + unsealed.keyring.open(key, &stored.value)?.len())
+}
+
+/// Refuses to enlarge a large mount if the mounts of its namespace would not fit into the tenant's memory. No request
+/// in a namespace works without them, so their load cannot be refused.
+async fn check_mount_table(txn: &mut BarrierTxn, memory_bytes: usize) -> Result<()> {
+    let is_large =
+        |change: &Change<'_>| change.after > limits::SMALL_MOUNT_BYTES && has_kind(change.stored_key, Kind::Mount);
+    let large = txn.changes().filter(is_large).map(|change| {
+        let (namespace, key) = split_namespace(change.stored_key);
+        (namespace, key.to_vec(), change.after - change.stored_key.len())
+    });
+    let (prefix, limit) = ([Kind::Mount as u8], memory_bytes / limits::MOUNT_TABLE_DIVISOR);
+    for (namespace, key, size) in Vec::from_iter(large) {
+        let table = txn.enter(namespace).scan(&prefix, &prefix_end(&prefix), MOUNTS_MAX).await?;
+        let before = table.iter().find(|(own, ..)| *own == key).map_or(0, |(.., value)| value.len());
+        if size > before && table.iter().map(|(.., value)| value.len()).sum::<usize>() - before + size > limit {
+            let message = format!(
+                "namespace quota exceeded: the mounts would store more than {limit} bytes, their part of max_memory_bytes"
+            );
+            return Err(Error::TooMany { message, headers: Vec::new() });
+        }
+    }
+    Ok(())
 }
 
 fn limit_error(&Change { stored_key, before, after }: &Change<'_>) -> Option<Error> {
@@ -137,7 +185,7 @@ fn limit_error(&Change { stored_key, before, after }: &Change<'_>) -> Option<Err
 
 impl Attempt<'_> {
     /// Checks that the tenant has space for what the attempt is about to commit.
-    pub(super) async fn admit_commit(&self, AttemptResult { authorized, next }: &mut AttemptResult) -> Result<()> {
+    pub(super) async fn admit_commit(&mut self, AttemptResult { authorized, next }: &mut AttemptResult) -> Result<()> {
         let (request, target) = (self.request, &self.state.target);
         let bytes = match next {
             NextStep::Respond(_) => self.txn.written_bytes(),
@@ -159,13 +207,16 @@ impl Attempt<'_> {
             let purpose = if is_engine && !only_marks { Purpose::Revocation } else { Purpose::Urgent };
             return admit_write(self.core, &authorized.namespace, StorageRequest { bytes, purpose });
         }
-        let records = check_small_records(self.core, &self.txn).await?;
+        let records = check_small_records(self.core, self.unsealed, &self.txn).await?;
         if authorized.namespace.tenant().is_some_and(|tenant| tenant.top.has_small_inputs) {
             records.map_err(name_the_setting)?;
         } else if let NextStep::Respond(response) = next
             && let Err(error) = check_small_fields(request, target).and(records)
         {
             response.warnings.push(format!("This write will fail if the operator sets large_inputs=false: {error}"));
+        }
+        if let Some(tenant) = authorized.namespace.tenant().filter(|_| bytes > limits::SMALL_MOUNT_BYTES) {
+            Box::pin(check_mount_table(&mut self.txn, tenant.limits.memory_bytes)).await?;
         }
         // A read that rebuilds a CRL must still work in a full tenant.
         let is_for_engine = request.operation.writes() && is_engine || is_transfer(&request.path);
@@ -224,7 +275,7 @@ pub fn tenant_of_body<'a>(core: &'a Core, request: &'a Request) -> BoxFuture<'a,
         let unsealed = core.node.require_unsealed().await.ok()?;
         let (mut namespace, request) = locate(core, request).await.ok()?;
         let mut txn = core.state.begin_in(&unsealed, namespace.id());
-        let caller = core.access.authenticate(&unsealed, &mut txn, &request, WrappingUse::None, false).await;
+        let caller = authenticate_early(core, &unsealed, &mut txn, &request).await;
         if let Ok(Some(caller)) = caller
             && !caller.namespace().is_root()
         {

@@ -241,7 +241,7 @@ pub(super) async fn finalize(
     let order = Order::load(call, account, id).await?;
     let csr = payload.and_then(|payload| payload.get("csr")).and_then(Value::as_str);
     let csr = jws::decode_base64url("csr", csr.ok_or_else(|| malformed_error("missing csr in payload"))?)?;
-    let csr = verify_csr(csr, call.offload).await?;
+    let csr = verify_csr(&csr)?;
     let status = order.status(call, account).await?;
     plant!("acme-order-issues-twice" if status == "valid", let status = "ready");
     match status {

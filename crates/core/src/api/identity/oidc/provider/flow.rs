@@ -300,7 +300,9 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
     {
         return Err(no_grant("the code_verifier does not match the code_challenge"));
     }
-    if let Some(hash) = &grant.token {
+    let source = grant.token;
+    plant!("oidc-code-outlives-token", let source = None);
+    if let Some(hash) = &source {
         // The request for the code may have taken the token's last use, which this lookup accepts.
         let found = core.access.token_with_parents(context.unsealed, context.txn, hash).await?;
         let ended = || no_grant("the token that asked for the code is no longer valid");

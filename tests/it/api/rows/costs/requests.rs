@@ -1,0 +1,128 @@
+//! The costs of single requests, at the small limits and at a tenth of them.
+
+use std::time::Duration;
+
+use holdfast_backend::logical::Operation::{Delete, List, Patch, Read, Scan, Update};
+use holdfast_backend::logical::contract::size_in_memory;
+use holdfast_backend::logical::route::FieldKind;
+use holdfast_base::limits::tenant::DECODED_FACTOR;
+use holdfast_base::secret::Secret;
+use serde_json::json;
+
+use super::super::NAME;
+use super::fillers::Shape;
+use super::gauge::{measure, with_server};
+use super::{Faults, Tenant, fill_rows};
+
+/// Ten times the input may cost this many times as much. A product of two lists costs a hundred times as much.
+const GROWTH_MAX: u32 = 30;
+
+/// The longest poll on a worker. Shorter times are also too uncertain to show any growth.
+const POLL_MAX: Duration = Duration::from_millis(20);
+
+/// Memory that a request may need beyond its charges.
+const UNCHARGED_BYTES_MAX: usize = 8 << 20;
+
+/// The default of `max_entry_bytes`.
+const AUDIT_ENTRY_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    Allowed,
+    Denied,
+    Wrapped,
+}
+
+#[test]
+fn many_entries_cost_what_the_meter_allows() {
+    check_requests(Shape::ManyEntries);
+}
+
+#[test]
+fn long_values_cost_what_the_meter_allows() {
+    check_requests(Shape::LongValues);
+}
+
+#[test]
+fn long_names_cost_what_the_meter_allows() {
+    check_requests(Shape::LongNames);
+}
+
+#[test]
+fn control_characters_cost_what_the_meter_allows() {
+    check_requests(Shape::ControlCharacters);
+}
+
+fn check_requests(shape: Shape) {
+    let (rows, mut faults, mut served) = (fill_rows(shape), Faults::default(), 0);
+    with_server(async |mut server| {
+        let tenants = [Tenant::create(&mut server, "tenth").await, Tenant::create(&mut server, "full").await];
+        let mut strangers = Vec::new();
+        for tenant in &tenants {
+            let made = tenant.send(&server, Update, "auth/token/create", json!({ "policies": ["default"] })).await;
+            strangers.push(Secret::from(made.expect("a token").auth.expect("a token").client_token.as_str()));
+        }
+        for operation in [Update, Patch, Read, List, Scan, Delete] {
+            for (place, filling) in rows.iter().filter(|(place, _)| place.has(operation)) {
+                let is_filled = operation.writes() && !filling.is_empty();
+                for mode in [Mode::Denied, Mode::Allowed, Mode::Wrapped] {
+                    // A denial ends before the row's objects are read, and a deletion has no answer to wrap.
+                    if mode == Mode::Denied && !is_filled || mode == Mode::Wrapped && operation == Delete {
+                        continue;
+                    }
+                    let [small, large] = [(0, 10), (1, 1)].map(|(side, divisor): (usize, usize)| {
+                        let body =
+                            if operation.writes() { filling.body(&server, place, divisor, 0) } else { json!({}) };
+                        let mut request = tenants[side].request(&server, operation, &server.path(place, NAME), body);
+                        request.wrap_ttl = (mode == Mode::Wrapped).then_some(Duration::from_secs(3600));
+                        if mode == Mode::Denied {
+                            request.token = Some(strangers[side].clone());
+                        }
+                        request
+                    });
+                    let (small_outcome, tenth) = measure(&server, tenants[0].id, &small).await;
+                    let (outcome, mut cost) = measure(&server, tenants[1].id, &large).await;
+                    served += usize::from(is_filled && outcome.is_ok());
+                    if cost.time.as_millis() > 150 {
+                        eprintln!("SLOW {operation:?} {} {mode:?} {cost:?}", place.pattern());
+                    } // TEMP
+                    // A refusal can end at any point, so its costs compare only with those of another refusal.
+                    let is_comparable = small_outcome.is_ok() == outcome.is_ok();
+                    let time_max = if is_comparable { (GROWTH_MAX * tenth.time).max(POLL_MAX) } else { Duration::MAX };
+                    for _ in 0..2 {
+                        if cost.time > time_max || cost.longest_worker_poll > POLL_MAX {
+                            let (_, again) = measure(&server, tenants[1].id, &large).await;
+                            cost.time = cost.time.min(again.time);
+                            cost.longest_worker_poll = cost.longest_worker_poll.min(again.longest_worker_poll);
+                        }
+                    }
+                    // The listener charges the body.
+                    let charged = cost.charged + DECODED_FACTOR * size_in_memory(&large);
+                    let allocates_more = is_comparable && cost.allocated > GROWTH_MAX as usize * tenth.allocated;
+                    for (check, is_fault) in [
+                        ("growth", allocates_more || cost.time > time_max),
+                        ("worker", cost.longest_worker_poll > POLL_MAX),
+                        ("memory", cost.peak_memory > charged + UNCHARGED_BYTES_MAX),
+                        ("audit", cost.longest_audit_entry > AUDIT_ENTRY_BYTES_MAX),
+                    ] {
+                        if is_fault {
+                            let details = format!("{operation:?} {mode:?} has {cost:?}, and a tenth has {tenth:?}");
+                            faults.add(check, &place.pattern(), details);
+                        }
+                    }
+                }
+            }
+        }
+    });
+    eprintln!("{served} filled requests were served");
+    assert!(served >= 40, "the test has measured only refusals");
+    if shape != Shape::ManyEntries {
+        return faults.assert_accepted(&[]);
+    }
+    for (place, _) in rows.iter().filter(|(place, filling)| place.has(Update) && filling.is_empty()) {
+        if place.fields().any(|field| matches!(field.kind, FieldKind::List | FieldKind::Map)) {
+            faults.add("unfilled", &place.pattern(), "the row refuses all fillers".into());
+        }
+    }
+    faults.assert_accepted(&["unfilled"]);
+}
