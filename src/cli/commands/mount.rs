@@ -290,7 +290,7 @@ pub async fn move_mount(context: &Context, kind: MountKind, relocate: Move) -> O
     let (from, to) = (full_mount_path(kind, &from), full_mount_path(kind, &to));
     let what = format!("{} {from} to {to}", kind.display_name());
     let client = context.client().await?;
-    if std::io::stdin().is_terminal() && !context.global.non_interactive && !context.is_dry_run() {
+    if !context.is_dry_run() {
         confirm_move_into_root(context, &client, &from, &to).await?;
     }
     let request = ApiRequest::post("sys/remount", json!({ "from": from, "to": to }));
@@ -306,6 +306,7 @@ pub async fn move_mount(context: &Context, kind: MountKind, relocate: Move) -> O
 }
 
 /// Asks before a child's mount moves into the root, where it has no sandbox. A mistyped namespace names such a move.
+/// Without a terminal, it only warns.
 async fn confirm_move_into_root(context: &Context, client: &Client, from: &str, to: &str) -> Result<(), Failure> {
     let first_name = |path: &str| path.split('/').next().unwrap_or_default().to_string();
     // `None` if the token may not read namespaces.
@@ -322,8 +323,12 @@ async fn confirm_move_into_root(context: &Context, client: &Client, from: &str, 
     }
     output::print_error(&format!(
         "{to} seems to be in the root namespace. There the mount can use the server's credentials, files and local services, \
-         with the settings that its tenant has chosen. Type yes to move it:"
+         with the settings that its tenant has chosen."
     ));
+    if !std::io::stdin().is_terminal() || context.global.non_interactive {
+        return Ok(());
+    }
+    output::print_error("Type yes to move it:");
     match std::io::stdin().lines().next() {
         Some(Ok(answer)) if answer.trim() == "yes" => Ok(()),
         _ => Err(Failure::local("The mount was not moved")),

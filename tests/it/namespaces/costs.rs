@@ -267,16 +267,16 @@ async fn the_mounts_of_a_namespace_fit_into_its_memory() {
     let mount = |bytes: usize| json!({ "type": "kv", "description": "x".repeat(bytes) });
     let (large, smaller, small) = (mount(60_000), mount(50_000), mount(7000));
     let lines = format!(
-        "[a] POST sys/mounts/first {large} => 204
+        "[a] POST sys/mounts/first {large} => 200
          [a] POST sys/mounts/second {large} => 429 max_memory_bytes
          [a] POST sys/mounts/kv/tune {large} => 429 max_memory_bytes
-         [a/x] POST sys/mounts/second {large} => 204
+         [a/x] POST sys/mounts/second {large} => 200
          [a] POST sys/mounts/small {small} => 204"
     );
     let admin = tree.admin("a").await;
     tree.check(&admin, &lines).await;
     tree.ok(r#"POST sys/quotas/namespace/a {"max_memory_bytes":1}"#).await;
-    tree.check(&admin, &format!("[a] POST sys/mounts/first/tune {smaller} => 204\n[a] DELETE sys/mounts/first => 204"))
+    tree.check(&admin, &format!("[a] POST sys/mounts/first/tune {smaller} => 200\n[a] DELETE sys/mounts/first => 204"))
         .await;
 }
 

@@ -41,6 +41,8 @@ pub(super) fn plan_second_factor(params: &PlanParams) -> RequestPlan {
     /// The cells 0 and 1 are the waiting logins. This cell and the next are the unused codes.
     const CODES: usize = 2;
     const ENFORCED: usize = 4;
+    const METHOD_DISABLED: usize = 5;
+    const ENTITY_DISABLED: usize = 6;
     const FACTORS: [[&str; 3]; 2] = [["method0", "url0", "code0"], ["method1", "url1", "code1"]];
     let (name, methods) = (&params.name, "identity/mfa/method/totp");
     let ids = |factor: usize| json!({ "method_id": format!("<method{factor}>"), "entity_id": "<entity>" });
@@ -91,13 +93,15 @@ pub(super) fn plan_second_factor(params: &PlanParams) -> RequestPlan {
             require(cells.has_value(CODES + factor) || cells.branch_both_ways(), 403)?;
             cells.require_cell(login, 400)?;
             cells.require_cell(CODES + factor, 403)?;
+            require(!cells.has_value(METHOD_DISABLED), 400)?;
+            require(!cells.has_value(ENTITY_DISABLED), 403)?;
             cells.set(login, 0);
             cells.set(CODES + factor, 0);
             Ok(())
         })
     };
     let drawn = params.part % 2;
-    let actions = vec![
+    let mut actions = vec![
         validate(0, 0),
         validate(0, 1),
         validate(1, 0),
@@ -106,10 +110,22 @@ pub(super) fn plan_second_factor(params: &PlanParams) -> RequestPlan {
         if drawn == 0 { enforce } else { delete(enforcement).sets_cell(ENFORCED, 0) },
     ];
     let first_step = log_in(name).check_with(|answer| answer.text("/auth/client_token").is_empty().into());
-    let probes = vec![
-        first_step.with_model(|cells| cells.expect_value(cells.last_value(ENFORCED))),
-        submit(drawn, 0, "1").with_model(move |cells| Err(if cells.has_value(drawn) { 403 } else { 400 })),
-    ];
+    let first_step = first_step.with_model(|cells| {
+        require(!cells.has_value(ENTITY_DISABLED), 403)?;
+        cells.expect_value(cells.last_value(ENFORCED))
+    });
+    let wrong_code = submit(drawn, 0, "1").with_model(move |cells| Err(if cells.has_value(drawn) { 403 } else { 400 }));
+    // A waiting login ends with its auth method and with its entity.
+    let mut probes = vec![first_step, wrong_code];
+    if params.variant % 3 == 1 {
+        actions.push(delete(format!("sys/auth/{name}")).sets_cell(METHOD_DISABLED, 1));
+        probes.remove(0);
+    } else if params.variant % 3 == 2 {
+        let is_off = params.serial % 2;
+        actions.push(
+            post("identity/entity/id/<entity>", json!({ "disabled": is_off == 1 })).sets_cell(ENTITY_DISABLED, is_off),
+        );
+    }
     RequestPlan { set_up, actions, probes, ..RequestPlan::default() }
 }
 

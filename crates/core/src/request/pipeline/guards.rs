@@ -5,12 +5,13 @@ use std::pin::pin;
 use crate::Core;
 use crate::request::audit::AuditReceipt;
 use crate::request::authorize::{AuthorizedRequest, RouteMatch};
+use crate::request::external::NextStep;
 use crate::request::login::SEAL_PATH;
 use crate::request::pipeline::access::Access;
 use crate::request::pipeline::attempt::Attempt;
 use crate::request::pipeline::consistency::catch_up;
 use crate::request::pipeline::progress::RequestState;
-use crate::request::pipeline::tenants::brief_owner;
+use crate::request::pipeline::tenants::{brief_owner, slot_owner};
 use crate::request::pipeline::{namespace, standby};
 use crate::request::record_sizes::new_account;
 use crate::request::wrap::consumes_caller_token;
@@ -22,7 +23,7 @@ use holdfast_backend::policy::lists::CLUSTER_VERSION as SCAN_VERSION;
 use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
-use holdfast_base::runtime::meter::Meter;
+use holdfast_base::runtime::meter::{INLINE_BYTES, Meter};
 use holdfast_base::runtime::slots::Account;
 use holdfast_base::telemetry::{Metric, RequestStep};
 use holdfast_node::replication::secondary_error;
@@ -54,7 +55,18 @@ pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut Requ
     attempt.verify_reads(epoch, &done).await?;
     let done = if attempt.state.on_standby { standby::keep_if_final(&attempt, done)? } else { done? };
     // 9. The commit fails if anything that steps 3 to 7 have read has changed.
-    attempt.finish(done).await
+    if matches!(done.next, NextStep::Respond(_)) && attempt.txn.written_bytes() <= INLINE_BYTES {
+        return attempt.finish(done).await;
+    }
+    // Encrypting a large write takes long, and so can the intent and the answer of another service.
+    let owner = slot_owner(attempt.state, done.authorized.caller.as_ref());
+    meter.leave_workers();
+    meter
+        .run(
+            Account { owner, caller: request.client.address.as_bytes() },
+            box_in_place(|| attempt.finish(done)).as_mut(),
+        )
+        .await
 }
 
 async fn require_service(core: &Core, request: &Request, state: &RequestState) -> Result<()> {

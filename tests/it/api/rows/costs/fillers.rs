@@ -53,48 +53,63 @@ pub(super) struct Filling {
 }
 
 impl Filling {
-    /// Tries each field alone, and then all together. This leaves a filled object with the usual name.
+    /// Finds a form for each field, and then the sizes. This leaves a filled object with the usual name.
     pub(super) async fn find(server: &Server, tenant: &Tenant, place: &MountedEndpoint, shape: Shape) -> Filling {
-        let mut trials = 0;
-        let mut is_accepted = async |fillers: &[Filler]| {
-            trials += 1;
-            let name = if place.is_object() { format!("trial-{trials}") } else { NAME.to_string() };
+        let is_accepted = async |fillers: &[Filler]| {
+            let path = server.path(place, if place.is_object() { "trial" } else { NAME });
             let body = Filling { shape, fillers: fillers.to_vec() }.body(server, place, 1, 0);
-            tenant.send(server, Operation::Update, &server.path(place, &name), body).await.is_ok()
+            let Ok(response) = tenant.send(server, Operation::Update, &path, body).await else { return false };
+            // The objects of earlier trials would slow the later ones, or keep their values.
+            let issuer = response.data.as_ref().and_then(|data| data.get("issuer_id")?.as_str());
+            let created = match issuer.filter(|_| place.row.path.contains("generate")) {
+                Some(issuer) => Some(format!("pki/issuer/{issuer}")),
+                None => (place.is_object() && path != server.path(place, NAME)).then_some(path),
+            };
+            if let Some(created) = created {
+                let _ = tenant.send(server, Operation::Delete, &created, json!({})).await;
+            }
+            true
         };
         let mut fillers = Vec::new();
         let any_field = place.row.fields.iter().filter(|field| field.name == "*");
-        for field in place.fields().chain(any_field).filter(|_| place.has(Operation::Update)) {
-            'field: for &form in forms(field, server.sample(place, field.name), shape) {
-                if !is_accepted(&[Filler { field, form, entries: 1 }]).await {
-                    continue;
+        let works = place.has(Operation::Update) && is_accepted(&[]).await;
+        for field in place.fields().chain(any_field).filter(|_| works) {
+            for &form in forms(field, server.sample(place, field.name), shape) {
+                fillers.push(Filler { field, form, entries: 1 });
+                if is_accepted(&fillers).await {
+                    break;
                 }
-                for entries in [SMALL_FIELD.entries - 1, 100, 10] {
-                    if is_accepted(&[Filler { field, form, entries }]).await {
-                        fillers.push(Filler { field, form, entries });
-                        break 'field;
+                fillers.pop();
+            }
+        }
+        let sizes = [SMALL_FIELD.entries - 1, 100, 10];
+        fillers.iter_mut().for_each(|filler| filler.entries = sizes[0]);
+        if !fillers.is_empty() && !is_accepted(&fillers).await {
+            for filler in std::mem::take(&mut fillers) {
+                for entries in sizes {
+                    if is_accepted(&[Filler { entries, ..filler }]).await {
+                        fillers.push(Filler { entries, ..filler });
+                        break;
                     }
                 }
             }
-        }
-        if fillers.len() > 1 && !is_accepted(&fillers).await {
-            for filler in std::mem::take(&mut fillers) {
-                fillers.push(filler);
-                let short = Vec::from_iter(fillers.iter().map(|filler| Filler { entries: 10, ..*filler }));
-                if !is_accepted(&short).await {
-                    fillers.pop();
-                }
-            }
-            while fillers.iter().any(|filler| filler.entries > 10) && !is_accepted(&fillers).await {
-                fillers.iter_mut().for_each(|filler| filler.entries = (filler.entries / 2).max(10));
+            // Some limits count several fields together.
+            while fillers.len() > 1 && !is_accepted(&fillers).await {
+                fillers.iter_mut().for_each(|filler| filler.entries /= 4);
+                fillers.retain(|filler| filler.entries > 1);
             }
         }
         let filling = Filling { shape, fillers };
-        if place.is_object() {
+        if place.is_object() && !is_secret(place) {
             let body = filling.body(server, place, 1, 0);
             let _ = tenant.send(server, Operation::Update, &server.path(place, NAME), body).await;
         }
         filling
+    }
+
+    /// Returns the divisor for a body that is about as large as two fields at their limits.
+    pub(super) fn divisor_of_record(&self, place: &MountedEndpoint) -> usize {
+        if is_secret(place) { SECRET_FACTOR } else { (self.fillers.len() / 2).max(1) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -109,9 +124,8 @@ impl Filling {
         if place.fields().any(|field| field.name == "key_type") && body.get("key_type").is_none() {
             body["key_type"] = "ec".into();
         }
-        let is_secret = ["kv/", "kv2/", "cubbyhole/"].contains(&place.mount.as_str());
         for &Filler { field, form, entries } in &self.fillers {
-            let factor = if is_secret && (field.user_data || field.name == "*") { SECRET_FACTOR } else { 1 };
+            let factor = if is_secret(place) && (field.user_data || field.name == "*") { SECRET_FACTOR } else { 1 };
             let entries = (entries / divisor).max(1);
             let (count, length) = match self.shape {
                 Shape::ManyEntries => (entries, ENTRY_BYTES * factor),
@@ -144,6 +158,10 @@ impl Filling {
     }
 }
 
+fn is_secret(place: &MountedEndpoint) -> bool {
+    ["kv/", "kv2/", "cubbyhole/"].contains(&place.mount.as_str())
+}
+
 /// Returns the forms that are worth a trial. A text with a sample keeps it, because other rows depend on it.
 fn forms(field: &Field, sample: Option<Value>, shape: Shape) -> &'static [Form] {
     use Form::*;
@@ -154,7 +172,7 @@ fn forms(field: &Field, sample: Option<Value>, shape: Shape) -> &'static [Form] 
         _ if field.name == "batch_input" => &[BatchItem],
         FieldKind::Text if field.name == "policy" => &[PolicyRule],
         FieldKind::Text if sample == Some(json!("YQ==")) => &[Base64],
-        FieldKind::Text if sample.is_some() || shape == Shape::LongNames => &[],
+        FieldKind::Text if sample.is_some() || has_many || shape == Shape::LongNames => &[],
         FieldKind::List if has_many => &[Name, Block, Address, Number, Url, Oid, Arn],
         FieldKind::List if shape == Shape::LongNames => &[],
         FieldKind::Text | FieldKind::List | FieldKind::Map | FieldKind::Any => &[Name],

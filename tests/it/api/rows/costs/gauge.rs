@@ -77,10 +77,12 @@ pub(super) fn with_server<T>(test: impl AsyncFnOnce(Server) -> T) -> T {
         };
         // A checkpoint would copy the state, which is in memory here.
         let tuning = Tuning { checkpoint_log_bytes: 1 << 40, ..Tuning::default() };
-        let server = Server::launch(runtime, tuning, Ports::reserve(), None).await;
-        server.written("sys/audit/socket", json!({ "type": "socket", "options": { "address": COLLECTOR } })).await;
-        test(server).await
+        test(Server::launch(runtime, tuning, Ports::reserve(), None).await).await
     }))
+}
+
+pub(super) async fn enable_audit(server: &Server) {
+    server.written("sys/audit/socket", json!({ "type": "socket", "options": { "address": COLLECTOR } })).await;
 }
 
 pub(super) fn advance_wall_clock(by: Duration) {

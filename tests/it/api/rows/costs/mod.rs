@@ -58,19 +58,15 @@ impl Tenant {
 /// Returns the rows of a child with their fillings. Objects come before the rows that use them.
 fn fill_rows(shape: Shape) -> Vec<(MountedEndpoint, Filling)> {
     with_server(async |mut server| {
-        let (tenant, skipped) =
-            (Tenant::create(&mut server, "trials").await, fixture("row-costs.toml")["skipped"].take());
+        let (tenant, exceptions) = (Tenant::create(&mut server, "trials").await, fixture("row-costs.toml"));
         let mut places = Scope::Child.endpoints();
         places.retain(|place| !lists(&server.samples["not_called"], &place.pattern()));
-        places.retain(|place| skipped.get(place.pattern()).is_none());
+        places.retain(|place| exceptions["skipped"].get(place.pattern()).is_none());
         places.sort_by_key(|place| !lists(&server.samples["written_first"], &place.pattern()) && !place.is_object());
+        places.sort_by_key(|place| exceptions["last"].get(place.pattern()).is_some());
         let mut rows = Vec::new();
         for place in places {
-            let began = std::time::Instant::now(); // TEMP
             let filling = Filling::find(&server, &tenant, &place, shape).await;
-            if began.elapsed().as_millis() > 400 {
-                eprintln!("SLOW find {} {:?}", place.pattern(), began.elapsed());
-            } // TEMP
             rows.push((place, filling));
         }
         rows

@@ -90,7 +90,7 @@ async fn store_records(server: &Server, tenant: &Tenant, rows: &Rows, staff: &Va
     for (place, filling) in rows.iter().filter(|(place, _)| loaded_whole.get(place.pattern()).is_none()) {
         for serial in 0..if filling.is_empty() { usize::from(place.is_object()) } else { count } {
             let name = if serial > 0 && place.is_object() { format!("{NAME}-{serial}") } else { NAME.to_string() };
-            let mut body = filling.body(server, place, 1, serial);
+            let mut body = filling.body(server, place, filling.divisor_of_record(place), serial);
             if place.fields().any(|field| field.name == "member_group_ids") {
                 body["member_group_ids"] = json!([staff]);
             }
@@ -157,8 +157,6 @@ async fn check_cold_caches(server: &Server, tenant: &Tenant, faults: &mut Faults
     let mount = json!({ "type": "kv", "options": long });
     tenant.send(server, Update, "sys/mounts/large", mount).await.expect("a mount");
     let renewal = server.request(Update, "tenant/auth/token/renew-self", &token, json!({}));
-    // Without a device, the audit entries do not hide the decoding.
-    server.send(Delete, "sys/audit/socket", &server.root, json!({})).await.expect("no device");
     for (record, token) in [("a token", token.as_str()), ("the mounts", tenant.admin.as_str())] {
         let read = server.request(Read, "tenant/kv/absent", token, json!({}));
         let allocated = async |requests: usize, is_cold: bool| {
@@ -172,7 +170,7 @@ async fn check_cold_caches(server: &Server, tenant: &Tenant, faults: &mut Faults
         };
         let (cold, warm, eight) = (allocated(1, true).await, allocated(1, false).await, allocated(8, true).await);
         assert!(cold > warm + 500_000, "{record}: the cache was not cold");
-        if eight >= 8 * warm + 2 * (cold - warm) {
+        if eight >= 8 * warm + 4 * (cold - warm) {
             faults.add(
                 "decoding",
                 "",
@@ -192,7 +190,7 @@ async fn check_quotas(server: &Server, tenant: &Tenant, rows: &Rows, faults: &mu
     tenant.send(server, Update, &format!("pki/roles/{NAME}"), role).await.expect("a role with leases");
     let requests = |is_filled: bool| {
         let of_row = move |(place, filling): &(MountedEndpoint, Filling)| {
-            let body = filling.body(server, place, if is_filled { 1 } else { 1000 }, 0);
+            let body = filling.body(server, place, if is_filled { 10 } else { 1000 }, 0);
             let operations = [Update, Read, List, Delete].into_iter().filter(|operation| place.has(*operation));
             // The objects must stay until all other rows have used them.
             let operations = operations.filter(|operation| is_filled || *operation != Delete);

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::super::NAME;
 use super::fillers::Shape;
-use super::gauge::{measure, with_server};
+use super::gauge::{enable_audit, measure, with_server};
 use super::{Faults, Tenant, fill_rows};
 
 /// Ten times the input may cost this many times as much. A product of two lists costs a hundred times as much.
@@ -57,6 +57,7 @@ fn check_requests(shape: Shape) {
     let (rows, mut faults, mut served) = (fill_rows(shape), Faults::default(), 0);
     with_server(async |mut server| {
         let tenants = [Tenant::create(&mut server, "tenth").await, Tenant::create(&mut server, "full").await];
+        enable_audit(&server).await;
         let mut strangers = Vec::new();
         for tenant in &tenants {
             let made = tenant.send(&server, Update, "auth/token/create", json!({ "policies": ["default"] })).await;
@@ -83,9 +84,6 @@ fn check_requests(shape: Shape) {
                     let (small_outcome, tenth) = measure(&server, tenants[0].id, &small).await;
                     let (outcome, mut cost) = measure(&server, tenants[1].id, &large).await;
                     served += usize::from(is_filled && outcome.is_ok());
-                    if cost.time.as_millis() > 150 {
-                        eprintln!("SLOW {operation:?} {} {mode:?} {cost:?}", place.pattern());
-                    } // TEMP
                     // A refusal can end at any point, so its costs compare only with those of another refusal.
                     let is_comparable = small_outcome.is_ok() == outcome.is_ok();
                     let time_max = if is_comparable { (GROWTH_MAX * tenth.time).max(POLL_MAX) } else { Duration::MAX };
