@@ -57,10 +57,15 @@ pub async fn measure(args: &Args, directory: &Path, seconds: u64) -> Result<Stri
     cluster.call_active("POST", "quiet/sys/mounts/kv", &json!({ "type": "kv" })).await?;
     cluster.call_active("POST", "quiet/kv/a", &json!({ "a": "b" })).await?;
     let read = format_request("GET", "quiet/kv/a", &create_token(&cluster, "quiet/", &["kv/*"], false).await?, "");
-    let flooder = match args.flood_in_root {
+    let mut flooder = match args.flood_in_root {
         true => prepare_root(&cluster, args.flood_mb * 1_000_000).await?,
         false => prepare_tenant(&cluster, args.flood_mb * 1_000_000).await?,
     };
+    // A long computation keeps the tenant's other requests waiting, so a run without it loads the nodes differently.
+    flooder.requests.retain(|(name, _)| args.load.split(',').any(|text| name.contains(text)));
+    if flooder.requests.is_empty() {
+        return Err("no request has the text of --load in its name".into());
+    }
     eprintln!("stored {} MB", flooder.stored_bytes / 1_000_000);
     cluster
         .call_active("POST", "sys/audit/file", &json!({ "type": "file", "options": { "file_path": "discard" } }))

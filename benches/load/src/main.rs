@@ -72,7 +72,7 @@ struct Args {
     /// Leave OpenBao out.
     #[arg(long)]
     alone: bool,
-    /// Run only the loads with this text in their names. Commas separate several texts.
+    /// Run only the loads, or the requests of `--flood`, with this text in their names. Commas separate several texts.
     #[arg(long, default_value = "")]
     load: String,
     /// Instead of the loads: write this many megabytes to a Holdfast cluster, then kill and restart all nodes.

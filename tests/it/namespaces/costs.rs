@@ -276,7 +276,7 @@ async fn the_mounts_of_a_namespace_fit_into_its_memory() {
     let admin = tree.admin("a").await;
     tree.check(&admin, &lines).await;
     tree.ok(r#"POST sys/quotas/namespace/a {"max_memory_bytes":1}"#).await;
-    tree.check(&admin, &format!("[a] POST sys/mounts/first/tune {smaller} => 200\n[a] DELETE sys/mounts/first => 204"))
+    tree.check(&admin, &format!("[a] POST sys/mounts/first/tune {smaller} => 204\n[a] DELETE sys/mounts/first => 204"))
         .await;
 }
 

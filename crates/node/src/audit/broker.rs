@@ -400,18 +400,18 @@ fn select_devices<'a>(
 
 /// Returns whether hashing the data takes so long that it must not block this thread.
 fn is_slow_to_hash(data: &Map<String, Value>) -> bool {
-    fn exceeds_budget(left: &mut usize, value: &Value) -> bool {
-        let own = if let Value::String(text) = value { text.len() } else { 0 } + VALUE_BYTES;
+    fn exceeds_budget(left: &mut usize, name: &str, value: &Value) -> bool {
+        let own = name.len() + value.as_str().map_or(0, str::len) + VALUE_BYTES;
         *left = left.saturating_sub(own);
         *left == 0
             || match value {
-                Value::Array(values) => values.iter().any(|value| exceeds_budget(left, value)),
-                Value::Object(fields) => fields.values().any(|value| exceeds_budget(left, value)),
+                Value::Array(values) => values.iter().any(|value| exceeds_budget(left, "", value)),
+                Value::Object(fields) => fields.iter().any(|(name, value)| exceeds_budget(left, name, value)),
                 _ => false,
             }
     }
     let mut left = LONG_BYTES;
-    data.values().any(|value| exceeds_budget(&mut left, value))
+    data.iter().any(|(name, value)| exceeds_budget(&mut left, name, value))
 }
 
 /// Like [`is_slow_to_hash`], for JSON text, which has at most one value more than it has commas.
