@@ -5,13 +5,15 @@ use std::pin::pin;
 use crate::Core;
 use crate::request::audit::AuditReceipt;
 use crate::request::authorize::{AuthorizedRequest, RouteMatch};
+use crate::request::external::NextStep;
 use crate::request::login::SEAL_PATH;
 use crate::request::pipeline::access::Access;
 use crate::request::pipeline::attempt::Attempt;
 use crate::request::pipeline::consistency::catch_up;
 use crate::request::pipeline::progress::RequestState;
-use crate::request::pipeline::tenants::brief_owner;
+use crate::request::pipeline::tenants::{brief_owner, slot_owner};
 use crate::request::pipeline::{namespace, standby};
+use crate::request::record_sizes::new_account;
 use crate::request::wrap::consumes_caller_token;
 use crate::snapshots::loaded;
 use holdfast_backend::logical::contract::size_in_memory;
@@ -21,7 +23,7 @@ use holdfast_backend::policy::lists::CLUSTER_VERSION as SCAN_VERSION;
 use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
-use holdfast_base::runtime::meter::Meter;
+use holdfast_base::runtime::meter::{INLINE_BYTES, Meter};
 use holdfast_base::runtime::slots::Account;
 use holdfast_base::telemetry::{Metric, RequestStep};
 use holdfast_node::replication::secondary_error;
@@ -37,21 +39,34 @@ pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut Requ
     let mut attempt = Attempt::begin(core, request, state, &unsealed, proof);
     let epoch = attempt.txn.raw_txn().epoch();
     let mut meter = Meter::new(&core.runtime, size_in_memory(request));
+    // This replaces the account of the previous attempt. The answer may contain the records, so they count until the end.
+    let memory = attempt.state.record_memory.insert(new_account(core)).clone();
     // This future is large and seldom waits. On the heap, the next request reuses its memory while that is in the cache.
-    let done = box_in_place(|| async {
+    let steps = box_in_place(|| async {
         let account = Account { owner: brief_owner(attempt.state), caller: request.client.address.as_bytes() };
         // 3 to 6 are the checks below. Large inputs and records move them off the worker threads.
         let authorized = meter.run(account, pin!(attempt.run_checks())).await?;
         // 7. The endpoint runs, within the limits of its tenant.
         attempt.dispatch(authorized, &mut meter).await
-    })
-    .await;
+    });
+    let done = memory.scope(steps).await;
     attempt.report_slot_time(meter.slot_time);
     // 8. An answer without a commit comes from one state, which has all acknowledged writes.
     attempt.verify_reads(epoch, &done).await?;
     let done = if attempt.state.on_standby { standby::keep_if_final(&attempt, done)? } else { done? };
     // 9. The commit fails if anything that steps 3 to 7 have read has changed.
-    attempt.finish(done).await
+    if matches!(done.next, NextStep::Respond(_)) && attempt.txn.written_bytes() <= INLINE_BYTES {
+        return attempt.finish(done).await;
+    }
+    // Encrypting a large write takes long, and so can the intent and the answer of another service.
+    let owner = slot_owner(attempt.state, done.authorized.caller.as_ref());
+    meter.leave_workers();
+    meter
+        .run(
+            Account { owner, caller: request.client.address.as_bytes() },
+            box_in_place(|| attempt.finish(done)).as_mut(),
+        )
+        .await
 }
 
 async fn require_service(core: &Core, request: &Request, state: &RequestState) -> Result<()> {
