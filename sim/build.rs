@@ -1,4 +1,4 @@
-//! Builds the scenarios, the names of the planted bugs, marks and hold points, and the commit into the simulator.
+//! Builds the scenarios, the scripts, the names of the planted bugs, marks and hold points, and the commit into the simulator.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "outside the simulation: it reads the sources")]
 
 mod embed_commit;
@@ -16,7 +16,8 @@ fn main() -> io::Result<()> {
         return Ok(());
     }
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
-    fs::write(out.join("scenarios.rs"), generate_scenario_list()?)?;
+    fs::write(out.join("scenarios.rs"), generate_file_list("../scenarios", "toml")?)?;
+    fs::write(out.join("scripts.rs"), generate_file_list("../scenarios/scripts", "txt")?)?;
     fs::write(out.join("mutants.rs"), generate_name_list(&["plant!(", "mutant("])?)?;
     fs::write(out.join("marks.rs"), generate_name_list(&["mark(", "mark_if("])?)?;
     fs::write(out.join("hold_points.rs"), generate_name_list(&["hold_point("])?)?;
@@ -24,10 +25,10 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
-/// Returns Rust code for a list with the path and the text of each scenario.
-fn generate_scenario_list() -> io::Result<String> {
+/// Returns Rust code for a list with the path and the text of each file with this extension.
+fn generate_file_list(folder: &str, extension: &str) -> io::Result<String> {
     let mut code = String::from("&[\n");
-    for path in watched_files("../scenarios", "toml")? {
+    for path in watched_files(folder, extension)? {
         let name = path.strip_prefix("..").unwrap_or(&path);
         code += &format!("({name:?}, {:?}),\n", fs::read_to_string(&path)?);
     }

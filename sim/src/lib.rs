@@ -8,10 +8,12 @@
 //! | [`reproduce`] | draft the scenario of a real incident, search for a seed with its symptom, compare configurations |
 //! | [`incident`] | read faults and outages from the journals of nodes |
 //! | [`draft`] | write new scenarios, also from the logs and the configuration of real nodes |
+//! | [`search`] | run the cases of all scripts, and all combinations of lag, procedure and setting, within a budget |
 //! | [`soak`] | search with fresh seeds for a given time, and shrink the failures |
 //! | [`failure_case`] | keep a failure as a folder that can be replayed; remove the steps that the failure does not need |
 //! | [`explain`] | show a run as a timeline, in text and as an HTML page |
 //! | [`sweep`] | many seeds in parallel; one seed twice, compared line by line |
+//! | [`script`] | interrupt each request of a script at each point, and compare the result with serial runs |
 //! | [`run`] | one scenario under one seed: build the world, drive it, check it |
 //! | [`driver`] | run a scenario's steps: operator's calls over HTTP, faults through [`cluster`] |
 //! | [`scenario`] | declare the kinds of steps; read scenarios, write them, and draw them from the seed |
@@ -66,6 +68,10 @@ pub mod reproduce;
 pub mod run;
 #[cfg(not(madsim))]
 pub mod scenario;
+#[cfg(not(madsim))]
+pub mod script;
+#[cfg(not(madsim))]
+pub mod search;
 #[cfg(not(madsim))]
 pub mod services;
 #[cfg(not(madsim))]

@@ -16,11 +16,13 @@ use holdfast_sim::draft::deployment::Deployment;
 use holdfast_sim::draft::incident_logs;
 use holdfast_sim::explain::{Timeline, render_html, render_text};
 use holdfast_sim::failure_case::{self, FailureCase, shrink};
-use holdfast_sim::program::child_process::{self, COST, RunResult};
+use holdfast_sim::program::child_process::{self, COST, NOTE, RunResult};
 use holdfast_sim::reproduce::{ReproduceOptions, reproduce};
 use holdfast_sim::scenario::steps::{StepKind, all_kinds};
 use holdfast_sim::scenario::swarm::SWARM;
 use holdfast_sim::scenario::{self, ScenarioError};
+use holdfast_sim::script::{self, Case};
+use holdfast_sim::search::{self, SearchConfig};
 use holdfast_sim::soak::{self, SoakConfig};
 use holdfast_sim::sweep::{MarkCoverage, Shard, SweepConfig, determinism};
 use holdfast_sim::{draft, program, run, sweep};
@@ -61,6 +63,8 @@ enum Command {
     Sweep(SweepArguments),
     /// Search for failures with fresh seeds, in all scenarios and the swarm; then shrink the failures
     Soak(SoakArguments),
+    /// Search for bugs that no scenario was written for: interrupt each request, and let nodes lag in each procedure
+    Search(SearchArguments),
     /// Tell a real incident from the nodes' journals, and search for a seed with the same symptom
     Reproduce {
         #[command(flatten)]
@@ -213,8 +217,38 @@ struct SoakArguments {
 }
 
 #[derive(Args)]
+struct SearchArguments {
+    /// Run only the cases whose names begin like one of these, such as `lag+` or `script+tokens+`
+    prefixes: Vec<String>,
+    /// Start no further case after this processor time: 30s, 10m, 8h
+    #[arg(long = "for", value_name = "TIME", default_value = "5m")]
+    budget: String,
+    /// Run all cases, however long they take
+    #[arg(long, conflicts_with = "budget")]
+    all: bool,
+    /// Print the names of the cases instead
+    #[arg(long)]
+    list: bool,
+    /// The seed of the cases, which also decides their order
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Go on after a failure
+    #[arg(long)]
+    keep_going: bool,
+    /// Number of processes at the same time
+    #[arg(long, default_value_t = default_jobs(), value_parser = parse_jobs)]
+    jobs: usize,
+    /// Create a folder for each failure below this folder
+    #[arg(long, value_name = "FOLDER", default_value = "failures")]
+    into: PathBuf,
+    /// Plant the bug with this name
+    #[arg(long, value_name = "NAME")]
+    mutant: Option<String>,
+}
+
+#[derive(Args)]
 struct RunArgs {
-    /// Name or path of the scenario; `swarm` draws one from the seed
+    /// Name or path of the scenario, or a case of `search`; `swarm` draws a scenario from the seed
     scenario: String,
     #[arg(long)]
     seed: u64,
@@ -235,6 +269,7 @@ impl Command {
             Command::Run { what, .. } | Command::Verify { what } => what.mutant.as_deref(),
             Command::Sweep(arguments) => arguments.mutant.as_deref(),
             Command::Soak(arguments) => arguments.mutant.as_deref(),
+            Command::Search(arguments) => arguments.mutant.as_deref(),
             Command::Explain { mutant, .. } | Command::Shrink { mutant, .. } => mutant.as_deref(),
             Command::List
             | Command::Reproduce { .. }
@@ -253,6 +288,10 @@ fn main() {
     }
     let code = match command {
         Command::List => list_scenarios(),
+        Command::Run { what, trace, log, cost, .. } if script::is_case(&what.scenario) => {
+            to_exit_code(run_script_case(&what, trace.as_deref(), log, cost))
+        }
+        Command::Search(arguments) => to_exit_code(run_search(arguments)),
         Command::Run { what, trace, log, bundle, cost } => {
             run_scenario(&what, trace.as_deref(), log, bundle.as_deref(), cost)
         }
@@ -326,6 +365,35 @@ fn run_scenario(
     }
     println!("{outcome}");
     outcome.exit_code()
+}
+
+fn run_script_case(what: &RunArgs, trace: Option<&str>, log: Option<LevelFilter>, cost: bool) -> Result<i32, String> {
+    let case = Case::load(&what.scenario)?;
+    if let Some(name) = &what.mutant {
+        holdfast_base::runtime::failpoint::activate_mutant(name);
+    }
+    let output = trace.map(|path| open_trace_output(path).map_err(|error| format!("{path}: {error}"))).transpose()?;
+    let (outcome, notes) = script::run_case(&case, what.seed, output, log);
+    if cost {
+        notes.iter().for_each(|note| println!("{NOTE}{}", serde_json::json!(note)));
+        println!("{COST}{:.3}", run::processor_time().as_secs_f64());
+    }
+    println!("{outcome}");
+    Ok(outcome.exit_code())
+}
+
+fn run_search(arguments: SearchArguments) -> Result<i32, String> {
+    let SearchArguments { prefixes, budget, all, list, seed, keep_going, jobs, into, mutant } = arguments;
+    search::search(&SearchConfig {
+        prefixes,
+        budget: (!all && !list).then(|| parse_search_time(&budget)).transpose()?,
+        seed,
+        jobs,
+        keeps_going: keep_going,
+        only_lists: list,
+        extra_args: extra_arguments(mutant.as_deref(), false, None),
+        failures: into,
+    })
 }
 
 fn open_trace_output(path: &str) -> std::io::Result<Box<dyn Write + Send>> {
@@ -416,11 +484,7 @@ fn clear_junit(path: Option<&Path>) -> Result<(), String> {
 }
 
 fn parse_search_time(text: &str) -> Result<Duration, String> {
-    // A search may take hours, which is no unit in scenarios.
-    let duration = match text.strip_suffix('h').and_then(|hours| hours.parse::<u32>().ok()) {
-        Some(hours) => Duration::from_secs(3600) * hours,
-        None => scenario::parse_duration(text).map_err(|error| format!("--for: {error}"))?,
-    };
+    let duration = scenario::parse_long_duration(text).map_err(|error| format!("--for: {error}"))?;
     if duration.is_zero() { Err("--for: must be more than 0".into()) } else { Ok(duration) }
 }
 

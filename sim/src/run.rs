@@ -59,6 +59,7 @@ pub fn run(
         stand_in,
         // The toy server has no places for delays.
         delays: if stand_in { DelayLevel::None } else { DelayLevel::from_seed(seed, scenario.stalls) },
+        limits: None,
     };
     let mut violations = match World::new(settings, trace.clone()) {
         Ok(world) => {
@@ -182,14 +183,14 @@ pub fn processor_time() -> std::time::Duration {
 }
 
 /// Processor time without a step of the simulation after which the run ends, because a task runs without waiting.
-const STANDS_STILL: std::time::Duration = std::time::Duration::from_secs(30);
+pub(crate) const STANDS_STILL: std::time::Duration = std::time::Duration::from_secs(30);
 /// Real time without a step after which the run ends, because the process waits for an event that does not come.
 const STUCK: std::time::Duration = std::time::Duration::from_secs(600);
 
 static PANIC: Mutex<Option<String>> = Mutex::new(None);
 
 /// Keeps the message and the place of the first panic for the last line.
-fn install_panic_hook() {
+pub(crate) fn install_panic_hook() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         print(info);
@@ -197,6 +198,6 @@ fn install_panic_hook() {
     }));
 }
 
-fn last_panic() -> Option<String> {
+pub(crate) fn last_panic() -> Option<String> {
     PANIC.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }

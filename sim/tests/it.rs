@@ -366,3 +366,16 @@ fn only_sources_and_scenarios_change_the_turn_of_ci() {
     let changes: Vec<bool> = turns.windows(2).map(|pair| pair[0] != pair[1]).collect();
     assert_eq!(changes, [false, false, true, true]);
 }
+
+#[test]
+fn a_search_finds_keeps_and_replays_a_race_without_a_scenario() {
+    let folder = tempfile::tempdir().unwrap();
+    let search = ["search", "script+recovery+", "--all", "--mutant=recovery-takes-used-path"];
+    let (code, out, err) = run_sim_in(folder.path(), &search);
+    assert!(code == 11 && out.contains("VIOLATION safety"), "{out}{err}");
+    let kept = out.lines().find_map(|line| line.trim().strip_prefix("folder: ")).unwrap();
+    let (code, out, err) = run_sim_in(folder.path(), &["replay", kept]);
+    assert!(code == 11 && out.ends_with("same result as before\n"), "{out}{err}");
+    let (code, _, err) = run_sim_in(folder.path(), &["search", "no-such"]);
+    assert!(code == 14 && err.contains("no case has such a name"), "{err}");
+}

@@ -102,6 +102,7 @@ pub async fn answer(raft: &Raft, question: &[u8], read_index: u64) -> Result<Vec
         return Ok(Vec::new());
     }
     plant!("standbys-ahead", return Ok(Vec::new()));
+    plant!("split-replicas-serve", return Ok(Vec::new()));
     let Question { applied, node, compared } =
         postcard::from_bytes(question).map_err(|_| ReadIndexError("a malformed question".into()))?;
     raft.inner().reads.members_compared.lock().insert(node, compared);

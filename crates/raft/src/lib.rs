@@ -31,6 +31,7 @@ mod log_retention;
 mod membership;
 pub mod node;
 mod node_file;
+pub mod observer;
 mod peers_file;
 mod read_batcher;
 pub mod read_index;

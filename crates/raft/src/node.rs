@@ -307,6 +307,7 @@ impl Raft {
         {
             return Err(ProposeError::Refused(reason));
         }
+        crate::observe!(let tag = proposing(&body));
         delay(DelayPoint::Proposal).await;
         let passed = match body {
             CommandBody::Batch(_) if !may_fill_disk => self.0.gate.acquire_write_permit(bytes).await?,
@@ -314,8 +315,10 @@ impl Raft {
         };
         let written = tokio::time::timeout(deadline, self.write_command(body, bytes)).await;
         drop(passed);
+        let written = written.unwrap_or_else(|_| Err(ProposeError::timed_out()));
+        crate::observe!(let written = answered(self, tag, written));
         delay(DelayPoint::Proposal).await;
-        written.unwrap_or_else(|_| Err(ProposeError::timed_out()))
+        written
     }
 
     /// Appends one entry and waits until this node has applied it. Returns the result of each command in it.

@@ -199,6 +199,7 @@ impl StateMachine {
         self.meta = meta;
         self.counted.grow(grown);
         notes.into_iter().for_each(|note| self.handle_event(note));
+        crate::observe!(applied(&changes));
         self.shared.publish_commit(&self.meta, site, changes.keys());
         self.trace_applied_entries(&traced_entries);
         Ok(answers)

@@ -268,6 +268,7 @@ const KEPT: &[&str] = &[
     "health",
     "backup",
     "download",
+    "rule",
 ];
 
 #[cfg(test)]

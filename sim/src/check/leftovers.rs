@@ -50,7 +50,7 @@ fn has_intent_of_disabled_mount(keys: &BTreeSet<Vec<u8>>) -> bool {
 /// The namespace of each mount, by its UUID.
 type MountNamespaces = BTreeMap<Vec<u8>, NamespaceId>;
 
-fn find_orphan_keys(keys: &BTreeSet<Vec<u8>>) -> Vec<String> {
+pub(crate) fn find_orphan_keys(keys: &BTreeSet<Vec<u8>>) -> Vec<String> {
     let local = keys.iter().map(|key| split_namespace(key));
     let mounts: MountNamespaces =
         local.filter_map(|(id, key)| Some((key.strip_prefix(&[Kind::Mount as u8])?.to_vec(), id))).collect();

@@ -38,6 +38,7 @@
 //! | `honest-status` | the status promises no more than a promotion delivers | `docs/protocol.md` | [`operator::honest_status`] |
 //! | `one-site-serves` | of two sites that know each other at most one serves, on all its nodes; a rehearsal stops none | `docs/protocol.md` | [`operator::one_site_serves`] |
 //! | `honest-readiness` | a node that refuses clients is not ready | `docs/protocol.md` | [`operator::honest_readiness`] |
+//! | `fresh-read`, `true-cache`, `one-commit`, `durable-file`, `complete-read-set` | the rules inside the server | TigerBeetle's assertions | [`rules`] |
 //! | `true-health` | L4: no node stays ready while all calls to it fail, or unready while all succeed | `docs/protocol.md` | [`true_health`] |
 //! | `serves-again` | L1, L2: after all faults end, the cluster converges and accepts new writes | TigerBeetle's liveness mode, openraft's `liveness.rs` | [`liveness`] |
 //! | `answers-in-time` | L3: each call on a healthy cluster gets an answer within its deadline | `docs/protocol.md` | [`liveness`] |
@@ -67,6 +68,7 @@ pub mod plaintext;
 pub mod raft;
 pub mod recovery;
 pub mod recovery_point;
+pub mod rules;
 pub mod sealed;
 pub mod single_use;
 pub mod support;
@@ -150,6 +152,7 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "honest-recovery", check: recovery::check },
     Property { name: "justified-stop", check: justified_stops::check },
     Property { name: "justified-alarm", check: justified_alarms::check },
+    Property { name: "rules", check: rules::check },
     Property { name: "true-health", check: true_health::check },
     Property { name: "answers-in-time", check: liveness::check },
 ];

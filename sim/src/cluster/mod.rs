@@ -115,6 +115,13 @@ pub enum ClusterChange {
     },
 }
 
+impl ClusterChange {
+    /// Returns whether nodes of one cluster may afterwards have different entries at a committed index.
+    pub fn may_begin_second_history(&self) -> bool {
+        matches!(self, Self::RestoreImage(..) | Self::Recover(_) | Self::Restore(..) | Self::Rehearse(..))
+    }
+}
+
 impl fmt::Display for ClusterChange {
     /// Writes the change as the trace has it. `explain` reads this text.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

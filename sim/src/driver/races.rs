@@ -49,6 +49,10 @@ impl Driver {
                     tokio::time::sleep(HOLD_POLL).await;
                 }
             }
+            HoldAction::SlowDown { point, ref who, ref time } => {
+                let nodes = self.select_nodes(who, bind).await?;
+                delays.task_holds().slow_down(point, nodes.into_iter().map(node_name).collect(), time.clone());
+            }
             HoldAction::Release(point) => delays.task_holds().release(Some(point)),
         }
         Ok(())

@@ -11,6 +11,7 @@ use crate::explain::{Timeline, render_html, render_text};
 use crate::program;
 use crate::program::child_process::{self, RunResult};
 use crate::scenario::{self, ScenarioError};
+use crate::script::{self, Case};
 
 /// Input that repeats a run.
 #[derive(Clone, Debug)]
@@ -57,6 +58,9 @@ impl FailureCase {
     pub fn validate(&self) -> Result<(), String> {
         let value_of = |flag: &str| self.extra_args.iter().skip_while(|word| *word != flag).nth(1).map(String::as_str);
         program::check_mutant(value_of("--mutant"))?;
+        if script::is_case(&self.scenario) {
+            return Case::load(&self.scenario).map(drop);
+        }
         let nodes = value_of("--nodes").and_then(|nodes| nodes.parse().ok());
         scenario::load_or_generate(&self.scenario, self.seed, nodes).map(drop).map_err(|ScenarioError(error)| error)
     }
@@ -69,11 +73,14 @@ impl FailureCase {
 
     /// Runs the case again and writes all its files into a new folder below `into`. Returns the folder's path.
     pub fn write_folder(&self, into: &Path, ran: &RunResult) -> Result<PathBuf, String> {
-        let (name, text) = scenario::read_text(&self.scenario, self.seed).map_err(|ScenarioError(error)| error)?;
+        let ((name, text), extension) = match script::is_case(&self.scenario) {
+            true => (Case::load(&self.scenario).map(|case| (case.name.clone(), case.text().to_string()))?, "txt"),
+            false => (scenario::read_text(&self.scenario, self.seed).map_err(|ScenarioError(error)| error)?, "toml"),
+        };
         let folder = into.join(format!("{name}-{}", self.seed));
         let failed = |error: std::io::Error| format!("{}: {error}", folder.display());
         std::fs::create_dir_all(&folder).map_err(failed)?;
-        let file = format!("{name}.toml");
+        let file = format!("{name}.{extension}");
         std::fs::write(folder.join(&file), text).map_err(failed)?;
         let mut table = Table::new();
         table.insert("scenario".into(), file.clone().into());

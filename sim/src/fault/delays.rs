@@ -250,6 +250,9 @@ impl DelaySource for Delays {
 
     fn hold(&self, point: &'static str) -> Option<BoxFuture<'static, ()>> {
         let node = server_log::current_host()?;
+        if let Some(time) = self.0.holds.slow_down_time(point, &node) {
+            return Some(Box::pin(tokio::time::sleep(self.0.draw.duration(&time))));
+        }
         let (release, gate) = (self.0.holds.try_hold_task(point, &node)?, self.0.gates.get(&*node)?.clone());
         self.0.trace.event(&node, "wait", format_args!("held {point}"));
         Some(Box::pin(async move {

@@ -4,22 +4,30 @@
 //! A failed call has one of two effects, which is drawn: it did nothing, or it did everything and only the result is an
 //! error. After EIO on a real disk, a program cannot know either.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use holdfast_base::runtime::delay::{DelayPoint, delay};
-use holdfast_base::runtime::disk::{DirEntry, DiskSource, File, FileOptions, FileSource};
+use holdfast_base::runtime::delay::{DelayPoint, delay, hold_point};
+use holdfast_base::runtime::disk::{DirEntry, DiskSource, File, FileLock, FileOptions, FileSource};
 pub use holdfast_base::runtime::mem_disk::{DiskImage, MemDisk};
 use holdfast_base::runtime::{Disk, Trace};
 
 use crate::base::rng::SeededRng;
 use crate::fault::gate::IoGate;
+
+/// The point that a task passes before a sync, except in the files of Raft's log, the journal and the audit log.
+pub const SYNC_POINT: &str = "sync";
+
+/// A listing takes the time of one sync for this number of entries, and at most [`LISTING_STEPS_MAX`] such times.
+const ENTRIES_PER_STEP: usize = 4;
+const LISTING_STEPS_MAX: usize = 32;
 
 /// Present faults of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +105,18 @@ pub struct FaultDisk {
     other: Option<(PathBuf, DiskFaults)>,
     /// The journal's folder, and its own random numbers.
     journal: Option<(PathBuf, SeededRng)>,
+    /// For each file that this process has opened, whether it has writes without a sync.
+    unsynced: Arc<Mutex<BTreeMap<PathBuf, Arc<AtomicBool>>>>,
+    locked: Arc<Mutex<BTreeSet<PathBuf>>>,
+}
+
+/// Releases the lock of a file when it is dropped.
+struct LockGuard(Arc<Mutex<BTreeSet<PathBuf>>>, PathBuf);
+
+impl Drop for LockGuard {
+    fn drop(&mut self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+    }
 }
 
 #[derive(Clone)]
@@ -107,6 +127,7 @@ struct FaultLayer {
     trace: Trace,
     /// Whether the simulation may delay the calling task.
     has_delays: bool,
+    has_sync_points: bool,
 }
 
 impl FaultDisk {
@@ -114,9 +135,11 @@ impl FaultDisk {
     pub fn new(inner: Disk, faults: DiskFaults, draw: SeededRng, gate: IoGate, trace: Trace) -> FaultDisk {
         FaultDisk {
             inner,
-            layer: FaultLayer { faults, draw, gate, trace, has_delays: true },
+            layer: FaultLayer { faults, draw, gate, trace, has_delays: true, has_sync_points: true },
             other: None,
             journal: None,
+            unsynced: Arc::default(),
+            locked: Arc::default(),
         }
     }
 
@@ -146,7 +169,22 @@ impl FaultDisk {
         {
             (layer.draw, layer.trace, layer.has_delays) = (draw.clone(), Trace::default(), false);
         }
+        layer.has_sync_points = !self.is_log(path) && !path.components().any(|part| part.as_os_str() == "log");
         (self.inner.clone(), layer)
+    }
+
+    /// Returns whether the path belongs to the audit log or the journal, which may lose their last lines.
+    fn is_log(&self, path: &Path) -> bool {
+        let folders = self.other.iter().map(|(folder, _)| folder).chain(self.journal.iter().map(|(folder, _)| folder));
+        folders.into_iter().any(|folder| path.starts_with(folder))
+    }
+
+    /// Moves the mark of unsynced writes to the new name, or drops it. Returns whether it was set.
+    fn move_unsynced(&self, from: &Path, to: Option<&Path>) -> bool {
+        let mut files = self.unsynced.lock().unwrap_or_else(PoisonError::into_inner);
+        let mark = files.remove(from).unwrap_or_default();
+        files.extend(to.map(|to| (to.to_path_buf(), Arc::clone(&mark))));
+        mark.load(Ordering::Relaxed)
     }
 
     /// Returns the disk for a runtime.
@@ -173,6 +211,9 @@ impl FaultLayer {
         what: &str,
         run: impl Future<Output = io::Result<T>>,
     ) -> io::Result<T> {
+        if call == IoKind::Sync && self.has_sync_points {
+            hold_point(SYNC_POINT).await;
+        }
         self.wait_for_process().await;
         let faults = self.faults.current();
         let latency = if call == IoKind::Sync { &faults.sync_latency } else { &faults.latency };
@@ -202,23 +243,27 @@ impl FaultLayer {
         }
     }
 
-    /// Lists a directory within the time of a sync. As in POSIX, an entry that appears or vanishes meanwhile may be
-    /// listed or not. A vanished entry may also fail the list, because its size is read after its name.
+    /// Lists a directory in steps that take the time of a sync. As in POSIX, an entry that appears or vanishes meanwhile
+    /// may be listed or not. A vanished entry may also fail the list, because its size is read after its name.
     async fn list_slowly(&self, disk: &Disk, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let before = disk.list(path).await?;
-        self.sleep_for(&self.faults.current().sync_latency).await;
-        let mut after: BTreeMap<String, DirEntry> =
-            disk.list(path).await?.into_iter().map(|entry| (entry.name.clone(), entry)).collect();
+        let list = async || -> io::Result<BTreeMap<String, DirEntry>> {
+            Ok(disk.list(path).await?.into_iter().map(|entry| (entry.name.clone(), entry)).collect())
+        };
+        let before = list().await?;
+        let (mut seen, mut after) = (before.clone(), BTreeMap::new());
+        for _ in 0..(before.len() / ENTRIES_PER_STEP).clamp(1, LISTING_STEPS_MAX) {
+            self.sleep_for(&self.faults.current().sync_latency).await;
+            after = list().await?;
+            seen.extend(after.clone());
+        }
         let mut listed = Vec::new();
-        for entry in before {
-            match after.remove(&entry.name) {
-                Some(present) => listed.push(present),
-                None if self.draw.one_in(2) => return Err(io::ErrorKind::NotFound.into()),
-                None => listed.extend(self.draw.one_in(2).then_some(entry)),
+        for (name, entry) in seen {
+            match after.contains_key(&name) {
+                true if before.contains_key(&name) => listed.push(entry),
+                false if self.draw.one_in(2) => return Err(io::ErrorKind::NotFound.into()),
+                _ => listed.extend(self.draw.one_in(2).then_some(entry)),
             }
         }
-        listed.extend(after.into_values().filter(|_| self.draw.one_in(2)));
-        listed.sort();
         Ok(listed)
     }
 
@@ -247,16 +292,22 @@ const ENOSPC: i32 = 28;
 impl DiskSource for FaultDisk {
     fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let (inner, layer) = self.disk_for(&path);
+        let unsynced =
+            Arc::clone(self.unsynced.lock().unwrap_or_else(PoisonError::into_inner).entry(path.clone()).or_default());
         Box::pin(async move {
             let call = if open.create { IoKind::Write } else { IoKind::Read };
             let file = layer.run_with_faults(call, "open", inner.open(&path, open)).await?;
             let name = path.to_string_lossy().into_owned();
-            Ok(Box::new(FaultFile { inner: file, name: name.into(), layer }) as Box<dyn FileSource>)
+            Ok(Box::new(FaultFile { inner: file, name: name.into(), layer, unsynced }) as Box<dyn FileSource>)
         })
     }
 
     fn rename(&self, from: PathBuf, to: PathBuf) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer) = self.disk_for(&from);
+        // After a power cut, the new name could have a file without its data.
+        if self.move_unsynced(&from, Some(&to)) && !self.is_log(&from) {
+            layer.trace.event("rule", format_args!("durable-file: {} is renamed before its sync", from.display()));
+        }
         Box::pin(async move {
             layer.trace.event("disk", format_args!("rename {} {}", from.display(), to.display()));
             layer.run_with_faults(IoKind::Free, "rename", inner.rename(&from, &to)).await
@@ -265,6 +316,7 @@ impl DiskSource for FaultDisk {
 
     fn remove(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer) = self.disk_for(&path);
+        self.move_unsynced(&path, None);
         Box::pin(async move {
             layer.trace.event("disk", format_args!("remove {}", path.display()));
             layer.run_with_faults(IoKind::Free, "remove", inner.remove(&path)).await
@@ -297,9 +349,19 @@ impl DiskSource for FaultDisk {
         })
     }
 
+    fn lock(&self, path: PathBuf) -> BoxFuture<'static, io::Result<FileLock>> {
+        let is_free = self.locked.lock().unwrap_or_else(PoisonError::into_inner).insert(path.clone());
+        let lock = is_free.then(|| FileLock::new(LockGuard(Arc::clone(&self.locked), path)));
+        Box::pin(std::future::ready(lock.ok_or_else(|| io::ErrorKind::WouldBlock.into())))
+    }
+
     fn free_space(&self, path: PathBuf) -> BoxFuture<'static, io::Result<u64>> {
         let (inner, layer) = self.disk_for(&path);
         Box::pin(async move {
+            if let Some(missing) = inner.list(&path).await.err().filter(|error| error.kind() == io::ErrorKind::NotFound)
+            {
+                return Err(missing);
+            }
             let free = layer.run_with_faults(IoKind::Read, "free_space", inner.free_space(&path)).await?;
             Ok(match layer.faults.current() {
                 ActiveFaults { full: true, .. } => 0,
@@ -315,6 +377,7 @@ struct FaultFile {
     inner: File,
     name: Arc<str>,
     layer: FaultLayer,
+    unsynced: Arc<AtomicBool>,
 }
 
 impl FileSource for FaultFile {
@@ -325,6 +388,7 @@ impl FileSource for FaultFile {
 
     fn write_at(&self, offset: u64, bytes: Bytes) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer, name) = (self.inner.clone(), self.layer.clone(), Arc::clone(&self.name));
+        self.unsynced.store(true, Ordering::Relaxed);
         Box::pin(async move {
             // The digest covers the bytes themselves, including ciphertext and nonces.
             let hash = crc32c::crc32c(&bytes);
@@ -338,8 +402,10 @@ impl FileSource for FaultFile {
 
     fn sync(&self) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer, name) = (self.inner.clone(), self.layer.clone(), Arc::clone(&self.name));
+        let unsynced = Arc::clone(&self.unsynced);
         Box::pin(async move {
             layer.run_with_faults(IoKind::Sync, "sync", inner.sync()).await?;
+            unsynced.store(false, Ordering::Relaxed);
             layer.trace.event("disk", format_args!("sync {name}"));
             Ok(())
         })

@@ -1,6 +1,8 @@
 //! Tasks that a scenario stops at a hold point of the server's code (`holdfast::runtime::delay`), to provoke a race.
 
+use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use super::gate::IoGate;
 
@@ -17,6 +19,8 @@ struct TaskHold {
     free_places: usize,
     /// The held tasks wait here.
     release: IoGate,
+    /// The time after which each task continues by itself, for the step `slow-down`.
+    time: Option<Range<Duration>>,
 }
 
 impl TaskHolds {
@@ -24,7 +28,18 @@ impl TaskHolds {
     pub fn add(&self, point: &'static str, nodes: Vec<String>, count: usize) {
         let release = IoGate::default();
         release.close();
-        self.lock().push(TaskHold { point, nodes, free_places: count, release });
+        self.lock().push(TaskHold { point, nodes, free_places: count, release, time: None });
+    }
+
+    /// Lets each task of these nodes wait at the point for a time in this range.
+    pub fn slow_down(&self, point: &'static str, nodes: Vec<String>, time: Range<Duration>) {
+        self.lock().push(TaskHold { point, nodes, free_places: 0, release: IoGate::default(), time: Some(time) });
+    }
+
+    pub(super) fn slow_down_time(&self, point: &str, node: &str) -> Option<Range<Duration>> {
+        let holds = self.lock();
+        let mut own = holds.iter().filter(|hold| hold.point == point && hold.nodes.iter().any(|name| name == node));
+        own.find_map(|hold| hold.time.clone())
     }
 
     /// Returns whether all tasks that are to be held at this point have reached it.

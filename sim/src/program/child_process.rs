@@ -18,6 +18,8 @@ pub struct RunResult {
     pub cost: Duration,
     /// Steps and places in the code that the run reached.
     pub reached: Coverage,
+    /// The lines that the run has printed after [`NOTE`].
+    pub notes: Vec<String>,
 }
 
 impl RunResult {
@@ -84,13 +86,16 @@ pub fn run(arguments: &[String], log: Option<&Path>) -> RunResult {
         let said = text.lines().last().unwrap_or_default();
         format!("{} VIOLATION ended without a result, exit code {code} {said}", arguments.join(" "))
     });
-    RunResult { code, last_line, cost: cost.unwrap_or_else(|| begun.elapsed()), reached }
+    let notes = text.lines().filter_map(|line| line.strip_prefix(NOTE)).map(str::to_string).collect();
+    RunResult { code, last_line, cost: cost.unwrap_or_else(|| begun.elapsed()), reached, notes }
 }
 
 /// Flag that makes a run print its processor time and the places that it reached.
 pub const COST_FLAG: &str = "--cost";
 /// Start of the line with a run's processor time in seconds. A killed run does not print it.
 pub const COST: &str = "core_seconds=";
+/// Start of the lines with which a script reports its cases to a search.
+pub const NOTE: &str = "note=";
 const REACHED: &str = "reached=";
 
 #[cfg(test)]
@@ -113,6 +118,7 @@ mod tests {
             last_line: last_line.into(),
             cost: Duration::ZERO,
             reached: Coverage::default(),
+            notes: Vec::new(),
         };
         assert_eq!(
             ran("scenario=x seed=1 VIOLATION safety durable: op1: lost").violated_property(),

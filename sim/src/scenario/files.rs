@@ -32,20 +32,23 @@ fn load_with_nodes(name: &str, nodes: Option<usize>) -> Result<Scenario, Scenari
     Ok(scenario)
 }
 
-/// Does the same as [`load`], and also accepts [`swarm`], which draws a scenario from the seed. `nodes` replaces the
+/// Does the same as [`load`], and also accepts the scenarios that are generated from the seed. `nodes` replaces the
 /// scenario's number of nodes.
 pub fn load_or_generate(name: &str, seed: u64, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
-    if name == swarm::SWARM {
-        parse_with_nodes(name, &swarm::draw_scenario(seed), nodes)
-    } else {
-        load_with_nodes(name, nodes)
+    match generate(name, seed) {
+        Some(text) => parse_with_nodes(name, &text, nodes),
+        None => load_with_nodes(name, nodes),
     }
+}
+
+fn generate(name: &str, seed: u64) -> Option<String> {
+    if name == swarm::SWARM { Some(swarm::draw_scenario(seed)) } else { swarm::lag::generate(name, seed) }
 }
 
 /// Returns the name of a scenario and its text.
 pub fn read_text(name: &str, seed: u64) -> Result<(String, String), ScenarioError> {
-    if name == swarm::SWARM {
-        return Ok((name.to_string(), swarm::draw_scenario(seed)));
+    if let Some(text) = generate(name, seed) {
+        return Ok((name.to_string(), text));
     }
     Ok((load(name)?.name, find(name)?.text()?))
 }

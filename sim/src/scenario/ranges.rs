@@ -16,6 +16,14 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Does the same as [`parse_duration`], and also accepts hours, which are no unit in scenarios.
+pub fn parse_long_duration(text: &str) -> Result<Duration, String> {
+    match text.strip_suffix('h').and_then(|hours| hours.parse::<u32>().ok()) {
+        Some(hours) => Ok(Duration::from_secs(3600) * hours),
+        None => parse_duration(text),
+    }
+}
+
 /// Parses `A..B`. `A` alone is the range of that one value.
 pub fn parse_duration_range(text: &str) -> Result<Range<Duration>, String> {
     parse_range(text, parse_duration)

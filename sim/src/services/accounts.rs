@@ -33,6 +33,7 @@ struct AccountsState {
     /// Whether the step `strict-database` has run.
     is_strict: bool,
     outages: Vec<Outage>,
+    loses_next_answer: bool,
 }
 
 /// What a service does with a request.
@@ -96,6 +97,15 @@ impl Accounts {
         state.fault_mode = mood;
     }
 
+    /// Lets the next call have its effect without an answer, or withdraws that.
+    pub fn set_answer_loss(&self, loses: bool) {
+        self.state().loses_next_answer = loses;
+    }
+
+    pub(super) fn take_answer_loss(&self) -> bool {
+        std::mem::take(&mut self.state().loses_next_answer)
+    }
+
     pub fn fault_mode(&self) -> ServiceFaultMode {
         self.state().fault_mode
     }
@@ -111,7 +121,7 @@ impl Accounts {
         match self.fault_mode() {
             ServiceFaultMode::Well => {
                 tokio::time::sleep(ms(1, 20)).await;
-                CallOutcome::Done
+                if self.take_answer_loss() { CallOutcome::Unanswered } else { CallOutcome::Done }
             }
             ServiceFaultMode::Down => CallOutcome::Lost,
             ServiceFaultMode::Shaky => {

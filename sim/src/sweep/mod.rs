@@ -312,7 +312,13 @@ mod tests {
         for seed in 1..=200u64 {
             let code = [0, 12, 11][usize::from(seed == 7) + 2 * usize::from(seed == 9)];
             let cost = Duration::from_millis(10 * seed);
-            tally.add(&RunResult { code, last_line: String::new(), cost, reached: Coverage::default() });
+            tally.add(&RunResult {
+                code,
+                last_line: String::new(),
+                cost,
+                reached: Coverage::default(),
+                notes: Vec::new(),
+            });
         }
         assert_eq!(tally.to_string(), "runs=200 failed=2 core seconds: median=1.00 p99=1.98 max=2.00");
         assert_eq!(tally.code, 11);

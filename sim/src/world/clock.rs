@@ -36,12 +36,19 @@ pub struct SimClock {
     skew: ClockSkew,
     booted: Duration,
     rebooted_at: Duration,
+    jumps: ClockSkew,
 }
 
 impl SimClock {
     /// Creates the clocks of a machine that had been running for `booted` when the simulation started.
     pub fn new(time: TraceLog, skew: ClockSkew, booted: Duration) -> SimClock {
-        SimClock { time, skew, booted, rebooted_at: Duration::ZERO }
+        SimClock { time, skew, booted, rebooted_at: Duration::ZERO, jumps: ClockSkew::default() }
+    }
+
+    /// Adds `jumps` to both clocks. Unlike with a skew, that time has really passed for the machine.
+    #[must_use]
+    pub fn with_jumps(self, jumps: ClockSkew) -> SimClock {
+        SimClock { jumps, ..self }
     }
 
     /// Lets the boot clock begin again at this simulated time.
@@ -53,6 +60,7 @@ impl SimClock {
     /// Returns the time of the host that runs now. Outside of a host it is the time of the present step.
     fn elapsed(&self) -> Duration {
         turmoil::sim_elapsed().unwrap_or_else(|| self.time.now())
+            + Duration::from_nanos(self.jumps.offset_ns().unsigned_abs())
     }
 }
 

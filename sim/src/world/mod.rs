@@ -1,10 +1,13 @@
 //! Implements the library's `Runtime` on turmoil, which runs the hosts, their clocks and their network.
 
 pub mod clock;
+#[cfg(test)]
+mod contracts;
 pub mod host;
 pub mod net;
 pub mod node;
 pub mod offload;
+mod rules;
 pub mod simulated;
 pub mod toy_server;
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
+use holdfast_base::limits::Limits;
 use holdfast_base::runtime::{Clock, Entropy, Network, Offload, Runtime, raft_rt};
 use holdfast_raft::settings::Timing;
 use holdfast_raft::version::KNOWN;
@@ -18,6 +19,7 @@ use super::host;
 use super::net::{AddressTable, SimNetwork};
 use super::node::Node;
 use super::offload::SimOffload;
+use super::rules::RuleObserver;
 use crate::base::outcome::Violation;
 use crate::base::rng::{SeededRng, stream_seed};
 use crate::base::server_log;
@@ -66,6 +68,8 @@ pub struct WorldSettings {
     /// Whether the toy server of [`super::toy_server`] runs on the nodes instead of Holdfast.
     pub stand_in: bool,
     pub delays: DelayLevel,
+    /// The limits of all nodes. If missing, the seed draws them for each node.
+    pub limits: Option<&'static Limits>,
 }
 
 impl WorldSettings {
@@ -124,6 +128,9 @@ struct ClusterInner {
     kms: Vec<Kms>,
     accounts: Accounts,
     delays: Delays,
+    rules: RuleObserver,
+    /// The sum of [`SimCluster::jump_clocks`].
+    jumps: ClockSkew,
     commands: Mutex<VecDeque<(WorldCommand, oneshot::Sender<()>)>>,
     faults: Mutex<LinkFaults>,
     /// Searches for secrets in all bytes that leave a machine.
@@ -192,7 +199,11 @@ impl World {
         let delays = Delays::new(settings.seed, settings.delays, timing, gates, trace.clone());
         holdfast_base::runtime::delay::install(delays.clone());
         holdfast_base::runtime::failpoint::reuse_namespace_numbers();
+        let rules = RuleObserver::new(trace.clone());
+        holdfast_raft::observer::add_observer(rules.clone());
         let inner = ClusterInner {
+            rules,
+            jumps: ClockSkew::default(),
             nodes,
             names,
             trace,
@@ -396,6 +407,17 @@ impl SimCluster {
         &self.0.accounts
     }
 
+    /// Lets this time pass at once on all machines. Timers that are running do not notice it.
+    pub fn jump_clocks(&self, time: Duration) {
+        self.0.trace.event("world", "world", format_args!("all clocks jump by {time:?}"));
+        self.0.jumps.move_by_ns(time.as_nanos() as i64);
+    }
+
+    /// Returns a runtime for the machine of the load.
+    pub fn new_runtime(&self) -> Runtime {
+        self.build_runtime(LOAD, 0, SimDisk::None, IoGate::default(), self.0.settings.seed)
+    }
+
     /// Changes the behaviour of one KMS or of all.
     fn set_kms_fault_mode(&self, number: Option<u8>, mood: KmsFaultMode) {
         for (name, kms) in KMS.into_iter().zip(&self.0.kms) {
@@ -465,11 +487,11 @@ impl SimCluster {
         Runtime {
             net: Network::new(net),
             disk,
-            clock: Clock::new(clock),
+            clock: Clock::new(clock.with_jumps(self.0.jumps.clone())),
             entropy: Entropy::seeded(stream_seed(seed, &format!("entropy {name} {start}"))),
             offload: Offload::new(SimOffload::new(draw("offload"), gate)),
             trace,
-            limits: limits::draw_limits(seed, name),
+            limits: self.0.settings.limits.unwrap_or_else(|| limits::draw_limits(seed, name)),
         }
     }
 }
@@ -492,9 +514,7 @@ impl Cluster for SimCluster {
     }
 
     fn new_client(&self) -> HttpClient {
-        let seed = self.0.settings.seed;
-        let runtime = self.build_runtime(LOAD, 0, SimDisk::None, IoGate::default(), seed);
-        HttpClient::new(runtime, self.0.tls.as_ref().map(|tls| Arc::clone(&tls.client)))
+        HttpClient::new(self.new_runtime(), self.0.tls.as_ref().map(|tls| Arc::clone(&tls.client)))
     }
 
     fn address(&self, node: usize) -> IpAddr {
@@ -561,6 +581,9 @@ impl Cluster for SimCluster {
         Box::pin(async move {
             let nodes = self.nodes();
             let failed = |error: std::io::Error| format!("damage: {error}");
+            if change.may_begin_second_history() {
+                self.0.rules.allow_second_history();
+            }
             match change {
                 ClusterChange::Crash(nodes) => self.queue_command(WorldCommand::Crash(nodes)).await,
                 ClusterChange::PowerCut(nodes) => self.queue_command(WorldCommand::PowerCut(nodes)).await,
@@ -751,4 +774,4 @@ const LONG_STEP: Duration = Duration::from_millis(4);
 const LONG_SCENARIO: Duration = Duration::from_secs(180);
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -195,7 +195,7 @@ where
         if !core.node.is_active_in(term) {
             return Ok(taken > 0);
         }
-        let busy = match step(page).await {
+        let busy = match holdfast_raft::in_scope!(std::any::type_name::<F>(), step(page)).await {
             Err(Error::EntryTooLarge) if page > 1 => {
                 page /= 2;
                 true

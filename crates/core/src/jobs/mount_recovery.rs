@@ -144,7 +144,9 @@ async fn copy_page(
     let from = [source.as_slice(), recovery.position.as_slice()].concat();
     let keys = old.scan_keys(&from, &schema::prefix_end(&source), page as u32).await?;
     if keys.is_empty() {
-        check_room(core, &mut txn, &mount.path).await?;
+        let path = mount.path.as_str();
+        plant!("recovery-takes-used-path", let path = "unused/");
+        check_room(core, &mut txn, path).await?;
         mount.store(&mut txn)?;
         txn.delete(mark_key());
         core.state.commit(txn).await?;

@@ -56,7 +56,7 @@ impl<K: Ord + Clone> Scheduler<K> {
             let wait = {
                 let (mut queue, now) = (self.queue.lock(), Instant::now());
                 while let Some(key) = queue.start_next(now) {
-                    let work = step(key.clone());
+                    let work = holdfast_raft::in_scope!(std::any::type_name_of_val(&step), step(key.clone()));
                     running.push(async move { (key, work.await) });
                 }
                 queue.next_change().map_or(IDLE_WAIT, |at| at.saturating_duration_since(now))

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use crate::request::rate_limits::Allowance;
 use holdfast_backend::logical::{Client, Request};
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::Raft;
 use holdfast_raft::divergence::{self, ReadPoint};
@@ -96,6 +97,7 @@ impl ReadQueue {
             tokio::spawn(self.clone().send_until_empty(raft.clone()));
         }
         let (point, allowance) = receiver.await.ok()?;
+        plant!("counted-read-does-not-wait", return Some(ReadPermit { read_index: u64::MAX, allowance }));
         Some(ReadPermit { read_index: point.reach(raft).await.ok()??, allowance })
     }
 

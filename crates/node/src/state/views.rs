@@ -19,6 +19,7 @@ use holdfast_base::runtime::shares::SemaphoreTable;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::barrier::{BarrierTxn, Keyring};
 use holdfast_raft::state::State;
+use holdfast_raft::{in_scope, observe};
 
 /// A decoded record and the revision it was decoded from.
 pub struct VersionedRecord<T> {
@@ -76,6 +77,7 @@ impl<T: Send + Sync + 'static> View<T> {
     /// If the store or the barrier fails, or the record has an unknown format.
     pub async fn get(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<VersionedRecord<T>>> {
         if let Some((found, bytes)) = self.get_or_begin_load(key) {
+            observe!(record_hit(state, key, found.revision));
             meter::charge(bytes).await;
             return Ok(Some(found));
         }
@@ -224,6 +226,11 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         TableView { names, ..self }
     }
 
+    fn stored_prefixes(&self, namespace: NamespaceId) -> Vec<Vec<u8>> {
+        let prefixes = self.names.iter().map(|name| [self.prefix.as_slice(), name.as_bytes()].concat());
+        prefixes.map(|prefix| namespace.stored_key(&prefix).into_owned()).collect()
+    }
+
     fn has_key(&self, key: &[u8]) -> bool {
         let rest = key.strip_prefix(self.prefix.as_slice());
         rest.is_some_and(|rest| self.names.iter().any(|name| rest.starts_with(name.as_bytes())))
@@ -234,14 +241,19 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     /// # Errors
     /// If the store or the barrier fails, or a record has an unknown format.
     pub async fn get(&self, state: &State, keyring: &Keyring) -> Result<Arc<D>> {
+        observe!(read_table(state, &self.stored_prefixes(NamespaceId::ROOT)));
         let writes = {
             let cache = self.lock();
             if let Some(built) = &cache.built {
+                observe!(table_hit(state, built, &self.stored_prefixes(NamespaceId::ROOT)));
                 return Ok(Arc::clone(built));
             }
             cache.writes
         };
-        let built = Arc::new((self.build)(Box::pin(self.load(state, keyring, NamespaceId::ROOT)).await?.0));
+        observe!(let digest = table_digest(state, &self.stored_prefixes(NamespaceId::ROOT)));
+        let load = in_scope!("table", Box::pin(self.load(state, keyring, NamespaceId::ROOT)));
+        let built = Arc::new((self.build)(load.await?.0));
+        observe!(table_built(&built, digest));
         delay(DelayPoint::View).await;
         let mut cache = self.lock();
         plant!("table-cached-after-write", let writes = cache.writes);
@@ -261,7 +273,9 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
 
     async fn get_of_child(&self, state: &State, keyring: &Keyring, namespace: NamespaceId) -> Result<Arc<D>> {
         let cached = || self.lock().children.get(&namespace).filter(|_| !misses_cache()).map(Arc::clone);
+        observe!(read_table(state, &self.stored_prefixes(namespace)));
         if let Some(built) = cached() {
+            observe!(table_hit(state, &built, &self.stored_prefixes(namespace)));
             return Ok(built);
         }
         let load = async {
@@ -270,8 +284,10 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
                 return Ok(built);
             }
             self.lock().unchanged_children.insert(namespace);
-            let (table, bytes) = self.load(state, keyring, namespace).await?;
+            observe!(let digest = table_digest(state, &self.stored_prefixes(namespace)));
+            let (table, bytes) = in_scope!("table", self.load(state, keyring, namespace)).await?;
             let built = Arc::new((self.build)(table));
+            observe!(table_built(&built, digest));
             delay(DelayPoint::View).await;
             let mut cache = self.lock();
             if cache.unchanged_children.remove(&namespace) {
@@ -308,9 +324,8 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     async fn load(&self, state: &State, keyring: &Keyring, namespace: NamespaceId) -> Result<(Table<T>, usize)> {
         let mut bytes = RECORD_ALLOWANCE;
         let mut table = Table::new();
-        for name in self.names {
-            let prefix = [self.prefix.as_slice(), name.as_bytes()].concat();
-            let mut pages = state.pages(&namespace.stored_key(&prefix));
+        for prefix in self.stored_prefixes(namespace) {
+            let mut pages = state.pages(&prefix);
             while let Some(page) = pages.records().await? {
                 meter::charge(page.iter().map(|(_, stored)| stored.value.len()).sum()).await;
                 for (key, stored) in page {

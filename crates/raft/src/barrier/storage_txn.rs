@@ -37,6 +37,8 @@ pub struct Txn {
     sealed: BTreeMap<u32, u32>,
     needs_version: u32,
     allowance: DiskAllowance,
+    #[cfg(feature = "mutants")]
+    first_read: u64,
 }
 
 impl Txn {
@@ -53,6 +55,8 @@ impl Txn {
             sealed: BTreeMap::new(),
             needs_version: 0,
             allowance: DiskAllowance::Ordinary,
+            #[cfg(feature = "mutants")]
+            first_read: crate::observer::next_read(),
         }
     }
 
@@ -222,7 +226,7 @@ impl Txn {
     }
 
     pub fn into_batch(self) -> Batch {
-        Batch {
+        let batch = Batch {
             epoch: self.epoch,
             term: self.term,
             checks: self.checks.into_iter().map(|(key, revision)| KeyCheck { key, revision }).collect(),
@@ -236,6 +240,8 @@ impl Txn {
                 })
                 .collect(),
             sealed: self.sealed.into_iter().collect(),
-        }
+        };
+        crate::observe!(prepared(self.first_read, &batch));
+        batch
     }
 }

@@ -37,6 +37,7 @@ pub use shared::{ChangeListener, Fingerprint};
 pub use site::Site;
 pub use size::StateSize;
 
+use crate::observe;
 use crate::sites::Mode;
 use engine::Engine;
 use holdfast_base::limits::Limits;
@@ -66,9 +67,15 @@ impl State {
         State { shared }
     }
 
+    #[cfg(feature = "mutants")]
+    pub(crate) fn inner(&self) -> &StateInner {
+        &self.shared
+    }
+
     /// # Errors
     /// If the engine has an I/O error; the node is then faulted.
     pub async fn get(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
+        observe!(read_key(self, key));
         if let Some(found) = self.get_cached(key) {
             return found;
         }
@@ -78,6 +85,7 @@ impl State {
 
     /// Returns the values of several keys, read together.
     pub async fn get_all(&self, keys: Vec<Bytes>) -> io::Result<Vec<Option<VersionedValue>>> {
+        observe!(read_keys(self, &keys));
         self.read(move |engine| keys.iter().map(|key| engine.get(key)).collect()).await
     }
 
@@ -93,12 +101,14 @@ impl State {
 
     /// Returns at most `limit` pairs with `from <= key < to`, in order, all from the same applied index.
     pub async fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Vec<Pair>> {
+        observe!(read_range(self, from, to));
         let (from, to) = (from.to_vec(), to.to_vec());
         self.read(move |engine| engine.scan(&from, &to, limit)).await
     }
 
     /// Returns at most `limit` keys of `from..to`, in order, all from the same commit. Takes memory only for the keys.
     pub async fn keys(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Vec<Bytes>> {
+        observe!(read_range(self, from, to));
         let (from, to) = (from.to_vec(), to.to_vec());
         self.read(move |engine| engine.keys(&from, &to, limit)).await
     }

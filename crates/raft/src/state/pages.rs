@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use crate::observe;
 use crate::state::{Pair, State, VersionedValue};
 use holdfast_base::limits::PAGE_BYTES;
 use holdfast_base::records::schema;
@@ -52,6 +53,7 @@ impl State {
         to: &[u8],
         limit: usize,
     ) -> io::Result<(Vec<Bytes>, u64)> {
+        observe!(read_range(self, from, to));
         let (from, to) = (from.to_vec(), to.to_vec());
         self.read(move |engine| {
             let (mut keys, mut highest) = (Vec::new(), 0);
@@ -84,6 +86,7 @@ impl PageCursor<'_> {
     /// If the engine has an I/O error; the node is then faulted.
     pub async fn records(&mut self) -> io::Result<Option<Vec<Pair>>> {
         let Some(from) = self.next.take() else { return Ok(None) };
+        observe!(read_range(self.state, &from, &self.to));
         let (size, to) = (self.state.limits().scan_page, self.to.clone());
         let read = self.state.read(move |engine| {
             let (mut page, mut bytes, mut is_full) = (Vec::new(), 0, false);

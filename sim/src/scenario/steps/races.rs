@@ -1,5 +1,6 @@
 //! Steps that provoke a race: a second operator, held tasks, and single requests.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use hyper::Method;
@@ -39,6 +40,18 @@ pub(super) const KINDS: &[StepKind] = &[
         },
     )
     .simulator_only(NO_HOLDS),
+    step(
+        "slow-down",
+        &["point", "who", "for"],
+        &["as"],
+        "lets each task of these nodes wait at the point for this time, until `release`",
+        |fields| {
+            let (point, who, time) =
+                (fields.take_hold_point()?, fields.take_selector()?, fields.take_duration_range()?);
+            Ok(Action::Race(RaceAction::Hold(HoldAction::SlowDown { point, who, time })))
+        },
+    )
+    .simulator_only(NO_HOLDS),
     step("release", &["point"], &[], "lets the tasks at the point continue, and stops no further ones", |fields| {
         Ok(Action::Race(RaceAction::Hold(HoldAction::Release(fields.take_hold_point()?))))
     })
@@ -73,6 +86,8 @@ pub enum HoldAction {
     Begin { point: &'static str, who: NodeSelector, count: usize },
     /// Waits until these tasks are held, for this time at most.
     Await { point: &'static str, within: Duration },
+    /// Lets each task of these nodes wait at the point.
+    SlowDown { point: &'static str, who: NodeSelector, time: Range<Duration> },
     /// Lets the tasks at this point continue.
     Release(&'static str),
 }

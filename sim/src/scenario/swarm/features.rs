@@ -18,6 +18,7 @@ pub(super) enum DataLoss {
     FreeOperator,
 }
 
+#[derive(Default)]
 pub(super) struct Features {
     /// Number of nodes at `main` and at `dr`, which may have none.
     pub sites: [u64; 2],

@@ -3,6 +3,7 @@
 
 mod faults;
 mod features;
+pub mod lag;
 mod procedures;
 
 use toml::{Table, Value};
@@ -34,13 +35,7 @@ pub fn draw_scenario(seed: u64) -> String {
         has_emergencies: draw.one_in(2),
         has_archive: features.data_loss != Some(DataLoss::FreeOperator)
             && SeededRng::new(seed, "swarm archive").one_in(4),
-        primary: 0,
-        seal: features.seal,
-        has_old_nodes: features.old_version.is_some(),
-        snapshot_seal: None,
-        steps: Vec::new(),
-        features,
-        draw,
+        ..ScenarioGenerator::new(features, draw)
     };
     swarm.add_all_steps();
     scenario.insert("name".into(), SWARM.into());
@@ -70,6 +65,23 @@ struct ScenarioGenerator {
 }
 
 impl ScenarioGenerator {
+    /// Returns a generator that adds no faults and no careless commands by itself.
+    fn new(features: Features, draw: SeededRng) -> ScenarioGenerator {
+        ScenarioGenerator {
+            faults: Vec::new(),
+            commands: Vec::new(),
+            has_emergencies: false,
+            has_archive: false,
+            primary: 0,
+            seal: features.seal,
+            has_old_nodes: features.old_version.is_some(),
+            snapshot_seal: None,
+            steps: Vec::new(),
+            features,
+            draw,
+        }
+    }
+
     fn add_all_steps(&mut self) {
         self.add_set_up();
         self.add_archive();

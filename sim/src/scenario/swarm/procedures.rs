@@ -107,7 +107,7 @@ impl ScenarioGenerator {
         }
     }
 
-    fn add_rekey(&mut self) {
+    pub(super) fn add_rekey(&mut self) {
         let dying = self.draw.choose(&["leader", "any", "absent"]);
         if dying == "absent" {
             self.add_step("crash", &[("who", "any"), ("as", dying)]);
@@ -116,7 +116,7 @@ impl ScenarioGenerator {
         self.add_step("replace-shares", &[("who", dying)]);
     }
 
-    fn add_seal_migration(&mut self) {
+    pub(super) fn add_seal_migration(&mut self) {
         let seal = match self.seal {
             "first" if self.features.self_init => "both",
             _ if self.features.self_init => "moving",
@@ -139,7 +139,7 @@ impl ScenarioGenerator {
         self.seal = if seal == "no-more" { "shares" } else { seal };
     }
 
-    fn add_planned_switch(&mut self) {
+    pub(super) fn add_planned_switch(&mut self) {
         let site = self.draw.index(SITES.len());
         if self.features.sites[site] >= 3 && self.draw.one_in(2) {
             self.add_step("crash", &[("who", &format!("any@{}", SITES[site]))]);
@@ -157,7 +157,7 @@ impl ScenarioGenerator {
     }
 
     /// The other members answer, so the recovery must change nothing.
-    fn add_needless_recovery(&mut self) {
+    pub(super) fn add_needless_recovery(&mut self) {
         let is_elsewhere = self.features.has_second_site() && self.draw.one_in(2);
         let node = self.draw_node(if is_elsewhere { 1 - self.primary } else { self.primary });
         for _ in 0..=self.draw.number_below(2) {
@@ -168,7 +168,7 @@ impl ScenarioGenerator {
 
     /// The leader has the longest log, so it loses no write when it continues alone. If two nodes are no quorum, the
     /// operator first tries a node with a shorter log.
-    fn add_quorum_recovery(&mut self) {
+    pub(super) fn add_quorum_recovery(&mut self) {
         let tries_wrong_node = self.node_count() > 3;
         if tries_wrong_node {
             self.add_step("crash", &[("who", "any"), ("as", "behind")]);
@@ -212,7 +212,7 @@ impl ScenarioGenerator {
         }
     }
 
-    fn add_copy(&mut self) {
+    pub(super) fn add_copy(&mut self) {
         self.add_step("crash", &[("who", self.draw.choose(&["leader", "any"])), ("as", "copy")]);
         self.add_seal_config("copy", self.snapshot_seal);
         self.add_step("start-copy", &[SNAPSHOT, ("who", "copy")]);
@@ -227,7 +227,7 @@ impl ScenarioGenerator {
         self.add_seal_config("copy", Some(self.seal));
     }
 
-    fn add_rehearsal(&mut self) {
+    pub(super) fn add_rehearsal(&mut self) {
         self.add_step("crash", &[("who", "any"), ("as", "copy")]);
         self.add_step("wipe", &[("who", "copy")]);
         self.add_seal_config("copy", self.snapshot_seal);

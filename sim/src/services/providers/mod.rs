@@ -96,6 +96,9 @@ fn draw_throttling(accounts: &Accounts) -> io::Result<bool> {
 
 /// Delays the answer to a request that has had its effect. An error breaks the connection.
 async fn delay_answer(accounts: &Accounts) -> io::Result<()> {
+    if accounts.take_answer_loss() {
+        return Err(io::ErrorKind::ConnectionReset.into());
+    }
     // One login takes several requests, so most of them must be fast also while the services are shaky.
     if accounts.draw_percent() >= 8 {
         tokio::time::sleep(Duration::from_micros(200 * accounts.draw_percent())).await;

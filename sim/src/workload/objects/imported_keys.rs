@@ -14,7 +14,7 @@ const CERTIFIED: usize = 1;
 const DERIVED: usize = 2;
 
 /// The backup of a P-256 key. A generated key would not depend on the seed.
-const BASE_KEY: &str = r#"{"policy": {"type": 1, "latest_version": 1, "min_decryption_version": 1, "keys": {"1": {
+pub(crate) const BASE_KEY: &str = r#"{"policy": {"type": 1, "latest_version": 1, "min_decryption_version": 1, "keys": {"1": {
     "ec_d":34290585831223618833393298762326029140452961618215716116639161423674205026818,
     "ec_x":50918315993752457573153302634270155147652668605904967181488617241091624270209,
     "ec_y":106761478880750061558424291128831283024542664545251435277567379220883388426708,

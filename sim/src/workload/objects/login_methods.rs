@@ -29,7 +29,7 @@ pub(super) const WITH_PROVIDER: [MethodBuilder; 9] = [aws, azure, gcp, github, j
 pub(super) const RECHECKING: [MethodBuilder; 3] = [gcp, github, ldap];
 
 /// Hashes of the first passwords of [`USERS`], with the least cost that argon2 allows.
-pub(super) const PASSWORD_HASHES: [&str; 2] = [
+pub(crate) const PASSWORD_HASHES: [&str; 2] = [
     "$argon2id$v=19$m=8,t=1,p=1$c2ltdWxhdG9y$DU/zph28zZkcBDaSSvMdiw",
     "$argon2id$v=19$m=8,t=1,p=1$c2ltdWxhdG9y$O83COj/zzWM81oYcOFr1Iw",
 ];

@@ -31,12 +31,15 @@ mod policies;
 mod records;
 mod request;
 #[cfg(test)]
-mod route_coverage;
+pub(crate) mod route_coverage;
 mod secrets;
 mod signing_keys;
 mod switches;
 mod token_lifetimes;
 mod tokens;
+
+pub(crate) use imported_keys::BASE_KEY;
+pub(crate) use login_methods::PASSWORD_HASHES;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

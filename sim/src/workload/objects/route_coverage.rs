@@ -14,7 +14,9 @@ use super::kinds::{KINDS, LONG, PlanParams};
 use super::request::Request;
 
 /// Reasons, each with the methods and rows that it applies to. `*` stands for any text.
-const NOT_CALLED: &[(&str, &[&str])] = &[
+pub(crate) type Exemptions = &'static [(&'static str, &'static [&'static str])];
+
+const NOT_CALLED: Exemptions = &[
     (
         "the steps `init`, `unseal`, `seal`, `step-down` and `remove-peer` call it",
         &[
@@ -217,10 +219,10 @@ const PERIODIC_WORK: &[(&str, Result<&[&str], &str>)] = &[
 ];
 
 /// Returns the path of the mount that a request enables, and the path of its type in [`all_rows`].
-fn enabled_mount(request: &Request) -> Option<(String, String)> {
-    let body: serde_json::Value = serde_json::from_str(&request.body).ok()?;
+pub(crate) fn mount_by_type(path: &str, body: &str) -> Option<(String, String)> {
+    let body: serde_json::Value = serde_json::from_str(body).ok()?;
     let kind = body["type"].as_str()?;
-    match request.path.strip_prefix("sys/")?.split_once('/')? {
+    match path.strip_prefix("sys/")?.split_once('/')? {
         ("mounts", path) => Some((format!("{path}/"), format!("{kind}/"))),
         ("auth", path) => Some((format!("auth/{path}/"), format!("auth/{kind}/"))),
         _ => None,
@@ -258,7 +260,8 @@ fn planned_requests() -> BTreeSet<(String, String)> {
                 now: 0,
             });
             let requests = [plan.set_up, plan.actions, plan.probes, plan.clean_up].concat();
-            let mut mounts: Vec<(String, String)> = requests.iter().filter_map(enabled_mount).collect();
+            let mut mounts: Vec<(String, String)> =
+                requests.iter().filter_map(|request| mount_by_type(&request.path, &request.body)).collect();
             mounts.push(("secret/".to_string(), "kv-v2/".to_string()));
             for Request { method, path, .. } in requests {
                 let by_type =
@@ -270,9 +273,9 @@ fn planned_requests() -> BTreeSet<(String, String)> {
     all
 }
 
-/// Returns the method and path of each operation that may change state and that no kind calls.
-fn uncalled_routes() -> BTreeSet<String> {
-    let (requests, mut uncalled) = (planned_requests(), BTreeSet::new());
+/// Returns the method and path of each operation that may change state and that none of the requests calls.
+pub(crate) fn uncalled_routes(requests: &BTreeSet<(String, String)>) -> BTreeSet<String> {
+    let mut uncalled = BTreeSet::new();
     for (mount, rows) in all_rows() {
         let mount = mount.as_str();
         // As in the server, a path belongs to the first row that fits.
@@ -295,27 +298,23 @@ fn uncalled_routes() -> BTreeSet<String> {
     uncalled
 }
 
-fn exempt_routes() -> Vec<Regex> {
+/// Asserts that each uncalled route has a reason, and that each reason is needed. `remedy` says where a route belongs.
+pub(crate) fn check_exemptions(uncalled: &BTreeSet<String>, exemptions: Exemptions, remedy: &str) {
     let pattern = |row: &str| Regex::new(&format!("^{}$", regex::escape(row).replace(r"\*", ".*"))).expect("a pattern");
-    NOT_CALLED.iter().flat_map(|(_, rows)| rows.iter().copied()).map(pattern).collect()
+    let mut exempt: Vec<Regex> = exemptions.iter().flat_map(|(_, rows)| rows.iter().copied()).map(pattern).collect();
+    let missing: Vec<&String> = uncalled.iter().filter(|route| !exempt.iter().any(|one| one.is_match(route))).collect();
+    assert!(missing.is_empty(), "add these to {remedy}, or give them a reason: {missing:#?}");
+    exempt.retain(|pattern| !uncalled.iter().any(|route| pattern.is_match(route)));
+    assert!(exempt.is_empty(), "remove the reasons of these: {exempt:#?}");
 }
 
 #[test]
 fn each_row_is_called_or_has_a_reason() {
-    let (mut missing, exempt) = (uncalled_routes(), exempt_routes());
-    missing.retain(|route| !exempt.iter().any(|pattern| pattern.is_match(route)));
-    assert!(missing.is_empty(), "add these to a kind of object, or to NOT_CALLED: {missing:#?}");
+    check_exemptions(&uncalled_routes(&planned_requests()), NOT_CALLED, "a kind of object");
 }
 
-#[test]
-fn each_reason_is_needed() {
-    let (mut unused, uncalled) = (exempt_routes(), uncalled_routes());
-    unused.retain(|pattern| !uncalled.iter().any(|route| pattern.is_match(route)));
-    assert!(unused.is_empty(), "remove these from NOT_CALLED: {unused:#?}");
-}
-
-#[test]
-fn each_periodic_job_has_a_kind_or_a_reason() {
+/// Returns the backends with periodic work, as `CRATE/MODULE`.
+pub(crate) fn backends_with_periodic_work() -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for package in ["engines", "kv", "logins"] {
         for entry in std::fs::read_dir(format!("{}/../crates/{package}/src", env!("CARGO_MANIFEST_DIR"))).unwrap() {
@@ -328,8 +327,13 @@ fn each_periodic_job_has_a_kind_or_a_reason() {
             }
         }
     }
+    found
+}
+
+#[test]
+fn each_periodic_job_has_a_kind_or_a_reason() {
     let listed: BTreeSet<String> = PERIODIC_WORK.iter().map(|(backend, _)| backend.to_string()).collect();
-    assert_eq!(found, listed);
+    assert_eq!(backends_with_periodic_work(), listed);
     for name in PERIODIC_WORK.iter().flat_map(|(_, kinds)| kinds.unwrap_or_default()) {
         assert!(KINDS.iter().any(|kind| kind.name == *name), "{name} is no kind of object");
     }

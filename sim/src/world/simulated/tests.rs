@@ -8,7 +8,7 @@ use crate::cluster::http::HttpError;
 const MS: Duration = Duration::from_millis(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn world(limit: Duration, latency_max: Duration) -> World {
+pub(in crate::world) fn world(limit: Duration, latency_max: Duration) -> World {
     let settings = WorldSettings {
         seed: 7,
         sites: SiteLayout::single(2),
@@ -25,6 +25,7 @@ fn world(limit: Duration, latency_max: Duration) -> World {
         accounts: false,
         stand_in: true,
         delays: DelayLevel::None,
+        limits: None,
     };
     World::new(settings, TraceLog::new(None)).unwrap()
 }

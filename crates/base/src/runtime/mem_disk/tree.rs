@@ -77,8 +77,12 @@ impl FileTree {
         let (from_dir, from_name) = self.find_parent(from)?;
         let (to_dir, to_name) = self.find_parent(to)?;
         let node = *self.dirs[&from_dir].live.get(&from_name).ok_or(io::ErrorKind::NotFound)?;
+        if to != from && to.starts_with(from) {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
         if let Some(replaced) = self.dirs[&to_dir].live.get(&to_name) {
             match self.dirs.get(replaced) {
+                None if self.dirs.contains_key(&node) => return Err(io::ErrorKind::NotADirectory.into()),
                 Some(dir) if !dir.live.is_empty() => return Err(io::ErrorKind::DirectoryNotEmpty.into()),
                 Some(_) if self.files.contains_key(&node) => return Err(io::ErrorKind::IsADirectory.into()),
                 _ => {}
@@ -104,13 +108,16 @@ impl FileTree {
         Ok(())
     }
 
-    /// Removes the file or directory at `path`, depth first and by name, like the system calls of a recursive removal.
+    /// Removes the directory at `path`, depth first and by name, like the system calls of a recursive removal.
     pub(super) fn remove_all(&mut self, path: &Path) -> io::Result<()> {
         let (dir, name) = match self.find_parent(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             result => result?,
         };
         let Some(node) = self.dirs[&dir].live.get(&name).copied() else { return Ok(()) };
+        if self.files.contains_key(&node) {
+            return Err(io::ErrorKind::NotADirectory.into());
+        }
         self.remove_dir_contents(node);
         self.change_dir_entry(dir, DirChange::Unlink(name));
         Ok(())

@@ -25,6 +25,7 @@ use holdfast_base::runtime::meter::Meter;
 use holdfast_base::runtime::slots::Account;
 use holdfast_base::telemetry::{Metric, RequestStep};
 use holdfast_node::replication::secondary_error;
+use holdfast_raft::observe;
 
 /// Makes one attempt. Returns `None` if another service was asked: the next attempt then has its answer.
 pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut RequestState) -> Result<Option<Response>> {
@@ -33,7 +34,17 @@ pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut Requ
     hold_point("request-keys-read").await;
     require_service(core, request, state).await?;
     // 2. The request will see all acknowledged writes. A standby continues only with a read.
+    observe!(request_arrives(&core.raft));
     let proof = catch_up(core, request, state, &mut unsealed).await?;
+    observe!(request_reads(
+        &core.raft,
+        &request.path,
+        !matches!(proof, super::consistency::ReadProof::ByCommit { .. }) && !state.target.is_for_this_node(),
+        {
+            let keyring = std::sync::Arc::clone(&unsealed.keyring);
+            std::sync::Arc::new(move |key: &[u8], value: &[u8]| Some(keyring.open(key, value).ok()?.to_vec()))
+        }
+    ));
     let mut attempt = Attempt::begin(core, request, state, &unsealed, proof);
     let epoch = attempt.txn.raw_txn().epoch();
     let mut meter = Meter::new(&core.runtime, size_in_memory(request));

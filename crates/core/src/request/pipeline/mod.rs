@@ -66,14 +66,14 @@ use holdfast_node::replication::secondary_error;
 // An `async fn` would be compiled again, with all that it awaits, by each crate that calls it.
 #[inline(never)]
 pub fn process_request<'a>(core: &'a Core, request: &'a Request) -> BoxFuture<'a, Result<Response>> {
-    box_in_place(|| run_and_measure(core, request, None, false))
+    holdfast_raft::in_scope!("request", boxed box_in_place(|| run_and_measure(core, request, None, false)))
 }
 
 /// Like [`process_request`], for an answer that is only encoded and sent. Its data may be JSON text
 /// ([`holdfast_backend::logical::data_text`]).
 #[inline(never)]
 pub fn process_http_request<'a>(core: &'a Core, request: &'a Request) -> BoxFuture<'a, Result<Response>> {
-    box_in_place(|| run_and_measure(core, request, None, request.wrap_ttl.is_none()))
+    holdfast_raft::in_scope!("request", boxed box_in_place(|| run_and_measure(core, request, None, request.wrap_ttl.is_none())))
 }
 
 /// Serves a request of the `initialize` stanzas. If its transaction writes, it also stores that the request is done.
