@@ -63,7 +63,8 @@ static FIXED: LazyLock<Value> = LazyLock::new(|| {
             json!({ "iss": issuer, "aud": audience, "sub": user, "oid": user, "groups": ["staff"], "exp": expiry });
         FixedKey::Trusted.sign_jwt(&claims)
     };
-    let csr = STANDARD.encode(URL_SAFE_NO_PAD.decode(acme_csr("app.test")).unwrap_or_default());
+    let pem =
+        |kind: &str, der: &[u8]| format!("-----BEGIN {kind}-----\n{}\n-----END {kind}-----\n", STANDARD.encode(der));
     json!({
         "url": URL,
         "url_base64": STANDARD.encode(URL),
@@ -72,8 +73,9 @@ static FIXED: LazyLock<Value> = LazyLock::new(|| {
         "database_url": postgres::URL,
         "create_user": postgres::CREATE,
         "ca": *CA_PEM,
+        "certificate": pem("CERTIFICATE", &CERTIFICATES[0].cert[0]),
         "crl": crl_pem(&[user], EPOCH.seconds(), Duration::from_secs(10_000 * 3600)),
-        "csr": format!("-----BEGIN CERTIFICATE REQUEST-----\n{csr}\n-----END CERTIFICATE REQUEST-----\n"),
+        "csr": pem("CERTIFICATE REQUEST", &URL_SAFE_NO_PAD.decode(acme_csr("app.test")).unwrap_or_default()),
         "private_key": FixedKey::Trusted.private_pem(),
         "public_key": FixedKey::Trusted.public_pem(),
         "other_public_key": FixedKey::Subject.public_pem(),

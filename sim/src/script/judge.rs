@@ -17,6 +17,9 @@ use crate::base::outcome::{RunOutcome, Violation};
 use crate::base::server_log::{LevelFilter, ServerLog};
 use crate::run::install_panic_hook;
 
+const SAME_ANSWERS: &str = "same-answers";
+const SERIAL_RUN: &str = "serial-run";
+
 /// What the plain run of a script reports to a search.
 #[derive(Serialize, Deserialize)]
 pub enum Note {
@@ -40,10 +43,11 @@ pub fn run_case(
         seed,
         reviewed,
         log: ServerLog::capture(log),
+        is_patient: false,
     };
     let mut judge = Judge { runner, last: None, serial_runs: BTreeMap::new(), notes: Vec::new() };
     let verdict = match case.kind {
-        CaseKind::Whole(setting) => judge.judge_setting(setting),
+        CaseKind::Whole(setting) => judge.with_patience(|judge| judge.judge_setting(setting)),
         CaseKind::Deadline(line) => {
             [false, true].into_iter().try_for_each(|is_late| judge.run(Plan::Deadline { line, is_late }).map(drop))
         }
@@ -74,6 +78,18 @@ impl Judge {
         if report.violations.is_empty() { Ok(report) } else { Err(report.violations) }
     }
 
+    /// Two runs may differ only because a job has paused in one of them. So a difference counts if patient runs have one too.
+    fn with_patience(&mut self, judge: impl Fn(&mut Judge) -> Verdict) -> Verdict {
+        let verdict = judge(self);
+        let is_difference = |found: &Vec<Violation>| [SERIAL_RUN, SAME_ANSWERS].contains(&found[0].property);
+        if self.runner.is_patient || !verdict.as_ref().is_err_and(is_difference) {
+            return verdict;
+        }
+        self.runner.is_patient = true;
+        self.serial_runs.clear();
+        judge(self)
+    }
+
     fn judge_setting(&mut self, setting: Setting) -> Verdict {
         if setting == Setting::Namespace {
             return self.run(Plan::Whole(setting)).map(drop);
@@ -91,7 +107,7 @@ impl Judge {
         let is_compared = |name: &str| setting != Setting::Restores || !name.starts_with(PROBE);
         match other.observation.find_difference(&plain.observation, &script.text, &is_compared) {
             Some(difference) => {
-                Err(vec![Violation::safety("same-answers", format!("unlike in the plain run, {}", difference.text))])
+                Err(vec![Violation::safety(SAME_ANSWERS, format!("unlike in the plain run, {}", difference.text))])
             }
             None => Ok(()),
         }
@@ -107,7 +123,7 @@ impl Judge {
             if let Disturbance::Rival(rival) = disturbance {
                 place += &format!(" `{}`", summary(&self.runner.script.lines[rival].text));
             }
-            let judged = self.judge_point(line, disturbance, index, *point, has_service);
+            let judged = self.with_patience(|judge| judge.judge_point(line, disturbance, index, *point, has_service));
             judged.map_err(|violations| {
                 let with_place =
                     |violation: Violation| Violation { what: format!("{place}: {}", violation.what), ..violation };
@@ -127,7 +143,8 @@ impl Judge {
     ) -> Verdict {
         let interrupted = self.run(Plan::Interrupted { line, disturbance, point: index, kind: point.kind })?;
         let (script, last) = (Arc::clone(&self.runner.script), self.last.clone());
-        if disturbance.is_excepted_by(&script.lines[line]) {
+        // A restore does not undo the calls to a service.
+        if disturbance.is_excepted_by(&script.lines[line]) || disturbance == Disturbance::Restore && has_service {
             return Ok(());
         }
         let mut nearest: Option<(SerialOrder, Difference)> = None;
@@ -153,7 +170,7 @@ impl Judge {
             "the request got {status}{rival}, but no serial run ends so; unlike with {order}, {}",
             difference.text
         );
-        Err(vec![Violation::safety("serial-run", what)])
+        Err(vec![Violation::safety(SERIAL_RUN, what)])
     }
 
     fn serial_run(&mut self, line: usize, disturbance: Disturbance, order: SerialOrder) -> Verdict<&RunReport> {
@@ -177,6 +194,10 @@ fn possible_orders(
     let request_parts: &[Part] = match status {
         // Clients get the error of a service as a refusal.
         400..500 if is_service_fault && has_service => &[LeftOut, Unanswered, Answered],
+        // The request may lose its settings between two calls.
+        400..500 if has_service && matches!(disturbance, Disturbance::DisableMount | Disturbance::DeleteNamespace) => {
+            &[Answered, LeftOut]
+        }
         // The server completes or undoes a change at a service. Otherwise 503 means that the request had no effect.
         503 if has_service => &[LeftOut, Unanswered],
         503 => &[LeftOut],

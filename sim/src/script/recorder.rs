@@ -81,7 +81,7 @@ struct RecorderState {
 pub enum Stop {
     /// At the point with this index in the present line.
     AtPoint(usize),
-    /// Each job before its next commit or call.
+    /// Each job before its next read, commit or call.
     AllJobs,
 }
 
@@ -176,8 +176,12 @@ impl Recorder {
         }
         self.0.trace.event("world", "world", format_args!("a task is stopped {point}"));
         self.0.stopped.open();
+        Some(self.wait_for_release())
+    }
+
+    fn wait_for_release(&self) -> BoxFuture<'static, ()> {
         let release = self.0.release.clone();
-        Some(Box::pin(async move { release.wait_until_open().await }))
+        Box::pin(async move { release.wait_until_open().await })
     }
 
     /// A request may have several transactions, of which each has its own reads. A job often chooses its work before
@@ -242,6 +246,11 @@ impl DelaySource for Recorder {
             DelayPoint::Proposal if self.state().is_answered => PointKind::AfterCommit,
             DelayPoint::Proposal => PointKind::BeforeCommit,
             DelayPoint::Outside => PointKind::Service,
+            DelayPoint::Read if self.state().stop == Some(Stop::AllJobs) => {
+                return observer::current_scope()
+                    .filter(|scope| owner_of(*scope) != REQUEST)
+                    .map(|_| self.wait_for_release());
+            }
             _ => return None,
         };
         self.pass_point(kind)

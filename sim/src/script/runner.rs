@@ -128,6 +128,8 @@ pub struct Runner {
     pub seed: u64,
     pub reviewed: Arc<ReviewedReads>,
     pub log: ServerLog,
+    /// See [`Session::is_patient`].
+    pub is_patient: bool,
 }
 
 impl Runner {
@@ -172,6 +174,7 @@ impl Runner {
         };
         let (cluster, recorder) = (world.cluster(), Recorder::install(trace.clone(), Arc::clone(&self.reviewed)));
         let mut session = Session::new(Arc::clone(&self.script), setting, cluster.clone(), recorder.clone());
+        session.is_patient = self.is_patient;
         let (sender, receiver) = mpsc::channel();
         let ended = world.run(async move {
             let mut statuses = (0, None);
@@ -183,7 +186,8 @@ impl Runner {
         drop(world);
         let (mut report, secrets) = receiver.try_recv().unwrap_or_default();
         let unchecked = recorder.unchecked_reads();
-        if !unchecked.is_empty() {
+        // The reviewed reads are those of undisturbed runs.
+        if !unchecked.is_empty() && matches!(plan, Plan::Whole(Setting::Plain)) {
             let finding = format!("these reads are outside the read set of their commit: {}", unchecked.join("; "));
             trace.event("world", rules::EVENT, format_args!("{COMPLETE_READ_SET}: {finding}"));
         }
@@ -234,6 +238,7 @@ async fn follow_plan(session: &mut Session, plan: Plan, statuses: &mut (u16, Opt
     let (line, disturbance) = match plan {
         Plan::Whole(_) => {
             session.run_lines(end).await?;
+            session.settle().await?;
             session.note_state().await;
             return session.expect_clean_end().await;
         }
@@ -257,8 +262,10 @@ async fn follow_plan(session: &mut Session, plan: Plan, statuses: &mut (u16, Opt
     session.note(REQUEST, answer.as_ref())?;
     session.note(RIVAL, rival_answer.as_ref())?;
     session.keep(line, answer);
+    session.settle().await?;
     session.probe(line + 1).await?;
     session.run_lines(end).await?;
+    session.settle().await?;
     session.note_state().await;
     Ok(())
 }
@@ -313,6 +320,17 @@ async fn run_serially(
     order: SerialOrder,
 ) -> LineResult {
     let (mut answer, mut rival_answer, mut record) = (None, None, LineRecord::default());
+    if let (None, Some(rival), false) = (session.script.lines[line].request(), &rival, order.is_request_first) {
+        // The rival of a jump comes after the new time, but before the jobs that it starts.
+        session.recorder.stop(Stop::AllJobs);
+        answer = session.perform(line, None).await;
+        let mut sent = pin!(maybe_done(session.client.send(rival)));
+        let _ = tokio::time::timeout(RIVAL_TIME, sent.as_mut()).await;
+        session.recorder.release();
+        sent.as_mut().await;
+        session.finish_jobs().await?;
+        return Ok((answer, sent.take_output(), record));
+    }
     for is_request in [order.is_request_first, !order.is_request_first] {
         if is_request && order.request != Part::LeftOut {
             answer = session.perform(line, call.clone()).await.filter(|_| order.request == Part::Answered);

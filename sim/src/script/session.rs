@@ -33,6 +33,11 @@ pub const JOB_PAUSE: Duration = Duration::from_millis(40);
 /// A jump of this length lets the server repeat a rollback or a revocation.
 const RETRY_TIME: Duration = Duration::from_secs(330);
 
+/// A jump of this length makes the periodic work of the backends due.
+const PERIODIC_TIME: Duration = Duration::from_secs(70);
+
+const LONGEST_JOB_PAUSE: Duration = Duration::from_secs(3);
+
 /// A jump of this length ends each token and lease with an expiry.
 const LONGEST_TTL: Duration = Duration::from_secs(800 * 3600);
 
@@ -55,6 +60,9 @@ pub struct Session {
     share: String,
     /// Whether each line must be served, or refused if it says so.
     pub expects_statuses: bool,
+    /// Whether the run also waits for jobs that pause after a slow or failed step, and for periodic work. That costs
+    /// time, so a case does it only after it has seen a difference.
+    pub is_patient: bool,
 }
 
 impl Session {
@@ -73,6 +81,7 @@ impl Session {
             root_token,
             share,
             expects_statuses: true,
+            is_patient: false,
         }
     }
 
@@ -161,6 +170,9 @@ impl Session {
             let line = self.script.lines[index].clone();
             let answer = if line.is_rival { None } else { self.perform(index, self.call_of(index)).await };
             let has_worked = self.recorder.has_points() || line.request().is_none();
+            if has_worked && self.is_patient {
+                tokio::time::sleep(LONGEST_JOB_PAUSE).await;
+            }
             if has_worked {
                 self.finish_jobs().await?;
             }
@@ -259,6 +271,16 @@ impl Session {
         Err(Violation::safety("leftovers", format!("the jobs leave these records: {}", unfinished.join(", "))))
     }
 
+    /// Lets a patient run wait for all work that is due within two rounds of the periodic work.
+    pub async fn settle(&self) -> StepResult {
+        for _ in (0..2).filter(|_| self.is_patient) {
+            self.cluster.jump_clocks(PERIODIC_TIME);
+            tokio::time::sleep(LONGEST_JOB_PAUSE).await;
+            self.finish_jobs().await?;
+        }
+        Ok(())
+    }
+
     async fn stored_keys(&self) -> BTreeSet<Vec<u8>> {
         let Some((state, _)) = self.recorder.store() else { return BTreeSet::new() };
         let keys = state.keys(&[SEALED_FROM], &[0xff], usize::MAX).await.unwrap_or_default();
@@ -315,7 +337,8 @@ impl Session {
                 shapes.push(format!("{kind} {} [{}]", names.join("/"), found.join(" ")));
             }
         }
-        let works: Vec<_> = self.answers.0.iter().map(|(label, answer)| json!({ label: self.works(answer) })).collect();
+        let works: Vec<_> =
+            self.answers.0.iter().filter_map(|(label, answer)| Some(json!({ label: self.works(answer)? }))).collect();
         let state = json!({ "shapes": shapes, "accounts": self.live_accounts(), "works": works });
         self.observation.add(format!("{PROBE} of the records"), state);
     }

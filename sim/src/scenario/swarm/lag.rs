@@ -79,7 +79,10 @@ const SETTINGS: [(&str, &str); 6] = [
         r#"objects = { clients = 1, kinds = ["secret", "policy"], namespaces = true, pause_max = "400ms" }"#,
     ),
     ("wrapping", r#"access = { clients = 2, pause_max = "200ms", acts = { wrap = 30, unwrap = 70 } }"#),
-    ("limited-uses", r#"access = { clients = 2, pause_max = "200ms", uses = "1..6" }"#),
+    (
+        "limited-uses",
+        r#"access = { clients = 2, pause_max = "200ms", uses = "1..6", acts = { use = 70, create = 30 } }"#,
+    ),
 ];
 
 /// Returns the names of all combinations.
