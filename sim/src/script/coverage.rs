@@ -8,6 +8,9 @@ use crate::workload::objects::route_coverage::{
     Exemptions, backends_with_periodic_work, check_exemptions, mount_by_type, uncalled_routes,
 };
 
+/// The namespace that scripts create for themselves.
+const CHILD_NAMESPACE: &str = "team/";
+
 const WITHOUT_SCRIPT: Exemptions = &[
     (
         "it changes the members, the seal or the sites of the cluster: the procedures of `lag+` and the scenarios call it",
@@ -88,6 +91,7 @@ fn scripted_requests() -> BTreeSet<(String, String)> {
         let lines = script.lines.iter().filter(|line| !line.is_set_up && !line.is_refused && !line.is_rival);
         for request in lines.filter_map(|line| line.request()) {
             let path = request.path_without_query();
+            let path = path.strip_prefix(CHILD_NAMESPACE).unwrap_or(path);
             let by_type =
                 mounts.iter().find_map(|(from, to)| Some(format!("{to}{}", path.strip_prefix(from.as_str())?)));
             all.insert((request.method.to_string(), by_type.unwrap_or(path.to_string())));

@@ -59,6 +59,9 @@ struct RecorderInner {
     state: Mutex<RecorderState>,
 }
 
+/// The path of a scope that is a request, and the scope's numbered reads since its last commit.
+type ScopeReads = (Option<String>, Vec<(u64, ReadKeys)>);
+
 #[derive(Default)]
 struct RecorderState {
     line: LineRecord,
@@ -69,8 +72,7 @@ struct RecorderState {
     last_activity: Duration,
     /// The state of the node that served the last request.
     store: Option<(State, Decrypter)>,
-    /// The path of each running request, and the numbered reads of each scope since its last commit.
-    scopes: BTreeMap<u64, (Option<String>, Vec<(u64, ReadKeys)>)>,
+    scopes: BTreeMap<u64, ScopeReads>,
     /// Writers and classes of the reads that are neither checked nor reviewed.
     unchecked: BTreeSet<String>,
     /// All jobs that ran, and whether each has proposed anything.

@@ -45,7 +45,7 @@ async fn check_files(disk: &Disk, root: &Path) {
     let file = disk.open(&path, FileOptions::NEW).await.unwrap();
     assert_eq!(error_kind(disk.open(&path, FileOptions::NEW).await), Some(ErrorKind::AlreadyExists));
     file.write_at(2, Bytes::from("cd")).await.unwrap();
-    file.append(Bytes::from("e")).await.unwrap();
+    disk.open(&path, FileOptions::APPEND).await.unwrap().append(Bytes::from("e")).await.unwrap();
     assert_eq!(disk.read(&path).await.unwrap(), "\0\0cde");
     assert_eq!(error_kind(file.read_at(3, 3).await), Some(ErrorKind::UnexpectedEof));
     file.set_len(3).await.unwrap();

@@ -10,8 +10,11 @@ use crate::scenario::write::format_scenario;
 
 pub const PREFIX: &str = "lag+";
 
-/// The name of each lag, the nodes that lag, and the step that begins it, with its key and value.
-const LAGS: [(&str, &str, Option<(&str, &str, &str)>); 7] = [
+/// The kind of the step that begins a lag, with its key and value.
+type LagStep = (&'static str, &'static str, &'static str);
+
+/// The name of each lag, the nodes that lag, and its step.
+const LAGS: [(&str, &str, Option<LagStep>); 7] = [
     ("none", "all", None),
     ("slow-apply-at-one", "other:head", Some(SLOW_APPLY)),
     ("slow-apply-at-all", "others:head", Some(SLOW_APPLY)),
@@ -21,9 +24,9 @@ const LAGS: [(&str, &str, Option<(&str, &str, &str)>); 7] = [
     ("slow-link-at-all", "all", Some(SLOW_LINK)),
 ];
 
-const SLOW_APPLY: (&str, &str, &str) = ("slow-down", "for", "60ms..250ms");
-const SLOW_DISK: (&str, &str, &str) = ("slow-disk", "sync", "10ms..80ms");
-const SLOW_LINK: (&str, &str, &str) = ("degrade", "latency_max", "60ms");
+const SLOW_APPLY: LagStep = ("slow-down", "for", "60ms..250ms");
+const SLOW_DISK: LagStep = ("slow-disk", "sync", "10ms..80ms");
+const SLOW_LINK: LagStep = ("degrade", "latency_max", "60ms");
 
 /// The name of a procedure, the number of nodes at each site, and its steps.
 type Procedure = (&'static str, [u64; 2], fn(&mut ScenarioGenerator));
