@@ -51,7 +51,9 @@ pub fn run_case(
         CaseKind::Deadline(line) => {
             [false, true].into_iter().try_for_each(|is_late| judge.run(Plan::Deadline { line, is_late }).map(drop))
         }
-        CaseKind::Disturbed(line, disturbance) => judge.judge_disturbance(line, disturbance),
+        CaseKind::Disturbed(line, disturbance) => {
+            judge.with_patience(|judge| judge.judge_disturbance(line, disturbance))
+        }
     };
     let violations = verdict.err().unwrap_or_default();
     let (plan, sim_seconds, (events, digest)) = judge.last.expect("each case has a run");
@@ -82,7 +84,7 @@ impl Judge {
     fn with_patience(&mut self, judge: impl Fn(&mut Judge) -> Verdict) -> Verdict {
         let verdict = judge(self);
         let is_difference = |found: &Vec<Violation>| [SERIAL_RUN, SAME_ANSWERS].contains(&found[0].property);
-        if self.runner.is_patient || !verdict.as_ref().is_err_and(is_difference) {
+        if !verdict.as_ref().is_err_and(is_difference) {
             return verdict;
         }
         self.runner.is_patient = true;
@@ -123,7 +125,7 @@ impl Judge {
             if let Disturbance::Rival(rival) = disturbance {
                 place += &format!(" `{}`", summary(&self.runner.script.lines[rival].text));
             }
-            let judged = self.with_patience(|judge| judge.judge_point(line, disturbance, index, *point, has_service));
+            let judged = self.judge_point(line, disturbance, index, *point, has_service);
             judged.map_err(|violations| {
                 let with_place =
                     |violation: Violation| Violation { what: format!("{place}: {}", violation.what), ..violation };

@@ -225,6 +225,7 @@ impl Txn {
         self.writes.is_empty()
     }
 
+    #[allow(clippy::let_and_return, reason = "only a simulation looks at the batch")]
     pub fn into_batch(self) -> Batch {
         let batch = Batch {
             epoch: self.epoch,
