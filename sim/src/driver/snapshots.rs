@@ -268,12 +268,12 @@ impl Driver {
         let (snapshot, began) = (self.saved_snapshot(name)?, self.cluster.trace().now());
         self.keys = self.snapshot_keys[name].clone();
         self.cluster.apply_change(ClusterChange::Crash(self.members())).await?;
+        self.cluster.trace_event(format_args!("{NEW_CLUSTER}n{}", nodes[0] + 1));
         for &node in nodes {
             self.cluster.apply_change(ClusterChange::Wipe(node)).await?;
             self.note_foreign_backups(node);
             self.cluster.apply_change(ClusterChange::Restore(node, snapshot.clone())).await?;
         }
-        self.cluster.trace_event(format_args!("{NEW_CLUSTER}n{}", nodes[0] + 1));
         for &node in nodes {
             self.cluster.apply_change(ClusterChange::Start(node)).await?;
             if self.draw.one_in(2) {

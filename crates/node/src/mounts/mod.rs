@@ -93,7 +93,7 @@ impl Mounts {
         if namespace.is_root() {
             return self.table.get(self.state.replicated(), &unsealed.keyring).await;
         }
-        match self.table.cached_of_child(namespace) {
+        match self.table.cached_of_child(self.state.replicated(), namespace) {
             Some(router) => Ok(router),
             None => self.load_child_table(unsealed, namespace).await,
         }

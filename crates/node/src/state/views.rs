@@ -20,6 +20,7 @@ use holdfast_base::runtime::{meter, record_memory};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::barrier::{BarrierError, BarrierTxn, Keyring};
 use holdfast_raft::state::State;
+use holdfast_raft::{in_scope, observe};
 
 /// A decoded record and the revision it was decoded from.
 pub struct VersionedRecord<T> {
@@ -124,7 +125,10 @@ impl<T: Send + Sync + 'static> View<T> {
         key: &Bytes,
     ) -> Result<Option<VersionedRecord<T>>> {
         let found = match self.get_or_begin_load(key) {
-            Some(found) => Some(found),
+            Some(found) => {
+                observe!(record_hit(state, key, found.0.0.revision));
+                Some(found)
+            }
             None => {
                 let guard = LoadGuard { cache: &self.cache, key };
                 // Each request awaits several views, and seldom needs space for a load.
@@ -303,6 +307,11 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         TableView { names, ..self }
     }
 
+    fn stored_prefixes(&self, namespace: NamespaceId) -> Vec<Vec<u8>> {
+        let prefixes = self.names.iter().map(|name| [self.prefix.as_slice(), name.as_bytes()].concat());
+        prefixes.map(|prefix| namespace.stored_key(&prefix).into_owned()).collect()
+    }
+
     fn has_key(&self, key: &[u8]) -> bool {
         let rest = key.strip_prefix(self.prefix.as_slice());
         rest.is_some_and(|rest| self.names.iter().any(|name| rest.starts_with(name.as_bytes())))
@@ -313,14 +322,19 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     /// # Errors
     /// If the store or the barrier fails, or a record has an unknown format.
     pub async fn get(&self, state: &State, keyring: &Keyring) -> Result<Arc<D>> {
+        observe!(read_table(state, &self.stored_prefixes(NamespaceId::ROOT)));
         let writes = {
             let cache = self.lock();
             if let Some(built) = &cache.built {
+                observe!(table_hit(state, built, &self.stored_prefixes(NamespaceId::ROOT)));
                 return Ok(Arc::clone(built));
             }
             cache.writes
         };
-        let built = Arc::new((self.build)(Box::pin(self.load(state, keyring, NamespaceId::ROOT)).await?.0));
+        observe!(let digest = table_digest(state, &self.stored_prefixes(NamespaceId::ROOT)));
+        let load = in_scope!("table", Box::pin(self.load(state, keyring, NamespaceId::ROOT)));
+        let built = Arc::new((self.build)(load.await?.0));
+        observe!(table_built(&built, digest));
         delay(DelayPoint::View).await;
         let mut cache = self.lock();
         plant!("table-cached-after-write", let writes = cache.writes);
@@ -334,7 +348,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     pub async fn get_in(&self, state: &State, keyring: &Keyring, namespace: NamespaceId) -> Result<Arc<D>> {
         match namespace.is_root() {
             true => self.get(state, keyring).await,
-            false => match self.cached_of_child(namespace) {
+            false => match self.cached_of_child(state, namespace) {
                 Some(built) => Ok(built),
                 // Jobs, and requests from above, wait for this load too.
                 None => Box::pin(meter::shared(self.load_child(state, keyring, namespace, async { Ok(()) }))).await,
@@ -342,8 +356,12 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         }
     }
 
-    pub(crate) fn cached_of_child(&self, namespace: NamespaceId) -> Option<Arc<D>> {
-        self.lock().children.get(&namespace).filter(|_| !misses_cache()).map(Arc::clone)
+    #[allow(unused_variables, reason = "only the simulator's observer reads the state")]
+    pub(crate) fn cached_of_child(&self, state: &State, namespace: NamespaceId) -> Option<Arc<D>> {
+        observe!(read_table(state, &self.stored_prefixes(namespace)));
+        let built = self.lock().children.get(&namespace).filter(|_| !misses_cache()).map(Arc::clone)?;
+        observe!(table_hit(state, &built, &self.stored_prefixes(namespace)));
+        Some(built)
     }
 
     /// Loads the table of a child, unless another request does so. It holds the result of `permit` during the load.
@@ -355,13 +373,15 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         permit: impl Future<Output = Result<P>>,
     ) -> Result<Arc<D>> {
         let _turn = self.child_loads.acquire(namespace, 1).await;
-        if let Some(built) = self.cached_of_child(namespace) {
+        if let Some(built) = self.cached_of_child(state, namespace) {
             return Ok(built);
         }
         let _permit = permit.await?;
         self.lock().unchanged_children.insert(namespace);
-        let (table, bytes) = self.load(state, keyring, namespace).await?;
+        observe!(let digest = table_digest(state, &self.stored_prefixes(namespace)));
+        let (table, bytes) = in_scope!("table", self.load(state, keyring, namespace)).await?;
         let built = Arc::new((self.build)(table));
+        observe!(table_built(&built, digest));
         delay(DelayPoint::View).await;
         let mut cache = self.lock();
         if cache.unchanged_children.remove(&namespace) {
@@ -395,9 +415,8 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     async fn load(&self, state: &State, keyring: &Keyring, namespace: NamespaceId) -> Result<(Table<T>, usize)> {
         let mut bytes = RECORD_ALLOWANCE;
         let mut table = Table::new();
-        for name in self.names {
-            let prefix = [self.prefix.as_slice(), name.as_bytes()].concat();
-            let mut pages = state.pages(&namespace.stored_key(&prefix));
+        for prefix in self.stored_prefixes(namespace) {
+            let mut pages = state.pages(&prefix);
             while let Some(page) = pages.records().await? {
                 meter::charge(page.iter().map(|(_, stored)| stored.value.len()).sum()).await;
                 for (key, stored) in page {
