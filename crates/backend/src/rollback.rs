@@ -42,11 +42,11 @@ pub fn find_class(classes: RecordClasses, key: &str) -> Option<usize> {
 pub enum Denials {
     Keep,
     Lift,
-    /// Lifts only what an earlier rollback has caused. That one has discarded everything after `data_time`, and has written
-    /// all records with the revision `index`.
+    /// Lifts only what an earlier rollback has caused. That one has discarded the credentials that were created after
+    /// `newest`, and has written all records with the revision `index`.
     Undo {
         index: Option<u64>,
-        data_time: UnixTime,
+        newest: UnixTime,
     },
 }
 
@@ -69,6 +69,8 @@ pub struct MergeReport {
     /// The first mounts and keys that other systems may rely on, and that the rollback removes.
     pub lost: Vec<String>,
     pub lost_count: u64,
+    /// The latest creation among the backup's credentials. The backup's own time is rounded, and from another clock.
+    pub newest_credential: UnixTime,
 }
 
 impl MergeReport {
@@ -79,11 +81,16 @@ impl MergeReport {
             (Denials::Keep, ..) => true,
             (Denials::Lift, ..) => false,
             _ if denials.is_from_undone_rollback(revision) => return false,
-            (Denials::Undo { data_time, .. }, None, Some(created)) if created > data_time => return false,
+            (Denials::Undo { newest, .. }, None, Some(created)) if created > newest => return false,
             (Denials::Undo { .. }, ..) => true,
         };
         *(if is_kept { &mut self.refused } else { &mut self.revived }) += 1;
         is_kept
+    }
+
+    /// Must be called for each credential of the backup whose creation [`MergeReport::keeps_denial`] may get.
+    pub fn add_credential(&mut self, created: UnixTime) {
+        self.newest_credential = self.newest_credential.max(created);
     }
 
     pub fn add_loss(&mut self, name: String) {
@@ -165,7 +172,7 @@ mod tests {
 
     #[test]
     fn an_undo_lifts_only_the_denials_of_its_rollback() {
-        let undo = Denials::Undo { index: Some(7), data_time: UnixTime(100) };
+        let undo = Denials::Undo { index: Some(7), newest: UnixTime(100) };
         let mut report = MergeReport::default();
         assert!(!report.keeps_denial(undo, None, Some(UnixTime(101))), "the rollback has discarded it");
         assert!(!report.keeps_denial(undo, Some(7), None), "the rollback has written the denial");

@@ -93,7 +93,9 @@ struct User {
 /// A rollback brings neither a replaced password nor a deleted user back.
 fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        match merge.load::<User>().await? {
+        let (past, present) = merge.load::<User>().await?;
+        merge.report.add_credential(past.as_ref().and_then(|past| past.created).unwrap_or_default());
+        match (past, present) {
             (Some(past), Some(User { password_hash, .. })) => {
                 let is_same = holdfast_base::secret::Secret::from(past.password_hash.as_str())
                     .constant_time_eq(password_hash.as_bytes());
@@ -118,7 +120,7 @@ impl Backend for Userpass {
     }
 
     fn record_classes(&self) -> RecordClasses {
-        &[(<User as roles::Role>::FOLDER, RecordClass::Mixed(merge_user))]
+        &[(<User as roles::Role>::FOLDER, RecordClass::Access(merge_user))]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

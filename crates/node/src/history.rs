@@ -67,6 +67,8 @@ pub struct Entry {
     pub source: Option<(String, String)>,
     /// The later tokens that a rollback has kept for its caller.
     pub kept_tokens: Vec<Hash>,
+    /// A rollback has discarded the other credentials that were created after this time.
+    pub newest_credential: UnixTime,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,7 +99,7 @@ impl Cause {
 
 /// What a backup says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
+pub struct BackupOrigin {
     pub cluster_id: String,
     pub index: u64,
     /// Time of the data.
@@ -118,7 +120,7 @@ pub enum Relation {
     Unrelated,
 }
 
-impl Origin {
+impl BackupOrigin {
     /// Returns the history of the backup, which is one entry if it has no record.
     pub fn history(&self) -> History {
         let created = self.init.as_ref().map(|init| init.created).unwrap_or_default();
@@ -177,7 +179,7 @@ impl History {
         entry.map(|entry| entry.time)
     }
 
-    fn has_lived_through(&self, origin: &Origin, applied: u64) -> bool {
+    fn has_lived_through(&self, origin: &BackupOrigin, applied: u64) -> bool {
         let theirs = origin.history().last();
         let is_same = |entry: &Entry| entry.id == theirs.id && entry.cluster_id == origin.cluster_id;
         let Some(position) = self.entries.iter().position(is_same) else { return false };
@@ -247,7 +249,7 @@ pub async fn record(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<(
 ///
 /// # Errors
 /// If a record cannot be read.
-pub async fn relation(node: &Node, origin: &Origin) -> Result<Relation> {
+pub async fn relation(node: &Node, origin: &BackupOrigin) -> Result<Relation> {
     if node.raft.cluster_version() < HISTORY_VERSION {
         return Ok(Relation::Related);
     }
@@ -289,8 +291,8 @@ pub async fn hold(node: &Node, now: UnixTime) -> Result<Option<(UnixTime, UnixTi
 mod tests {
     use super::*;
 
-    fn origin(cluster_id: &str, index: u64, history: Option<&History>) -> Origin {
-        Origin { cluster_id: cluster_id.into(), index, history: history.cloned(), ..Origin::default() }
+    fn origin(cluster_id: &str, index: u64, history: Option<&History>) -> BackupOrigin {
+        BackupOrigin { cluster_id: cluster_id.into(), index, history: history.cloned(), ..BackupOrigin::default() }
     }
 
     fn entry(id: &str, cluster_id: &str, cause: Cause, predecessor_end: u64) -> Entry {
@@ -333,6 +335,6 @@ mod tests {
     #[test]
     fn the_record_has_a_fixed_form() {
         let history = History::first("a", UnixTime(1)).with(entry("r", "a", Cause::Rollback, 50));
-        assert_eq!(hex::encode(codec::encode(&history)), "01020161016100020000000000000172016105c801320000000000");
+        assert_eq!(hex::encode(codec::encode(&history)), "0102016101610002000000000000000172016105c80132000000000000");
     }
 }

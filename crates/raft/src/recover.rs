@@ -259,8 +259,7 @@ async fn recover_data_dir(
         let recovery = Some((end.map_or(0, |id| id.index), runtime.clock.now()));
         // Otherwise a clone that still runs would count as the successor of this cluster.
         let (key, founding) = (lineage::key(SERVICE), runtime.entropy.uuid());
-        let before = stored.state.get(&key).await.map_err(unreadable_error)?;
-        let before = before.and_then(|found| codec::decode::<ServiceRecord>(&key, &found.value).ok());
+        let before = latest.service.as_ref().and_then(|value| codec::decode::<ServiceRecord>(&key, value).ok());
         let mistakes = before.map(|record| record.mistakes).unwrap_or_default();
         let service = ServiceRecord { founding, recovery, mistakes, ..ServiceRecord::default() };
         writes.push(Write::Put { key, value: codec::encode(&service) });
@@ -641,7 +640,8 @@ mod tests {
             let site = SiteWrites { before: SetHash::default(), writes: Vec::new() };
             CommandBody::Adopt(Box::new(InstallCopy { epoch, turn: 0, file, at, current_at: UnixTime(1), site }))
         };
-        let mut latest = LatestMembership { membership: Membership::default(), epoch: 4, or_epoch: None, seal: None };
+        let mut latest =
+            LatestMembership { membership: Membership::default(), epoch: 4, or_epoch: None, seal: None, service: None };
         let mut epochs_after = |body: CommandBody| {
             let id = LogId { leader_id: 1_u64.into(), index: 1 };
             latest.apply_entry(Entry::new(id, EntryPayload::Normal(Command::encode(&body))));

@@ -201,8 +201,10 @@ async fn recover(context: &Context, args: Recover) -> Outcome {
         }
         RecoveryOutcome::Done { mut removed, kept } => {
             removed.sort();
-            let mut text =
-                format!("This node is now the only voter. Start it. Removed members: {}.", removed.join(", "));
+            let mut text = "This node is now the only voter. Start it.".to_string();
+            if !removed.is_empty() {
+                text += &format!(" Removed members: {}.", removed.join(", "));
+            }
             if !kept.is_empty() {
                 text += &format!(" Members that are running and will vote again: {}.", kept.join(", "));
             }

@@ -16,6 +16,9 @@ use crate::client::{ApiRequest, Client};
 /// Longest wait for the answer. A rollback of large data takes minutes.
 const TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
+/// Number of earlier undo files that an undo mentions.
+const EARLIER_FILES_MAX: usize = 3;
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rollback {
     /// A time with its zone (RFC 3339), or a snapshot file.
@@ -82,7 +85,10 @@ impl Rollback {
                 return Err(Failure::local("Nothing was changed"));
             }
         }
-        let answer = send(false, "Rolling back; writes wait").await?;
+        let answer = send(false, "Rolling back; writes wait").await.map_err(|failure| {
+            let advice = "Before you repeat it, see whether it has happened: read sys/storage/raft/history";
+            Failure { message: format!("{}\n{advice}", failure.message), ..failure }
+        })?;
         show_result(context, &answer);
         if context.format == Format::Table { Ok(0) } else { output::print_structured(context, &answer["data"]) }
     }
@@ -95,14 +101,20 @@ async fn find_last_undo_file(context: &Context, client: &Client) -> Result<Strin
         answer.map_err(|failure| failure.context("Error reading the history"))?.parse().unwrap_or_default();
     let entries = answer["data"]["entries"].as_array().map(Vec::as_slice).unwrap_or_default();
     let last = entries.last().cloned().unwrap_or_default();
-    let reason = match last["undo_file"].as_str() {
-        Some(name) if last["is_undo"] != true => return Ok(name.into()),
-        Some(_) => "The last restore was an undo already",
-        None => "The last event in this cluster's history has no undo file",
-    };
     let choices = entries.iter().rev().filter_map(|entry| {
         let [name, cause, time] = ["undo_file", "cause", "time"].map(|field| entry[field].as_str());
         Some(format!("\n  -undo={} has the data before the {} of {}", name?, cause?, time?))
     });
+    let reason = match last["undo_file"].as_str() {
+        Some(name) if last["is_undo"] != true => {
+            let earlier: String = choices.skip(1).take(EARLIER_FILES_MAX).collect();
+            if !earlier.is_empty() {
+                output::print_error(&format!("This undoes only the last restore. To go further back:{earlier}"));
+            }
+            return Ok(name.into());
+        }
+        Some(_) => "The last restore was an undo already",
+        None => "The last event in this cluster's history has no undo file",
+    };
     Err(Failure::local(format!("{reason}, so nothing was changed.{}", choices.collect::<String>())))
 }

@@ -217,6 +217,13 @@ fn ownership_survives_a_restore_in_place_and_a_failover() {
     let early = site.latest();
     site.assert_rotation_replaces_all();
     site.restore("", &early);
+    // The snapshots from before a restore stay, although they are the cluster's own.
+    let protected = site.snapshots();
+    site.wait_for_full_rotation();
+    assert!(!site.snapshots().is_disjoint(&protected));
+    for schedule in ["bucket", "directory"] {
+        assert_eq!(site.adopt(schedule, false), json!([]));
+    }
     site.assert_rotation_replaces_all();
     let active = site.cluster.active_index();
     site.cluster.nodes[active].kill();

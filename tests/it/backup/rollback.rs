@@ -376,6 +376,8 @@ fn an_undo_keeps_later_refusals_and_reverses_several_rollbacks() {
     let mut cluster = Cluster::start_ready(1);
     run(&cluster, 0, "auth enable userpass");
     run(&cluster, 0, "write auth/userpass/users/earlier password=p");
+    // The time of a snapshot is rounded down, so it is often before the creation of this token.
+    let earlier = create_token(&cluster, &json!({ "policies": ["default"] }));
     let rollback = format!("operator rollback -to={}", save_snapshot(&cluster).display());
     run(&cluster, 0, "write auth/userpass/users/later password=p");
     let [operator, later] = [(); 2].map(|()| create_token(&cluster, &json!({ "policies": ["root"] })));
@@ -384,6 +386,7 @@ fn an_undo_keeps_later_refusals_and_reverses_several_rollbacks() {
     run(&cluster, 0, "token revoke -self");
     cluster.root = root;
     run(&cluster, 0, "delete auth/userpass/users/earlier");
+    run(&cluster, 0, &format!("token revoke {earlier}"));
     run(&cluster, 0, &rollback);
     assert!(!is_accepted(&cluster, &later) && !logs_in(&cluster, "later"));
 
@@ -391,7 +394,7 @@ fn an_undo_keeps_later_refusals_and_reverses_several_rollbacks() {
     let first = history["data"]["entries"][1]["undo_file"].as_str().expect("a name");
     run(&cluster, 0, &format!("operator rollback -undo={first}"));
     assert!(is_accepted(&cluster, &later) && logs_in(&cluster, "later"));
-    assert!(!is_accepted(&cluster, &operator) && !logs_in(&cluster, "earlier"));
+    assert!(!is_accepted(&cluster, &operator) && !is_accepted(&cluster, &earlier) && !logs_in(&cluster, "earlier"));
 }
 
 #[test]
@@ -430,7 +433,7 @@ fn a_recovery_at_a_time_replaces_a_secret_only_on_request() {
     assert_contains_all(&cluster.run_own_cli(0, &format!("{at} sys/mounts/transit")).1, &["key versions", "force"]);
     run(&cluster, 0, &format!("{at} -force sys/mounts/transit"));
     for (time, words) in
-        [("2999-01-01T00:00:00Z", "in the future"), ("2001-01-01T00:00:00Z", "name a file"), ("10:15", "zone")]
+        [("2200-01-01T00:00:00Z", "in the future"), ("2001-01-01T00:00:00Z", "name a file"), ("10:15", "zone")]
     {
         assert_contains_all(&cluster.run_own_cli(0, &format!("operator rollback -to={time}")).1, &[words]);
     }

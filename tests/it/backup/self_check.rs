@@ -154,7 +154,9 @@ fn a_restore_does_not_hide_a_damage() {
     let (cluster, bucket) = start_verified("0");
     let (snapshot, name) = (save_snapshot(&cluster), bucket.names(DATED, ".snap").remove(0));
     bucket.state().objects.insert(name.clone(), b"junk".to_vec());
-    let (code, output) = cluster.run_own_cli(0, &format!("operator raft snapshot restore {}", snapshot.display()));
+    // Only a forced restore rewinds the status of a schedule.
+    let line = format!("operator raft snapshot restore -force {}", snapshot.display());
+    let (code, output) = cluster.run_own_cli(0, &line);
     assert_eq!(code, Some(0), "{output}");
     assert_contains_all(&wait_for(&cluster, "failed")["verify_error"].to_string(), &[&name]);
 }

@@ -65,8 +65,10 @@ impl MergeSummary {
             ));
         }
         if self.ends_caller {
-            warnings
-                .push("your token stops working, because its entity or auth method is younger than the backup".into());
+            warnings.push(
+                "your token may be unable to undo this: its entity, auth method or policy is younger than the backup"
+                    .into(),
+            );
         }
         warnings
     }

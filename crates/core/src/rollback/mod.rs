@@ -32,7 +32,7 @@ use crate::snapshots::undo;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rollback::Denials;
 use holdfast_base::records::codec;
-use holdfast_node::history::{self, Cause, Entry, HISTORY_VERSION, Origin, Relation};
+use holdfast_node::history::{self, BackupOrigin, Cause, Entry, HISTORY_VERSION, Relation};
 use holdfast_raft::ProposeError;
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::restore::{RestoreOrder, StagedFile, restore_prepared, restore_with_report, send_order};
@@ -67,7 +67,7 @@ pub(crate) struct RestoreOptions {
 #[derive(Serialize, Deserialize)]
 enum Order {
     Replace { options: RestoreOptions, undo_file: String },
-    Merge { origin: Box<Origin> },
+    Merge { origin: Box<BackupOrigin> },
 }
 
 /// Replaces all records by those of the backup.
@@ -111,7 +111,12 @@ pub(crate) async fn roll_back_to_upload(
     result
 }
 
-async fn roll_back_to_file(core: &Core, file: StagedFile, origin: &Origin, is_dry_run: bool) -> Result<RestoreResult> {
+async fn roll_back_to_file(
+    core: &Core,
+    file: StagedFile,
+    origin: &BackupOrigin,
+    is_dry_run: bool,
+) -> Result<RestoreResult> {
     let (past, options) =
         (read_staged_file(core, &file).await?, RestoreOptions { is_dry_run, ..RestoreOptions::default() });
     let merging = MergeOptions { denials: Denials::Lift, is_descendant: true, caller: None };
@@ -122,7 +127,7 @@ async fn roll_back_to_file(core: &Core, file: StagedFile, origin: &Origin, is_dr
 pub(crate) fn roll_back<'a>(
     core: &'a Core,
     (past, size): (State, u64),
-    origin: &'a Origin,
+    origin: &'a BackupOrigin,
     merging: MergeOptions,
     options: RestoreOptions,
 ) -> BoxFuture<'a, Result<RestoreResult>> {
@@ -147,7 +152,7 @@ pub(crate) fn roll_back<'a>(
 async fn prepare_rollback(
     core: &Core,
     (past, size): (State, u64),
-    origin: &Origin,
+    origin: &BackupOrigin,
     merging: MergeOptions,
     options: RestoreOptions,
 ) -> Result<(StagedFile, RestoreResult)> {
@@ -163,9 +168,9 @@ async fn prepare_rollback(
         if summary.report.lost_count > 0 { undo::kept_file_name(entry.time) } else { undo::file_name(entry.time) };
     let undo = publish_undo_file(core, saved, &name, options).await?;
     let (predecessor_end, undo_file) = (core.raft.state().applied(), undo.file.is_ok().then_some(name));
-    let (data_time, kept_tokens) = (origin.time, summary.kept_tokens.clone());
-    let history =
-        history::load(&core.node).await?.with(Entry { predecessor_end, data_time, undo_file, kept_tokens, ..entry });
+    let (kept_tokens, newest_credential) = (summary.kept_tokens.clone(), summary.report.newest_credential);
+    let entry = Entry { data_time: origin.time, kept_tokens, newest_credential, ..entry };
+    let history = history::load(&core.node).await?.with(Entry { predecessor_end, undo_file, ..entry });
     merged.set(Bytes::from_static(history::KEY), Some(codec::encode(&history))).await?;
     Ok((merged.write_file(core, size).await?, RestoreResult { undo: Some(undo), merge: Some(summary), changes: None }))
 }

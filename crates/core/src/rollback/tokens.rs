@@ -26,6 +26,7 @@ impl Merge<'_> {
         while let Some(page) = pages.records().await? {
             for (key, stored) in page {
                 let then = Entry::decode(&key, &self.unsealed.keyring.open(&key, &stored.value)?)?;
+                self.summary.report.add_credential(then.created);
                 let Some(hash) = keys::parse_token(&key).filter(|_| !then.orphaning) else { continue };
                 if self.merge_token(&hash, &then, kept.contains(&hash)).await?
                     && let Some(prefix) = &cubbyholes
@@ -98,6 +99,10 @@ impl Merge<'_> {
             let lacks_entity = !entry.entity_id.is_empty() && find_entity(&mut txn, &entry.entity_id).await?.is_none();
             let lacks_mount = entry.login.as_ref().is_some_and(|login| !self.shared_mounts.contains_key(&login.mount));
             self.summary.ends_caller |= lacks_entity || lacks_mount;
+            for name in entry.policies.iter().filter(|_| Some(hash) == self.options.caller) {
+                let key = schema::key(Kind::Policy, name.as_bytes());
+                self.summary.ends_caller |= self.present.get(&key).await?.is_some() && txn.get(&key).await?.is_none();
+            }
             if token_store::get_including_revoked(&mut txn, &hash).await?.is_some() {
                 break;
             }

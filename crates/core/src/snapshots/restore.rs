@@ -11,7 +11,7 @@ use holdfast_base::archive::{ArchiveError, ArchivePart, FORMAT, Meta, Reader, WI
 use holdfast_base::records::{codec, key_text, schema};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::clock::format_with_age;
-use holdfast_node::history::{self, History, Origin};
+use holdfast_node::history::{self, BackupOrigin, History};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::restore::{IncomingFile, StagedFile};
 use holdfast_raft::version;
@@ -22,7 +22,7 @@ const HEAD_PIECE_BYTES: usize = 4096;
 /// A received snapshot. Its records, without the history, are in an unfinished file on this node's disk.
 pub(crate) struct ReceivedSnapshot {
     pub(crate) meta: Meta,
-    pub(crate) origin: Origin,
+    pub(crate) origin: BackupOrigin,
     pub(super) incoming: IncomingFile,
     pub(super) sums: String,
     pub(super) sealed: Bytes,
@@ -67,13 +67,13 @@ pub(crate) fn check_version(core: &Core, meta: &Meta) -> Result<()> {
 }
 
 /// Returns the cluster and the age of a backup, for a message.
-pub(crate) fn describe_origin(origin: &Origin, now: UnixTime) -> String {
+pub(crate) fn describe_origin(origin: &BackupOrigin, now: UnixTime) -> String {
     let time = origin.time.map_or("an unknown time".into(), |time| format_with_age(time, now));
     format!("the data of the cluster {:?} at {time}", origin.cluster_id)
 }
 
 /// Returns the refusal of a backup that is [`history::Relation::Unrelated`].
-pub(crate) fn unrelated_error(core: &Core, origin: &Origin) -> Error {
+pub(crate) fn unrelated_error(core: &Core, origin: &BackupOrigin) -> Error {
     Error::invalid(format!(
         "the snapshot has {}, which is a clone or a rehearsal of this cluster: use force if you mean it",
         describe_origin(origin, core.runtime.clock.now())
@@ -85,9 +85,9 @@ pub(super) fn decode_origin(
     meta: &Meta,
     time: Option<UnixTime>,
     [init, history]: [Option<Bytes>; 2],
-) -> Result<Origin> {
+) -> Result<BackupOrigin> {
     let unreadable = |error: codec::UnreadableRecord| invalid_archive(ArchiveError::State(error.to_string()));
-    Ok(Origin {
+    Ok(BackupOrigin {
         cluster_id: meta.holdfast.as_ref().map(|own| own.cluster_id.clone()).unwrap_or_default(),
         index: meta.index,
         time,
@@ -97,7 +97,7 @@ pub(super) fn decode_origin(
 }
 
 /// Reads the origin from the start of a snapshot, without checking the rest.
-pub(super) async fn read_origin(mut archive: impl Stream<Item = Result<Bytes>> + Unpin) -> Result<Origin> {
+pub(super) async fn read_origin(mut archive: impl Stream<Item = Result<Bytes>> + Unpin) -> Result<BackupOrigin> {
     let (mut reader, mut begun) = (Reader::default(), None::<(StateValidator, Meta)>);
     while let Some(downloaded) = archive.next().await {
         for piece in downloaded?.chunks(HEAD_PIECE_BYTES) {

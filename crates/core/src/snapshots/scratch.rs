@@ -22,7 +22,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
-use holdfast_node::history::{self, Origin};
+use holdfast_node::history::{self, BackupOrigin};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::command::Write;
 use holdfast_raft::restore::{IncomingFile, StagedFile};
@@ -125,7 +125,7 @@ impl ScratchSnapshot {
         self.state.apply_steps(steps).await.map_err(disk_error)
     }
 
-    pub(crate) async fn origin(&self) -> Result<Origin> {
+    pub(crate) async fn origin(&self) -> Result<BackupOrigin> {
         let keys = vec![schema::key(Kind::Init, b""), Bytes::from_static(history::KEY)];
         let mut found = self.state.state().get_all(keys).await?.into_iter().map(|found| Some(found?.value));
         decode_origin(&self.meta, self.time, [found.next().flatten(), found.next().flatten()])

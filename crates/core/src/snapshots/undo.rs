@@ -77,14 +77,12 @@ pub(crate) async fn save_before_failback(core: &Core, path: &Path) -> Result<()>
 
 /// Saves the present state under a temporary name. The caller has paused the writes.
 pub(crate) async fn write_unfinished(core: &Core, restore_bytes: u64) -> Result<()> {
-    plant!(
-        "restore-without-undo-file",
-        return Ok(core.raft.disk().replace(&core.raft.data_dir().join(UNFINISHED), "".into()).await?)
-    );
+    let unfinished = core.raft.data_dir().join(UNFINISHED);
+    plant!("restore-without-undo-file", return Ok(core.raft.disk().replace(&unfinished, "".into()).await?));
     // So undo files take at most about half of the space, however often the cluster is restored.
     let keep_free =
         list_undo_files(core).await?.iter().fold(restore_bytes, |sum, (_, file)| sum.saturating_add(file.len));
-    write_whole(core, &core.raft.data_dir().join(UNFINISHED), keep_free).await
+    write_whole(core, &unfinished, keep_free).await
 }
 
 async fn write_whole(core: &Core, unfinished: &Path, keep_free: u64) -> Result<()> {

@@ -310,6 +310,7 @@ pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let Some((role, hash)) = merge.key[RECORDS.len()..].split_once('/') else { return Ok(()) };
         let (Some(past), present) = merge.load::<SecretId>().await? else { return Ok(()) };
+        merge.report.add_credential(UnixTime(past.created));
         let is_role_deleted = merge.present.get(&format!("{DELETED_ROLES}{role}")).await?.is_some();
         let place = SecretIdLocation { role, hash: hash.to_string() };
         match present.filter(|present| present.accessor == past.accessor && !is_role_deleted) {

@@ -77,7 +77,7 @@ struct MemberAnswer {
     /// Whether the node is stopped or removed, or an operator has sealed the cluster.
     is_retired: bool,
     /// Only from the active node.
-    claim: Option<(Claim, SignatureBytes)>,
+    claim: Option<(Box<Claim>, SignatureBytes)>,
 }
 
 impl Relatives {
@@ -132,7 +132,7 @@ async fn answer(node: &Node, nonce: &Nonce) -> Result<Answer> {
     {
         let own = own_claim(node, &unsealed, &record).await?;
         let signature = SignatureBytes::sign(unsealed.secrets.cluster_key.signing_key(), &own.signed_bytes(nonce));
-        claim = Some((own, signature));
+        claim = Some((Box::new(own), signature));
     }
     let leader = leader.map(|leader| leader.address);
     Ok(Answer::Member(MemberAnswer { cluster_id: cluster.id, keys: cluster.keys, leader, is_retired, claim }))
@@ -157,7 +157,7 @@ async fn fetch_claim(node: &Node, key: PublicKey, mut address: String) -> Option
             return None;
         }
         match answer.claim {
-            Some((claim, signature)) => return signature.verify(&key, &claim.signed_bytes(&nonce)).then_some(claim),
+            Some((claim, signature)) => return signature.verify(&key, &claim.signed_bytes(&nonce)).then_some(*claim),
             None => address = answer.leader?,
         }
     }

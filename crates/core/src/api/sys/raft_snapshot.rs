@@ -10,7 +10,7 @@ use crate::snapshots::save::save_archive;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_node::history::{self, Origin, Relation};
+use holdfast_node::history::{self, BackupOrigin, Relation};
 use holdfast_raft::undo::UndoReport;
 
 const OPTIONS: &[Field] = &[
@@ -127,11 +127,11 @@ async fn choose_merge(core: &Core, received: &ReceivedSnapshot, foreign: bool, f
 
 pub(super) fn report(
     id: &str,
-    origin: &Origin,
+    origin: &BackupOrigin,
     seals: bool,
     RestoreResult { undo, merge, changes }: RestoreResult,
 ) -> Response {
-    let (Origin { cluster_id, index, .. }, time) = (origin, origin.time.map(UnixTime::rfc3339));
+    let (BackupOrigin { cluster_id, index, .. }, time) = (origin, origin.time.map(UnixTime::rfc3339));
     let mut data = json!({ "id": id, "index": index, "cluster_id": cluster_id, "time": time, "seals": seals, "merged": merge.is_some() });
     let mut warnings = match &merge {
         Some(summary) => summary.warnings(),

@@ -338,7 +338,10 @@ impl Inventory {
             files.segments.keys().any(|segment| segment.until > newest.to || segment.term > newest.log.term)
                 || files.snapshots.keys().any(|snapshot| snapshot.time > newest.to)
         });
-        let has_later_period = periods().any(|period| period.log.last > newest.log.last);
+        // A recovery from an outdated survivor begins a timeline before the end of another one.
+        let end_of =
+            |period: &Period| if period.timeline == newest.timeline { newest.log.last } else { newest.log.after };
+        let has_later_period = periods().any(|period| period.log.last > end_of(period));
         if target == RestoreTarget::Latest && (has_later_files || has_later_period) {
             return Err(refuse(
                 "the latest state is uncertain, as files are missing or timelines conflict: name a time",

@@ -20,7 +20,7 @@ use holdfast_base::runtime::clock::format_with_age;
 use holdfast_base::runtime::disk::{Disk, FileOptions};
 use holdfast_base::runtime::{Runtime, UnixTime};
 use holdfast_base::secret::Secret;
-use holdfast_node::history::Origin;
+use holdfast_node::history::BackupOrigin;
 use holdfast_node::object_store::{AzureAccess, AzureOptions, Options, S3Access, S3Options, Store};
 
 /// Number of snapshots that are opened to find the clusters that write to a folder.
@@ -98,7 +98,7 @@ impl BackupChoices {
     }
 
     /// Returns the origins of all backups that can be read.
-    pub(crate) async fn origins(&self) -> Vec<Origin> {
+    pub(crate) async fn origins(&self) -> Vec<BackupOrigin> {
         let mut origins = Vec::new();
         for backup in self.backups.iter().flatten() {
             origins.extend(backup.origin().await);
@@ -209,7 +209,7 @@ impl Backup {
     }
 
     /// Returns a text that differs between two backups with different states, wherever they are.
-    pub(crate) fn identifier(&self, origin: &Origin) -> String {
+    pub(crate) fn identifier(&self, origin: &BackupOrigin) -> String {
         match &self.content {
             Content::Archive(_, plan) => format!("{}@{}", origin.cluster_id, plan.time.0),
             Content::File(..) | Content::Snapshot(..) => format!("{}-{}", origin.cluster_id, origin.index),
@@ -225,7 +225,7 @@ impl Backup {
     }
 
     /// Reads the origin of the snapshot with which the backup begins.
-    pub(crate) async fn origin(&self) -> Result<Origin> {
+    pub(crate) async fn origin(&self) -> Result<BackupOrigin> {
         read_origin(self.open_snapshot(HEAD_BYTES).await?).await
     }
 
