@@ -19,6 +19,7 @@ mod load;
 mod log_archive;
 mod overload;
 mod report;
+mod rollback;
 mod scale;
 mod self_check;
 mod sites;
@@ -103,6 +104,9 @@ struct Args {
     /// Instead of the loads: measure the self-check of a backup with this many secrets.
     #[arg(long)]
     self_check: Option<u64>,
+    /// Instead of the loads: measure a rollback with this many secrets.
+    #[arg(long)]
+    rollback: Option<u64>,
     /// Instead of the loads: create tokens with a TTL of ten seconds for this many seconds. With `--database`, leases
     /// expire meanwhile.
     #[arg(long)]
@@ -182,6 +186,7 @@ async fn measure(args: &Args) -> Result<String, String> {
         }
         _ if args.log_archive.is_some() => log_archive::measure(args, &directory, args.log_archive.unwrap_or(0)).await,
         _ if args.self_check.is_some() => self_check::measure(args, &directory, args.self_check.unwrap_or(0)).await,
+        _ if args.rollback.is_some() => rollback::measure(args, &directory, args.rollback.unwrap_or(0)).await,
         _ if args.token_churn.is_some() => token_churn::measure(args, &directory, args.token_churn.unwrap_or(0)).await,
         _ if args.flood.is_some() => flood::measure(args, &directory, args.flood.unwrap_or(0)).await,
         _ if args.two_sites.is_some() => sites::measure(args, &directory).await,

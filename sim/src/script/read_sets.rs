@@ -3,6 +3,7 @@
 
 use holdfast_base::records::namespace::{is_registry_key, split_namespace};
 use holdfast_base::records::schema::{Kind, NAMES, prefix_end};
+use holdfast_node::history;
 use holdfast_raft::command::Batch;
 use holdfast_raft::observer::ReadKeys;
 
@@ -79,6 +80,7 @@ pub fn split_key(stored: &[u8]) -> (&'static str, Vec<String>) {
         Some((_, name)) if key.iter().skip(1).all(u8::is_ascii_graphic) => (*name, key.get(1..)),
         Some((Kind::Setting | Kind::Pending, name)) => (*name, key.get(1..)),
         Some((_, name)) => (*name, None),
+        None if stored == history::KEY => (history::NAME, None),
         None => ("registry", Some(&key[..])),
     };
     let is_word = |name: &&[u8]| {

@@ -154,11 +154,11 @@ fn a_restore_does_not_hide_a_damage() {
     let (cluster, bucket) = start_verified("0");
     let (snapshot, name) = (save_snapshot(&cluster), bucket.names(DATED, ".snap").remove(0));
     bucket.state().objects.insert(name.clone(), b"junk".to_vec());
-    // Only a forced restore rewinds the status of a schedule.
-    let line = format!("operator raft snapshot restore -force {}", snapshot.display());
-    let (code, output) = cluster.run_own_cli(0, &line);
+    let (code, output) = cluster.run_own_cli(0, &format!("operator raft snapshot restore {}", snapshot.display()));
     assert_eq!(code, Some(0), "{output}");
-    assert_contains_all(&wait_for(&cluster, "failed")["verify_error"].to_string(), &[&name]);
+    // The earlier result no longer counts, and each restore is followed by a new snapshot.
+    let verified = wait_for(&cluster, "verified");
+    assert!(verified["last_snapshot_url"].as_str().is_some_and(|url| !url.ends_with(&name)), "{verified}");
 }
 
 #[test]

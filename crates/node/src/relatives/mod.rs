@@ -23,6 +23,8 @@ use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::records::plain::Init;
+use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::grant::{PublicKey, SignatureBytes};
@@ -135,7 +137,9 @@ async fn answer(node: &Node, nonce: &Nonce) -> Result<Answer> {
         claim = Some((Box::new(own), signature));
     }
     let leader = leader.map(|leader| leader.address);
-    Ok(Answer::Member(MemberAnswer { cluster_id: cluster.id, keys: cluster.keys, leader, is_retired, claim }))
+    // After a restore, the identity learns the backup's keys a moment later than the state.
+    let keys = node.state.read_plain::<Init>(Kind::Init).await?.map_or(cluster.keys, |init| init.cluster_keys);
+    Ok(Answer::Member(MemberAnswer { cluster_id: cluster.id, keys, leader, is_retired, claim }))
 }
 
 async fn ask(node: &Node, address: &str, nonce: &Nonce) -> std::result::Result<(Incarnation, Answer), DialError> {

@@ -1,0 +1,46 @@
+//! The costs of a rollback: for how long writes wait, and the memory of the active node.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use crate::Args;
+use crate::cluster::{Cluster, json_string};
+use crate::log_archive::poll;
+use crate::snapshots::{measure_memory_growth, write_secrets};
+
+const RAFT: &str = "sys/storage/raft";
+const DEADLINE: Duration = Duration::from_secs(3600);
+
+pub async fn measure(args: &Args, directory: &Path, secrets: u64) -> Result<String, String> {
+    let mut cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port).await?;
+    write_secrets(&cluster, secrets).await?;
+    let schedule = json!({
+        "interval": "24h", "storage_type": "local", "path_prefix": directory.join("backups"), "local_max_space": 0,
+        "verify_interval": 0,
+    });
+    cluster.call_active("POST", &format!("{RAFT}/snapshot-auto/config/bench"), &schedule).await?;
+    let status = format!("{RAFT}/snapshot-auto/status/bench");
+    poll(&cluster, &status, |status| status["last_snapshot_url"].as_str().is_some_and(|url| !url.is_empty())).await?;
+    // A rollback would reuse the memory that the writes have freed. The first count then fills the cache of the live data.
+    cluster.restart_all().await?;
+    poll(&cluster, "sys/metrics", |metrics| metrics["Gauges"].to_string().contains("secret.kv.count")).await?;
+    let (times, memory) = measure_memory_growth(&cluster, load_and_roll_back(&cluster)).await?;
+    let ([load, pause], megabytes) = (times?.map(|time| time.as_secs_f64()), memory / 1_000_000);
+    Ok(format!("the load takes {load:.1} s, the rollback {pause:.1} s, and both {megabytes} MB more memory\n"))
+}
+
+/// Returns the durations of the two steps. Writes wait during the second one.
+async fn load_and_roll_back(cluster: &Cluster) -> Result<[Duration; 2], String> {
+    let (active, began) = (cluster.active_node().await?, Instant::now());
+    let (_, answer) =
+        cluster.call(active, "POST", &format!("{RAFT}/history/load"), &json!({ "time": "latest" })).await?;
+    let id = json_string(&answer["data"]["snapshot_id"])?;
+    poll(cluster, &format!("{RAFT}/snapshot-load/{id}"), |load| load["status"] != "loading").await?;
+    let (load, began, body) = (began.elapsed(), Instant::now(), json!({ "snapshot_id": id }));
+    match cluster.call_within(DEADLINE, active, "POST", &format!("{RAFT}/rollback"), &body).await? {
+        (200, _) => Ok([load, began.elapsed()]),
+        (status, answer) => Err(format!("the rollback: {status} {answer}")),
+    }
+}
