@@ -86,7 +86,9 @@ fn check_requests(shape: Shape) {
                     served += usize::from(is_filled && outcome.is_ok());
                     // A refusal can end at any point, so its costs compare only with those of another refusal.
                     let is_comparable = small_outcome.is_ok() == outcome.is_ok();
-                    let time_max = if is_comparable { (GROWTH_MAX * tenth.time).max(POLL_MAX) } else { Duration::MAX };
+                    // An audit entry beyond its limit is read again and shortened, which a tenth of it is spared.
+                    let is_same_work = is_comparable && cost.longest_audit_entry >= tenth.longest_audit_entry / 2;
+                    let time_max = if is_same_work { (GROWTH_MAX * tenth.time).max(POLL_MAX) } else { Duration::MAX };
                     for _ in 0..2 {
                         if cost.time > time_max || cost.longest_worker_poll > POLL_MAX {
                             let (_, again) = measure(&server, tenants[1].id, &large).await;
