@@ -275,6 +275,7 @@ pub fn serve_cluster_port(node: &Node) {
     }
     node.serve_copy_reports();
     crate::relatives::serve_questions(node);
+    crate::relatives::removed::postpone_notices(node);
     let this = node.clone();
     transport.on_removed(Arc::new(move |incarnation| this.removal_index(incarnation)));
 }

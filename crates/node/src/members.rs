@@ -326,7 +326,9 @@ impl Node {
         let own = self.raft.identity().incarnation();
         let found = self.replaced_clusters().await?;
         found.iter().for_each(|(_, name, _)| self.copies.load_record(name));
-        let stopped_by = crate::relatives::service_record(self).await?.and_then(|record| record.stopped_by);
+        let service = crate::relatives::service_record(self).await?;
+        crate::relatives::removed::load_record(self, service.as_ref());
+        let stopped_by = service.and_then(|record| record.stopped_by);
         // A mistake must not pass as the successor when its original restarts.
         let found = found.into_iter().filter(|_| stopped_by.is_none());
         self.set_stopped_by(stopped_by.as_deref());

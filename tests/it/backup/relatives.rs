@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use rustix::process::Signal;
 use serde_json::json;
 
 use super::copies::{move_data_aside, remove_targets, restore_at_start, save_snapshot};
@@ -188,6 +189,28 @@ fn of_two_recovered_nodes_only_one_serves() {
     poll_until("it has applied its recovery", 30, || (cluster.nodes[1].health() == 503).then_some(()));
     cluster.unseal(&cluster.nodes[1]);
     poll_until("it serves", 30, || cluster.put(1, "app", "second").then_some(()));
+}
+
+#[test]
+fn a_recovery_of_a_node_that_was_only_cut_off_leaves_the_quorum_serving() {
+    let mut cluster = Cluster::start_ready(3);
+    cluster.nodes[2].kill();
+    poll_until("a write", 30, || cluster.put(0, "app", "later").then_some(()));
+    cluster.nodes[..2].iter().for_each(Node::pause);
+    run_raft_recover(&cluster.nodes[2]);
+    cluster.nodes[..2].iter().for_each(|node| node.signal(Signal::CONT));
+    poll_until("the quorum serves", 30, || cluster.put(0, "other", "a").then_some(()));
+    cluster.nodes[2].start();
+    for share in &cluster.shares {
+        cluster.nodes[2].http("PUT", "sys/unseal", "", &json!({ "key": share }));
+    }
+    poll_until("the recovered node stops", 60, || (cluster.nodes[2].health() == 530).then_some(()));
+
+    // A sealed member would get the notice of its removal at once.
+    cluster.nodes[1].kill();
+    cluster.nodes[1].start();
+    cluster.unseal(&cluster.nodes[1]);
+    assert_eq!(poll_until("a read", 30, || cluster.read(1, "app")), "later");
 }
 
 #[test]

@@ -6,6 +6,7 @@
 
 mod claim;
 pub mod founder;
+pub(crate) mod removed;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use tokio::sync::Notify;
 
 use self::claim::{Claim, Decision};
 use self::founder::FoundingState;
+use self::removed::RemovedMembers;
 use crate::Node;
 use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
@@ -60,6 +62,7 @@ struct RelativesState {
     /// Whether the record does not show the last break yet.
     has_unrecorded_break: bool,
     founding: FoundingState,
+    removed: RemovedMembers,
 }
 
 /// The answer to [`MessageType::Relatives`].
@@ -155,9 +158,8 @@ async fn fetch_claim(node: &Node, key: PublicKey, mut address: String) -> Option
     let nonce: Nonce = node.runtime.entropy.bytes();
     // The second question goes to the leader.
     for _ in 0..2 {
-        let (incarnation, Answer::Member(answer)) = ask(node, &address, &nonce).await.ok()? else { return None };
-        // The members that a recovery has removed learn that at their first contact.
-        if node.removal_index(incarnation).is_some() || !answer.keys.contains(&key) {
+        let (_, Answer::Member(answer)) = ask(node, &address, &nonce).await.ok()? else { return None };
+        if !answer.keys.contains(&key) {
             return None;
         }
         match answer.claim {
@@ -242,8 +244,14 @@ pub(crate) async fn run(node: &Node) {
 async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_strangers: bool) -> Result<()> {
     let (key, mut txn) = (lineage::key(SERVICE), node.state.begin_job(unsealed, NamespaceId::ROOT, term));
     let stored = txn.raw_txn().get(&key).await?.map(|found| found.value);
-    let Some(mut record) = present_record(node, unsealed).await? else { return Ok(()) };
-    let strangers = if asks_strangers { node.relatives.0.lock().strangers.clone() } else { BTreeSet::new() };
+    let removed = node.relatives.0.lock().removed.unasked();
+    let set_asked = || removed.iter().for_each(|(id, _)| node.relatives.0.lock().removed.set_asked(*id));
+    let Some(mut record) = present_record(node, unsealed).await? else {
+        set_asked();
+        return Ok(());
+    };
+    let mut strangers = if asks_strangers { node.relatives.0.lock().strangers.clone() } else { BTreeSet::new() };
+    strangers.extend(removed.iter().map(|(_, address)| address.clone()));
     plant!("relatives-not-asked", let strangers = BTreeSet::<String>::new());
     let public = unsealed.secrets.cluster_key.public();
     let claims: Vec<_> = strangers.into_iter().map(|address| fetch_claim(node, public, address)).collect();
@@ -264,6 +272,7 @@ async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_str
         node.state.commit(txn).await?;
         node.load_lineage().await?;
     }
+    set_asked();
     node.relatives.0.lock().has_unrecorded_break = false;
     Ok(())
 }

@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use tokio::io::AsyncWriteExt;
 
 use super::admission::{self, AdmissionContext, Hello, HelloReply, Introduction, MAX_HELLO};
+use super::copies::COPY_INDEX;
 use super::frame;
 use super::handshake_slots::{HandshakeSlots, SlotPermit};
 use super::kind::MessageKind;
@@ -224,7 +225,20 @@ impl Transport {
             cluster_version: &|| self.peer_table().cluster_version,
             member_key: &|incarnation| self.peer_table().members.get(&incarnation).map(|member| member.public_key),
         };
-        admission::admit(hello, knows, proven, &rules)
+        admission::admit(hello, knows, proven, &rules).map_err(|refusal| match &refusal.reply {
+            HelloReply::Removed(removal) if removal.index != COPY_INDEX && self.postpones_removal(hello) => {
+                HelloReply::Retry("this node has not compared its cluster with yours yet".into()).into()
+            }
+            _ => refusal,
+        })
+    }
+
+    fn postpones_removal(&self, hello: &Hello) -> bool {
+        let (Introduction { incarnation, fitness, card, .. }, hook) =
+            (&hello.introduction, self.0.hooks.read().postpone.clone());
+        // Only the card of a member was verified.
+        let card = card.as_ref().filter(|_| hello.purpose == ConnectionPurpose::Member && !fitness.fitness.sealed);
+        hook.is_some_and(|hook| hook(*incarnation, card.map(|card| card.record.address.as_str())))
     }
 
     /// Warns if a member is connected from two addresses at once: its key may have been stolen.

@@ -220,9 +220,17 @@ pub type RemovedHook = Arc<dyn Fn(Incarnation) -> Option<u64> + Send + Sync>;
 /// Function that is called with the reason when a member reports that this node's log has lost entries. It must not
 /// block.
 pub type LogLostHook = Arc<dyn Fn(&str) + Send + Sync>;
+/// Returns whether a removed incarnation must not learn of its removal yet. It gets the address of an unsealed one.
+pub type PostponeHook = Arc<dyn Fn(Incarnation, Option<&str>) -> bool + Send + Sync>;
+
+/// Sets the function that postpones removals. Without it, none is postponed.
+pub fn postpone_removals(transport: &Transport, hook: PostponeHook) {
+    transport.0.hooks.write().postpone = Some(hook);
+}
 
 #[derive(Clone, Default)]
 struct Hooks {
+    postpone: Option<PostponeHook>,
     removed: Option<RemovedHook>,
     log_lost: Option<LogLostHook>,
     site: Option<sites::SiteHook>,

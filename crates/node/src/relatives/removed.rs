@@ -1,0 +1,53 @@
+//! The members that a recovery has removed may be a quorum that was only cut off. They would obey a notice of their
+//! removal, so an unsealed one gets it only after the active node has asked it for a claim.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::RELATIVES_MAX;
+use crate::Node;
+use holdfast_raft::lineage::ServiceRecord;
+use holdfast_raft::transport::postpone_removals;
+use holdfast_raft::types::Incarnation;
+
+#[derive(Default)]
+pub(super) struct RemovedMembers {
+    is_recovered: bool,
+    is_mistake: bool,
+    /// The cluster address of each one that has connected, until it was asked.
+    addresses: BTreeMap<Incarnation, Option<String>>,
+}
+
+impl RemovedMembers {
+    pub(super) fn unasked(&self) -> Vec<(Incarnation, String)> {
+        self.addresses.iter().filter_map(|(id, address)| Some((*id, address.clone()?))).collect()
+    }
+
+    pub(super) fn set_asked(&mut self, id: Incarnation) {
+        self.addresses.insert(id, None);
+    }
+}
+
+pub(crate) fn load_record(node: &Node, record: Option<&ServiceRecord>) {
+    let cluster = node.raft.identity().cluster();
+    let removed = &mut node.relatives.0.lock().removed;
+    removed.is_recovered = record.is_some_and(|record| cluster.is_none_or(|cluster| cluster.id != record.founding));
+    removed.is_mistake = record.is_some_and(|record| record.stopped_by.is_some());
+}
+
+pub(crate) fn postpone_notices(node: &Node) {
+    let this = node.clone();
+    postpone_removals(node.raft.transport(), Arc::new(move |id, address| postpones(&this, id, address)));
+}
+
+fn postpones(node: &Node, id: Incarnation, address: Option<&str>) -> bool {
+    let serves = node.is_cluster_serving();
+    let removed = &mut node.relatives.0.lock().removed;
+    // A node loads the record of its own recovery when it becomes active.
+    let Some(address) = address.filter(|_| removed.is_recovered || !serves) else { return removed.is_mistake };
+    if removed.addresses.len() < RELATIVES_MAX && !removed.addresses.contains_key(&id) {
+        removed.addresses.insert(id, Some(address.to_string()));
+        node.relatives.1.notify_one();
+    }
+    removed.is_mistake || removed.addresses.get(&id).is_some_and(Option::is_some)
+}
