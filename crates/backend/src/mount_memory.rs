@@ -47,7 +47,9 @@ impl MountCache {
         let Some(Sandbox { rules, accounts, .. }) = self.sandbox() else { return true };
         let mut reserved = self.reserved.lock();
         reserved.remove(name);
-        let Some(share) = accounts.memory.try_take(rules.tenant, bytes, rules.max_memory_bytes / divisor) else {
+        // The request that fills a cache has loaded its records, and they end with it.
+        let most = (rules.max_memory_bytes / divisor).saturating_add(accounts.records.held_by(rules.tenant));
+        let Some(share) = accounts.memory.try_take(rules.tenant, bytes, most) else {
             return false;
         };
         reserved.insert(name.to_string(), share);
@@ -71,7 +73,9 @@ mod tests {
             cache.sandbox_or_init(|| Sandbox::new(&Runtime::real(), &Default::default(), rules, &accounts));
             cache
         });
-        assert!(first.reserve("a", 6).is_ok() && first.reserve("a", 7).is_ok());
+        let request = [&accounts.memory, &accounts.records].map(|table| table.try_take(TenantId(1), 50, 50));
+        assert!(first.reserve("a", 6).is_ok() && first.reserve("a", 7).is_ok() && first.reserve("b", 4).is_err());
+        drop(request);
         assert!(second.reserve("a", 4).is_err() && !second.reserve_optional("a", 1));
         assert!(foreign.reserve("a", 10).is_ok() && MountCache::default().reserve("a", 11).is_ok());
         drop(first);

@@ -100,6 +100,25 @@ async fn long_computations_delay_only_their_tenant() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_search_for_the_namespace_of_a_large_token_leaves_the_workers() {
+    let runtime = Runtime { offload: Offload::new(SlowThreads), ..Runtime::real() };
+    let node = LocalNode::start_on(runtime, None, &[], |_, _| {}).await;
+    let create = async |body: Value| {
+        node.call(Update, "auth/token/create", &node.root, body).await.unwrap().auth.unwrap().client_token
+    };
+    let (stranger, mut polls) = (create(json!({ "policies": ["default"] })).await, Vec::new());
+    node.write("sys/namespaces/a", json!({})).await;
+    for bytes in [1, 100_000] {
+        let token = create(json!({ "meta": { "a": "x".repeat(bytes) } })).await;
+        let computation = Arc::new(Computation { ends: true.into(), ..Computation::default() });
+        let lookup = node.call(Update, "auth/token/lookup", &stranger, json!({ "token": token }));
+        COMPUTATION.scope(Arc::clone(&computation), lookup).await.unwrap_err();
+        polls.push(computation.threads.load(Ordering::SeqCst));
+    }
+    assert!(polls[1] > polls[0], "{polls:?}");
+}
+
 #[tokio::test]
 async fn wrapping_tokens_count_for_the_quota_that_counts_them() {
     let (node, _) = start(&[]).await;
@@ -306,4 +325,20 @@ async fn an_expired_token_counts_for_no_storage() {
     token_store::create(&mut txn, &unsealed.secrets.salt, &hash, &entry);
     state.commit(txn).await.unwrap();
     assert!(stored().await < before + 10_000);
+}
+
+#[tokio::test]
+async fn large_groups_neither_fail_the_list_of_tokens_nor_hide_one() {
+    let (node, _) = start(&[]).await;
+    let admin = administrator(&node, "a/").await;
+    node.write("a/auth/token/roles/r", json!({ "allowed_entity_aliases": "ann" })).await;
+    let body = json!({ "entity_alias": "ann", "policies": ["default"] });
+    let auth = node.call(Update, "a/auth/token/create/r", &admin, body).await.unwrap().auth.unwrap();
+    for group in 0..50 {
+        let policies: Vec<String> = (0..8000).map(|number| format!("{group}-{number:0>100}")).collect();
+        node.write("a/identity/group", json!({ "member_entity_ids": [auth.entity_id], "policies": policies })).await;
+    }
+    node.write("sys/quotas/namespace/a", json!({ "max_memory_bytes": 1 })).await;
+    let listed = node.call(Read, "a/auth/token/list", &admin, json!({ "policy": "other" })).await.unwrap();
+    assert_contains_all(&Value::from(listed.data.unwrap()).to_string(), &[&auth.accessor]);
 }

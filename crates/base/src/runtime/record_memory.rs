@@ -95,8 +95,22 @@ impl RecordMemory {
             Priority::RootToken => return Ok(()),
         };
         held.shares.push(share.ok_or_else(|| io::Error::other(MemoryFull))?);
+        held.shares.extend(accounts.records.try_take(tenant, amount, usize::MAX));
         held.left = held.left + amount - bytes;
         Ok(())
+    }
+}
+
+/// Runs a part of the present request that releases its records at its end, such as one item of a list.
+pub async fn separately<T>(work: impl Future<Output = T>) -> T {
+    let part = CURRENT.try_with(|memory| {
+        let part = RecordMemory::new(Arc::clone(&memory.0.owners));
+        part.0.held.lock().priority = memory.0.held.lock().priority;
+        part
+    });
+    match part {
+        Ok(part) => part.scope(work).await,
+        Err(_) => work.await,
     }
 }
 

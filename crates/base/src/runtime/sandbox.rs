@@ -68,6 +68,8 @@ pub struct SandboxRules {
 pub struct SandboxAccounts {
     pub connections: ShareTable,
     pub memory: ShareTable,
+    /// The part of `memory` that running requests hold for their records.
+    pub records: ShareTable,
     /// The one request of each tenant that exceeds its memory.
     pub(super) overdrafts: ShareTable,
     lookups: Arc<SemaphoreTable<TenantId>>,

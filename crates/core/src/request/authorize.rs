@@ -25,6 +25,8 @@ use holdfast_base::limits;
 use holdfast_base::records::namespace::{NamespaceId, has_kind};
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::meter::Meter;
+use holdfast_base::runtime::slots::{Account, Owner};
 use holdfast_base::runtime::{Runtime, UnixTime};
 use holdfast_base::secret::Secret;
 use holdfast_base::sync::Mutex;
@@ -760,7 +762,9 @@ impl Core {
         let Some(id) = token else { return true };
         let Ok(unsealed) = self.node.require_unsealed().await else { return false };
         let mut txn = self.state.begin_in(&unsealed, NamespaceId::ROOT);
-        let found = self.access.token_by_id(&unsealed, &mut txn, id.danger_expose_text()).await;
+        let mut load = Box::pin(self.access.token_by_id(&unsealed, &mut txn, id.danger_expose_text()));
+        let found =
+            Meter::new(&self.runtime, 0).run(Account { owner: Owner::Unchecked, caller: b"" }, load.as_mut()).await;
         found.is_ok_and(|found| found.is_some_and(|found| found.entry.num_uses == 0))
     }
 

@@ -202,7 +202,7 @@ impl ClientLimits {
                 meter::charge(page.iter().map(|(_, stored)| stored.value.len()).sum()).await;
                 for (key, stored) in page {
                     let lease: Lease = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
-                    count += u64::from(lease.expires > now);
+                    count += u64::from(lease.expires > now || lease.failures > 0);
                 }
             }
         }

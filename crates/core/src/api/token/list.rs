@@ -93,8 +93,11 @@ pub(super) async fn list_tokens(core: &Core, context: &mut EndpointContext<'_>) 
             if (index + 1).is_multiple_of(TOKENS_AT_ONCE) {
                 tokio::task::yield_now().await;
             }
-            let inherited = super::lookup::identity_or_warning(core, unsealed, &mut txn, &entry).await?.0.policies;
-            let has_policy = |name: &String| entry.policies.contains(name) || inherited.contains(name);
+            let (identity, warning) = super::lookup::identity_or_warning(core, unsealed, &mut txn, &entry).await?;
+            // Large groups must not hide a token from the filter.
+            let (inherited, is_unknown) =
+                (identity.policies, warning.as_deref() == Some(super::lookup::UNKNOWN_IDENTITY));
+            let has_policy = |name: &String| is_unknown || entry.policies.contains(name) || inherited.contains(name);
             if !wanted_policy.as_ref().is_none_or(has_policy) || !may_look_up(&entry.accessor) {
                 continue;
             }

@@ -7,7 +7,7 @@ use crate::request::login::token_type_name;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::token::{keys, ttl};
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::{UnixTime, record_memory};
 use holdfast_node::identity::resolve::Identity;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
@@ -93,6 +93,9 @@ async fn other_token_response(
     Ok(response)
 }
 
+pub(super) const UNKNOWN_IDENTITY: &str =
+    "The policies of this token's entity are missing, because its groups do not fit into max_memory_bytes.";
+
 /// Returns the identity of a token. If the entity is in too many groups, returns an empty one and a warning: the token
 /// is refused, but an operator must be able to find it.
 pub(super) async fn identity_or_warning(
@@ -104,7 +107,9 @@ pub(super) async fn identity_or_warning(
     if entry.entity_id.is_empty() {
         return Ok((Identity::default(), None));
     }
-    match core.access.entities.load_identity(unsealed, txn, &entry.entity_id).await {
+    match record_memory::separately(Box::pin(core.access.entities.load_identity(unsealed, txn, &entry.entity_id))).await
+    {
+        Err(Error::TooMany { .. }) => Ok((Identity::default(), Some(UNKNOWN_IDENTITY.into()))),
         Err(Error::Forbidden(reason)) => {
             Ok((Identity::default(), Some(format!("Requests with this token fail: {reason}"))))
         }

@@ -12,6 +12,8 @@ use crate::request::wrap;
 use holdfast_backend::logical::{Operation, Request, Result};
 use holdfast_backend::token::Entry;
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::runtime::meter::Meter;
+use holdfast_base::runtime::slots::{Account, Owner};
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::UnsealedKeys;
 
@@ -75,7 +77,9 @@ impl<'a> RequestSubject<'a> {
             _ => request.token.clone(),
         };
         let Some(own_id) = own_id else { return Ok(None) };
-        let Some(caller) = find_token(core, unsealed, own_id.danger_expose_text()).await? else { return Ok(None) };
+        let Some(caller) = find_token(core, unsealed, request, own_id.danger_expose_text()).await? else {
+            return Ok(None);
+        };
         let own = NamespaceId::new(caller.namespace);
         let is_inside = named.is_some_and(|named| named.is_within(own));
         // A success would tell a stranger that the first name of the path is a namespace.
@@ -84,7 +88,7 @@ impl<'a> RequestSubject<'a> {
         }
         let id = match self.kind {
             Subject::Token => {
-                let token = find_token(core, unsealed, self.parameter_or_field(request, "token")).await?;
+                let token = find_token(core, unsealed, request, self.parameter_or_field(request, "token")).await?;
                 token.map(|token| NamespaceId::new(token.namespace))
             }
             Subject::Lease => match namespace_suffix(self.parameter_or_field(request, "lease_id")) {
@@ -106,7 +110,13 @@ impl<'a> RequestSubject<'a> {
     }
 }
 
-async fn find_token(core: &Core, unsealed: &UnsealedKeys, id: &str) -> Result<Option<Arc<Entry>>> {
+/// This runs before the request has a meter, and the token's parents may be many and large.
+async fn find_token(core: &Core, unsealed: &UnsealedKeys, request: &Request, id: &str) -> Result<Option<Arc<Entry>>> {
+    let account = Account { owner: Owner::Unchecked, caller: request.client.address.as_bytes() };
+    Meter::new(&core.runtime, 0).run(account, Box::pin(load_token(core, unsealed, id)).as_mut()).await
+}
+
+async fn load_token(core: &Core, unsealed: &UnsealedKeys, id: &str) -> Result<Option<Arc<Entry>>> {
     // A token that becomes an orphan between the reads of its record and of its parent's looks revoked.
     for _ in 0..=core.runtime.limits.conflict_retries {
         let mut reads = core.state.begin_in(unsealed, NamespaceId::ROOT);
