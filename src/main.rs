@@ -17,5 +17,5 @@ static ALLOCATOR: holdfast_allocator::Allocator = holdfast_allocator::Allocator;
 
 fn main() -> ExitCode {
     holdfast_allocator::use_one_arena();
-    holdfast::cli::run(std::env::args_os())
+    holdfast_allocator::exit_at_once(holdfast::cli::run(std::env::args_os()))
 }

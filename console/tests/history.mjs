@@ -75,6 +75,7 @@ await runCases({
     await heading(page, "Fields in the snapshot");
     same(await copied(page, "password"), "old");
 
+    await page.goto("about:blank");
     await open(page, "snapshots/");
     for (const password of ["old", "new"]) {
       await heading(page, "Roll the cluster back");

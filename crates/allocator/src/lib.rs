@@ -1,7 +1,10 @@
-//! How the process allocates memory: Rust's part by mimalloc, that of RocksDB by the C library, from one arena. The only
-//! unsafe code of the workspace stands here, which is why this is a package.
+//! How the process allocates memory: Rust's part by mimalloc, that of RocksDB by the C library, from one arena; and how
+//! it ends. The only unsafe code of the workspace stands here, which is why this is a package.
 
 pub mod counting;
+
+use std::io::Write;
+use std::process::ExitCode;
 
 /// Rust's allocator.
 pub use mimalloc::MiMalloc as Allocator;
@@ -17,5 +20,20 @@ pub fn use_one_arena() {
         unsafe {
             libc::mallopt(libc::M_ARENA_MAX, 1);
         }
+    }
+}
+
+/// Ends the process without the destructors of C++. They destroy RocksDB's locks, and a thread that still uses a database
+/// would then abort the process. Returns only in a build that writes its profile at the end (`ci/pgo`).
+pub fn exit_at_once(code: ExitCode) -> ExitCode {
+    if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
+        return code;
+    }
+    let _ = std::io::stdout().flush();
+    let status = (0..=u8::MAX).find(|status| ExitCode::from(*status) == code).unwrap_or(1);
+    #[allow(unsafe_code, reason = "_exit(2) has no safe wrapper")]
+    // SAFETY: a call with an integer, which does not return.
+    unsafe {
+        libc::_exit(status.into())
     }
 }

@@ -12,12 +12,14 @@ use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable};
 use crate::jobs::tokens::{expire_tokens, finish_orphaning, finish_revocations};
 use crate::jobs::{RoundResult, is_namespace_pressed, log_failure};
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::token::keys;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
+use holdfast_node::history;
 use holdfast_node::token_store::queues;
 
 /// Steps that run at the same time. Most steps are small, and their commits can share one write to the disk.
@@ -114,7 +116,12 @@ impl TokenJob<'_> {
         );
         round.add(fit_page(limits.revoke_page, |page| finish_orphaning(core, unsealed, namespace, term, page)).await);
         let by_expiry = queues::key_in(namespace, schema::key(Kind::TokenExpiry, b""));
-        self.add_to_timetable(&by_expiry, &schema::prefix_end(&by_expiry), 1).await?;
+        let mut from = by_expiry.clone();
+        if let Some((restored, end)) = history::hold(&core.node, core.lease_time()).await? {
+            from = queues::key_in(namespace, keys::expiry_upper_bound(restored));
+            self.inbox.lock().work.add(namespace, end);
+        }
+        self.add_to_timetable(&from, &schema::prefix_end(&by_expiry), 1).await?;
         Ok(())
     }
 }

@@ -10,11 +10,12 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::{Hash, keys};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_kv::cubbyhole;
-use holdfast_node::lease;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store::{self, queues};
+use holdfast_node::{history, lease};
 use holdfast_raft::barrier::BarrierTxn;
 
 /// A step under the pressure of a backlog takes this many pages, because it waits for its commit much longer than it works.
@@ -37,6 +38,11 @@ pub(crate) async fn expire_tokens(
     let now = core.leases.clock.now(&core.runtime.clock);
     let (size, yields) = step_size(core, Queue::Tokens(namespace), page);
     let start = core.job_signals.last_expiry.lock().remove(&namespace).filter(|start| *start <= now);
+    // The held tokens are refused anyway, but their leases and those of their children wait for the end of the hold.
+    let start = start.max(history::hold(&core.node, now).await?.map(|(restored, _)| UnixTime(restored.0 + 1)));
+    if start.is_some_and(|start| start > now) {
+        return Ok(false);
+    }
     let expired = token_store::list_expired_since(&mut txn, start, now, size as u32).await?;
     let (has_more, overdue) = (expired.len() == size, expired.first().map(|(at, _)| now.since(*at)));
     core.backlogs.record_step(Queue::Tokens(namespace), Step { items: expired.len(), page, has_more, overdue });
@@ -45,16 +51,9 @@ pub(crate) async fn expire_tokens(
     txn.prefetch(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
     let dependents = expired.iter().flat_map(|(_, hash)| cubbyholes.dependent_prefixes(hash));
     let empty = core.raft.state().are_prefixes_empty(dependents.map(|prefix| [prefix]).collect()).await?;
-    let hold = if expired.is_empty() { None } else { holdfast_node::history::hold(&core.node, now).await? };
     for ((at, hash), empty) in expired.iter().zip(empty.as_chunks().0) {
         if yields {
             tokio::task::yield_now().await;
-        }
-        // The token is refused anyway, but its leases and those of its children wait for the end of the hold.
-        if let Some((_, end)) = hold.filter(|(restored, _)| at <= restored && !matches!(empty, [true, _, true])) {
-            txn.delete(queues::key_in(namespace, keys::expiry(*at, hash)));
-            txn.put(queues::key_in(namespace, keys::expiry(end, hash)), b"");
-            continue;
         }
         match token_store::get(&mut txn, hash).await? {
             Some(entry) if entry.is_expired(now) => {

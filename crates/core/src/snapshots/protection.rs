@@ -9,6 +9,7 @@ use crate::snapshots::records::{Schedule, load_schedules};
 use holdfast_backend::logical::Result;
 use holdfast_base::runtime::{Entropy, UnixTime};
 use holdfast_node::history::{self, History, UNDO_TIME};
+use holdfast_node::state::UnsealedKeys;
 
 /// A tag replaces the digits of a snapshot's time below a millisecond, so the names keep their form.
 const TAGS: i64 = 1_000_000;
@@ -28,11 +29,11 @@ pub(crate) fn new_tag(entropy: &Entropy) -> i64 {
 }
 
 impl Schedule {
-    pub(crate) async fn protection(&self, core: &Core) -> Result<Protection> {
+    pub(crate) async fn protection(&self, core: &Core, unsealed: &UnsealedKeys) -> Result<Protection> {
         let (history, now) = (history::load(&core.node).await?, core.runtime.clock.now());
         let adopted = self.adopted.unwrap_or_default();
         let until = history.last_break().max(self.began).filter(|at| *at > adopted && now.since(*at) < UNDO_TIME);
-        let others = load_schedules(core, &core.node.require_unsealed().await?).await?;
+        let others = load_schedules(core, unsealed).await?;
         let twins = others.iter().filter(|(_, other, _)| other.destination() == self.destination());
         let other_tags = twins.filter_map(|(_, other, _)| other.tag).filter(|tag| Some(*tag) != self.tag).collect();
         Ok(Protection { until, history, adopted, own_tag: self.tag, other_tags })

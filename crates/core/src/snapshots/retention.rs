@@ -112,7 +112,8 @@ impl<'a> Destination<'a> {
             Some(options) => Some(Store::new(&core.runtime, options, core.mounts.environment()).await.map(Arc::new)),
             None => None,
         };
-        let (store, protection) = (store.transpose().map_err(object_store_error)?, schedule.protection(core).await?);
+        let store = store.transpose().map_err(object_store_error)?;
+        let protection = schedule.protection(core, unsealed).await?;
         Ok(Destination { core, unsealed, schedule, store, protection })
     }
 

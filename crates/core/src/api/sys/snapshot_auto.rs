@@ -272,7 +272,7 @@ async fn adopt_snapshots(core: &Core, context: &mut EndpointContext<'_>) -> Resu
     let schedule = records::read::<Schedule>(context.txn, CONFIGS, &name).await?;
     let schedule = schedule.ok_or_else(|| Error::invalid(format!("there is no schedule {name:?}")))?;
     let names = Destination::open(core, context.unsealed, &schedule).await?.adopt(context.txn, dry_run).await?;
-    if !dry_run && schedule.protection(core).await?.exists() {
+    if !dry_run && schedule.protection(core, context.unsealed).await?.exists() {
         records::put_schedule(context.txn, &name, &Schedule { adopted: Some(context.now), ..schedule }).await?;
     }
     Ok(Response::data(json!({ "snapshots": names })))

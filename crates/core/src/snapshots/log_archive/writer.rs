@@ -299,7 +299,7 @@ impl ArchiveWriter {
         self.needs_listing.store(false, Ordering::Relaxed);
         self.files.lock().recent.clear();
         let inventory = self.folder.list(core).await?;
-        let protection = self.schedule.protection(core).await?;
+        let protection = self.schedule.protection(core, &core.node.require_unsealed().await?).await?;
         self.require_same_schedule(core).await?;
         // A self-check counts as a replay until its result is stored, so the order of these two readings matters.
         let is_read = || Arc::strong_count(&core.log_archive.replays) > 1;

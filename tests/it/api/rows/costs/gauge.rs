@@ -46,6 +46,7 @@ thread_local! {
     /// Processor time that a real node would have spent beside its workers.
     static TIME_BESIDE_WORKERS: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     static LONGEST_AUDIT_ENTRY: Cell<usize> = const { Cell::new(0) };
+    static IS_AUDIT_SHORTENED: Cell<bool> = const { Cell::new(false) };
     static CLOCK_JUMPS: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
@@ -59,6 +60,7 @@ pub(super) struct Cost {
     pub time: Duration,
     pub longest_worker_poll: Duration,
     pub longest_audit_entry: usize,
+    pub is_audit_shortened: bool,
 }
 
 /// Runs a test with a new node. All its tasks end with the test.
@@ -113,7 +115,8 @@ pub(super) async fn measure(server: &Server, tenant: TenantId, request: &Request
     }
     // The collector reads the end of the last entry.
     tokio::task::yield_now().await;
-    (outcome, Cost { longest_audit_entry: LONGEST_AUDIT_ENTRY.take(), ..cost })
+    (cost.longest_audit_entry, cost.is_audit_shortened) = (LONGEST_AUDIT_ENTRY.take(), IS_AUDIT_SHORTENED.take());
+    (outcome, cost)
 }
 
 /// Unlike the time on a clock, this does not depend on other processes.
@@ -166,6 +169,8 @@ impl NetworkSource for OnlyCollector {
             let mut entries = BufReader::with_capacity(1 << 20, collector).split(b'\n');
             while let Ok(Some(entry)) = entries.next_segment().await {
                 LONGEST_AUDIT_ENTRY.set(LONGEST_AUDIT_ENTRY.get().max(entry.len()));
+                let is_shortened = std::str::from_utf8(&entry).is_ok_and(|entry| entry.contains(",\"shortened\":"));
+                IS_AUDIT_SHORTENED.set(IS_AUDIT_SHORTENED.get() || is_shortened);
             }
         });
         Box::pin(ready(Ok(Box::new(device) as Stream)))

@@ -82,6 +82,15 @@ impl Faults {
         self.0.push((check, row.to_string(), details));
     }
 
+    fn has_unaccepted(&self, checks: &[&str]) -> bool {
+        let accepted = fixture("row-costs.toml");
+        self.0.iter().any(|(check, row, _)| checks.contains(check) && accepted[check].get(row).is_none())
+    }
+
+    fn retain_repeated(&mut self, again: &Faults) {
+        self.0.retain(|fault| again.0.iter().any(|other| (other.0, &other.1) == (fault.0, &fault.1)));
+    }
+
     /// Fails if the fixture lacks a fault, or if it has a line for one of the `complete` checks that is no fault any more.
     /// Whether a time is long enough for a fault depends on the machine, so such lines only need an existing row.
     fn assert_accepted(self, complete: &[&str]) {

@@ -9,16 +9,22 @@ use holdfast_base::limits::tenant::DECODED_FACTOR;
 use holdfast_base::secret::Secret;
 use serde_json::json;
 
-use super::super::NAME;
-use super::fillers::Shape;
+use super::super::{MountedEndpoint, NAME};
+use super::fillers::{Filling, Shape};
 use super::gauge::{enable_audit, measure, with_server};
 use super::{Faults, Tenant, fill_rows};
 
 /// Ten times the input may cost this many times as much. A product of two lists costs a hundred times as much.
 const GROWTH_MAX: u32 = 30;
 
-/// The longest poll on a worker. Shorter times are also too uncertain to show any growth.
-const POLL_MAX: Duration = Duration::from_millis(20);
+/// Shorter times are too uncertain to show any growth.
+const CERTAIN_TIME: Duration = Duration::from_millis(20);
+
+/// The longest poll on a worker, in a build that is several times slower than a release.
+const POLL_MAX: Duration = Duration::from_millis(100);
+
+/// The checks that depend on the speed of the machine.
+const TIMED: [&str; 2] = ["growth", "worker"];
 
 /// Memory that a request may need beyond its charges.
 const UNCHARGED_BYTES_MAX: usize = 8 << 20;
@@ -54,7 +60,27 @@ fn control_characters_cost_what_the_meter_allows() {
 }
 
 fn check_requests(shape: Shape) {
-    let (rows, mut faults, mut served) = (fill_rows(shape), Faults::default(), 0);
+    let rows = fill_rows(shape);
+    let mut faults = measure_requests(&rows);
+    // Each run has its own server, because a repeated request would leave records that later requests read.
+    for _ in 0..2 {
+        if faults.has_unaccepted(&TIMED) {
+            faults.retain_repeated(&measure_requests(&rows));
+        }
+    }
+    if shape != Shape::ManyEntries {
+        return faults.assert_accepted(&[]);
+    }
+    for (place, _) in rows.iter().filter(|(place, filling)| place.has(Update) && filling.is_empty()) {
+        if place.fields().any(|field| matches!(field.kind, FieldKind::List | FieldKind::Map)) {
+            faults.add("unfilled", &place.pattern(), "the row refuses all fillers".into());
+        }
+    }
+    faults.assert_accepted(&["unfilled"]);
+}
+
+fn measure_requests(rows: &[(MountedEndpoint, Filling)]) -> Faults {
+    let (mut faults, mut served) = (Faults::default(), 0);
     with_server(async |mut server| {
         let tenants = [Tenant::create(&mut server, "tenth").await, Tenant::create(&mut server, "full").await];
         enable_audit(&server).await;
@@ -82,25 +108,29 @@ fn check_requests(shape: Shape) {
                         request
                     });
                     let (small_outcome, tenth) = measure(&server, tenants[0].id, &small).await;
-                    let (outcome, mut cost) = measure(&server, tenants[1].id, &large).await;
+                    let (outcome, cost) = measure(&server, tenants[1].id, &large).await;
                     served += usize::from(is_filled && outcome.is_ok());
                     // A refusal can end at any point, so its costs compare only with those of another refusal.
                     let is_comparable = small_outcome.is_ok() == outcome.is_ok();
                     // An audit entry beyond its limit is read again and shortened, which a tenth of it is spared.
-                    let is_same_work = is_comparable && cost.longest_audit_entry >= tenth.longest_audit_entry / 2;
-                    let time_max = if is_same_work { (GROWTH_MAX * tenth.time).max(POLL_MAX) } else { Duration::MAX };
-                    for _ in 0..2 {
-                        if cost.time > time_max || cost.longest_worker_poll > POLL_MAX {
-                            let (_, again) = measure(&server, tenants[1].id, &large).await;
-                            cost.time = cost.time.min(again.time);
-                            cost.longest_worker_poll = cost.longest_worker_poll.min(again.longest_worker_poll);
-                        }
-                    }
+                    let is_same_work = is_comparable && cost.is_audit_shortened == tenth.is_audit_shortened;
+                    let takes_longer = is_same_work && cost.time > (GROWTH_MAX * tenth.time).max(CERTAIN_TIME);
+                    if is_same_work && cost.time > (14 * tenth.time).max(CERTAIN_TIME / 2)
+                        || cost.longest_worker_poll > CERTAIN_TIME / 2
+                    {
+                        eprintln!(
+                            "NEAR {} {operation:?} {mode:?} {:?} {:?} poll {:?}",
+                            place.pattern(),
+                            cost.time,
+                            tenth.time,
+                            cost.longest_worker_poll
+                        );
+                    } //TEMP
                     // The listener charges the body.
                     let charged = cost.charged + DECODED_FACTOR * size_in_memory(&large);
                     let allocates_more = is_comparable && cost.allocated > GROWTH_MAX as usize * tenth.allocated;
                     for (check, is_fault) in [
-                        ("growth", allocates_more || cost.time > time_max),
+                        ("growth", allocates_more || takes_longer),
                         ("worker", cost.longest_worker_poll > POLL_MAX),
                         ("memory", cost.peak_memory > charged + UNCHARGED_BYTES_MAX),
                         ("audit", cost.longest_audit_entry > AUDIT_ENTRY_BYTES_MAX),
@@ -116,13 +146,5 @@ fn check_requests(shape: Shape) {
     });
     eprintln!("{served} filled requests were served");
     assert!(served >= 40, "the test has measured only refusals");
-    if shape != Shape::ManyEntries {
-        return faults.assert_accepted(&[]);
-    }
-    for (place, _) in rows.iter().filter(|(place, filling)| place.has(Update) && filling.is_empty()) {
-        if place.fields().any(|field| matches!(field.kind, FieldKind::List | FieldKind::Map)) {
-            faults.add("unfilled", &place.pattern(), "the row refuses all fillers".into());
-        }
-    }
-    faults.assert_accepted(&["unfilled"]);
+    faults
 }
