@@ -8,24 +8,13 @@ use serde_json::json;
 use crate::Args;
 use crate::cluster::{Cluster, json_string};
 use crate::log_archive::poll;
-use crate::snapshots::{measure_memory_growth, write_secrets};
+use crate::snapshots::{measure_memory_growth, start_with_backup};
 
 const RAFT: &str = "sys/storage/raft";
 const DEADLINE: Duration = Duration::from_secs(3600);
 
 pub async fn measure(args: &Args, directory: &Path, secrets: u64) -> Result<String, String> {
-    let mut cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port).await?;
-    write_secrets(&cluster, secrets).await?;
-    let schedule = json!({
-        "interval": "24h", "storage_type": "local", "path_prefix": directory.join("backups"), "local_max_space": 0,
-        "verify_interval": 0,
-    });
-    cluster.call_active("POST", &format!("{RAFT}/snapshot-auto/config/bench"), &schedule).await?;
-    let status = format!("{RAFT}/snapshot-auto/status/bench");
-    poll(&cluster, &status, |status| status["last_snapshot_url"].as_str().is_some_and(|url| !url.is_empty())).await?;
-    // A rollback would reuse the memory that the writes have freed. The first count then fills the cache of the live data.
-    cluster.restart_all().await?;
-    poll(&cluster, "sys/metrics", |metrics| metrics["Gauges"].to_string().contains("secret.kv.count")).await?;
+    let cluster = start_with_backup(args, directory, secrets).await?;
     let (times, memory) = measure_memory_growth(&cluster, load_and_roll_back(&cluster)).await?;
     let ([load, pause], megabytes) = (times?.map(|time| time.as_secs_f64()), memory / 1_000_000);
     Ok(format!("the load takes {load:.1} s, the rollback {pause:.1} s, and both {megabytes} MB more memory\n"))

@@ -9,24 +9,11 @@ use crate::audit::median;
 use crate::cluster::Cluster;
 use crate::load::RequestKind;
 use crate::log_archive::poll;
-use crate::snapshots::{measure_memory_growth, write_secrets};
+use crate::snapshots::{CONFIG, STATUS, measure_memory_growth, start_with_backup};
 use crate::{Args, run_load_with_retry};
 
-const CONFIG: &str = "sys/storage/raft/snapshot-auto/config/bench";
-const STATUS: &str = "sys/storage/raft/snapshot-auto/status/bench";
-
 pub async fn measure(args: &Args, directory: &Path, secrets: u64) -> Result<String, String> {
-    let mut cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port).await?;
-    write_secrets(&cluster, secrets).await?;
-    let schedule = json!({
-        "interval": "24h", "storage_type": "local", "path_prefix": directory.join("backups"), "local_max_space": 0,
-        "verify_interval": 0,
-    });
-    cluster.call_active("POST", CONFIG, &schedule).await?;
-    poll(&cluster, STATUS, |status| status["last_snapshot_url"].as_str().is_some_and(|url| !url.is_empty())).await?;
-    // A check would reuse the memory that the writes have freed. The first count then fills the cache of the live data.
-    cluster.restart_all().await?;
-    poll(&cluster, "sys/metrics", |metrics| metrics["Gauges"].to_string().contains("secret.kv.count")).await?;
+    let cluster = start_with_backup(args, directory, secrets).await?;
     let began = Instant::now();
     let (checked, memory) = measure_memory_growth(&cluster, check_once(&cluster)).await?;
     checked?;

@@ -2,6 +2,7 @@
 //! writes meanwhile.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -9,8 +10,13 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::http::{Connection, count_body_bytes, format_request, read_to_end};
 use crate::load::{RequestKind, quantile};
-use crate::run_load_with_retry;
+use crate::log_archive::poll;
 use crate::scale::send_numbered_requests;
+use crate::{Args, run_load_with_retry};
+
+/// The paths of the schedule of [`start_with_backup`].
+pub const CONFIG: &str = "sys/storage/raft/snapshot-auto/config/bench";
+pub const STATUS: &str = "sys/storage/raft/snapshot-auto/status/bench";
 
 /// Results for one server.
 pub struct SnapshotResults {
@@ -40,6 +46,22 @@ pub async fn measure(clusters: &[Cluster], secrets: u64) -> Result<Vec<SnapshotR
         figures.push(measure_cluster(cluster, secrets).await?);
     }
     Ok(figures)
+}
+
+/// Starts a cluster with this many secrets, and a scheduled snapshot of them.
+pub async fn start_with_backup(args: &Args, directory: &Path, secrets: u64) -> Result<Cluster, String> {
+    let mut cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port).await?;
+    write_secrets(&cluster, secrets).await?;
+    let schedule = json!({
+        "interval": "24h", "storage_type": "local", "path_prefix": directory.join("backups"), "local_max_space": 0,
+        "verify_interval": 0,
+    });
+    cluster.call_active("POST", CONFIG, &schedule).await?;
+    poll(&cluster, STATUS, |status| status["last_snapshot_url"].as_str().is_some_and(|url| !url.is_empty())).await?;
+    // Later work would reuse the memory that the writes have freed. The first count then fills the cache of the live data.
+    cluster.restart_all().await?;
+    poll(&cluster, "sys/metrics", |metrics| metrics["Gauges"].to_string().contains("secret.kv.count")).await?;
+    Ok(cluster)
 }
 
 pub async fn write_secrets(cluster: &Cluster, secrets: u64) -> Result<(), String> {

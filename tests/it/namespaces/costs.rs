@@ -300,13 +300,17 @@ async fn the_mounts_of_a_namespace_fit_into_its_memory() {
 }
 
 #[tokio::test]
-async fn an_expired_lease_counts_for_no_quota() {
+async fn an_expired_lease_counts_for_no_quota_until_its_revocation_fails() {
     let tree = Tree::start().await;
     let admin = tree.admin("a").await;
-    store_expired_lease(&tree, "a").await;
+    tree.ok(r#"[a] POST sys/mounts/db {"type":"database"}"#).await;
+    store_expired_lease(&tree, "a", 0).await;
     tree.ok(r#"POST sys/quotas/lease-count/a {"path":"a/","max_leases":2}"#).await;
     tree.check(&tree.root, r#"GET sys/quotas/lease-count/a => 200 "counter":1"#).await;
     tree.check(&admin, "[a] POST auth/token/create => 200\n[a] POST auth/token/create => 429").await;
+    store_expired_lease(&tree, "a", 1).await;
+    tree.ok(r#"POST sys/quotas/lease-count/a {"path":"a/","max_leases":9}"#).await;
+    tree.check(&tree.root, r#"GET sys/quotas/lease-count/a => 200 "counter":3"#).await;
 }
 
 #[tokio::test]

@@ -38,10 +38,9 @@ pub(super) async fn store_broken_lease(tree: &Tree, name: &str, failures: u32) -
     store_lease(tree, name, "db/", json!(0), failures).await
 }
 
-/// Stores a lease that has expired, and waits an hour for the next attempt to revoke it.
-pub(super) async fn store_expired_lease(tree: &Tree, name: &str) {
-    tree.ok(&format!(r#"[{name}] POST sys/mounts/db {{"type":"database"}}"#)).await;
-    store_lease_until(tree, name, "db/", json!(0), 1, Some(UnixTime(1000))).await;
+/// Stores a lease of the mount `db/` that has expired. The job does not find it, as during a backlog.
+pub(super) async fn store_expired_lease(tree: &Tree, name: &str, failures: u32) {
+    store_lease_until(tree, name, "db/", json!(0), failures, Some(UnixTime(1000))).await;
 }
 
 async fn store_lease(tree: &Tree, name: &str, mount: &str, secret: Value, failures: u32) -> String {
@@ -74,6 +73,9 @@ async fn store_lease_until(
     let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
     let mut txn = state.begin_in(&unsealed, namespace.id());
     lease::store::create(&mut txn, &id, &record);
+    if expires.is_some() {
+        txn.delete(lease::keys::schedule_key(&record, &id));
+    }
     state.commit(txn).await.expect("a commit");
     id
 }

@@ -20,7 +20,7 @@ use super::{Faults, Tenant, fill_rows};
 type Rows = [(MountedEndpoint, Filling)];
 
 /// Memory that the jobs may need beyond twice the peak with few records. Their bounded counts fit into it.
-const JOB_BYTES_MAX: isize = 8 << 20;
+const JOB_BYTES_MAX: isize = 5 << 19;
 
 /// Allocations that a tenant's records may add to a read elsewhere.
 const NEIGHBOUR_BYTES_MAX: usize = 3 << 20;

@@ -20,7 +20,8 @@ const GROWTH_MAX: u32 = 30;
 /// Shorter times are too uncertain to show any growth.
 const CERTAIN_TIME: Duration = Duration::from_millis(20);
 
-/// The longest poll on a worker, in a build that is several times slower than a release.
+/// The longest poll on a worker, in a build that is several times slower than a release. A shorter one is
+/// a fault if it is most of its request's time.
 const POLL_MAX: Duration = Duration::from_millis(100);
 
 /// The checks that depend on the speed of the machine.
@@ -115,23 +116,13 @@ fn measure_requests(rows: &[(MountedEndpoint, Filling)]) -> Faults {
                     // An audit entry beyond its limit is read again and shortened, which a tenth of it is spared.
                     let is_same_work = is_comparable && cost.is_audit_shortened == tenth.is_audit_shortened;
                     let takes_longer = is_same_work && cost.time > (GROWTH_MAX * tenth.time).max(CERTAIN_TIME);
-                    if is_same_work && cost.time > (14 * tenth.time).max(CERTAIN_TIME / 2)
-                        || cost.longest_worker_poll > CERTAIN_TIME / 2
-                    {
-                        eprintln!(
-                            "NEAR {} {operation:?} {mode:?} {:?} {:?} poll {:?}",
-                            place.pattern(),
-                            cost.time,
-                            tenth.time,
-                            cost.longest_worker_poll
-                        );
-                    } //TEMP
+                    let worker_max = (cost.time * 3 / 4).clamp(CERTAIN_TIME, POLL_MAX);
                     // The listener charges the body.
                     let charged = cost.charged + DECODED_FACTOR * size_in_memory(&large);
                     let allocates_more = is_comparable && cost.allocated > GROWTH_MAX as usize * tenth.allocated;
                     for (check, is_fault) in [
                         ("growth", allocates_more || takes_longer),
-                        ("worker", cost.longest_worker_poll > POLL_MAX),
+                        ("worker", cost.longest_worker_poll > worker_max),
                         ("memory", cost.peak_memory > charged + UNCHARGED_BYTES_MAX),
                         ("audit", cost.longest_audit_entry > AUDIT_ENTRY_BYTES_MAX),
                     ] {
