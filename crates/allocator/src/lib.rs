@@ -3,8 +3,8 @@
 
 pub mod counting;
 
-use std::io::Write;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 /// Rust's allocator.
 pub use mimalloc::MiMalloc as Allocator;
@@ -23,17 +23,21 @@ pub fn use_one_arena() {
     }
 }
 
-/// Ends the process without the destructors of C++. They destroy RocksDB's locks, and a thread that still uses a database
-/// would then abort the process. Returns only in a build that writes its profile at the end (`ci/pgo`).
-pub fn exit_at_once(code: ExitCode) -> ExitCode {
-    if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
-        return code;
+/// Lets the process end with `code` before the destructors of C++ run. They destroy RocksDB's locks, and a thread that still
+/// uses a database would then abort the process. To be called at the end of `main`, because the last handler runs first.
+#[allow(unsafe_code, reason = "atexit(3) and _exit(2) have no safe wrappers")]
+pub fn skip_destructors(code: ExitCode) {
+    static STATUS: AtomicU8 = AtomicU8::new(1);
+    extern "C" fn end() {
+        // SAFETY: a call with an integer, which does not return.
+        unsafe { libc::_exit(STATUS.load(Ordering::Relaxed).into()) }
     }
-    let _ = std::io::stdout().flush();
-    let status = (0..=u8::MAX).find(|status| ExitCode::from(*status) == code).unwrap_or(1);
-    #[allow(unsafe_code, reason = "_exit(2) has no safe wrapper")]
-    // SAFETY: a call with an integer, which does not return.
-    unsafe {
-        libc::_exit(status.into())
+    // An instrumented build (`ci/pgo`) writes its profile in an earlier handler.
+    if std::env::var_os("LLVM_PROFILE_FILE").is_none() {
+        STATUS.store((0..=u8::MAX).find(|status| ExitCode::from(*status) == code).unwrap_or(1), Ordering::Relaxed);
+        // SAFETY: the handler is a function of this program that does not unwind.
+        unsafe {
+            libc::atexit(end);
+        }
     }
 }
