@@ -7,6 +7,7 @@
 use crate::Core;
 use crate::snapshots::records::{Schedule, load_schedules};
 use holdfast_backend::logical::Result;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Entropy, UnixTime};
 use holdfast_node::history::{self, History, UNDO_TIME};
 use holdfast_node::state::UnsealedKeys;
@@ -33,6 +34,7 @@ impl Schedule {
         let (history, now) = (history::load(&core.node).await?, core.runtime.clock.now());
         let adopted = self.adopted.unwrap_or_default();
         let until = history.last_break().max(self.began).filter(|at| *at > adopted && now.since(*at) < UNDO_TIME);
+        plant!("deletes-foreign-snapshots", let (until, adopted) = (None, now));
         let others = load_schedules(core, unsealed).await?;
         let twins = others.iter().filter(|(_, other, _)| other.destination() == self.destination());
         let other_tags = twins.filter_map(|(_, other, _)| other.tag).filter(|tag| Some(*tag) != self.tag).collect();

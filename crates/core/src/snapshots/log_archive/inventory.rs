@@ -404,6 +404,7 @@ impl Inventory {
 
     /// Removes from expired files those of each timeline that has a protected one.
     pub(super) fn keep_protected(&self, expired: &mut Vec<(String, FileName)>, protection: &Protection) {
+        plant!("archive-shared-by-copies", return);
         let is_protected = |files: &Timeline| {
             let segments = files.segments.keys().map(|one| (one.last, one.until));
             let mut all =
