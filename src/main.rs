@@ -17,6 +17,7 @@ static ALLOCATOR: holdfast_allocator::Allocator = holdfast_allocator::Allocator;
 
 fn main() -> ExitCode {
     holdfast_allocator::use_one_arena();
+    holdfast_allocator::return_free_memory_soon();
     let code = holdfast::cli::run(std::env::args_os());
     holdfast_allocator::skip_destructors(code);
     code

@@ -42,6 +42,7 @@ use holdfast_core::request::pipeline::{self, ElectionWait};
 use holdfast_core::snapshots::log_archive::flush::{FormerWriter, flush_before_exit, flush_before_handover};
 use holdfast_core::snapshots::startup_restore::StartupOutcome;
 use holdfast_core::snapshots::undo::expire_undo_files;
+use holdfast_http::forward::ForwardServer;
 use holdfast_http::{ForwardedReply, ForwardedRequest, Handler, HealthStatus};
 use holdfast_node::admit;
 use holdfast_node::discovery::JoinTargets;
@@ -567,15 +568,13 @@ fn serve_cluster_port(
     metrics: &Metrics,
     forwards: &ForwardCounter,
 ) {
-    let (handler, metrics, forwards) = (Arc::clone(handler), metrics.clone(), forwards.clone());
-    let offload = core.runtime.offload.clone();
+    let (server, forwards) = (ForwardServer::new(handler, metrics, &core.runtime.offload), forwards.clone());
     raft.transport().register(
         MessageKind::Forward,
         Arc::new(move |_, bytes| {
-            let (handler, metrics, offload) = (Arc::clone(&handler), metrics.clone(), offload.clone());
-            let under_way = forwards.begin();
+            let (server, under_way) = (Arc::clone(&server), forwards.begin());
             Box::pin(async move {
-                let answer = holdfast_http::forward::serve(&handler, &metrics, &offload, bytes).await;
+                let answer = server.serve(bytes).await;
                 drop(under_way);
                 Ok(answer.into())
             })

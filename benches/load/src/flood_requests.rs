@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, json_string};
+use crate::cluster::{Cluster, NODES, json_string};
 use crate::http::{Connection, format_request};
 
 /// A client that has stored its records.
@@ -72,6 +72,7 @@ pub async fn prepare_tenant(cluster: &Cluster, bytes_max: u64) -> Result<Flooder
         .into()
     };
     let stored_bytes = store_records(cluster, &admin, bytes_max, records).await?;
+    fill_caches(cluster, &admin, "loud/kv").await?;
 
     let request = |method, path: &str, token: &str, body: Value| encode(method, &format!("loud/{path}"), token, &body);
     let long_names = Vec::from_iter((0..1000).map(|number| format!("{}{number}", "a".repeat(90))));
@@ -104,6 +105,7 @@ pub async fn prepare_root(cluster: &Cluster, bytes_max: u64) -> Result<Flooder, 
     let records =
         |number| vec![("auth/token/create".into(), child(number)), (format!("secret/data/{number}"), secret.clone())];
     let stored_bytes = store_records(cluster, &token, bytes_max, records).await?;
+    fill_caches(cluster, &token, "secret/data").await?;
     for (name, path) in ["secret/", "auth/token/", "cubbyhole/", "sys/"].into_iter().enumerate() {
         let rule = json!({ "path": path, "rate": 100 });
         cluster.call_active("POST", &format!("sys/quotas/rate-limit/{name}"), &rule).await?;
@@ -164,6 +166,22 @@ async fn store_records(
         }
     }
     Ok(bytes)
+}
+
+/// Reads the numbered secrets of a folder at each node, so that its cache of blocks has its full size.
+async fn fill_caches(cluster: &Cluster, token: &str, folder: &str) -> Result<(), String> {
+    for node in 0..NODES {
+        let mut connection = Connection::open(cluster.address(node)).await.map_err(|error| error.to_string())?;
+        for number in 0.. {
+            let request = format_request("GET", &format!("{folder}/{number}"), token, "");
+            match connection.send(&request).await.map_err(|error| error.to_string())?.status {
+                200 => {}
+                404 => break,
+                status => return Err(format!("GET {folder}/{number}: {status}")),
+            }
+        }
+    }
+    Ok(())
 }
 
 async fn write(cluster: &Cluster, token: &str, path: &str, body: &Value) -> Result<Value, String> {

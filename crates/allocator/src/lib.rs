@@ -2,10 +2,9 @@
 //! it ends. The only unsafe code of the workspace stands here, which is why this is a package.
 
 pub mod counting;
+mod exit;
 
-use std::process::ExitCode;
-use std::sync::atomic::{AtomicU8, Ordering};
-
+pub use exit::skip_destructors;
 /// Rust's allocator.
 pub use mimalloc::MiMalloc as Allocator;
 
@@ -23,21 +22,40 @@ pub fn use_one_arena() {
     }
 }
 
-/// Lets the process end with `code` before the destructors of C++ run. They destroy RocksDB's locks, and a thread that still
-/// uses a database would then abort the process. To be called at the end of `main`, because the last handler runs first.
-#[allow(unsafe_code, reason = "atexit(3) and _exit(2) have no safe wrappers")]
-pub fn skip_destructors(code: ExitCode) {
-    static STATUS: AtomicU8 = AtomicU8::new(1);
-    extern "C" fn end() {
-        // SAFETY: a call with an integer, which does not return.
-        unsafe { libc::_exit(STATUS.load(Ordering::Relaxed).into()) }
+/// Lets mimalloc return free memory to the system after [`PURGE_DELAY_MS`]. With its default of a second, a node under
+/// large requests held hundreds of MB that it did not use. `MIMALLOC_PURGE_DELAY` in the environment goes before.
+#[allow(unsafe_code, reason = "mimalloc's options have no safe wrapper")]
+pub fn return_free_memory_soon() {
+    if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
+        // SAFETY: a call with two integers, before any other thread runs.
+        unsafe { mi_option_set(PURGE_DELAY, PURGE_DELAY_MS) }
     }
-    // An instrumented build (`ci/pgo`) writes its profile in an earlier handler.
-    if std::env::var_os("LLVM_PROFILE_FILE").is_none() {
-        STATUS.store((0..=u8::MAX).find(|status| ExitCode::from(*status) == code).unwrap_or(1), Ordering::Relaxed);
-        // SAFETY: the handler is a function of this program that does not unwind.
-        unsafe {
-            libc::atexit(end);
-        }
+}
+
+const PURGE_DELAY_MS: libc::c_long = 50;
+
+/// `mi_option_purge_delay` in `mimalloc.h`.
+const PURGE_DELAY: libc::c_int = 15;
+
+#[allow(unsafe_code, reason = "declares a function of mimalloc")]
+unsafe extern "C" {
+    fn mi_option_set(option: libc::c_int, value: libc::c_long);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[allow(unsafe_code, reason = "declares a function of mimalloc")]
+    unsafe extern "C" {
+        safe fn mi_option_get(option: libc::c_int) -> libc::c_long;
+    }
+
+    /// An update of mimalloc may give the option another number.
+    #[test]
+    fn the_purge_delay_replaces_the_default_of_a_second() {
+        assert_eq!(mi_option_get(PURGE_DELAY), 1000);
+        return_free_memory_soon();
+        assert_eq!(mi_option_get(PURGE_DELAY), PURGE_DELAY_MS);
     }
 }

@@ -11,12 +11,13 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use holdfast_backend::logical::Error;
+use holdfast_backend::logical::{Error, Request};
 
+use crate::Handler;
 use crate::error::Refusal;
 use holdfast_base::limits::http as limits;
-use holdfast_base::limits::tenant::BODY_DIVISOR;
-use holdfast_base::runtime::shares::{Share, ShareTable, TenantId};
+use holdfast_base::limits::tenant::{BODY_DIVISOR, LARGE_BODY_DIVISOR};
+use holdfast_base::runtime::shares::{SemaphoreTable, TenantId};
 
 /// Limits the bytes of all bodies in memory, on all listeners together.
 #[derive(Clone, Debug)]
@@ -34,48 +35,91 @@ pub struct BodyBudget {
 struct SizeClasses {
     small: Arc<Semaphore>,
     large: Arc<Semaphore>,
-    small_parsed: Arc<Semaphore>,
-    large_parsed: Arc<Semaphore>,
     large_total: u32,
-    large_parsed_total: usize,
     /// For small and for large bodies.
     tenant_bodies: [TenantLane; 2],
-    tenant_parsed: [TenantLane; 2],
+    parsed: [ParsedLane; 2],
 }
 
-/// The part of a lane that each tenant may hold. A request keeps its body while it waits for the tenant's database.
+/// The part of a lane that each tenant may hold. A request waits for this part first, so that it keeps no other tenant
+/// waiting meanwhile. It keeps the part while it waits for the tenant's database.
 #[derive(Debug)]
 struct TenantLane {
-    shares: ShareTable,
+    shares: SemaphoreTable<TenantId>,
     limit: usize,
 }
 
 impl TenantLane {
-    fn new(total: usize) -> TenantLane {
-        TenantLane { shares: ShareTable::default(), limit: total / BODY_DIVISOR }
+    fn new(limit: usize) -> TenantLane {
+        TenantLane { shares: SemaphoreTable::default(), limit }
     }
 
     /// A single body may exceed the limit.
-    fn try_take(&self, tenant: Option<TenantId>, bytes: usize) -> Result<Option<Share>, Refusal> {
+    async fn take(
+        &self,
+        tenant: Option<TenantId>,
+        bytes: usize,
+        wait: Duration,
+    ) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
         let Some(tenant) = tenant else { return Ok(None) };
-        self.shares.try_take(tenant, bytes.min(self.limit), self.limit).map(Some).ok_or_else(busy_refusal)
+        let share = self.shares.acquire_many(tenant, permits(bytes.min(self.limit)), self.limit);
+        Box::pin(tokio::time::timeout(wait, share)).await.map(Some).map_err(|_| busy_refusal())
+    }
+}
+
+/// The memory for the parsed values of bodies.
+#[derive(Debug)]
+struct ParsedLane {
+    all: Arc<Semaphore>,
+    total: usize,
+    of_tenant: TenantLane,
+}
+
+impl ParsedLane {
+    fn new(total: usize) -> ParsedLane {
+        ParsedLane { all: Arc::new(Semaphore::new(total)), total, of_tenant: TenantLane::new(total / BODY_DIVISOR) }
+    }
+}
+
+fn permits(bytes: usize) -> u32 {
+    u32::try_from(bytes).unwrap_or(u32::MAX)
+}
+
+/// The estimated memory that a request needs beside its body, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ParsedSize {
+    values: usize,
+    texts: usize,
+}
+
+impl ParsedSize {
+    /// Reads the whole body, so a long one needs another thread.
+    pub(crate) fn of(body: &[u8]) -> ParsedSize {
+        // If the texts of small bodies counted, slow requests with large ones could keep them waiting.
+        let texts = if body.len() > limits::BODY_SMALL { body.len() * limits::TEXT_COPIES } else { 0 };
+        ParsedSize { values: crate::fields::parsed_size(body), texts }
+    }
+
+    pub(crate) fn is_free(self) -> bool {
+        self.total() <= limits::PARSED_FREE
+    }
+
+    fn total(self) -> usize {
+        self.values + self.texts
     }
 }
 
 impl SizeClasses {
     /// Creates lanes with the limits divided by `divisor`.
     fn new(small: usize, large: usize, divisor: usize) -> Arc<SizeClasses> {
-        let large_total = u32::try_from(large / divisor).unwrap_or(u32::MAX);
-        let large_parsed_total = limits::LARGE_PARSED_AT_ONCE / divisor;
+        let large_total = permits(large / divisor);
         Arc::new(SizeClasses {
             small: Arc::new(Semaphore::new(small / divisor)),
             large: Arc::new(Semaphore::new(large_total as usize)),
-            small_parsed: Arc::new(Semaphore::new(limits::SMALL_PARSED_AT_ONCE / divisor)),
-            large_parsed: Arc::new(Semaphore::new(large_parsed_total)),
             large_total,
-            large_parsed_total,
-            tenant_bodies: [small / divisor, large / divisor].map(TenantLane::new),
-            tenant_parsed: [limits::SMALL_PARSED_AT_ONCE / divisor, large_parsed_total].map(TenantLane::new),
+            tenant_bodies: [small / divisor / BODY_DIVISOR, large / divisor / LARGE_BODY_DIVISOR].map(TenantLane::new),
+            parsed: [limits::SMALL_PARSED_AT_ONCE / divisor, limits::LARGE_PARSED_AT_ONCE / divisor]
+                .map(ParsedLane::new),
         })
     }
 }
@@ -93,6 +137,11 @@ impl BodyBudget {
         }
     }
 
+    /// Creates a budget with the server's limits.
+    pub(crate) fn with_default_limits() -> BodyBudget {
+        BodyBudget::new(limits::SMALL_BODIES_AT_ONCE, limits::LARGE_BODIES_AT_ONCE, limits::BODY_WAIT)
+    }
+
     /// Returns the separate budget for logins and other requests without a valid token. Such a request keeps its share
     /// while it waits for a thread or a directory, so strangers could otherwise stop the writes of all clients.
     pub(crate) fn anonymous_budget(&self) -> BodyBudget {
@@ -107,8 +156,21 @@ impl BodyBudget {
         }
     }
 
-    fn take_tenant_share(&self, bytes: usize) -> Result<Option<Share>, Refusal> {
-        self.classes.tenant_bodies[usize::from(bytes > limits::BODY_SMALL)].try_take(self.tenant, bytes)
+    /// Returns the budget of the caller of a request that has no fields yet.
+    ///
+    /// # Errors
+    /// If the client has used up its rate limit.
+    pub(crate) async fn for_request(
+        &self,
+        handler: &dyn Handler,
+        request: &Request,
+    ) -> Result<Cow<'_, BodyBudget>, Error> {
+        let is_anonymous = handler.admit(request, true).await?.is_some();
+        Ok(self.for_caller(is_anonymous, handler.tenant_of(request).await))
+    }
+
+    async fn take_tenant_share(&self, bytes: usize, wait: Duration) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
+        self.classes.tenant_bodies[usize::from(bytes > limits::BODY_SMALL)].take(self.tenant, bytes, wait).await
     }
 
     /// Waits for a share of `bytes`, for a body that has no share yet.
@@ -116,19 +178,17 @@ impl BodyBudget {
         self.acquire_permits(self.semaphore_for(bytes), self.clamp_to_limit(bytes)).await
     }
 
-    /// Waits for a share for the values of a body, which will take `bytes` when they are parsed. The share is released
-    /// together with the body.
+    /// Waits for a share for the parsed values of a body. The share is released together with the body.
     ///
     /// # Errors
     /// 503 if the values of other bodies take all memory for too long.
-    pub(crate) async fn reserve_parsed(&self, body: &mut BufferedBody, bytes: usize) -> Result<(), Refusal> {
-        if bytes > limits::PARSED_FREE {
-            let lane =
-                if bytes > limits::PARSED_SMALL { &self.classes.large_parsed } else { &self.classes.small_parsed };
-            let wanted = u32::try_from(bytes.min(self.classes.large_parsed_total)).unwrap_or(u32::MAX);
-            let of_tenant = &self.classes.tenant_parsed[usize::from(bytes > limits::PARSED_SMALL)];
-            body._tenant_shares[1] = of_tenant.try_take(self.tenant, bytes)?;
-            body._parsed = Some(self.acquire_permits(lane, wanted).await?);
+    pub(crate) async fn reserve_parsed(&self, body: &mut BufferedBody, size: ParsedSize) -> Result<(), Refusal> {
+        if !size.is_free() {
+            let lane = &self.classes.parsed[usize::from(size.total() > limits::PARSED_SMALL)];
+            // The longest texts leave room for another client.
+            let bytes = size.total().min(lane.of_tenant.limit).max(size.values).min(lane.total);
+            let of_tenant = lane.of_tenant.take(self.tenant, bytes, self.wait).await?;
+            body._parsed = [of_tenant, Some(self.acquire_permits(&lane.all, permits(bytes)).await?)];
         }
         Ok(())
     }
@@ -154,14 +214,14 @@ impl BodyBudget {
         if bytes <= limits::HEAD_SMALL {
             return Ok(None);
         }
-        let share = Arc::clone(&self.heads).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let share = Arc::clone(&self.heads).try_acquire_many_owned(permits(bytes));
         share.map(Some).map_err(|_| busy_refusal())
     }
 
     /// Increases the share of a body, but never waits: two bodies that hold a share and wait for more would be a
     /// deadlock.
     fn try_grow(&self, share: &mut OwnedSemaphorePermit, bytes: usize) -> bool {
-        let (held, wanted) = (u32::try_from(share.num_permits()).unwrap_or(u32::MAX), self.clamp_to_limit(bytes));
+        let (held, wanted) = (permits(share.num_permits()), self.clamp_to_limit(bytes));
         if wanted <= held {
             return true;
         }
@@ -185,7 +245,7 @@ impl BodyBudget {
     }
 
     fn clamp_to_limit(&self, bytes: usize) -> u32 {
-        u32::try_from(bytes).unwrap_or(u32::MAX).min(self.classes.large_total)
+        permits(bytes).min(self.classes.large_total)
     }
 }
 
@@ -202,9 +262,9 @@ fn busy_refusal() -> Refusal {
 pub struct BufferedBody {
     pub bytes: Bytes,
     _share: Option<OwnedSemaphorePermit>,
-    _parsed: Option<OwnedSemaphorePermit>,
-    /// The same two shares in the accounts of the tenant.
-    _tenant_shares: [Option<Share>; 2],
+    /// The same share in the account of the tenant.
+    _tenant_share: Option<OwnedSemaphorePermit>,
+    _parsed: [Option<OwnedSemaphorePermit>; 2],
     _request_permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
@@ -257,10 +317,9 @@ where
     // A large body waits for its whole share first: otherwise several bodies could all hold a part and none could be
     // completed. A small body takes a share only for the bytes that have arrived, so that clients that announce bodies
     // and send nothing block nobody.
-    let mut tenant_share = if announced > limits::BODY_SMALL { budget.take_tenant_share(announced)? } else { None };
-    let mut share = match announced > limits::BODY_SMALL {
-        true => Some(budget.reserve(announced).await?),
-        false => None,
+    let (mut tenant_share, mut share) = match announced > limits::BODY_SMALL {
+        true => (budget.take_tenant_share(announced, budget.wait).await?, Some(budget.reserve(announced).await?)),
+        false => (None, None),
     };
     let mut whole = Bytes::new();
     let mut joined = BytesMut::new();
@@ -286,7 +345,8 @@ where
         }
         if announced <= limits::BODY_SMALL || len > announced {
             drop(tenant_share.take());
-            tenant_share = budget.take_tenant_share(len)?;
+            // These bytes are in memory already, so they must not wait.
+            tenant_share = budget.take_tenant_share(len, Duration::ZERO).await?;
         }
         // Most bodies are one frame and need no copy.
         if whole.is_empty() && joined.is_empty() {
@@ -300,13 +360,7 @@ where
         joined.extend_from_slice(&data);
     }
     let bytes = if joined.is_empty() { whole } else { joined.freeze() };
-    Ok(BufferedBody {
-        bytes,
-        _share: share,
-        _parsed: None,
-        _tenant_shares: [tenant_share, None],
-        _request_permit: None,
-    })
+    Ok(BufferedBody { bytes, _share: share, _tenant_share: tenant_share, ..BufferedBody::default() })
 }
 
 /// Returns a stream of a body of any length. The client has a deadline for each [`limits::BODY_PIECE`], without the
@@ -438,6 +492,22 @@ mod tests {
         assert_eq!(free_permits(&budget), (limits::BODY_SMALL * 4, 100 * KIB));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_waits_for_its_part_of_the_parsed_memory() {
+        let budget = BodyBudget::with_default_limits();
+        let reserve = async |tenant: u32, size: ParsedSize| {
+            let mut body = BufferedBody::default();
+            budget.for_caller(false, Some(TenantId(tenant))).reserve_parsed(&mut body, size).await.map(|()| body)
+        };
+        let longest = ParsedSize { values: 0, texts: limits::REQUEST_SIZE * limits::TEXT_COPIES };
+        let long = ParsedSize::of(format!(r#"{{"a":"{}"}}"#, "a".repeat(limits::PARSED_SMALL / 2)).as_bytes());
+        let held = reserve(1, longest).await.unwrap();
+        let (waiting, other) = tokio::join!(reserve(1, long), reserve(2, longest));
+        assert_eq!((waiting.err(), other.err()), (Some(busy_refusal()), None));
+        let (waiting, ()) = tokio::join!(biased; reserve(1, long), async { drop(held) });
+        assert!(waiting.is_ok());
+    }
+
     #[tokio::test]
     async fn a_tenant_takes_only_its_part_of_the_memory() {
         let budget = BodyBudget::new(100, 4 << 20, Duration::ZERO);
@@ -445,12 +515,12 @@ mod tests {
             let body = http_body_util::Full::new(Bytes::from(vec![0; bytes]));
             read(body, usize::MAX, &budget.for_caller(false, tenant.map(TenantId))).await
         };
-        for half in [50, 2 << 20] {
-            let held = send(Some(1), half).await;
-            assert!(held.is_ok() && send(Some(1), half / 2).await.is_err());
-            assert!(send(Some(2), half).await.is_ok() && send(None, half).await.is_ok());
+        for part in [50, 1 << 20] {
+            let held = send(Some(1), part).await;
+            assert!(held.is_ok() && send(Some(1), part / 2).await.is_err());
+            assert!(send(Some(2), part).await.is_ok() && send(None, part).await.is_ok());
             drop(held);
-            assert!(send(Some(1), half).await.is_ok());
+            assert!(send(Some(1), part).await.is_ok());
         }
     }
 }

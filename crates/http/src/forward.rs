@@ -19,17 +19,26 @@ use holdfast_base::secret::Secret;
 use holdfast_base::telemetry::Metrics;
 
 use crate::Handler;
+use crate::body::{BodyBudget, BufferedBody, ParsedSize};
+use crate::error::{Refusal, error_reply, panic_reply};
 use crate::reply::Reply;
+use crate::response::{append_rest, offloaded_reply};
+use crate::service::{HandlerPanic, run_handler};
 
 /// A forwarded request. It contains everything that the active node needs to serve the request as if it came from the
 /// client.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub struct ForwardedRequest {
+#[serde(transparent)]
+pub struct ForwardedRequest(Message<Bytes>);
+
+/// The receiver borrows `Data` from the bytes that it got.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+struct Message<Data> {
     id: String,
     operation: Operation,
     path: String,
     /// The fields as JSON text, so that numbers keep their exact form.
-    data: Vec<u8>,
+    data: Data,
     token: Option<Token>,
     wrap_ttl: Option<Duration>,
     client: Client,
@@ -49,14 +58,14 @@ impl std::fmt::Debug for Token {
 impl ForwardedRequest {
     /// Returns whether this is a read without response wrapping, which would create a token.
     pub fn is_plain_read(&self) -> bool {
-        matches!(self.operation, Operation::Read | Operation::List | Operation::Scan | Operation::Help)
-            && self.wrap_ttl.is_none()
-            && !builtin_suffix(&self.path).is_some_and(|path| path.starts_with("sys/wrapping/"))
+        matches!(self.0.operation, Operation::Read | Operation::List | Operation::Scan | Operation::Help)
+            && self.0.wrap_ttl.is_none()
+            && !builtin_suffix(&self.0.path).is_some_and(|path| path.starts_with("sys/wrapping/"))
     }
 
     /// Returns the token that the client sent.
     pub fn token(&self) -> Option<Secret> {
-        self.token.as_ref().map(|token| Secret::new(token.0.clone()))
+        self.0.token.as_ref().map(|token| Secret::new(token.0.clone()))
     }
 }
 
@@ -75,29 +84,28 @@ impl From<Request> for ForwardedRequest {
                 request.client.certificates.iter().map(|one| STANDARD.encode(one)).collect();
             headers.insert(CERTIFICATES.into(), certificates.join(","));
         }
-        ForwardedRequest {
+        ForwardedRequest(Message {
             id: request.id,
             operation: request.operation,
             path: request.path,
-            data,
+            data: data.into(),
             token: request.token.map(|token| Token(token.danger_expose().to_vec())),
             wrap_ttl: request.wrap_ttl,
             client: request.client,
             headers,
-        }
+        })
     }
 }
 
 impl ForwardedRequest {
     /// Returns the approximate size in bytes.
     pub fn size(&self) -> usize {
-        self.data.len()
+        self.0.data.len()
     }
 
     /// Encodes as a version byte and postcard.
     pub fn encode(&self) -> Vec<u8> {
-        // Postcard fails only for sequences of unknown length, and there are none.
-        postcard::to_extend(self, vec![VERSION]).unwrap_or_default()
+        encode_versioned(self)
     }
 
     /// Decodes a request.
@@ -105,31 +113,39 @@ impl ForwardedRequest {
     /// # Errors
     /// If the format version is unknown or the bytes are incomplete.
     pub fn decode(bytes: &[u8]) -> Result<Request, Error> {
-        let mut forwarded: ForwardedRequest = decode_versioned(bytes)?;
-        if let Some(certificates) = forwarded.headers.remove(CERTIFICATES) {
-            let decoded =
-                certificates.split(',').map(|one| STANDARD.decode(one)).collect::<std::result::Result<_, _>>();
-            forwarded.client.certificates = decoded.map_err(|_| {
-                Error::Internal("malformed forwarded request: its certificates cannot be read".to_string())
-            })?;
-        }
-        let data: Map<String, serde_json::Value> = serde_json::from_slice(&forwarded.data)
-            .map_err(|_| Error::Internal("malformed forwarded request: its data is not an object".to_string()))?;
-        Ok(Request {
-            id: forwarded.id,
-            operation: forwarded.operation,
-            path: forwarded.path,
-            data,
-            token: forwarded.token.map(|token| Secret::new(token.0)),
-            wrap_ttl: forwarded.wrap_ttl,
-            client: forwarded.client,
-            headers: forwarded.headers,
-            upload: None,
-        })
+        let (request, data) = decode_head(bytes)?;
+        Ok(Request { data: decode_fields(data)?, ..request })
     }
 }
 
-/// Decodes the answer of [`serve`]. Returns `None` if that node is not active and did nothing, so that the request
+/// Returns the request without its fields, and their text.
+fn decode_head(bytes: &[u8]) -> Result<(Request, &[u8]), Error> {
+    let mut forwarded: Message<&[u8]> = decode_versioned(bytes)?;
+    if let Some(certificates) = forwarded.headers.remove(CERTIFICATES) {
+        let decoded = certificates.split(',').map(|one| STANDARD.decode(one)).collect::<std::result::Result<_, _>>();
+        forwarded.client.certificates = decoded
+            .map_err(|_| Error::Internal("malformed forwarded request: its certificates cannot be read".to_string()))?;
+    }
+    let request = Request {
+        id: forwarded.id,
+        operation: forwarded.operation,
+        path: forwarded.path,
+        data: Map::new(),
+        token: forwarded.token.map(|token| Secret::new(token.0)),
+        wrap_ttl: forwarded.wrap_ttl,
+        client: forwarded.client,
+        headers: forwarded.headers,
+        upload: None,
+    };
+    Ok((request, forwarded.data))
+}
+
+fn decode_fields(text: &[u8]) -> Result<Map<String, serde_json::Value>, Error> {
+    serde_json::from_slice(text)
+        .map_err(|_| Error::Internal("malformed forwarded request: its data is not an object".to_string()))
+}
+
+/// Decodes the answer of [`ForwardServer::serve`]. Returns `None` if that node is not active and did nothing, so that the request
 /// can be sent to another node. If the answer cannot be read, the outcome is unknown, because the request may have
 /// had an effect.
 ///
@@ -139,41 +155,91 @@ pub fn decode_reply(bytes: &[u8]) -> Result<Option<ForwardedReply>, Error> {
     decode_versioned(bytes).map_err(|_| Error::Unknown("the active node's answer could not be read".to_string()))
 }
 
-/// Serves a forwarded request on the active node and returns the bytes for [`decode_reply`]. The request runs to its end even
-/// if the connection breaks, and a panic ends only this request. A node that is no longer active says so and does not
-/// forward the request again.
-// The future is boxed so that this crate compiles it, and not the crate that awaits it.
-#[inline(never)]
+/// Serves the requests that the standbys forward to this node.
+pub struct ForwardServer {
+    handler: Arc<dyn Handler>,
+    metrics: Metrics,
+    offload: Offload,
+    /// Each standby has its own limits, so they add up here. The listeners cannot share this budget: they hold a share
+    /// while they forward, and two nodes may forward to each other during an election.
+    budget: BodyBudget,
+}
+
+impl ForwardServer {
+    pub fn new(handler: &Arc<dyn Handler>, metrics: &Metrics, offload: &Offload) -> Arc<ForwardServer> {
+        let (handler, metrics, offload) = (Arc::clone(handler), metrics.clone(), offload.clone());
+        Arc::new(ForwardServer { handler, metrics, offload, budget: BodyBudget::with_default_limits() })
+    }
+
+    /// Returns the bytes for [`decode_reply`]. The request runs to its end even if the connection breaks, and a panic ends
+    /// only this request. A node that is no longer active says so and does not forward the request again.
+    // The future is boxed so that this crate compiles it, and not the crate that awaits it.
+    #[inline(never)]
+    pub fn serve(self: Arc<Self>, bytes: Bytes) -> BoxFuture<'static, Vec<u8>> {
+        Box::pin(async move { encode_reply(&self.answer(bytes).await) })
+    }
+
+    async fn answer(&self, bytes: Bytes) -> Option<ForwardedReply> {
+        let length = bytes.len();
+        let head =
+            move || decode_head(&bytes).map(|(request, text)| (request, ParsedSize::of(text), bytes.slice_ref(text)));
+        let (mut request, size, text) = match self.offload.compute(length, head).await {
+            Ok(decoded) => decoded,
+            Err(error) => return Some(error_reply(&error, "")),
+        };
+        let id = request.id.clone();
+        let held = match size.is_free() {
+            true => None,
+            false => match Box::pin(self.reserve(&request, size)).await {
+                Ok(held) => Some(held),
+                Err(refusal) => return Some(refusal.reply(&id)),
+            },
+        };
+        let offload = self.offload.for_client(&request.client.address);
+        request.data = match offload.compute(text.len(), move || decode_fields(&text)).await {
+            Ok(fields) => fields,
+            Err(error) => return Some(error_reply(&error, &id)),
+        };
+        match run_handler(&self.handler, &self.metrics, request, held).await {
+            Ok(Ok(mut response)) => {
+                let rest = response.rest.take();
+                Some(append_rest(offloaded_reply(&self.offload, response, &id), rest, &id).await)
+            }
+            Ok(Err(Error::Standby)) => None,
+            Ok(Err(error)) => Some(error_reply(&error, &id)),
+            Err(HandlerPanic) => Some(panic_reply(&id)),
+        }
+    }
+
+    async fn reserve(&self, request: &Request, size: ParsedSize) -> Result<Arc<BufferedBody>, Refusal> {
+        let mut held = BufferedBody::default();
+        self.budget.for_request(&*self.handler, request).await?.reserve_parsed(&mut held, size).await?;
+        Ok(Arc::new(held))
+    }
+}
+
+/// Serves one request with a [`ForwardServer`] of its own, so its memory counts for no other request.
 pub fn serve<'a>(
     handler: &'a Arc<dyn Handler>,
     metrics: &'a Metrics,
     offload: &'a Offload,
     bytes: Bytes,
 ) -> BoxFuture<'a, Vec<u8>> {
-    Box::pin(decode_and_serve(handler, metrics, offload, bytes))
-}
-
-async fn decode_and_serve(handler: &Arc<dyn Handler>, metrics: &Metrics, offload: &Offload, bytes: Bytes) -> Vec<u8> {
-    let answer = match offload.compute(bytes.len(), move || ForwardedRequest::decode(&bytes)).await {
-        Err(error) => Some(crate::error::error_reply(&error, "")),
-        Ok(request) => {
-            let id = request.id.clone();
-            match crate::service::run_handler(handler, metrics, request, None).await {
-                Ok(Ok(response)) => Some(crate::response::buffered_reply(response, &id).await),
-                Ok(Err(Error::Standby)) => None,
-                Ok(Err(error)) => Some(crate::error::error_reply(&error, &id)),
-                Err(crate::service::HandlerPanic) => Some(crate::error::panic_reply(&id)),
-            }
-        }
-    };
-    encode_reply(&answer)
+    ForwardServer::new(handler, metrics, offload).serve(bytes)
 }
 
 fn encode_reply(answer: &Option<ForwardedReply>) -> Vec<u8> {
-    postcard::to_extend(answer, vec![VERSION]).unwrap_or_default()
+    encode_versioned(answer)
 }
 
-fn decode_versioned<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+fn encode_versioned(message: &impl serde::Serialize) -> Vec<u8> {
+    // Postcard fails only for sequences of unknown length, and there are none.
+    let mut bytes = Vec::with_capacity(1 + postcard::experimental::serialized_size(message).unwrap_or_default());
+    bytes.push(VERSION);
+    postcard::to_extend(message, bytes).unwrap_or_default()
+}
+
+fn decode_versioned<'a, T: serde::Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Error> {
     match bytes.split_first() {
         Some((&VERSION, rest)) => {
             postcard::from_bytes(rest).map_err(|_| Error::Internal("malformed forwarded request".to_string()))

@@ -162,7 +162,7 @@ impl Server {
         handler: Arc<dyn Handler>,
         metrics: Metrics,
     ) -> Result<Server, ListenError> {
-        let budget = BodyBudget::new(limits::SMALL_BODIES_AT_ONCE, limits::LARGE_BODIES_AT_ONCE, limits::BODY_WAIT);
+        let budget = BodyBudget::with_default_limits();
         let mut bound = Vec::new();
         for options in listeners {
             bound.push(bind_listener(runtime, bound.len(), options, &handler, &metrics, &budget).await?);

@@ -39,7 +39,7 @@ impl Handler for EchoHandler {
             }
             match request.path.as_str() {
                 "panic" => panic!("planted"),
-                "endless-login" => {
+                "endless-login" | "endless" => {
                     finished.fetch_add(1, Ordering::Relaxed);
                     std::future::pending().await
                 }
@@ -355,6 +355,26 @@ async fn a_standby_forwards_or_redirects() {
     request.headers_mut().insert("x-vault-no-request-forwarding", "true".parse().unwrap());
     let (status, headers, _) = world.send(request).await;
     assert_eq!((status, headers["location"].to_str().unwrap()), (307, "https://active:8200/v1/a/b?x=1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn forwarded_requests_share_one_limit_of_memory() {
+    let echo = Arc::new(EchoHandler::default());
+    let metrics = Metrics::new(Runtime::real().clock);
+    let server = forward::ForwardServer::new(&(echo.clone() as _), &metrics, &Offload::inline());
+    let encode = |path: &str, bytes: usize| {
+        let data = serde_json::Map::from_iter([("a".to_string(), json!("a".repeat(bytes)))]);
+        Bytes::from(ForwardedRequest::from(Request { path: path.into(), data, ..sample_read_request() }).encode())
+    };
+    let status = async |request: Bytes| {
+        forward::decode_reply(&Arc::clone(&server).serve(request).await).unwrap().unwrap().status
+    };
+    // Three of these fit.
+    let large = encode("endless", limits::LARGE_PARSED_AT_ONCE / limits::TEXT_COPIES / 4);
+    let requests = (0..4).map(|_| Box::pin(status(large.clone())));
+    let (first, _, _running) = futures_util::future::select_all(requests).await;
+    assert_eq!((first, echo.finished.load(Ordering::Relaxed)), (503, 3));
+    assert_eq!(status(encode("a", 1000)).await, 200);
 }
 
 fn sample_read_request() -> Request {

@@ -1,7 +1,13 @@
 //! Converts an answer of the core to HTTP.
 
+use bytes::Bytes;
+use tokio::sync::mpsc::Receiver;
+
 use holdfast_backend::logical::{Error, Response, data_text, envelope};
 use holdfast_base::limits;
+use holdfast_base::runtime::Offload;
+use holdfast_base::runtime::meter::INLINE_BYTES;
+use holdfast_base::text::json;
 
 use crate::completeness::Completeness;
 use crate::error;
@@ -13,6 +19,14 @@ pub fn success_reply(mut response: Response, request_id: &str) -> Reply {
     headers
         .into_iter()
         .fold(encode_response(response, request_id), |reply, (name, value)| reply.with_header(name, value))
+}
+
+/// Like [`success_reply`], but a large answer is encoded and freed beside the threads that Raft needs.
+pub(crate) fn offloaded_reply(offload: &Offload, response: Response, request_id: &str) -> Reply {
+    let is_long = response.data.as_ref().is_some_and(|data| json::has_size(data, INLINE_BYTES));
+    let mut reply = None;
+    offload.run_on_this_thread(is_long, || reply = Some(success_reply(response, request_id)));
+    reply.unwrap_or_else(|| error::panic_reply(request_id))
 }
 
 fn encode_response(response: Response, request_id: &str) -> Reply {
@@ -36,10 +50,14 @@ fn encode_response(response: Response, request_id: &str) -> Reply {
     }
 }
 
-/// Like [`reply`], but waits for the whole body, for a node that forwards it in one message.
+/// Like [`success_reply`], but waits for the whole body, for a node that forwards it in one message.
 pub async fn buffered_reply(mut response: Response, request_id: &str) -> Reply {
     let rest = response.rest.take();
-    let mut reply = success_reply(response, request_id);
+    append_rest(success_reply(response, request_id), rest, request_id).await
+}
+
+/// Appends the parts of a streamed answer to its beginning.
+pub(crate) async fn append_rest(mut reply: Reply, rest: Option<Receiver<Bytes>>, request_id: &str) -> Reply {
     if let Some(mut rest) = rest {
         let mut body = reply.body.to_vec();
         let mut completeness = Completeness::of_media_type(reply.content_type.as_bytes());

@@ -24,7 +24,7 @@ use holdfast_core::journal::counters::PendingAnswer;
 use holdfast_core::journal::event::HandshakeFailure;
 use holdfast_core::request::pipeline::BodyLimit;
 
-use crate::body::{BodyBudget, BufferedBody};
+use crate::body::{BodyBudget, BufferedBody, ParsedSize};
 use crate::detach::DetachOnDrop;
 use crate::error::{self, Refusal};
 use crate::forwarded_for;
@@ -251,7 +251,7 @@ impl Service {
                 Ok(Ok(Ok(mut response))) => {
                     let rest = response.rest.take();
                     return Ok(StreamingReply {
-                        reply: self.redact_reply(hides, response::success_reply(response, id)),
+                        reply: self.redact_reply(hides, response::offloaded_reply(&self.offload, response, id)),
                         rest,
                     });
                 }
@@ -297,16 +297,15 @@ impl Service {
         };
         set_uploading(pending, false);
         let parsed = match Offload::is_small_input(held.bytes.len()) {
-            true => fields::parsed_size(&held.bytes),
+            true => ParsedSize::of(&held.bytes),
             false => {
                 let (offload, bytes) = (self.offload.for_client(&request.client.address), held.bytes.clone());
-                offload.run(Pool::Compute, move || fields::parsed_size(&bytes)).await
+                offload.run(Pool::Compute, move || ParsedSize::of(&bytes)).await
             }
         };
         // A short text may have many values.
-        if !may_be_large && parsed > limits::PARSED_FREE {
-            let is_anonymous = self.handler.admit(request, true).await?.is_some();
-            budget = self.budget.for_caller(is_anonymous, self.handler.tenant_of(request).await);
+        if !may_be_large && !parsed.is_free() {
+            budget = self.budget.for_request(&*self.handler, request).await?;
         }
         budget.reserve_parsed(&mut held, parsed).await?;
         Ok(held)

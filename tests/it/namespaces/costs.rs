@@ -260,6 +260,11 @@ async fn the_records_of_running_requests_count_for_their_owner() {
     add_to_groups(&tree, "a", &entity, 2).await;
     tree.ok(r#"[a] POST sys/policies/acl/own {"policy":"path \"db/*\" { policy = \"sudo\" }"}"#).await;
     tree.ok(r#"[a] POST sys/mounts/db {"type":"database"}"#).await;
+    tree.ok(&format!("[a] POST sys/auth/large {}", json!({ "type": "userpass", "description": "x".repeat(60_000) })))
+        .await;
+    // JSON has six bytes for each of these characters.
+    let escaped = json!({ "meta": { "a": "\u{1}".repeat(50_000) } });
+    let escaped = tree.node.call(Update, "a/auth/token/create", &admin, escaped).await.unwrap().auth.unwrap();
     tree.ok(r#"POST sys/quotas/namespace/a {"max_memory_bytes":1000}"#).await;
     tree.check(&member, "[a] GET auth/token/lookup-self => 200").await;
 
@@ -271,6 +276,9 @@ async fn the_records_of_running_requests_count_for_their_owner() {
     assert!(usage().await.as_u64() > Some(1000));
     tree.check(&member, "[a] GET auth/token/lookup-self => 429 max_memory_bytes\n[b] GET kv/s => 429").await;
     tree.check(&admin, "[a] GET identity/group/name/0 => 429\n[a] GET sys/mounts => 200").await;
+    let of_mounts = "[a] GET sys/auth => 429\n[a] GET sys/auth/large => 429\n[a] GET sys/internal/ui/mounts => 429";
+    tree.check(&admin, of_mounts).await;
+    tree.check(&escaped.client_token, "[a] GET auth/token/lookup-self => 429").await;
     tree.check(&other, "[b] GET sys/mounts => 200").await;
     let operator = administrator(&tree.node, "").await;
     tree.check(&operator, "[a] GET identity/group/name/0 => 200").await;

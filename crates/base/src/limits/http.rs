@@ -26,6 +26,10 @@ pub const SMALL_PARSED_AT_ONCE: usize = 32 * 1024 * 1024;
 /// Memory of the parsed values of all other bodies, in bytes.
 pub const LARGE_PARSED_AT_ONCE: usize = 96 * 1024 * 1024;
 
+/// Copies of a large body's texts that count as its parsed values: one in the values, and two in the growing buffer of an
+/// audit entry or a forwarded request.
+pub const TEXT_COPIES: usize = 3;
+
 /// Size of all large bodies in memory, on all listeners together, in bytes.
 pub const LARGE_BODIES_AT_ONCE: usize = 128 * 1024 * 1024;
 

@@ -41,8 +41,11 @@ pub const UNFINISHED_CHANGES: usize = 10_000;
 /// Number of host names that are resolved at a time. Each lookup blocks a thread.
 pub const LOOKUPS: usize = 8;
 
-/// A tenant gets each limit for the memory of request bodies, divided by this number.
+/// A tenant gets the limits for the memory of small bodies and of parsed values, divided by this number.
 pub const BODY_DIVISOR: usize = 2;
+
+/// The same for large bodies. The active node holds those of all standbys too.
+pub const LARGE_BODY_DIVISOR: usize = 4;
 
 /// Number of names whose failed logins are counted, in all mounts below one child of the root.
 pub const LOCKOUT_NAMES: usize = 4 * super::LOCKOUT_NAMES;

@@ -48,6 +48,7 @@ impl Drop for Share {
 }
 
 /// One semaphore for each user, for a resource that is worth a wait.
+#[derive(Debug)]
 pub struct SemaphoreTable<K>(Mutex<BTreeMap<K, Weak<Semaphore>>>);
 
 impl<K> Default for SemaphoreTable<K> {
@@ -59,6 +60,11 @@ impl<K> Default for SemaphoreTable<K> {
 impl<K: Ord> SemaphoreTable<K> {
     /// Waits for one of the user's `permits`.
     pub async fn acquire(&self, user: K, permits: usize) -> OwnedSemaphorePermit {
+        self.acquire_many(user, 1, permits).await
+    }
+
+    /// Waits for `wanted` of the user's `permits`.
+    pub async fn acquire_many(&self, user: K, wanted: u32, permits: usize) -> OwnedSemaphorePermit {
         let semaphore = {
             let mut all = self.0.lock();
             let known = all.get(&user).and_then(Weak::upgrade);
@@ -69,9 +75,9 @@ impl<K: Ord> SemaphoreTable<K> {
                 semaphore
             })
         };
-        match Arc::clone(&semaphore).try_acquire_owned() {
+        match Arc::clone(&semaphore).try_acquire_many_owned(wanted) {
             Ok(permit) => permit,
-            Err(_) => semaphore.acquire_owned().await.expect("the semaphore is never closed"),
+            Err(_) => semaphore.acquire_many_owned(wanted).await.expect("the semaphore is never closed"),
         }
     }
 }

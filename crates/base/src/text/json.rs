@@ -2,7 +2,7 @@
 //! text is measured before the parser sees it.
 
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::limits::http as limits;
 
@@ -140,6 +140,21 @@ pub fn memory_of(value: &Value) -> usize {
 
 pub fn memory_of_text(text: &str) -> usize {
     size_of::<Value>() + text.len()
+}
+
+/// Returns whether these fields take about `bytes` of memory or more. It reads only that many, to be quick for large ones.
+pub fn has_size(fields: &Map<String, Value>, bytes: usize) -> bool {
+    fn exceeds_budget(left: &mut usize, name: &str, value: &Value) -> bool {
+        *left = left.saturating_sub(name.len() + value.as_str().map_or(0, str::len) + VALUE_BYTES);
+        *left == 0
+            || match value {
+                Value::Array(values) => values.iter().any(|value| exceeds_budget(left, "", value)),
+                Value::Object(fields) => fields.iter().any(|(name, value)| exceeds_budget(left, name, value)),
+                _ => false,
+            }
+    }
+    let mut left = bytes;
+    fields.iter().any(|(name, value)| exceeds_budget(&mut left, name, value))
 }
 
 /// Memory of a value in its object or list, with its name and the unused room beside it.

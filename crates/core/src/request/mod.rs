@@ -26,7 +26,7 @@ pub(crate) mod operation_token;
 pub mod pipeline;
 pub(crate) mod policies;
 pub(crate) mod rate_limits;
-mod record_sizes;
+pub(crate) mod record_sizes;
 pub(crate) mod related_paths;
 pub(crate) mod revocations;
 pub(crate) mod second_factor;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::definition::Definition;
@@ -21,6 +21,7 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Offload, Runtime};
 use holdfast_base::sync::RwLock;
 use holdfast_base::telemetry::{Metric, Metrics};
+use holdfast_base::text::json;
 
 type Devices = Arc<Vec<Arc<Device>>>;
 
@@ -175,7 +176,7 @@ impl Broker {
         let began = self.runtime.clock.boot();
         let (vote, accepted) = WriteAck::new();
         let mut logged = LoggedRequest { common_fields: Vec::with_capacity(devices.len()), details };
-        self.runtime.offload.run_on_this_thread(is_slow_to_hash(&event.request.data), || {
+        self.runtime.offload.run_on_this_thread(json::has_size(&event.request.data, LONG_BYTES), || {
             for device in select_devices(&devices, event, &logged.details.related) {
                 let common = entry::format_common_fields(event, &logged.details, &device.redactor);
                 device.enqueue(
@@ -214,11 +215,12 @@ impl Broker {
         let began = self.runtime.clock.boot();
         let (vote, accepted) = WriteAck::new();
         let answer = outcome.ok();
-        let is_long = answer.and_then(|answer| answer.data.as_ref()).is_some_and(is_slow_to_hash)
-            || answer.and_then(data_text::get).is_some_and(is_text_slow_to_hash)
-            || answer
-                .and_then(|answer| answer.raw.as_ref())
-                .is_some_and(|raw| !Offload::is_small_input(raw.body.len()));
+        let is_long =
+            answer.and_then(|answer| answer.data.as_ref()).is_some_and(|data| json::has_size(data, LONG_BYTES))
+                || answer.and_then(data_text::get).is_some_and(is_text_slow_to_hash)
+                || answer
+                    .and_then(|answer| answer.raw.as_ref())
+                    .is_some_and(|raw| !Offload::is_small_input(raw.body.len()));
         self.runtime.offload.run_on_this_thread(is_long, || {
             for device in select_devices(&devices, event, &logged.details.related) {
                 let shown = logged.common_fields.iter().find(|(number, _)| *number == device.number);
@@ -398,23 +400,7 @@ fn select_devices<'a>(
     wanting.filter(|device| !device.is_backlogged())
 }
 
-/// Returns whether hashing the data takes so long that it must not block this thread.
-fn is_slow_to_hash(data: &Map<String, Value>) -> bool {
-    fn exceeds_budget(left: &mut usize, name: &str, value: &Value) -> bool {
-        let own = name.len() + value.as_str().map_or(0, str::len) + VALUE_BYTES;
-        *left = left.saturating_sub(own);
-        *left == 0
-            || match value {
-                Value::Array(values) => values.iter().any(|value| exceeds_budget(left, "", value)),
-                Value::Object(fields) => fields.iter().any(|(name, value)| exceeds_budget(left, name, value)),
-                _ => false,
-            }
-    }
-    let mut left = LONG_BYTES;
-    data.iter().any(|(name, value)| exceeds_budget(&mut left, name, value))
-}
-
-/// Like [`is_slow_to_hash`], for JSON text, which has at most one value more than it has commas.
+/// Returns whether hashing JSON text must not block this thread. It has at most one value more than it has commas.
 fn is_text_slow_to_hash(text: &[u8]) -> bool {
     text.len() >= LONG_BYTES
         || text.len() + text.iter().filter(|byte| **byte == b',').count() * VALUE_BYTES >= LONG_BYTES

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, Recovery, delete, read, serve, update};
@@ -11,6 +11,7 @@ use crate::api::sys::tune::tune_new_mount;
 use crate::jobs::leases::revocation_cutoff;
 use crate::jobs::mount_recovery::{MountRecovery, check_room};
 use crate::request::namespaces::lower_namespace_error;
+use crate::request::record_sizes::charge_shown_mount;
 use crate::request::revocations::vacate_path;
 use holdfast_backend::catalog::{self, Catalog};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
@@ -279,14 +280,26 @@ fn resolve_engine_type(
 
 async fn list_mounts(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let router = core.mounts.table_of(context.unsealed, context.namespace()).await?;
-    let shown = router.all(class).map(|found| (found.record.api_path().to_string(), found.record.to_json()));
-    Ok(Response { data: Some(shown.collect()), ..Response::default() }.with_top_level_data())
+    let shown = show_mounts(router.all(class).map(|found| &*found.record).collect(), Mount::to_json).await?;
+    Ok(Response { data: Some(shown), ..Response::default() }.with_top_level_data())
+}
+
+/// Returns the JSON of mounts by their paths.
+pub(super) async fn show_mounts(mounts: Vec<&Mount>, show: fn(&Mount) -> Value) -> Result<Map<String, Value>> {
+    // A refused request builds nothing.
+    for mount in &mounts {
+        charge_shown_mount(mount).await?;
+    }
+    Ok(mounts.into_iter().map(|mount| (mount.api_path().to_string(), show(mount))).collect())
 }
 
 async fn read_mount(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let path = full_path(class, context.param());
     match core.mounts.table_of(context.unsealed, context.namespace()).await?.by_path(&path) {
-        Some(found) => Ok(Response::data(found.record.to_json()).with_top_level_data()),
+        Some(found) => {
+            charge_shown_mount(&found.record).await?;
+            Ok(Response::data(found.record.to_json()).with_top_level_data())
+        }
         None => Err(Error::invalid(match class {
             MountClass::Secret => format!("No secret engine mount at {path}"),
             MountClass::Auth => format!("No auth engine at {}", path.trim_start_matches("auth/")),

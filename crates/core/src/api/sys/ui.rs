@@ -7,7 +7,9 @@ use serde_json::{Map, Value, json};
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, Subject, read, serve};
 use crate::api::sys::mounts::PLACED;
+use crate::api::sys::mounts::show_mounts;
 use crate::request::authorize::AuthorizedRequest;
+use crate::request::record_sizes::charge_shown_mount;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::records::schema;
@@ -113,27 +115,25 @@ async fn list_namespaces(core: &Core, context: &mut EndpointContext<'_>) -> Resu
 
 async fn list_mounts(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let router = core.mounts.table_of(context.unsealed, context.namespace()).await?;
-    Ok(visible_mounts(&router, Some(context.authorized)))
+    visible_mounts(&router, Some(context.authorized)).await
 }
 
 async fn list_public_mounts(core: &Core, request: &Request) -> Result<Response> {
     let unsealed = core.node.require_unsealed_active().await?;
     let namespace = core.unlocked_namespace(&unsealed, request).await?;
     let router = core.mounts.table_of(&unsealed, namespace.id()).await?;
-    Ok(visible_mounts(&router, None))
+    visible_mounts(&router, None).await
 }
 
 /// Returns the mounts that the caller may use, and those with `listing_visibility` set to `unauth`.
-fn visible_mounts(router: &Router, authorized: Option<&AuthorizedRequest>) -> Response {
-    let table = |class| -> Map<String, Value> {
-        let mounts = router.all(class).filter(|found| is_visible(&found.record, authorized));
-        let shown = |mount: &Mount| match authorized {
-            Some(_) => mount.to_json(),
-            None => mount.to_public_json(),
-        };
-        mounts.map(|found| (found.record.api_path().to_string(), shown(&found.record))).collect()
-    };
-    Response::data(json!({ "auth": table(MountClass::Auth), "secret": table(MountClass::Secret) }))
+async fn visible_mounts(router: &Router, authorized: Option<&AuthorizedRequest>) -> Result<Response> {
+    let show = if authorized.is_some() { Mount::to_json } else { Mount::to_public_json };
+    let mut tables = Map::new();
+    for (name, class) in [("auth", MountClass::Auth), ("secret", MountClass::Secret)] {
+        let mounts = router.all(class).map(|found| &*found.record).filter(|mount| is_visible(mount, authorized));
+        tables.insert(name.into(), show_mounts(mounts.collect(), show).await?.into());
+    }
+    Ok(Response { data: Some(tables), ..Response::default() })
 }
 
 async fn inspect_router(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -181,6 +181,7 @@ async fn read_mount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
     if !authorized.acl.allows_any_below(&found.record.path) {
         return Err(denied());
     }
+    charge_shown_mount(&found.record).await?;
     let (mut shown, bounds) =
         (found.record.to_json(), core.mounts.lease_bounds_in_tenant(context.unsealed, &found.record).await?);
     shown["config"]["default_lease_ttl"] = bounds.default.as_secs().into();
