@@ -1,4 +1,4 @@
-# helm install vault deploy/helm --namespace vault --set image.repository=registry.example/holdfast
+# helm install vault deploy/helm --namespace vault --create-namespace --set image.repository=registry.example/holdfast
 # README.md in deploy/kubernetes tells what the namespace needs first.
 
 image:
@@ -48,8 +48,9 @@ data: { size: 10Gi, storageClass: "" }
 # The audit log. A cluster that initialises itself deletes the oldest entries when two thirds are full.
 logs: { size: 10Gi, storageClass: "" }
 
+# Without a request for memory, Kubernetes requests the limit. Only such a container never swaps, which would put keys on the disk.
 resources:
-  requests: { cpu: 500m, memory: 512Mi }
+  requests: { cpu: 500m }
   limits: { memory: 2Gi }
 
 podLabels: {} # such as azure.workload.identity/use: "true"

@@ -55,7 +55,7 @@ spec:
                 readOnlyRootFilesystem: true
                 capabilities: { drop: [ALL] }
               resources:
-                requests: { cpu: 100m, memory: 64Mi }
+                requests: { cpu: 100m, memory: 512Mi }
                 limits: { memory: 512Mi }
               volumeMounts:
                 - { name: backup, mountPath: /backup }

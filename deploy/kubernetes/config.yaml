@@ -40,5 +40,5 @@ data:
     # Labels of each pod tell its role.
     service_registration "kubernetes" {}
 
-    # A container may seldom lock its memory. Nodes of Kubernetes have no swap unless somebody has switched it on.
+    # A container may seldom lock its memory. It does not swap while its memory request equals its limit.
     disable_mlock = true

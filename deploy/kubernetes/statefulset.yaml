@@ -95,7 +95,7 @@ spec:
             periodSeconds: 2
             failureThreshold: 150
           resources:
-            requests: { cpu: 500m, memory: 512Mi }
+            requests: { cpu: 500m, memory: 2Gi }
             limits: { memory: 2Gi }
           volumeMounts:
             - { name: data, mountPath: /vault/data }

@@ -69,7 +69,8 @@ sudo() {
 install_package() {
     install -d -m 755 /etc/vault.d /opt/vault
     install -m 640 /deploy/debian/vault.hcl /etc/vault.d/vault.hcl
-    sh /deploy/debian/scripts/postinst configure
+    install -D -t /usr/lib/holdfast /deploy/systemd/prepare-machine
+    sh /deploy/debian/holdfast/postinst configure
     install -d -o vault -g vault -m 750 /var/log/vault
 }
 

@@ -96,3 +96,15 @@ without a quorum has nothing to lose.
 {{- end }}
 {{- $strategy }}
 {{- end }}
+
+{{- /* Prints a warning for each value that the defaults lack. An empty default, and `resources`, take any keys. */}}
+{{- define "unknownValues" -}}
+{{- range $key, $value := .values }}
+{{- $default := get $.defaults $key }}
+{{- if not (hasKey $.defaults $key) }}
+WARNING: the chart has no value {{ $.prefix }}{{ $key }}, and ignores it.
+{{- else if and (kindIs "map" $value) (kindIs "map" $default) $default (ne $key "resources") }}
+{{- include "unknownValues" (dict "values" $value "defaults" $default "prefix" (printf "%s%s." $.prefix $key)) }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -60,7 +60,7 @@ spec:
               securityContext:
                 {{- include "container" $ | nindent 16 }}
               resources:
-                requests: { cpu: 100m, memory: 64Mi }
+                requests: { cpu: 100m, memory: 512Mi }
                 limits: { memory: 512Mi }
               volumeMounts:
                 - { name: backup, mountPath: /backup }
@@ -113,7 +113,7 @@ spec:
           securityContext:
             {{- include "container" $ | nindent 12 }}
           resources:
-            requests: { cpu: 10m, memory: 16Mi }
+            requests: { cpu: 10m, memory: 64Mi }
             limits: { memory: 64Mi }
           volumeMounts:
             - { name: backup, mountPath: /backup }

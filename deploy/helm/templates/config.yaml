@@ -48,7 +48,7 @@ data:
 
     ui = {{ .Values.ui }}
 
-    # A container may seldom lock its memory. Nodes of Kubernetes have no swap unless somebody has switched it on.
+    # A container may seldom lock its memory. It does not swap while its memory request equals its limit.
     disable_mlock = true
 
     bootstrap_expect = {{ int .Values.replicas }}

@@ -32,6 +32,9 @@ const STUCK: Duration = Duration::from_millis(500);
 /// The free disk space in bytes below which a warning is printed.
 const LITTLE_SPACE: u64 = 1 << 30;
 
+/// File systems on which a write to allocated space may need more space, by their number in `statfs`.
+const WITHOUT_RESERVATION: [(u32, &str); 3] = [(0x2fc1_2fc1, "ZFS"), (0x9123_683e, "btrfs"), (0x6969, "NFS")];
+
 /// Checks the limits that the server's unit sets, and otherwise those of this process.
 pub(super) fn check_limits(config: &Config, unit: Option<&SystemdUnit>, report: &mut Report) {
     let limit = |name: &str, resource| match unit.and_then(|unit| unit.limit(name)) {
@@ -128,6 +131,10 @@ pub(super) async fn check_disk(runtime: &Runtime, config: &Config, report: &mut 
         // The directory does not exist yet, or this was reported already.
         Err(_) => return,
     }
+    let folder = path.clone();
+    if let Ok(status) = runtime.offload.run(Pool::Disk, move || rustix::fs::statfs(&folder)).await {
+        check_file_system(status.f_type as u32, path, report);
+    }
     let probe = path.join(format!(".diagnose-{}", runtime.entropy.uuid()));
     let times = measure_syncs(runtime, &probe).await;
     let _ = runtime.disk.remove(&probe).await;
@@ -159,6 +166,17 @@ pub(super) async fn check_disk(runtime: &Runtime, config: &Config, report: &mut 
                 ),
             }
         }
+    }
+}
+
+/// The log and the journal reserve space with `fallocate`, so that they can still write to a full disk.
+pub(super) fn check_file_system(magic: u32, path: &Path, report: &mut Report) {
+    if let Some((_, name)) = WITHOUT_RESERVATION.iter().find(|(known, _)| *known == magic) {
+        report.warning(
+            "disk",
+            format!("{} is on {name}, which may not reserve space: a full disk can stop the journal and a seal", path.display()),
+            "use ext4 or XFS on a local disk",
+        );
     }
 }
 

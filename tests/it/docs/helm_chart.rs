@@ -76,6 +76,68 @@ fn the_cluster_initializes_itself_only_with_an_auto_unseal() {
 }
 
 #[test]
+fn the_notes_warn_of_unknown_values_and_of_swap() {
+    let Some(helm) = find_program("helm") else { return };
+    let warnings = |settings: &str| -> Vec<String> {
+        let mut install = Command::new(&helm);
+        install.args(["install", "vault", "--dry-run=client", "--set", settings]).arg(root().join("deploy/helm"));
+        let done = install.env("KUBECONFIG", "/dev/null").output().expect("it runs");
+        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+        let notes = String::from_utf8_lossy(&done.stdout);
+        notes.lines().filter_map(|line| Some(line.strip_prefix("WARNING: ")?.to_string())).collect()
+    };
+    assert_eq!(warnings("replicas=5,podLabels.a=b,global.a=b,resources.limits.cpu=2,resources.limits.memory=1Gi"), [""; 0]);
+    assert_eq!(
+        warnings("replica=7,server.ha.enabled=true,data.sise=1Gi"),
+        ["data.sise", "replica", "server"].map(|name| format!("the chart has no value {name}, and ignores it."))
+    );
+    for settings in ["resources.requests.memory=1Gi", "resources.limits=null"] {
+        assert_contains_all(&warnings(settings).concat(), &["swap"]);
+    }
+}
+
+/// Kubernetes lets a container swap if it requests less memory than its limit.
+#[test]
+fn no_container_may_swap() {
+    let Some(helm) = find_program("helm") else { return };
+    let manifest = |name| std::fs::read_to_string(root().join("deploy/kubernetes").join(name)).expect("a file");
+    let amounts = regex::Regex::new(r"memory: (\w+)").expect("a pattern");
+    for objects in [rendered(&helm, &[]), manifest("statefulset.yaml"), manifest("backup.yaml")] {
+        let containers: Vec<&str> = objects.split("resources:\n").skip(1).collect();
+        assert!(!containers.is_empty());
+        for container in containers {
+            let found: Vec<_> = amounts.captures_iter(container).map(|amount| amount[1].to_string()).collect();
+            assert!(container.contains("limits:") && found.iter().all(|amount| *amount == found[0]), "{container}");
+        }
+    }
+}
+
+/// Runs the first command of the chart's page that has this word.
+fn run_from_page(api: &KubernetesApi, helm: &Path, word: &str) -> Result<String, String> {
+    let page = std::fs::read_to_string(root().join("deploy/kubernetes/README.md")).expect("the page");
+    let line = page.lines().filter_map(|line| line.strip_prefix("    helm ")).find(|line| line.contains(word));
+    let chart = root().join("deploy/helm").display().to_string();
+    let words = line.expect(word).split(' ').map(|word| if word == "deploy/helm" { chart.as_str() } else { word });
+    api.try_helm(helm, &words.collect::<Vec<_>>())
+}
+
+#[test]
+fn the_chart_installs_and_grows_as_its_page_says() {
+    let Some(helm) = find_program("helm") else { return };
+    let tokio = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let Some(api) = tokio.block_on(KubernetesApi::start()) else { return };
+    run_from_page(&api, &helm, "install").expect("an installation");
+    assert_contains_all(&run_from_page(&api, &helm, "data.size").expect_err("a refusal"), &["Forbidden"]);
+
+    // No controller runs that would finish a deletion with `--cascade=orphan`.
+    let path = "/apis/apps/v1/namespaces/vault/statefulsets/vault";
+    tokio.block_on(api.ask(http::Method::DELETE, path, &json!({})));
+    run_from_page(&api, &helm, "data.size").expect("an upgrade");
+    let set = tokio.block_on(api.ask(http::Method::GET, path, &json!({})));
+    assert_eq!(set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"], "20Gi");
+}
+
+#[test]
 fn an_upgrade_that_would_lose_the_quorum_is_refused() {
     let Some(helm) = find_program("helm") else { return };
     let tokio = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");

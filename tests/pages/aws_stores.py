@@ -1,0 +1,61 @@
+"""As much of KMS and S3 as a seal and a backup schedule need: aws_stores.py PORT. The ciphertext is the plaintext."""
+
+import hashlib
+import http.server
+import json
+import sys
+import urllib.parse
+
+objects: dict[str, bytes] = {}
+
+
+def listing(bucket: str, query: dict[str, str]) -> str:
+    prefix, after = query.get("prefix", ""), query.get("start-after", "")
+    entries = {}
+    for path, content in sorted(objects.items()):
+        key = path.removeprefix(f"{bucket}/")
+        if not key.startswith(prefix) or key <= after:
+            continue
+        folder, slash, _ = key.removeprefix(prefix).partition("/")
+        if slash and query.get("delimiter"):
+            entries[folder] = f"<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>"
+        else:
+            entries[key] = f"<Contents><Key>{key}</Key><Size>{len(content)}</Size></Contents>"
+    return f"<ListBucketResult><IsTruncated>false</IsTruncated>{''.join(entries.values())}</ListBucketResult>"
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def serve(self) -> None:
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        path, _, query = self.path.partition("?")
+        path = urllib.parse.unquote(path).strip("/")
+        if "X-Amz-Target" in self.headers:
+            request, key = json.loads(body), "arn:aws:kms:eu-west-1:123456789012:key/1"
+            text = request.get("Plaintext") or request.get("CiphertextBlob")
+            answer = {"KeyId": key, "KeyMetadata": {"KeyId": "1", "Arn": key, "Enabled": True}, "Plaintext": text, "CiphertextBlob": text}
+            self.reply(200, json.dumps(answer).encode())
+        elif self.command == "PUT":
+            objects[path] = body
+            self.reply(200, b"")
+        elif self.command == "DELETE":
+            objects.pop(path, None)
+            self.reply(204, b"")
+        elif "/" not in path:
+            self.reply(200, listing(path, dict(urllib.parse.parse_qsl(query))).encode())
+        elif path in objects:
+            self.reply(200, objects[path])
+        else:
+            self.reply(404, b"<Error><Code>NoSuchKey</Code></Error>")
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
+
+    def reply(self, status: int, body: bytes) -> None:
+        self.send_response_only(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("ETag", f'"{hashlib.md5(body).hexdigest()}"')
+        self.end_headers()
+        if self.command != "HEAD":
+            self.wfile.write(body)
+
+
+http.server.ThreadingHTTPServer(("", int(sys.argv[1])), Handler).serve_forever()
