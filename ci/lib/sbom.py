@@ -11,10 +11,11 @@ from typing import Any
 
 Json = dict[str, Any]
 ROOT = Path(__file__).resolve().parents[2]
+LICENSES = ROOT / "deploy/licenses"
 NOTICE = re.compile(r"(licen[cs]e|copying|copyright|notice)(?!.*\.(rs|py|go|c|h)$)", re.IGNORECASE)
 # Libraries in C and C++ that a crate brings along: name, license, and the file and pattern that give the version.
 BUNDLED = {
-    "librocksdb-sys": ("rocksdb", "Apache-2.0 AND BSD-3-Clause", "rocksdb/include/rocksdb/version.h", r"ROCKSDB_(?:MAJOR|MINOR|PATCH) (\d+)\n"),
+    "librocksdb-sys": ("rocksdb", "Apache-2.0 AND BSD-3-Clause", "rocksdb/include/rocksdb/version.h", r"define ROCKSDB_[A-Z]{5} (\d+)"),
     "aws-lc-sys": ("aws-lc", None, "aws-lc/include/openssl/base.h", r'AWSLC_VERSION_NUMBER_STRING "(.*)"'),
     "libmimalloc-sys": ("mimalloc", "MIT", "c_src/mimalloc/v3/include/mimalloc.h", r"define MI_MALLOC_VERSION +(\d)(\d\d?)(\d\d)\b"),
 }
@@ -56,10 +57,10 @@ def linked_crates(package: str) -> list[Json]:
 
 def standard_notice(crate: Json, expression: str, texts: Path) -> str:
     """For a crate without a license file: its authors, and the standard text of each license that it names."""
-    files = [texts / f"{name}.txt" for name in re.findall(r"[\w.-]+", expression)]
+    files = [folder / f"{name}.txt" for name in re.findall(r"[\w.-]+", expression) for folder in (texts, LICENSES)]
     found = [file.read_text() for file in files if file.exists()]
     if not found:
-        sys.exit(f"sbom: {crate['name']} has no license file, and {texts} has no text for {expression}")
+        sys.exit(f"sbom: {crate['name']} has no license file, so {LICENSES} needs the text of {expression}")
     return "\n".join([f"Copyright {', '.join(crate['authors']) or 'the authors of ' + crate['name']}\n", *found])
 
 
@@ -91,7 +92,7 @@ def other_components(program: str, texts: Path) -> list[Component]:
     for path, entry in json.loads((ROOT / "console/package-lock.json").read_text())["packages"].items():
         if path and not entry.get("dev"):
             name, version = path.removeprefix("node_modules/"), entry["version"]
-            notice = (ROOT / f"deploy/licenses/{name}.txt").read_text()
+            notice = (LICENSES / f"{name}.txt").read_text()
             components.append(Component(name, version, entry["license"], f"pkg:npm/{name}@{version}", [notice]))
     if "libstdc++.so" not in run("objdump", "--private-headers", program):
         versions = re.findall(r"GCC: \(.*\) ([\d.]+)", run("readelf", "--string-dump=.comment", program))

@@ -3,8 +3,10 @@
 import json
 import re
 import secrets
+import shlex
 import subprocess
 from http.client import HTTPConnection
+from pathlib import Path
 from typing import Any
 
 from markup import escape, table
@@ -15,7 +17,12 @@ INTRODUCTION = """# HTTP API
 
 Paths begin with `/v1/`, and are shown with each mount at its default path. Send the token in `X-Vault-Token`, and fields as JSON.
 `PUT` equals `POST`, and `LIST` equals `GET` with `list=true`. A running server describes itself with `vault path-help PATH`, and
-as OpenAPI (Swagger) at `sys/internal/specs/openapi`."""
+as OpenAPI (Swagger) at `sys/internal/specs/openapi`.
+
+The examples were recorded from a server. Long texts and lists are shortened. Responses are shown without `request_id`, `mount_type` and
+the empty fields beside them."""
+# By the row's path: its exchanges, or the reason why it has none. `ci/examples` writes the file.
+EXAMPLES = json.loads(Path(__file__).with_name("examples.json").read_text())
 
 
 class DevServer:
@@ -62,6 +69,34 @@ def field_table(heading: str, fields: Json) -> str:
     return table([heading, "description"], rows)
 
 
+def describe_exchange(exchange: Json) -> str:
+    command = ['curl -H "X-Vault-Token: $VAULT_TOKEN"']
+    command += [] if exchange["method"] == "GET" else [f"-X {exchange['method']}"]
+    command += ['-H "Content-Type: application/merge-patch+json"'] if exchange["method"] == "PATCH" else []
+    command += [f'"$VAULT_ADDR/v1/{exchange["path"]}"']
+    command += [f"\\\n    -d {shlex.quote(json.dumps(exchange['body']))}"] if exchange["body"] else []
+    response = exchange["response"]
+    if not response:
+        body = ", without a body."
+    elif list(response) == ["text"]:
+        body = f":\n\n```text\n{response['text']}\n```"
+    else:
+        body = f":\n\n```json\n{json.dumps(response, indent=2)}\n```"
+    return f"```sh\n{' '.join(command)}\n```\n\nStatus {exchange['status']}{body}"
+
+
+def describe_examples(path: str) -> str:
+    # `oidc` is another name of `jwt`.
+    recorded = path.replace("auth/oidc/", "auth/jwt/")
+    if recorded not in EXAMPLES:
+        raise SystemExit(f"book: {path} has no example; run ci/examples")
+    if isinstance(EXAMPLES[recorded], str):
+        return f"There is no example, because {EXAMPLES[recorded]}."
+    text = "\n\n".join(describe_exchange(exchange) for exchange in EXAMPLES[recorded])
+    text = text if recorded == path else text.replace("auth/jwt/", "auth/oidc/")
+    return f"<details><summary>Example</summary>\n\n{text}\n\n</details>"
+
+
 def describe_endpoint(document: Json, path: str, item: Json) -> str:
     operations, inputs, outputs = [], {}, {}
     for method in ("get", "post", "patch", "delete"):
@@ -92,6 +127,7 @@ def describe_endpoint(document: Json, path: str, item: Json) -> str:
         field_table("parameter", inputs),
         field_table("response field", {name: field for name, field in outputs.items() if name not in echoed}),
         f"The response includes {', '.join(f'`{name}`' for name in echoed)}." if echoed else "",
+        describe_examples(path),
     ]
     return "\n\n".join(blocks)
 

@@ -15,6 +15,7 @@ import index_terms
 
 ROOT = Path(__file__).resolve().parents[2]
 SUMMARY = ROOT / "docs/SUMMARY.md"
+IMAGES = (".png", ".svg")
 LINK = re.compile(r"\[([^\[\]]*)\]\(([^()\s:#]+)(#[^()\s]*)?\)")
 # Code blocks and links match too, so that nothing inside them is taken for a mention.
 MENTION = re.compile(r"```.*?```|^    [^\n]*|\[[^\[\]]*\]\([^()]*\)|`([\w./-]+\.md)`|\bADR (\d+)", re.DOTALL | re.MULTILINE)
@@ -27,7 +28,7 @@ def adapt_links(page: Path, pages: set[Path]) -> str:
         target = (page.parent / link[2]).resolve()
         if target == SUMMARY:
             return f"[{link[1]}]({os.path.relpath(ROOT / 'toc.html', page.parent)})"
-        is_source = target.exists() and target not in pages and target.suffix != ".png"
+        is_source = target.exists() and target not in pages and target.suffix not in IMAGES
         return link[1] if is_source else link[0]
 
     def link_mention(mention: re.Match[str]) -> str:
@@ -77,7 +78,7 @@ def main(program: str, source: Path) -> None:
     api = write_chapter(source, "reference/api", api_reference.INTRODUCTION, api_reference.pages(program))
     commands = write_chapter(source, "reference/commands", command_reference.introduction(program), command_reference.pages(program))
     adr = write_chapter(source, "docs/adr", "# Design decisions", {page.stem: adapt_links(page, pages) for page in decisions})
-    for image in ROOT.glob("docs/**/*.png"):
+    for image in (image for suffix in IMAGES for image in ROOT.glob(f"docs/**/*{suffix}")):
         shutil.copy(image, source / image.relative_to(ROOT))
     summary = summary.replace("<!-- ci/book: references -->", f"{commands}\n{api}").replace("<!-- ci/book: decisions -->", adr)
     write(source / "SUMMARY.md", summary)

@@ -19,7 +19,7 @@ from compare import Comparison, Difference
 from move import compare_move
 from namespaces import Neighbours
 from report import Report
-from rows import Row, fetch_document, shared_rows, unmounted_types
+from rows import Row, fetch_document, mount_origins, shared_rows, unmounted_types
 from runner import Runner
 from samples import MOUNTS, Sample, matches, reason_to_omit, samples_of, select_scope
 from servers import Server, isolate_network
@@ -143,8 +143,7 @@ def main() -> bool:
         mounts = {path: mount["body"] for path, mount in MOUNTS.items() if "body" in mount}
         shared = shared_rows(fetch_document(vault, mounts), fetch_document(own, mounts))
         report.problems += [f"mounts.toml lacks the type {name}" for name in unmounted_types(own, mounts)]
-        vault.require("POST", "sys/mounts/origin", {"type": "transit"})
-        vault.require("POST", "sys/mounts/origin-pki", {"type": "pki"})
+        mount_origins(vault)
         rows = [row for path, row in shared.items() if matches(path, arguments.rows)]
         if not rows:
             sys.exit(f"No row of both servers matches {' '.join(arguments.rows)}.")

@@ -38,6 +38,12 @@ def fetch_document(server: Server, mounts: dict[str, Json]) -> Json:
     return server.require("GET", "sys/internal/specs/openapi")
 
 
+def mount_origins(server: Server) -> None:
+    """Enables the mounts for the steps `at vault`."""
+    server.require("POST", "sys/mounts/origin", {"type": "transit"})
+    server.require("POST", "sys/mounts/origin-pki", {"type": "pki"})
+
+
 def unmounted_types(server: Server, mounts: dict[str, Json]) -> list[str]:
     catalog = server.require("GET", "sys/plugins/catalog")["data"]
     paths = catalog["secret"] + [f"auth/{name}" for name in catalog["auth"]]

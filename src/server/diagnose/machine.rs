@@ -174,7 +174,10 @@ pub(super) fn check_file_system(magic: u32, path: &Path, report: &mut Report) {
     if let Some((_, name)) = WITHOUT_RESERVATION.iter().find(|(known, _)| *known == magic) {
         report.warning(
             "disk",
-            format!("{} is on {name}, which may not reserve space: a full disk can stop the journal and a seal", path.display()),
+            format!(
+                "{} is on {name}, which may not reserve space: a full disk can stop the journal and a seal",
+                path.display()
+            ),
             "use ext4 or XFS on a local disk",
         );
     }

@@ -193,6 +193,17 @@ mod tests {
         findings.iter().filter(|finding| finding.check == check).collect()
     }
 
+    #[test]
+    fn file_systems_without_reservation_get_a_warning() {
+        let (ext4, xfs, zfs) = (0xef53, 0x5846_5342, 0x2fc1_2fc1);
+        let mut report = Report::default();
+        for magic in [ext4, xfs, zfs] {
+            machine::check_file_system(magic, std::path::Path::new("/data"), &mut report);
+        }
+        let [finding] = &report.findings[..] else { panic!("{:?}", report.findings) };
+        assert!(finding.status == Status::Warning && finding.message.starts_with("/data is on ZFS"), "{finding:?}");
+    }
+
     #[tokio::test]
     async fn each_problem_has_a_remedy() {
         let taken = Runtime::real().net.listen("127.0.0.1:0").await.unwrap();

@@ -86,7 +86,10 @@ fn the_notes_warn_of_unknown_values_and_of_swap() {
         let notes = String::from_utf8_lossy(&done.stdout);
         notes.lines().filter_map(|line| Some(line.strip_prefix("WARNING: ")?.to_string())).collect()
     };
-    assert_eq!(warnings("replicas=5,podLabels.a=b,global.a=b,resources.limits.cpu=2,resources.limits.memory=1Gi"), [""; 0]);
+    assert_eq!(
+        warnings("replicas=5,podLabels.a=b,global.a=b,resources.limits.cpu=2,resources.limits.memory=1Gi"),
+        [""; 0]
+    );
     assert_eq!(
         warnings("replica=7,server.ha.enabled=true,data.sise=1Gi"),
         ["data.sise", "replica", "server"].map(|name| format!("the chart has no value {name}, and ignores it."))

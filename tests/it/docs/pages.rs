@@ -8,7 +8,20 @@ use crate::support::programs::skip;
 /// `tests/pages/run` gives each page a machine of its own, in namespaces.
 #[test]
 fn commands_of_all_pages_work() {
-    needs!("certbot", "curl", "gpg", "ip", "jq", "openssl", "postgresql", "prometheus", "python3", "slapd", "ssh", "sshd");
+    needs!(
+        "certbot",
+        "curl",
+        "gpg",
+        "ip",
+        "jq",
+        "openssl",
+        "postgresql",
+        "prometheus",
+        "python3",
+        "slapd",
+        "ssh",
+        "sshd"
+    );
     let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pages/run");
     let mut command = Command::new(runner);
     let output = command.args([env!("CARGO_BIN_EXE_holdfast"), "README.md", "docs"]).output().expect("bash");
