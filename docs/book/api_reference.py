@@ -20,7 +20,7 @@ Paths begin with `/v1/`, and are shown with each mount at its default path. Send
 as OpenAPI (Swagger) at `sys/internal/specs/openapi`.
 
 The examples were recorded from a server. Long texts and lists are shortened. Responses are shown without `request_id`, `mount_type` and
-the empty fields beside them."""
+empty fields beside `data`."""
 # By the row's path: its exchanges, or the reason why it has none. `ci/examples` writes the file.
 EXAMPLES = json.loads(Path(__file__).with_name("examples.json").read_text())
 

@@ -8,6 +8,7 @@ import sys
 import tempfile
 import tomllib
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 import functions
@@ -21,12 +22,15 @@ from servers import Json, Server, isolate_network
 
 ROOT = FOLDER.parents[1]
 SETTINGS = tomllib.loads((FOLDER / "examples.toml").read_text())
-TEXT_LENGTH, LIST_LENGTH, MAP_LENGTH = 72, 3, 60
+TEXT_LENGTH, LIST_LENGTH = 120, 3
+# Some responses repeat their data beside these fields, for old clients.
+ENVELOPE = ("lease_id", "renewable", "lease_duration", "data", "wrap_info", "warnings", "auth")
 
 
 def shorten(value: Json) -> Json:
     if isinstance(value, dict):
-        return {name: shorten(item) for name, item in list(value.items())[: MAP_LENGTH if len(value) <= MAP_LENGTH else LIST_LENGTH]}
+        is_collection = all(isinstance(item, dict) for item in value.values())
+        return {name: shorten(item) for name, item in list(value.items())[: LIST_LENGTH if is_collection else None]}
     if isinstance(value, list):
         return [shorten(item) for item in value[:LIST_LENGTH]]
     if not isinstance(value, str):
@@ -41,7 +45,7 @@ def shorten(value: Json) -> Json:
 def without_envelope(answer: Json) -> Json:
     if not isinstance(answer, dict) or "request_id" not in answer:
         return answer
-    return {name: value for name, value in answer.items() if value and name not in ("request_id", "mount_type")}
+    return {name: answer[name] for name in ENVELOPE if answer.get(name)}
 
 
 class Recorder(Server):
@@ -54,6 +58,9 @@ class Recorder(Server):
     def send(self, method: str, path: str, body: Json = None, token: str | None = None) -> tuple[int, Json]:
         status, answer = super().send(method, path, body, token)
         if 200 <= status < 300:
+            # Of a wait, the last read has the result.
+            if method == "GET" and self.exchanges and (self.exchanges[-1]["method"], self.exchanges[-1]["path"]) == (method, path):
+                self.exchanges.pop()
             self.exchanges.append({"method": method, "path": path, "body": body, "status": status, "response": without_envelope(answer)})
         return status, answer
 
@@ -104,7 +111,10 @@ class Examples:
     def run_samples(self) -> None:
         for row in self.rows:
             if "post" in self.operations[row.path] and not is_excluded(row.path):
-                case = Case(row, samples_of(row)[0], {})
+                # A sample may serve several rows, and have the fields of all.
+                sample = samples_of(row)[0]
+                body = {name: value for name, value in sample.body.items() if name in row.fields or not row.fields}
+                case = Case(row, replace(sample, body=body), {})
                 self.runner.prepare_mount(case)
                 self.collect()
                 scope = self.runner.mount_scope | case.variables
@@ -127,7 +137,8 @@ class Examples:
     def to_json(self) -> Json:
         text = json.dumps({path: list(methods.values()) for path, methods in sorted(self.found.items()) if methods})
         # Secret scanners would report the tokens. The reference has KV v2 at the path of a development server.
-        for pattern, replacement in (r"\bn[0-9a-f]{10}\b", "example"), (r"\b(hv[sb])\.[\w.-]+", r"\1.EXAMPLE"), (r"\bkv2/", "secret/"):
+        replacements = {r"\bn[0-9a-f]{10}\b": "example", r"\b(hv[sb])\.[\w.-]+": r"\1.EXAMPLE", r"\bkv2/": "secret/"}
+        for pattern, replacement in replacements.items():
             text = re.sub(pattern, replacement, text)
         examples = json.loads(text.replace(str(self.server.folder), "/opt/vault"))
         entries: dict[str, Json] = {}
@@ -148,7 +159,8 @@ def is_excluded(path: str) -> bool:
 
 
 def await_snapshot(server: Server, schedule: Json) -> None:
-    server.wait_for(f"sys/storage/raft/snapshot-auto/status/{schedule}", lambda status: status["data"].get("last_snapshot_url"))
+    path = f"sys/storage/raft/snapshot-auto/status/{schedule}"
+    server.wait_for(path, lambda status: status["data"].get("last_snapshot_url") and status["data"].get("archive_periods"))
 
 
 def main(program: str) -> None:

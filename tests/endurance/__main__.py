@@ -14,7 +14,7 @@ from pathlib import Path
 
 import load
 import picture
-from cluster import Cluster, Node, disk_mib, retry
+from cluster import Cluster, Node, RequestError, disk_mib, retry
 from verdict import ACCOUNTS, DISK, FAULTY_SHARE, FILES, LATENCY, MEASURES, MEMORY, Measure, Series, find_growth
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -80,7 +80,7 @@ class Run:
     def inject_fault(self, number: int) -> None:
         leader = self.cluster.await_health()
         for path in "sys/rotate", "sys/rotate/root", "transit/keys/app/rotate":
-            retry(lambda: self.cluster.call(leader, "POST", path))
+            retry(self.cluster.call, leader, "POST", path)
         standby = next(node for node in self.cluster.nodes if node is not leader)
         if self.now() < self.duration * FAULTY_SHARE:
             node = standby if number % 3 == 0 else leader
@@ -172,7 +172,7 @@ def main() -> bool:
         try:
             run.apply_load()
             run.check_data()
-        except (Exception, KeyboardInterrupt) as error:
+        except (RuntimeError, RequestError, OSError, subprocess.SubprocessError, KeyboardInterrupt) as error:
             # The series up to here help to find the cause.
             run.problems.append(f"the run ended early: {error!r}")
     run.judge()

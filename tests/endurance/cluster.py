@@ -26,12 +26,12 @@ class RequestError(Exception):
         self.status = status
 
 
-def retry(action: Callable[[], T]) -> T:
+def retry(action: Callable[..., T], *arguments: object) -> T:
     """Repeats the action until it neither fails nor returns a false value."""
     deadline, reason = time.monotonic() + PATIENCE_SECONDS, "the condition stayed false"
     while time.monotonic() < deadline:
         try:
-            if result := action():
+            if result := action(*arguments):
                 return result
         except RequestError as error:
             reason = str(error)
@@ -124,7 +124,7 @@ class Cluster:
     def start(self) -> None:
         for node in self.nodes:
             node.start()
-        retry(lambda: self.call(self.nodes[0], "GET", "sys/seal-status"))
+        retry(self.call, self.nodes[0], "GET", "sys/seal-status")
         self.root_token = self.call(self.nodes[0], "POST", "sys/init", {"recovery_shares": 1, "recovery_threshold": 1})["root_token"]
         self.await_health()
 
@@ -144,7 +144,7 @@ class Cluster:
         for node in self.nodes:
             if node.process and node.process.poll() is not None:
                 raise RuntimeError(f"{node.name} has ended by itself, with {node.process.returncode}")
-            retry(lambda: self.call(node, "GET", "sys/health/ready"))
+            retry(self.call, node, "GET", "sys/health/ready")
 
         def find_leader() -> Node | None:
             members = self.call(self.nodes[0], "GET", "sys/storage/raft/configuration")["data"]["config"]["servers"]

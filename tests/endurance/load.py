@@ -44,7 +44,7 @@ def prepare(cluster: Cluster, duration: float) -> None:
         (SCHEDULE.format("config"), archive | {"interval": interval, "retain": 2}),
     ]
     for path, body in requests:
-        retry(lambda: client.call("POST", path, body))
+        retry(client.call, "POST", path, body)
     client.connection.close()
 
 
@@ -99,7 +99,7 @@ class Worker(threading.Thread):
 
     def check_all_secrets(self) -> None:
         for client, path in itertools.product(self.clients, self.secrets):
-            retry(lambda: self.check_secret(path, client))
+            retry(self.check_secret, path, client)
 
     def write_secret(self) -> None:
         """Reads first, so that no write is overwritten before it was checked."""

@@ -1,6 +1,7 @@
 """Decides whether a series keeps growing, and whether an acknowledged write is missing."""
 
 from dataclasses import dataclass, field
+from itertools import pairwise
 from statistics import median
 
 # Seconds since the start, and the value.
@@ -41,7 +42,7 @@ def find_growth(measure: Measure, series: Series, duration: float) -> str | None
     if any(len(part) < SAMPLES_PER_PART_MIN for part in parts):
         return "has too few samples for a verdict"
     levels = [median(part) for part in parts]
-    if all(after - before > max(measure.noise, before * measure.noise_share) for before, after in zip(levels, levels[1:])):
+    if all(after - before > max(measure.noise, before * measure.noise_share) for before, after in pairwise(levels)):
         return f"keeps growing: {', '.join(f'{level:.1f}' for level in levels)} ({measure.unit})"
     return None
 
