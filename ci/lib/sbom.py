@@ -20,7 +20,7 @@ BUNDLED = {
     "libmimalloc-sys": ("mimalloc", "MIT", "c_src/mimalloc/v3/include/mimalloc.h", r"define MI_MALLOC_VERSION +(\d)(\d\d?)(\d\d)\b"),
 }
 # These files of a crate cover no linked code. RocksDB offers the GPL and Apache 2.0, and Holdfast takes the latter.
-UNUSED = re.compile(r"/librocksdb-sys-[^/]*/(rocksdb/(COPYING|docs/|third-party/gtest)|snappy/)")
+UNUSED = re.compile(r"/librocksdb-sys-[^/]*/(rocksdb/(COPYING|.*/COPYING.A?GPL|docs/|third-party/gtest)|snappy/)")
 
 
 @dataclass

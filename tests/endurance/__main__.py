@@ -19,7 +19,7 @@ from verdict import ACCOUNTS, DISK, FAULTY_SHARE, FILES, LATENCY, MEASURES, MEMO
 
 ROOT = Path(__file__).resolve().parents[2]
 FAULTS, SAMPLES = 17, 540
-# A run whose operations mostly fail proves nothing. Each stopped node fails its share of the requests.
+# A run whose operations mostly fail proves nothing.
 SUCCESS_SHARE_MIN = 0.9
 
 
@@ -93,6 +93,7 @@ class Run:
         # The node must have entries to catch up on.
         time.sleep(self.duration / SAMPLES)
         node.start()
+        self.cluster.await_health()
 
     def apply_load(self) -> None:
         # A short run has fewer faults, because each one takes some seconds.
@@ -128,7 +129,7 @@ class Run:
         for measure, lines in self.samples.items():
             if not lines:
                 self.problems.append(f"{measure.name} was never measured")
-            for name, series in lines.items():
+            for name, series in sorted(lines.items()):
                 if problem := find_growth(measure, series, self.duration):
                     self.problems.append(f"{measure.name} of {name} {problem}")
         succeeded = sum((worker.succeeded for worker in self.workers), Counter[str]())

@@ -74,6 +74,8 @@ class Node:
         self.program, self.port, self.name = program, port, f"node-{PORTS.index(port) + 1}"
         self.folder = shared / self.name
         self.process: subprocess.Popen[bytes] | None = None
+        # Clients avoid a node from its end until it is ready again, as behind a load balancer.
+        self.is_ready = False
         (self.folder / "audit").mkdir(parents=True)
         peers = [f'retry_join {{ leader_api_addr = "https://127.0.0.1:{peer}" leader_ca_cert_file = "{shared}/ca.crt" }}' for peer in PORTS]
         (self.folder / "server.hcl").write_text(f"""
@@ -96,6 +98,7 @@ class Node:
         process, self.process = self.process, None
         if process:
             process.send_signal(how)
+            self.is_ready = False
             process.wait(PATIENCE_SECONDS)
 
     def usage(self) -> tuple[float, int] | None:
@@ -145,6 +148,7 @@ class Cluster:
             if node.process and node.process.poll() is not None:
                 raise RuntimeError(f"{node.name} has ended by itself, with {node.process.returncode}")
             retry(self.call, node, "GET", "sys/health/ready")
+            node.is_ready = True
 
         def find_leader() -> Node | None:
             members = self.call(self.nodes[0], "GET", "sys/storage/raft/configuration")["data"]["config"]["servers"]

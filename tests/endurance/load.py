@@ -6,7 +6,7 @@ import threading
 import time
 from collections import Counter, deque
 
-from cluster import PORTS, Client, Cluster, Json, RequestError, retry
+from cluster import Client, Cluster, Json, RequestError, retry
 from verdict import WriteHistory
 
 # Prefixes of paths: the root, and two tenants.
@@ -54,7 +54,7 @@ class Worker(threading.Thread):
     def __init__(self, cluster: Cluster, number: int, pause: float, latencies: deque[float], stopping: threading.Event) -> None:
         super().__init__(daemon=True)
         self.number, self.pause, self.latencies, self.stopping = number, pause, latencies, stopping
-        self.clients = [Client(cluster, port) for port in PORTS]
+        self.clients = {node: Client(cluster, node.port) for node in cluster.nodes}
         self.random = random.Random(number)
         paths = (f"{NAMESPACES[index % len(NAMESPACES)]}secret/data/{number}/{index}" for index in range(SECRETS_PER_CLIENT))
         self.secrets = {path: WriteHistory() for path in paths}
@@ -79,9 +79,10 @@ class Worker(threading.Thread):
                 self.last_errors[operation] = str(error)
 
     def call(self, method: str, path: str, body: Json = None, token: str | None = None) -> Json:
+        client = self.random.choice([client for node, client in self.clients.items() if node.is_ready])
         start = time.monotonic()
         try:
-            return self.random.choice(self.clients).call(method, path, body, token)
+            return client.call(method, path, body, token)
         finally:
             self.latencies.append((time.monotonic() - start) * 1000)
 
@@ -98,7 +99,7 @@ class Worker(threading.Thread):
         return True
 
     def check_all_secrets(self) -> None:
-        for client, path in itertools.product(self.clients, self.secrets):
+        for client, path in itertools.product(self.clients.values(), self.secrets):
             retry(self.check_secret, path, client)
 
     def write_secret(self) -> None:
