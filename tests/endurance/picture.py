@@ -26,7 +26,8 @@ def draw_panel(measure: Measure, lines: dict[str, Series], faults: list[float], 
         *(text(LEFT - 6, PLOT_HEIGHT * (1 - share) + 4, f"{top * share:.0f}", 'text-anchor="end"') for share in (0, 0.5, 1)),
         *(text(x(duration * step / 6), PLOT_HEIGHT + 16, f"{duration * step / 360:.3g}", 'text-anchor="middle"') for step in range(7)),
     ]
-    for number, (name, series) in enumerate(sorted(lines.items())):
+    # A node has the same color in each panel.
+    for number, (name, series) in enumerate(sorted(lines.items(), key=lambda line: not line[0].startswith("node"))):
         points = " ".join(f"{x(time):.1f},{PLOT_HEIGHT * (1 - min(value / top, 1)):.1f}" for time, value in series)
         parts.append(f'<polyline points="{points}" fill="none" stroke="{COLORS[number]}"/>')
         parts.append(text(x(duration) + 12, 12 + 16 * number, name, f'fill="{COLORS[number]}"'))
