@@ -1,4 +1,5 @@
 //! Writes a secret to the KV mount `secret/` of the server in `VAULT_ADDR`, with the token in `VAULT_TOKEN`, and reads it.
+#![allow(clippy::print_stdout, reason = "an example")]
 
 use std::error::Error;
 

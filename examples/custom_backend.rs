@@ -1,4 +1,5 @@
 //! Adds a secret engine that stores notes, mounts it in a server in this process, and uses it.
+#![allow(clippy::print_stdout, reason = "an example")]
 
 use holdfast::extension::{
     Backend, Call, Endpoint, Error, ExtraBackend, Field, FieldKind, Response, read, register_backends, serve, update,

@@ -1,4 +1,5 @@
 //! Starts a server in this process, and tests a policy with it.
+#![allow(clippy::print_stdout, reason = "an example")]
 
 use std::error::Error;
 

@@ -18,6 +18,7 @@ use holdfast_sim::base::outcome::{Violation, ViolationClass};
 use holdfast_sim::explain::Timeline;
 use holdfast_sim::failure_case;
 use holdfast_sim::scenario::{self, Scenario};
+use holdfast_sim::{eprintln, println};
 
 #[derive(Parser)]
 #[command(name = "holdfast-chaos", about = "Runs the simulator's scenarios on real Holdfast processes", version)]

@@ -19,6 +19,7 @@ use holdfast_sim::cluster::http::HttpClient;
 use holdfast_sim::cluster::{Cluster, ClusterChange, ProcessStatus, node_name};
 use holdfast_sim::config::installation::{DATA, ETC, NodeInstallation, all_addresses, audit_log_path, node_address};
 use holdfast_sim::config::tls::Tls;
+use holdfast_sim::eprintln;
 use holdfast_sim::fault::gate::IoGate;
 use holdfast_sim::fault::{AuditFault, DiskFault, damage};
 use holdfast_sim::scenario::Scenario;

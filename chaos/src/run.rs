@@ -12,6 +12,7 @@ use holdfast_sim::check::{Evidence, check_all};
 use holdfast_sim::cluster::ClusterHandle;
 use holdfast_sim::draft::incident_logs::{self, LogEvent};
 use holdfast_sim::driver::{Driver, DriverReport, RunHistory};
+use holdfast_sim::eprintln;
 use holdfast_sim::failure_case::TRACE;
 use holdfast_sim::scenario::Scenario;
 

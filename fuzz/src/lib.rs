@@ -1,6 +1,7 @@
 //! Fuzz targets. Code that reads external input must accept any bytes without a panic, within bounds of memory and
 //! time, and keep its guarantees.
 //! `corpus/TARGET/` has initial inputs, and inputs that found bugs.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a tool for developers")]
 #![allow(clippy::missing_panics_doc, reason = "a target reports a bug by a panic")]
 
 mod bounds;

@@ -26,7 +26,7 @@
 //! | [`config`] | the configuration file, the certificates and the drawn limits of a node |
 //! | [`history`] | the calls of the clients and their results |
 //! | [`program`] | version, commit and planted bugs of this build; runs in a child process |
-//! | [`base`] | random draws, sites, the event trace, the servers' log lines and the outcome of a run |
+//! | [`base`] | random draws, sites, the event trace, the servers' log lines, the outcome of a run, text files and printing |
 //!
 //! `interleave/` is a separate program: everything from the core down to Raft under madsim, with the same checks.
 //!
@@ -40,6 +40,7 @@
 #[cfg(not(tokio_unstable))]
 compile_error!("the simulator needs RUSTFLAGS=\"--cfg tokio_unstable\": without it task order is unseeded");
 
+#[macro_use]
 pub mod base;
 pub mod check;
 pub mod config;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use holdfast_sim::base::files;
 use holdfast_sim::base::outcome::ViolationClass;
 use holdfast_sim::base::server_log::LevelFilter;
 use holdfast_sim::draft::deployment::Deployment;
@@ -25,7 +26,7 @@ use holdfast_sim::script::{self, Case};
 use holdfast_sim::search::{self, SearchConfig};
 use holdfast_sim::soak::{self, SoakConfig};
 use holdfast_sim::sweep::{MarkCoverage, Shard, SweepConfig, determinism};
-use holdfast_sim::{draft, program, run, sweep};
+use holdfast_sim::{draft, eprintln, print, println, program, run, sweep};
 
 /// The server's allocator. It saves a fifth of a run's processor time.
 #[global_allocator]
@@ -437,8 +438,8 @@ fn run_sweep(arguments: SweepArguments) -> Result<i32, String> {
         None if stand_in => MarkCoverage::default(),
         None => MarkCoverage::new(program::MARKS, None)?,
         Some(path) => {
-            let list = std::fs::read_to_string(&path).map_err(|error| error.to_string());
-            let marks = list.and_then(|list| MarkCoverage::new(program::MARKS, Some(&list)));
+            let list = files::read_text(&path).map_err(|error| format!("--marks {error}"))?;
+            let marks = MarkCoverage::new(program::MARKS, Some(&list));
             marks.map_err(|error| format!("--marks {}: {error}", path.display()))?
         }
     };
@@ -484,7 +485,7 @@ fn clear_junit(path: Option<&Path>) -> Result<(), String> {
 }
 
 fn parse_search_time(text: &str) -> Result<Duration, String> {
-    let duration = scenario::parse_long_duration(text).map_err(|error| format!("--for: {error}"))?;
+    let duration = scenario::parse_duration(text).map_err(|error| format!("--for: {error}"))?;
     if duration.is_zero() { Err("--for: must be more than 0".into()) } else { Ok(duration) }
 }
 
@@ -510,12 +511,12 @@ fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
     case.validate()?;
     // The standard output of the run is not that of this process, so its trace goes through a file.
     let shown = (trace.as_deref() == Some("-")).then(tempfile::NamedTempFile::new).transpose();
-    let mut shown = shown.map_err(|error| format!("--trace -: {error}"))?;
+    let shown = shown.map_err(|error| format!("--trace -: {error}"))?;
     let trace = shown.as_ref().map(|file| file.path().display().to_string()).or(trace);
     let trace = trace.into_iter().flat_map(|file| ["--trace".to_string(), file]);
     let ran = child_process::run(&case.arguments().into_iter().chain(trace).collect::<Vec<_>>(), None);
-    if let Some(file) = &mut shown {
-        std::io::copy(file, &mut std::io::stdout()).map_err(|error| format!("--trace -: {error}"))?;
+    if let Some(file) = &shown {
+        print!("{}", files::read_log(file.path())?);
     }
     println!("{}", ran.last_line);
     match &case.last_line {
@@ -540,11 +541,10 @@ fn load_case(what: &str, seed: Option<u64>, mutant: Option<String>) -> Result<Fa
 
 fn explain(what: &str, seed: Option<u64>, mutant: Option<String>, html: Option<PathBuf>) -> Result<i32, String> {
     let path = Path::new(what);
-    let read = |path: &Path| std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()));
-    let bytes = if path.is_dir() {
-        read(&path.join(failure_case::TRACE))?
+    let trace = if path.is_dir() {
+        files::read_log(&path.join(failure_case::TRACE))?
     } else if path.is_file() && path.extension().is_none_or(|extension| extension != "toml") {
-        read(path)?
+        files::read_log(path)?
     } else {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
         let trace = folder.path().join(failure_case::TRACE);
@@ -553,9 +553,9 @@ fn explain(what: &str, seed: Option<u64>, mutant: Option<String>, html: Option<P
             &arguments.chain(["--trace".into(), trace.display().to_string()]).collect::<Vec<_>>(),
             None,
         );
-        read(&trace).map_err(|_| ran.last_line)?
+        files::read_log(&trace).map_err(|_| ran.last_line)?
     };
-    let story = Timeline::from_trace(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{what}: {error}"))?;
+    let story = Timeline::from_trace(&trace).map_err(|error| format!("{what}: {error}"))?;
     match html {
         Some(file) => {
             std::fs::write(&file, render_html(&story)).map_err(|error| format!("{}: {error}", file.display()))?;
@@ -601,6 +601,12 @@ fn draft_scenario(
     std::fs::create_dir_all(path.parent().unwrap_or(Path::new(""))).map_err(failed)?;
     let mut file = std::fs::File::create_new(&path).map_err(failed)?;
     file.write_all(text.as_bytes()).map_err(failed)?;
+    // The first line of the draft names this file.
+    let schema = path.with_file_name("schema.json");
+    if !schema.exists() {
+        let text = format!("{:#}\n", scenario::json_schema());
+        std::fs::write(&schema, text).map_err(|error| format!("{}: {error}", schema.display()))?;
+    }
     println!("{}", path.display());
     Ok(0)
 }

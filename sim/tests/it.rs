@@ -84,6 +84,7 @@ fn new_creates_a_scenario_and_overwrites_none() {
     let path = folder.path().join("mine.toml").display().to_string();
     let (code, _, err) = run_sim(&["new", &path]);
     assert_eq!(code, 0, "{err}");
+    assert_eq!(std::fs::read_to_string(folder.path().join("schema.json")).unwrap(), run_sim(&["schema"]).1);
     let (code, out, err) = run_sim(&["run", &path, "--seed", "1", "--stand-in"]);
     // The toy server has no failover, so the run may fail. The test only checks that there was a run.
     assert!(out.contains("scenario=mine seed=1") && code != 14, "{out}{err}");
@@ -378,4 +379,49 @@ fn a_search_finds_keeps_and_replays_a_race_without_a_scenario() {
     assert!(code == 11 && out.ends_with("same result as before\n"), "{out}{err}");
     let (code, _, err) = run_sim_in(folder.path(), &["search", "no-such"]);
     assert!(code == 14 && err.contains("no case has such a name"), "{err}");
+}
+
+#[test]
+fn a_scenario_takes_the_durations_and_encodings_of_the_server() {
+    let folder = tempfile::tempdir().unwrap();
+    let text = "\u{feff}name = 'x'\r\nabout = 'y'\r\nlimit = '1h'\r\nstep = [{ do = 'wait', for = '0.5s..1.5s' }]\r\n";
+    std::fs::write(folder.path().join("x.toml"), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>())
+        .unwrap();
+    let (code, out, err) = run_sim_in(folder.path(), &["run", "x.toml", "--seed=1", "--stand-in"]);
+    assert_eq!(code, 0, "{out}{err}");
+}
+
+#[test]
+fn an_unknown_node_gets_the_list_of_choices() {
+    for who in ["n1,n2", "Leader", "vault-1", "n7"] {
+        let (code, _, err) = run_keys(&format!("step = [{{ do = 'crash', who = '{who}' }}]"));
+        assert!(code == 14 && err.contains("expected all, leader, follower, any, quorum, one node from n1"), "{err}");
+    }
+}
+
+#[test]
+fn a_failed_step_names_its_line_and_its_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let text = "name = 'x'\nabout = 'y'\nstep = [{ do = 'start-probe' }, { do = 'repeat', times = '1', steps = [\n\
+        { do = 'expect-outage', for = '1h' },\n{ do = 'wait', for = '2s' }] }]\n";
+    std::fs::write(folder.path().join("x.toml"), text).unwrap();
+    let (code, out, err) = run_sim_in(folder.path(), &["run", "x.toml", "--seed=1", "--stand-in", "--trace=trace"]);
+    assert!(code == 12 && out.contains("expected-outage") && out.contains("(line 4 of the scenario"), "{out}{err}");
+    let trace = std::fs::read_to_string(folder.path().join("trace")).unwrap();
+    let timeline = holdfast_sim::explain::Timeline::from_trace(&trace).unwrap();
+    let step = timeline.spans.iter().find(|span| span.kind == "step" && span.text.contains("expect-outage")).unwrap();
+    assert!((step.from..=step.to + 1_000_000).contains(&timeline.first_violation.unwrap()), "{out}");
+}
+
+#[test]
+fn a_closed_output_causes_no_panic() {
+    let run = "run power-loss --seed=1 --stand-in --log=trace";
+    let sweep = "sweep power-loss --seeds=1..2 --stand-in";
+    let printing = ["list", "schema", "draw --seed=1", "new --steps", run, sweep].map(|line| (line, 141));
+    for (line, code) in printing.into_iter().chain([("--help", 0), ("run no-such --seed=1", 14)]) {
+        let closed = || std::io::pipe().unwrap().1;
+        let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-sim"));
+        let status = command.args(line.split(' ')).stdout(closed()).stderr(closed()).status().unwrap();
+        assert_eq!(status.code(), Some(code), "{line}");
+    }
 }

@@ -251,6 +251,11 @@ pub fn parse_boolean(text: &str) -> Result<bool, String> {
     holdfast_base::flag::parse(text).ok_or_else(|| format!("strconv.ParseBool: parsing {text:?}: invalid syntax"))
 }
 
+/// Returns the entries of a flag that may be given several times, each time with a list with commas.
+pub(crate) fn list_entries(values: &[String]) -> Vec<String> {
+    values.iter().flat_map(|value| holdfast_base::text::split_list(value)).map(String::from).collect()
+}
+
 pub fn parse_pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or_else(|| format!("missing = in KV pair: {text:?}"))?;
     Ok((key.to_string(), value.to_string()))

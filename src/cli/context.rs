@@ -1,11 +1,14 @@
 //! The data that a command needs: flags, environment, client, output format.
 
+use std::cell::RefCell;
+
 use http::Method;
 
 use super::commands::snapshot_load;
 use super::env::{Brand, Env};
 use super::output::Format;
 use super::{Failure, progress, token_helper};
+use crate::client::api::optional_secret;
 use crate::client::proxy::Proxies;
 use crate::client::{ApiError, ApiRequest, ApiResponse, ApiSecret, Client, ClientConfig, ClientError};
 use holdfast_backend::policy::root_paths;
@@ -218,7 +221,12 @@ impl Context {
         request: ApiRequest,
     ) -> Result<Result<ApiResponse, ClientError>, Failure> {
         self.check_dry_run(client, &request)?;
-        Ok(progress::with_spinner(WAITING, client.send(request)).await)
+        let answer = progress::with_spinner(WAITING, client.send(request)).await;
+        if let Ok(ApiResponse { body: Some(body), .. }) = &answer {
+            let text = |name: &str| body[name].as_str().unwrap_or_default().to_string();
+            LAST_MOUNT_TYPE.set((text("request_id"), text("mount_type")));
+        }
+        Ok(answer)
     }
 
     /// Like [`Context::send`], for an answer that continues without end, see [`Client::follow`].
@@ -234,8 +242,7 @@ impl Context {
 
     /// Like [`Context::send`]; `None` if the path does not exist.
     pub async fn send_optional(&self, client: &Client, request: ApiRequest) -> Result<Option<ApiSecret>, Failure> {
-        self.check_dry_run(client, &request)?;
-        progress::with_spinner(WAITING, client.logical(request)).await.map_err(to_failure)
+        optional_secret(self.try_send(client, request).await?).map_err(to_failure)
     }
 
     /// Like [`Context::send`], for writes. Prints the warnings of a 404 after the error.
@@ -277,6 +284,17 @@ impl Context {
     pub fn is_dry_run(&self) -> bool {
         self.global.output_curl_string || self.global.output_policy
     }
+}
+
+thread_local! {
+    /// The `request_id` and the `mount_type` of the last answer. [`ApiSecret`] and [`Context`] are released types, so
+    /// neither can get a field for it. A command runs on one thread.
+    static LAST_MOUNT_TYPE: RefCell<(String, String)> = RefCell::default();
+}
+
+/// Returns the type of the mount that has sent `secret`, if that was the last answer.
+pub(super) fn mount_type_of(secret: &ApiSecret) -> Option<String> {
+    LAST_MOUNT_TYPE.with_borrow(|(id, kind)| (*id == secret.request_id && !kind.is_empty()).then(|| kind.clone()))
 }
 
 /// Returns the name in the form of the API; `None` for the root namespace.

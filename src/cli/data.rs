@@ -57,6 +57,11 @@ pub async fn read_file_or_stdin(runtime: &Runtime, path: &str) -> Result<Vec<u8>
     read_bytes(runtime, path).await.map_err(|error| open_error(path, &error))
 }
 
+/// Does the same as [`read_file_or_stdin`] for a text, in any encoding that the server accepts.
+pub(crate) async fn read_text_file(runtime: &Runtime, path: &str) -> Result<String, String> {
+    decode_text(&read_file_or_stdin(runtime, path).await?).map_err(|error| format!("{path}: {error}"))
+}
+
 async fn read_bytes(runtime: &Runtime, path: &str) -> std::io::Result<Vec<u8>> {
     if matches!(path, "/dev/stdin" | "/dev/fd/0" | "/proc/self/fd/0") {
         return Stdin::default().take().map_err(std::io::Error::other);

@@ -75,6 +75,11 @@ impl Brand {
         };
         Brand { program: name.to_string(), product, prefix }
     }
+
+    /// Returns whether the output includes what Vault's client prints and OpenBao's does not.
+    pub(super) fn follows_vault(&self) -> bool {
+        self.prefix != "BAO_"
+    }
 }
 
 const PREFIXES: [&str; 3] = ["HOLDFAST_", "BAO_", "VAULT_"];

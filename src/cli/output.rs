@@ -6,7 +6,7 @@ use std::io::{IsTerminal, Write};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::context::Context;
+use super::context::{Context, mount_type_of};
 use super::env::Brand;
 use super::{Failure, Outcome, suggest, table, value, yaml};
 use crate::client::ApiSecret;
@@ -94,8 +94,20 @@ pub fn print_secret(context: &Context, secret: &ApiSecret) -> Outcome {
             }
             Ok(0)
         }
-        _ => print_structured(context, secret),
+        _ => print_envelope(context, secret),
     }
+}
+
+fn print_envelope(context: &Context, secret: &ApiSecret) -> Outcome {
+    #[derive(Serialize)]
+    struct Envelope<'a> {
+        #[serde(flatten)]
+        secret: &'a ApiSecret,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        mount_type: Option<String>,
+    }
+    let mount_type = mount_type_of(secret).filter(|_| context.brand.follows_vault());
+    print_structured(context, &Envelope { secret, mount_type })
 }
 
 /// Prints the answer of a write, or the text `success` if there is no answer.
@@ -165,7 +177,7 @@ pub fn print_list(context: &Context, answer: Option<&ApiSecret>, none: &str) -> 
     };
     if context.format != Format::Table {
         return match answer.filter(|_| context.detailed()) {
-            Some(answer) => print_structured(context, answer),
+            Some(answer) => print_envelope(context, answer),
             None => print_structured(context, keys),
         };
     }

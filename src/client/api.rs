@@ -127,11 +127,7 @@ pub struct RaftPeer {
 impl Client {
     /// Sends a read. Returns `None` for a 404 without data or warnings.
     pub async fn logical(&self, request: ApiRequest) -> Result<Option<ApiSecret>, ClientError> {
-        match self.send(request).await {
-            Ok(response) => Ok(response.secret()),
-            Err(ClientError::Api(error)) if error.response.status.as_u16() == 404 => Ok(error.secret()),
-            Err(error) => Err(error),
-        }
+        optional_secret(self.send(request).await)
     }
 
     /// Reads `sys/seal-status`.
@@ -142,6 +138,17 @@ impl Client {
     /// Reads `sys/leader`.
     pub async fn leader(&self) -> Result<Leader, ClientError> {
         self.send(ApiRequest::get("sys/leader")).await?.parse()
+    }
+}
+
+/// Converts the result of [`Client::send`] to that of [`Client::logical`].
+pub(crate) fn optional_secret(
+    answer: Result<super::ApiResponse, ClientError>,
+) -> Result<Option<ApiSecret>, ClientError> {
+    match answer {
+        Ok(response) => Ok(response.secret()),
+        Err(ClientError::Api(error)) if error.response.status.as_u16() == 404 => Ok(error.secret()),
+        Err(error) => Err(error),
     }
 }
 

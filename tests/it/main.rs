@@ -22,6 +22,7 @@
 //! | `seal` | unseal shares, rekeys and auto-unseal |
 //! | `security` | classes of vulnerabilities that similar servers had |
 //! | `tidy` | house rules that the compiler does not check |
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the test runner captures the output")]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 #[macro_use]

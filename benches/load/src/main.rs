@@ -1,6 +1,7 @@
 //! Compares a cluster of three Holdfast nodes with clusters of OpenBao, Vault or another Holdfast: on the same machine
 //! and disk, with the same load, at the same time. The loads alternate between the clusters in short rounds, so that
 //! other work on the machine affects all. The ratios are medians over the rounds.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a tool for developers")]
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,

@@ -30,7 +30,8 @@ pub fn parse(text: &str) -> Option<Duration> {
             _ => return None,
         };
         rest = &rest[end..];
-        nanos += number * unit;
+        // Without rounding, `2.3h` would be a nanosecond short, and so lose a whole second.
+        nanos += (number * unit).round();
     }
     (nanos <= i64::MAX as f64).then(|| Duration::from_nanos(nanos as u64))
 }
@@ -55,6 +56,7 @@ mod tests {
         assert_eq!(parse("300"), Some(Duration::from_secs(300)));
         assert_eq!(parse("1h30m"), Some(Duration::from_secs(5400)));
         assert_eq!(parse("1d12h"), Some(Duration::from_secs(129_600)));
+        assert_eq!(parse("2.3h"), Some(Duration::from_secs(8280)));
         assert_eq!(parse("200ms"), Some(Duration::from_millis(200)));
         for bad in ["", "h", "1", "-1s", "1x", "1.s.", "99999999999999999999", "1h 30m"] {
             assert_eq!(parse(bad).is_some(), bad == "1", "{bad}");

@@ -10,6 +10,7 @@
 //! | [`archive`] | the file format of snapshots, which existing tools can read |
 //! | [`telemetry`] | metrics and the log of the process |
 //! | [`hcl`] | parses HCL to a tree with line numbers |
+//! | [`time`] | reads the times that people type or paste |
 //! | [`runtime`] | network, disk, clocks, entropy and blocking work, which a simulation can replace |
 //! | [`x509`] | certificates of version 1, and names in old encodings |
 //! | [`limits`] [`secret`] [`duration`] [`flag`] [`cidr`] [`url`] [`text`] [`sync`] | shared limits; bytes that are wiped and never printed; Go's durations and booleans; address blocks; parts of URLs; text in any encoding; locks |
@@ -29,6 +30,7 @@ pub mod secret;
 pub mod sync;
 pub mod telemetry;
 pub mod text;
+pub mod time;
 pub mod url;
 pub mod x509;
 

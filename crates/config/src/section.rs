@@ -10,6 +10,7 @@ use crate::error::ConfigError;
 use crate::options::{Options, Origin, Setting};
 use holdfast_base::cidr::Cidr;
 use holdfast_base::hcl::{Block, Body, Item, Node, Value};
+use holdfast_base::text::split_list;
 
 /// A parsed text and its file.
 pub(crate) struct Source {
@@ -157,7 +158,7 @@ impl<'a> Section<'a> {
             let text = node.value.text().ok_or_else(|| {
                 self.item_error(found, &format!("expected a list of strings, got {}", node.value.kind()))
             })?;
-            list.extend(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(String::from));
+            list.extend(split_list(&text).map(String::from));
         }
         Ok(list)
     }

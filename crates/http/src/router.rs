@@ -113,6 +113,14 @@ impl RequestHead {
                 data.extend(parse_basic_auth(headers)?);
                 data
             }
+            // Vault's Go client writes this field with a capital. If it were ignored, the new keys would have no backup.
+            Operation::Update if matches!(self.path.as_str(), "sys/rekey/init" | "sys/rekey-recovery-key/init") => {
+                let mut data = fields::parse_body(body, self.is_form)?;
+                if let Some(backup) = data.remove("Backup") {
+                    data.entry("backup").or_insert(backup);
+                }
+                data
+            }
             Operation::Create | Operation::Update | Operation::Patch => fields::parse_body(body, self.is_form)?,
             Operation::Read | Operation::List | Operation::Scan | Operation::Delete => {
                 fields::from_pairs(self.query.clone())
@@ -361,6 +369,7 @@ mod tests {
             ("SCAN", "/v1/secret/metadata", "", "Scan secret/metadata/ {}"),
             ("POST", "/v1/a/b?x=y", "{\"k\":1.10}", "Update a/b {\"k\":1.10}"),
             ("PUT", "/v1/a/b", "", "Update a/b {}"),
+            ("PUT", "/v1/sys/rekey/init", "{\"Backup\":true}", "Update sys/rekey/init {\"backup\":true}"),
             ("PATCH", "/v1/a/b", "{\"k\":null}", "Patch a/b {\"k\":null}"),
             ("DELETE", "/v1/a/b?versions=1&versions=2", "", "Delete a/b {\"versions\":[\"1\",\"2\"]}"),
             ("GET", "/v1/sys/mounts?help=1", "", "Help sys/mounts {}"),

@@ -379,7 +379,7 @@ async fn load_certificates(
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bytes = read_file(disk, key, path).await?;
     let content = |reason: String| TlsError::Content { key, path: path.to_path_buf(), reason };
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(&bytes)
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(holdfast_base::text::decode_lossy(&bytes).as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|error| content(format!("not a PEM file: {error}")))?;
     match chain.is_empty() {
@@ -390,16 +390,18 @@ async fn load_certificates(
 
 async fn load_private_key(disk: &Disk, path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let bytes = read_file(disk, "tls_key_file", path).await?;
-    PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| TlsError::Content {
-        key: "tls_key_file",
-        path: path.to_path_buf(),
-        reason: match error {
-            rustls::pki_types::pem::Error::NoItemsFound if bytes.windows(9).any(|text| text == b"ENCRYPTED") => {
-                "the private key is encrypted: give an unencrypted PEM file".to_string()
-            }
-            rustls::pki_types::pem::Error::NoItemsFound => "it contains no private key".to_string(),
-            error => format!("not a PEM file: {error}"),
-        },
+    PrivateKeyDer::from_pem_slice(holdfast_base::text::decode_lossy(&bytes).as_bytes()).map_err(|error| {
+        TlsError::Content {
+            key: "tls_key_file",
+            path: path.to_path_buf(),
+            reason: match error {
+                rustls::pki_types::pem::Error::NoItemsFound if bytes.windows(9).any(|text| text == b"ENCRYPTED") => {
+                    "the private key is encrypted: give an unencrypted PEM file".to_string()
+                }
+                rustls::pki_types::pem::Error::NoItemsFound => "it contains no private key".to_string(),
+                error => format!("not a PEM file: {error}"),
+            },
+        }
     })
 }
 

@@ -8,6 +8,7 @@ use percent_encoding::percent_decode_str;
 
 use crate::address::{Address, Target};
 use holdfast_base::cidr;
+use holdfast_base::text::split_list;
 use holdfast_base::url::{UrlParts, with_default_scheme};
 
 /// The proxies in the settings, each as `[http[s]://][user:password@]host:port`.
@@ -55,7 +56,7 @@ impl Proxies {
     fn is_excluded(&self, host: &str, port: u16) -> bool {
         let address: Option<IpAddr> = host.parse().ok();
         let host = host.to_ascii_lowercase();
-        self.except.split(',').map(str::trim).filter(|entry| !entry.is_empty()).any(|entry| {
+        split_list(&self.except).any(|entry| {
             let entry = entry.to_ascii_lowercase();
             if entry == "*" {
                 return true;

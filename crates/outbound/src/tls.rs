@@ -219,7 +219,10 @@ fn parse_identity(
     key: &[u8],
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), &'static str> {
     let chain = parse_certificates(chain).ok_or("certificate")?;
-    Ok((chain, PrivateKeyDer::from_pem_slice(key).map_err(|_| "private key")?))
+    Ok((
+        chain,
+        PrivateKeyDer::from_pem_slice(holdfast_base::text::decode_lossy(key).as_bytes()).map_err(|_| "private key")?,
+    ))
 }
 
 async fn read_file(runtime: &Runtime, path: &Path) -> Result<bytes::Bytes, String> {
@@ -231,7 +234,9 @@ async fn read_file(runtime: &Runtime, path: &Path) -> Result<bytes::Bytes, Strin
 
 /// Returns the certificates of a PEM text, or `None` if there is none or one is invalid.
 fn parse_certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
-    let found: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().ok()?;
+    let found: Vec<_> = CertificateDer::pem_slice_iter(holdfast_base::text::decode_lossy(pem).as_bytes())
+        .collect::<Result<_, _>>()
+        .ok()?;
     (!found.is_empty()).then_some(found)
 }
 

@@ -1,6 +1,7 @@
 //! Plants small bugs by the hundred in a copy of the source, such as a negated condition or a skipped statement, all in
 //! one build. Then it looks for a scenario or a unit test that finds each of them. `ci/plant` calls it;
 //! `docs/simulation-reference.md` explains how to use it.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a tool for developers")]
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,

@@ -1,6 +1,7 @@
 //! The result of a run, and the exit code for each class of failure.
 
 use std::fmt;
+use std::time::Duration;
 
 /// Class of a violation. Its number is the exit code of `run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,30 +38,56 @@ pub struct Violation {
     pub property: &'static str,
     /// Description in one line.
     pub what: String,
+    /// The step that failed, if the violation comes from one.
+    pub step: Option<FailedStep>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FailedStep {
+    /// Line number in the scenario's file.
+    pub line: usize,
+    /// Time of the failure, since the start of the run.
+    pub time: Duration,
+}
+
+impl FailedStep {
+    /// Returns the time of the failed step that the text of a violation names, in nanoseconds.
+    pub fn time_in(violation: &str) -> Option<u64> {
+        let (_, millis) = violation.strip_suffix(" ms)")?.rsplit_once(" of the scenario, after ")?;
+        millis.parse::<u64>().ok()?.checked_mul(1_000_000)
+    }
+}
+
+impl fmt::Display for FailedStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Rounded up, so that the time is not before the start of the step.
+        write!(f, "(line {} of the scenario, after {} ms)", self.line, self.time.as_nanos().div_ceil(1_000_000))
+    }
 }
 
 impl Violation {
     pub fn safety(property: &'static str, what: impl Into<String>) -> Violation {
-        Violation { class: ViolationClass::Safety, property, what: what.into() }
+        Violation { class: ViolationClass::Safety, property, what: what.into(), step: None }
     }
 
     pub fn liveness(property: &'static str, what: impl Into<String>) -> Violation {
-        Violation { class: ViolationClass::Liveness, property, what: what.into() }
+        Violation { class: ViolationClass::Liveness, property, what: what.into(), step: None }
     }
 
     /// A mistake in the simulator or the scenario.
     pub fn harness(what: impl Into<String>) -> Violation {
-        Violation { class: ViolationClass::Harness, property: "harness", what: what.into() }
+        Violation { class: ViolationClass::Harness, property: "harness", what: what.into(), step: None }
     }
 
     pub fn crash(what: impl Into<String>) -> Violation {
-        Violation { class: ViolationClass::Crash, property: "no-panic", what: what.into() }
+        Violation { class: ViolationClass::Crash, property: "no-panic", what: what.into(), step: None }
     }
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}: {}", self.class, self.property, self.what.replace('\n', " | "))
+        write!(f, "{} {}: {}", self.class, self.property, self.what.replace('\n', " | "))?;
+        self.step.map_or(Ok(()), |step| write!(f, " {step}"))
     }
 }
 

@@ -62,7 +62,8 @@ impl Write for LineWriter {
         let line = [current_host().as_deref().unwrap_or("world").as_bytes(), b" ", bytes].concat();
         self.log.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&line);
         if self.is_printed {
-            io::stderr().write_all(&line)?;
+            // The logger would report an error with a macro that panics.
+            let _ = io::stderr().write_all(&line);
         }
         Ok(bytes.len())
     }

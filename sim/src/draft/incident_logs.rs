@@ -100,8 +100,7 @@ pub fn read(folder: &Path) -> Result<Vec<LogEntry>, String> {
         let node = node_name(&path);
         let files = if path.is_dir() { list_folder(&path)? } else { vec![path] };
         for file in files.iter().filter(|file| file.is_file()) {
-            let bytes = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
-            logs.entry(node.clone()).or_default().extend(parse_node_log(&node, &String::from_utf8_lossy(&bytes)));
+            logs.entry(node.clone()).or_default().extend(parse_node_log(&node, &crate::base::files::read_log(file)?));
         }
     }
     // The folder may have other files, including the logs of other programs.
@@ -204,8 +203,7 @@ fn parse_server_line(line: &str) -> (Option<i64>, String, bool) {
 }
 
 fn parse_timestamp(text: &str) -> Option<i64> {
-    let time: jiff::Timestamp = text.parse().ok()?;
-    i64::try_from(time.as_nanosecond()).ok()
+    holdfast_base::runtime::UnixTime::parse_rfc3339(text).map(|time| time.0)
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ use tokio::task::JoinHandle;
 pub use api::InitKeys;
 pub use outages::EXPECTED_OUTAGE;
 
-use crate::base::outcome::Violation;
+use crate::base::outcome::{FailedStep, Violation};
 use crate::base::rng::SeededRng;
 use crate::base::sites::Site;
 use crate::base::trace::STEP_EVENT;
@@ -299,7 +299,14 @@ impl Driver {
             }
             self.cluster.trace_event(format_args!("{STEP_EVENT}{} {}", step.line, step.summary));
             self.step_began = self.cluster.trace().now();
-            Box::pin(self.run_step(step)).await?;
+            let earlier = self.violations.len();
+            let mut result = Box::pin(self.run_step(step)).await;
+            let failed = FailedStep { line: step.line, time: self.cluster.trace().now() };
+            for violation in self.violations.iter_mut().skip(earlier).chain(result.as_mut().err()) {
+                // A step within this one is the more exact place.
+                violation.step.get_or_insert(failed);
+            }
+            result?;
             self.report_unexpected_exits();
         }
         Ok(())

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::base::outcome::FailedStep;
+
 pub(crate) use page::escape_html;
 pub use page::render_html;
 pub use text::render_text;
@@ -32,7 +34,7 @@ pub struct Timeline {
     /// Whether the trace has the run's last event. Without it, violations may be missing.
     pub is_complete: bool,
     /// Time at which the first violation is visible: the end of the last call that it names, or else the event
-    /// that it quotes, or else the end of the last step.
+    /// that it quotes, or else the end of the failed step, or else the end of the last step.
     pub first_violation: Option<u64>,
 }
 
@@ -395,8 +397,8 @@ impl TimelineBuilder {
         let times = words.windows(3).filter(|three| three[0] == "at" && three[2] == "ms");
         let quoted = times.filter_map(|three| three[1].parse::<u64>().ok()?.checked_mul(1_000_000)).max();
         let stopped = story.spans.iter().rev().find(|span| span.kind == "step").map(|span| span.to);
-        story.first_violation =
-            (!story.violations.is_empty()).then(|| named.or(exit).or(quoted).or(stopped).unwrap_or(end));
+        story.first_violation = (!story.violations.is_empty())
+            .then(|| named.or(exit).or(quoted).or(FailedStep::time_in(&first)).or(stopped).unwrap_or(end));
         story
     }
 }

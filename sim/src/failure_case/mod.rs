@@ -36,7 +36,7 @@ impl FailureCase {
     pub fn open(folder: &Path) -> Result<FailureCase, String> {
         let path = folder.join(FILE);
         let failed = |what: &str| format!("{}: {what}", path.display());
-        let text = std::fs::read_to_string(&path).map_err(|error| failed(&error.to_string()))?;
+        let text = crate::base::files::read_text(&path)?;
         let table: Table = text.parse().map_err(|error: toml::de::Error| failed(error.message()))?;
         let text = |key: &str| table.get(key).and_then(Value::as_str).map(str::to_string);
         let seed =

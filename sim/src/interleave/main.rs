@@ -18,7 +18,7 @@ use clap::{Args, Parser, Subcommand};
 use holdfast_sim::base::outcome::{RunOutcome, Violation, ViolationClass};
 use holdfast_sim::base::trace::TraceLog;
 use holdfast_sim::sweep::determinism;
-use holdfast_sim::{check, program, sweep};
+use holdfast_sim::{check, eprintln, println, program, sweep};
 
 #[derive(Parser)]
 #[command(name = "holdfast-interleave", about = "Runs three nodes' core and Raft under random interleaving", version)]

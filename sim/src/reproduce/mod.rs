@@ -8,6 +8,8 @@ mod trial;
 
 use std::path::{Path, PathBuf};
 
+use holdfast_base::runtime::UnixTime;
+use holdfast_base::time;
 use serde::Serialize;
 
 use crate::failure_case::FailureCase;
@@ -36,11 +38,11 @@ pub struct ReproduceOptions {
     #[arg(long, value_name = "N", conflicts_with = "from")]
     incident: Option<usize>,
     /// Reproduce the time from here, such as 2026-03-23T02:10:00Z
-    #[arg(long, value_name = "TIME", requires = "to")]
-    from: Option<jiff::Timestamp>,
+    #[arg(long, value_name = "TIME", requires = "to", value_parser = time::parse)]
+    from: Option<UnixTime>,
     /// End of that time
-    #[arg(long, value_name = "TIME", requires = "from")]
-    to: Option<jiff::Timestamp>,
+    #[arg(long, value_name = "TIME", requires = "from", value_parser = time::parse)]
+    to: Option<UnixTime>,
     /// Number of seeds to try at most
     #[arg(long, value_name = "N", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     seeds: u64,
@@ -136,8 +138,7 @@ pub fn reproduce(options: &ReproduceOptions, jobs: usize) -> Result<i32, String>
 fn choose_period(analysis: &Analysis, options: &ReproduceOptions) -> Result<Option<Period>, String> {
     if let Some((from, to)) = options.from.zip(options.to) {
         let all = analysis.period();
-        let period =
-            Period::new(from.as_millisecond(), to.as_millisecond()).intersect(all).filter(|it| it.length() > 0);
+        let period = Period::new(from.0 / 1_000_000, to.0 / 1_000_000).intersect(all).filter(|it| it.length() > 0);
         let (first, last) = (format_time(all.from, DATE), format_time(all.to, DATE));
         return period
             .map(Some)

@@ -142,8 +142,7 @@ impl ScenarioFile {
     fn text(&self) -> Result<String, ScenarioError> {
         match self.built_in {
             Some(text) => Ok(text.to_string()),
-            None => std::fs::read_to_string(&self.path)
-                .map_err(|error| ScenarioError(format!("{}: {error}", self.path.display()))),
+            None => crate::base::files::read_text(&self.path).map_err(ScenarioError),
         }
     }
 }

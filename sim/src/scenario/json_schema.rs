@@ -130,7 +130,7 @@ fn step_schema(kind: &StepKind) -> Value {
 }
 
 /// Pattern of a duration that [`super::parse_duration`] accepts.
-const DURATION: &str = "^[0-9]+(us|ms|s|m)$";
+const DURATION: &str = "^([0-9]+|([0-9]*\\.?[0-9]+(ns|us|µs|ms|s|m|h|d))+)$";
 
 #[cfg(test)]
 mod tests {

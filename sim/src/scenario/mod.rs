@@ -18,7 +18,7 @@ pub use files::{
 };
 pub use json_schema::json_schema;
 pub use parser::{parse, parse_with_nodes};
-pub use ranges::{parse_duration, parse_long_duration};
+pub use ranges::parse_duration;
 pub use steps::{Action, NodeSelector, Step};
 pub use timeouts::extend_timeouts;
 pub use warnings::print_warnings;

@@ -405,12 +405,14 @@ mod tests {
         assert_eq!(parse_error("[[step]]\ndo = \"fly\"\n"), "x.toml:4: do: no step is called `fly`");
         assert_eq!(parse_error("[[step]]\ndo = \"crash\"\n"), "x.toml:4: who: `crash` needs this key");
         let dead = "[[step]]\ndo = \"crash\"\nwho = \"dead\"\n";
-        assert_eq!(parse_error(dead), "x.toml:5: who: no earlier step has `as = \"dead\"`");
+        assert!(
+            parse_error(dead).starts_with("x.toml:5: who: no earlier step has `as = \"dead\"`: expected all, leader")
+        );
         let named = "[[step]]\ndo = \"crash\"\nwho = \"any\"\nas = \"leader\"\n";
         assert_eq!(parse_error(named), "x.toml:6: as: `leader` already has a meaning");
         assert_eq!(parse_error("[[step]]\ndo = \"init\"\nwho = \"all\"\n"), "x.toml:5: who: `init` has no such key");
-        let hours = "[[step]]\ndo = \"wait\"\nfor = \"3h\"\n";
-        assert_eq!(parse_error(hours), "x.toml:5: for: `h` is no unit of time: us, ms, s or m");
+        let weeks = "[[step]]\ndo = \"wait\"\nfor = \"3w\"\n";
+        assert!(parse_error(weeks).starts_with("x.toml:5: for: `3w` is no duration: expected"));
         assert_eq!(parse_error("[access]\nacts = { fly = 1 }\n"), "x.toml:4: fly: unknown act");
         assert_eq!(parse_error("[access]\nacts = { use = 0 }\n"), "x.toml:4: acts: expected at least one act");
         assert!(parse_error("[[step]]\ndo = \"wait\"\nfore = \"3s\"\n").starts_with("x.toml:5: unknown field `fore`"));

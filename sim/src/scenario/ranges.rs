@@ -1,27 +1,11 @@
-//! Durations and ranges in scenarios: `250ms`, `3s`, `2m`, and `1s..3s`.
+//! Durations as the server reads them, and ranges such as `1s..3s`.
 
 use std::ops::Range;
 use std::time::Duration;
 
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let text = text.trim();
-    let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 = text[..split].parse().map_err(|_| format!("`{text}` is no duration, like 250ms, 3s or 2m"))?;
-    match &text[split..] {
-        "us" => Ok(Duration::from_micros(number)),
-        "ms" => Ok(Duration::from_millis(number)),
-        "s" => Ok(Duration::from_secs(number)),
-        "m" => Ok(Duration::from_secs(number.saturating_mul(60))),
-        unit => Err(format!("`{unit}` is no unit of time: us, ms, s or m")),
-    }
-}
-
-/// Does the same as [`parse_duration`], and also accepts hours, which are no unit in scenarios.
-pub fn parse_long_duration(text: &str) -> Result<Duration, String> {
-    match text.strip_suffix('h').and_then(|hours| hours.parse::<u32>().ok()) {
-        Some(hours) => Ok(Duration::from_secs(3600) * hours),
-        None => parse_duration(text),
-    }
+    holdfast_base::duration::parse(text)
+        .ok_or_else(|| format!("`{text}` is no duration: expected a form such as 250ms, 1.5s, 2m, 1h30m or 1d"))
 }
 
 /// Parses `A..B`. `A` alone is the range of that one value.
@@ -56,9 +40,10 @@ mod tests {
         assert_eq!(parse_duration("250ms"), Ok(ms(250)));
         assert_eq!(parse_duration_range("1s..3s"), Ok(ms(1000)..ms(3000)));
         assert_eq!(parse_duration_range("2m"), Ok(ms(120_000)..ms(120_000)));
+        assert_eq!(parse_duration_range("1.5s..1h"), Ok(ms(1500)..ms(3_600_000)));
         assert_eq!(parse_number_range("3..6"), Ok(3..6));
         assert_eq!(parse_number_range("3"), Ok(3..4));
-        for bad in ["", "s", "3", "3h", "-1s", "3s..1s"] {
+        for bad in ["", "s", "3x", "-1s", "3s..1s"] {
             assert!(parse_duration_range(bad).is_err(), "{bad}");
         }
     }

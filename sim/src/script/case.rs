@@ -111,7 +111,7 @@ impl Case {
         let path = Path::new(source);
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let scripts = match path.extension() {
-            Some(_) => parse_scripts(&std::fs::read_to_string(path).map_err(|error| format!("{source}: {error}"))?)?,
+            Some(_) => parse_scripts(&crate::base::files::read_text(path)?)?,
             None => load_scripts()?,
         };
         let unknown = || format!("there is no case `{name}`; `holdfast-sim search --list` shows all cases");

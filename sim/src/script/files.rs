@@ -30,5 +30,5 @@ fn read_files() -> BTreeMap<String, String> {
     let built_in = BUILT_IN.iter().map(|(path, text)| (name(Path::new(path)), text.to_string()));
     let own = std::fs::read_dir(user_scenario_folder().join("scripts")).into_iter().flatten().flatten();
     let own = own.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|extension| extension == "txt"));
-    built_in.chain(own.filter_map(|path| Some((name(&path), std::fs::read_to_string(&path).ok()?)))).collect()
+    built_in.chain(own.filter_map(|path| Some((name(&path), crate::base::files::read_text(&path).ok()?)))).collect()
 }

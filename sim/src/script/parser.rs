@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::Method;
 
-use crate::scenario::parse_long_duration;
+use crate::scenario::parse_duration;
 
 #[derive(Clone, Debug, Default)]
 pub struct Script {
@@ -153,13 +153,13 @@ fn parse_line(text: &str) -> Result<Line, String> {
             ("refused", "") => is_refused = true,
             ("once", "") => works_once = true,
             ("until", time) => until = Some(time.to_string()),
-            ("except", names) => exceptions = names.split(',').map(str::to_string).collect(),
+            ("except", names) => exceptions = holdfast_base::text::split_list(names).map(str::to_string).collect(),
             _ => return Err(format!("unknown word `{word}`")),
         }
     }
     let action = match verb {
-        "JUMP" => Action::Jump(parse_long_duration(target)?),
-        "WAIT" => Action::Wait(parse_long_duration(target)?),
+        "JUMP" => Action::Jump(parse_duration(target)?),
+        "WAIT" => Action::Wait(parse_duration(target)?),
         "GET" | "LIST" | "POST" | "PATCH" | "DELETE" => {
             request.method = verb.parse().map_err(|_| "no method")?;
             Action::Request(request)

@@ -30,7 +30,7 @@ use crate::cluster::ClusterChange;
 use crate::fault::ServiceFaultMode;
 use crate::fault::delays::DelayLevel;
 use crate::run::{STANDS_STILL, last_panic, processor_time};
-use crate::scenario::parse_long_duration;
+use crate::scenario::parse_duration;
 use crate::world::World;
 use crate::world::simulated::WorldSettings;
 
@@ -424,7 +424,7 @@ fn find_deadline(session: &Session, line: usize) -> Option<UnixTime> {
     let until = session.script.lines[line].until.as_deref()?;
     let answered = session.answers.0.get(until.split(['.', '+']).next()?)?.time;
     if let Some((_, duration)) = until.split_once('+') {
-        return Some(answered.plus(parse_long_duration(duration).ok()?));
+        return Some(answered.plus(parse_duration(duration).ok()?));
     }
     match session.answers.find(until)? {
         Value::String(time) => UnixTime::parse_rfc3339(time),

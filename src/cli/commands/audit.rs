@@ -99,7 +99,8 @@ async fn list(context: &Context, list: List) -> Outcome {
         return output::print_structured(context, &devices);
     }
     if devices.is_empty() {
-        return Err(Failure::server("No audit devices are enabled."));
+        output::print_line("No audit devices are enabled.");
+        return Ok(crate::cli::EXIT_SERVER);
     }
     let detailed = context.global.detailed;
     let mut rows: Vec<Vec<String>> = devices.iter().map(|(path, device)| device_row(path, device, detailed)).collect();

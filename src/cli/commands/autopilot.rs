@@ -66,6 +66,9 @@ const SETTINGS: [(&str, &str); 6] = [
     ("max_trailing_logs", "Max Trailing Logs"),
 ];
 
+/// A setting of Vault Enterprise, which Vault's client prints for each server.
+const UPGRADE_MIGRATION: (&str, &str) = ("disable_upgrade_migration", "Disable Upgrade Migration");
+
 const CONFIGURATION: &str = "sys/storage/raft/autopilot/configuration";
 
 pub async fn run(context: &Context, autopilot: Autopilot) -> Outcome {
@@ -78,11 +81,13 @@ pub async fn run(context: &Context, autopilot: Autopilot) -> Outcome {
 
 async fn get_config(context: &Context, args: NoArgs) -> Outcome {
     let [] = exact_args_alt_message(args.args)?;
-    let config = read(context, &args.dr_token, CONFIGURATION).await?;
+    let mut config = read(context, &args.dr_token, CONFIGURATION).await?;
+    config.entry(UPGRADE_MIGRATION.0).or_insert(Value::Bool(false));
     if context.format != Format::Table {
         return output::print_structured(context, &config);
     }
-    let shown = SETTINGS.map(|(name, title)| (title.to_string(), field_text(&config, name)));
+    let rows = SETTINGS.into_iter().chain([UPGRADE_MIGRATION]);
+    let shown: Vec<table::Row> = rows.map(|(name, title)| (title.to_string(), field_text(&config, name))).collect();
     output::print_line(&table::format_key_values(&shown));
     Ok(0)
 }
@@ -208,6 +213,7 @@ fn to_go_field_names(state: &Map<String, Value>) -> Value {
             "Status": field("status"),
             "Version": field("version"),
             "UpgradeVersion": "",
+            "RedundancyZone": "",
             "NodeType": field("node_type"),
         })
     };
@@ -215,6 +221,7 @@ fn to_go_field_names(state: &Map<String, Value>) -> Value {
     let servers: Map<String, Value> = servers.iter().map(|(id, found)| (id.clone(), server(found))).collect();
     let field = |name: &str| state.get(name).cloned().unwrap_or_default();
     json!({
+        "RedundancyZones": null,
         "Healthy": field("healthy"),
         "FailureTolerance": field("failure_tolerance"),
         "Servers": servers,

@@ -42,7 +42,7 @@ pub struct Debug {
     output: Option<PathBuf>,
     /// Data to collect: config, host, journal, log, metrics, pprof, replication-status or server-status. May be given several
     /// times; the default is all.
-    #[arg(long, value_name = "string", value_delimiter = ',')]
+    #[arg(long, value_name = "string")]
     target: Vec<String>,
     #[arg(hide = true)]
     args: Vec<String>,
@@ -90,7 +90,7 @@ const LOG_BYTES_MAX: usize = 64 << 20;
 pub async fn run(context: &Context, mut debug: Debug) -> Outcome {
     exact_args::<0>(std::mem::take(&mut debug.args))?;
     let known = || TARGETS.iter().map(|(name, ..)| *name).chain([JOURNAL.0, LOG.0, PROFILE.0]);
-    let asked = &debug.target;
+    let asked = crate::cli::args::list_entries(&debug.target);
     if let Some(unknown) = asked.iter().find(|name| !known().any(|known| known == name.as_str())) {
         let names: Vec<&str> = known().collect();
         return Err(Failure::local(format!("{unknown:?} is not a target: expected {}", names.join(", "))));

@@ -8,6 +8,7 @@ use super::kv_path::KvPath;
 use super::kv_transfer::{self, Transfer};
 use super::kv_tree::{self, Search};
 use super::{exact_args, mount, split_first_arg};
+use crate::cli::args::list_entries;
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, table};
@@ -101,7 +102,7 @@ pub struct Delete {
     #[command(flatten)]
     mount: MountFlag,
     /// The versions to delete, separated by commas. The default is the newest.
-    #[arg(long, value_name = "string", value_delimiter = ',')]
+    #[arg(long, value_name = "string")]
     versions: Vec<String>,
     #[arg(value_name = "PATH")]
     args: Vec<String>,
@@ -112,7 +113,7 @@ pub struct VersionsArgs {
     #[command(flatten)]
     mount: MountFlag,
     /// The versions, separated by commas.
-    #[arg(long, value_name = "string", value_delimiter = ',')]
+    #[arg(long, value_name = "string")]
     versions: Vec<String>,
     #[arg(value_name = "KEY")]
     args: Vec<String>,
@@ -217,7 +218,7 @@ fn get_field(context: &Context, secret: &ApiSecret, name: &str, place: &KvPath, 
         None if name == "data" => Some(Value::Object(data.clone())),
         value => value.cloned(),
     };
-    output::print_field(context, value, name, "map")
+    output::print_field(context, value, name, if context.brand.follows_vault() { "secret" } else { "map" })
 }
 
 async fn put(context: &Context, put: Put) -> Outcome {
@@ -373,7 +374,7 @@ async fn delete(context: &Context, delete: Delete) -> Outcome {
     let path = place.path("data");
     let request = match delete.versions.is_empty() || !place.v2 {
         true => ApiRequest::delete(path.clone()),
-        false => ApiRequest::put(place.path("delete"), json!({ "versions": trim_versions(&delete.versions) })),
+        false => ApiRequest::put(place.path("delete"), json!({ "versions": list_entries(&delete.versions) })),
     };
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error deleting {path}")))?;
@@ -395,13 +396,9 @@ async fn change_versions(context: &Context, args: VersionsArgs, what: &str) -> O
     }
     let path = place.path(what);
     let answer =
-        write(context, &client, ApiRequest::put(path.clone(), json!({ "versions": trim_versions(&args.versions) })))
+        write(context, &client, ApiRequest::put(path.clone(), json!({ "versions": list_entries(&args.versions) })))
             .await?;
     output::print_write_result(context, answer.as_ref(), &format!("Success! Data written to: {path}"))
-}
-
-fn trim_versions(versions: &[String]) -> Vec<&str> {
-    versions.iter().map(|version| version.trim()).filter(|version| !version.is_empty()).collect()
 }
 
 async fn list(context: &Context, list: List, (operation, doing, what): ListingKind) -> Outcome {

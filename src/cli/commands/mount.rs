@@ -42,13 +42,13 @@ pub struct List {
 /// Settings that can be set when the mount is enabled, and changed later.
 #[derive(Debug, Default, clap::Args)]
 pub struct Settings {
-    /// A response header that the mount may set. May be given several times.
+    /// A response header that the mount may set. May be given several times, or as a list with commas.
     #[arg(long, value_name = "string")]
     allowed_response_headers: Vec<String>,
-    /// A request field that audit logs show in plain text. May be given several times.
+    /// A request field that audit logs show in plain text. May be given several times, or as a list with commas.
     #[arg(long, value_name = "string")]
     audit_non_hmac_request_keys: Vec<String>,
-    /// A response field that audit logs show in plain text. May be given several times.
+    /// A response field that audit logs show in plain text. May be given several times, or as a list with commas.
     #[arg(long, value_name = "string")]
     audit_non_hmac_response_keys: Vec<String>,
     /// Default TTL of leases and tokens. Without it the server's default applies.
@@ -66,7 +66,7 @@ pub struct Settings {
     /// An option of the engine or method, key=value. May be given several times.
     #[arg(long, value_name = "key=value", value_parser = crate::cli::args::parse_pair)]
     options: Vec<(String, String)>,
-    /// A request header that the mount may read. May be given several times.
+    /// A request header that the mount may read. May be given several times, or as a list with commas.
     #[arg(long, value_name = "string")]
     passthrough_request_headers: Vec<String>,
     /// Version of the plugin.
@@ -159,7 +159,9 @@ impl Settings {
             ("allowed_response_headers", &self.allowed_response_headers),
         ];
         for (key, values) in lists.into_iter().filter(|(_, values)| !values.is_empty()) {
-            config.insert(key.to_string(), values.clone().into());
+            let entries = crate::cli::args::list_entries(values);
+            // Like Vault's client, this one clears a list with one empty entry.
+            config.insert(key.to_string(), if entries.is_empty() { json!([""]) } else { entries.into() });
         }
         let texts = [("listing_visibility", &self.listing_visibility), ("plugin_version", &self.plugin_version)];
         for (key, text) in texts {
@@ -504,14 +506,14 @@ mod tests {
             description: Some(String::new()),
             options: vec![("a".into(), "b".into())],
             version: Some(2),
-            allowed_response_headers: vec!["X".into(), "Y".into()],
+            allowed_response_headers: vec!["X, Y".into(), "Z".into()],
             ..Settings::default()
         };
         assert_eq!(
             Value::Object(settings.tune_body()),
             json!({
                 "options": { "a": "b", "version": "2" }, "default_lease_ttl": "system", "max_lease_ttl": "100h0m0s",
-                "description": "", "force_no_cache": false, "allowed_response_headers": ["X", "Y"],
+                "description": "", "force_no_cache": false, "allowed_response_headers": ["X", "Y", "Z"],
             })
         );
     }

@@ -336,11 +336,17 @@ async fn rotate(context: &Context, args: NoArgs) -> Outcome {
 async fn members(context: &Context, _args: NoArgs) -> Outcome {
     let client = context.client().await?;
     let mut answer: Value = context.send_and_parse(&client, ApiRequest::get("sys/ha-status")).await?;
-    let nodes = match answer.get_mut("data").map(Value::take) {
+    let mut nodes = match answer.get_mut("data").map(Value::take) {
         Some(mut data) if data.is_object() => data["nodes"].take(),
         _ => answer["nodes"].take(),
     };
     if context.format != Format::Table {
+        let members = nodes.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut);
+        for member in members.filter(|_| context.brand.follows_vault()) {
+            for name in ["echo_duration_ms", "clock_skew_ms", "replication_primary_canary_age_ms"] {
+                member.entry(name).or_insert_with(|| 0.into());
+            }
+        }
         return output::print_structured(context, &json!({ "Nodes": nodes }));
     }
     let text = |value: &Value| match value {

@@ -26,7 +26,7 @@ pub async fn run(context: &Context, args: WhoArgs) -> Outcome {
     let (mut holders, mut is_complete, mut after) = (Vec::new(), true, String::new());
     let pages = async {
         loop {
-            let question = json!({ "path": path.trim(), "operations": args.operation, "after": after });
+            let question = json!({ "path": path.trim(), "operations": crate::cli::args::list_entries(&args.operation), "after": after });
             let (page, warnings) = ask(context, &client, "sys/policies/who", question).await?;
             holders.extend(page["holders"].as_array().into_iter().flatten().cloned());
             is_complete &= page["complete"] == true;

@@ -145,9 +145,8 @@ async fn text_or_file(context: &Context, text: &str) -> Result<String, Failure> 
     let Some(path) = text.strip_prefix('@') else {
         return Ok(text.to_string());
     };
-    let bytes = data::read_file_or_stdin(&context.runtime, path).await;
-    let bytes = bytes.map_err(|reason| Failure::local(format!("Failed to parse TLS file: {reason}")))?;
-    String::from_utf8(bytes).map_err(|_| Failure::local(format!("{path} is not UTF-8")))
+    let text = data::read_text_file(&context.runtime, path).await;
+    text.map_err(|reason| Failure::local(format!("Failed to parse TLS file: {reason}")))
 }
 
 async fn list_peers(context: &Context, list: ListPeers) -> Outcome {

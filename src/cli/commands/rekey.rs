@@ -70,6 +70,10 @@ pub struct RekeyVariant {
     nonce: &'static str,
     past_tense: &'static str,
     verified: &'static str,
+    /// Names of the row with the progress: that of Vault's client, and that of earlier releases.
+    progress_rows: &'static [&'static str],
+    /// The names under which Vault's client prints a backup, each with its name in the API.
+    backup_fields: &'static [(&'static str, &'static str)],
 }
 
 pub const REKEY: RekeyVariant = RekeyVariant {
@@ -83,7 +87,9 @@ pub const REKEY: RekeyVariant = RekeyVariant {
     doing: "rekeying",
     reading: "rekey",
     nonce: "Rekey operation nonce",
-    past_tense: "rekeyed",
+    past_tense: "rekeyed with",
+    progress_rows: &["Rekey Progress", "Progress"],
+    backup_fields: &[("Keys", "keys"), ("KeysB64", "keys_base64"), ("Nonce", "nonce")],
     verified: "Rekey verification successful. The rekey operation is complete and the new keys are now active.",
 };
 
@@ -98,7 +104,9 @@ pub const ROTATE: RekeyVariant = RekeyVariant {
     doing: "rotation",
     reading: "rotate",
     nonce: "rotation nonce",
-    past_tense: "rotated",
+    past_tense: "rotated to",
+    progress_rows: &["Progress"],
+    backup_fields: &[],
     verified: "Rotation verification successful. The rotation is complete and the new keys are now active.",
 };
 
@@ -176,7 +184,9 @@ impl RekeyCommand<'_> {
                 (false, false) => NOT_VERIFIED,
             };
             output::print_error(&wrap_text(text, 0));
-            output::print_line("");
+            if self.context.field().is_none() {
+                output::print_line("");
+            }
         }
         // The first recovery keys are created at once, since there are no present ones to ask for.
         if begun.get("complete").and_then(Value::as_bool) == Some(true) {
@@ -205,7 +215,15 @@ impl RekeyCommand<'_> {
         let kept = self.context.send_optional(&self.client, request).await;
         let doing = format!("Error retrieving {} backed up keys", self.variant.process);
         match kept.map_err(|failure| failure.context(&doing))? {
-            Some(kept) => output::print_secret(self.context, &kept),
+            Some(mut kept) => {
+                if let Some(data) = &mut kept.data {
+                    for (name, in_api) in self.variant.backup_fields {
+                        let value = data.get(*in_api).cloned().unwrap_or_default();
+                        data.insert(name.to_string(), value);
+                    }
+                }
+                output::print_secret(self.context, &kept)
+            }
             None => Err(Failure::server("Backed up keys not found")),
         }
     }
@@ -288,7 +306,7 @@ impl RekeyCommand<'_> {
         print_warnings(made);
         if !verify {
             let made = self.variant.past_tense;
-            let text = format!("Vault {kind} keys {made} to {shares} key shares and a key threshold of {threshold}.");
+            let text = format!("Vault {kind} keys {made} {shares} key shares and a key threshold of {threshold}.");
             output::print_line(&wrap_text(&format!("{text} {needed}"), 0));
             return Ok(0);
         }
@@ -333,8 +351,9 @@ impl RekeyCommand<'_> {
         let text = |name: &str| value::format_like_go(&status[name]);
         let mut lines = vec![make_row("Nonce", text("nonce")), make_row("Started", text("started"))];
         if status["started"] == true {
+            let progress = format!("{}/{}", text("progress"), text("required"));
+            lines.extend(self.variant.progress_rows.iter().map(|name| make_row(name, progress.clone())));
             lines.extend([
-                make_row("Progress", format!("{}/{}", text("progress"), text("required"))),
                 make_row("New Shares", text("n")),
                 make_row("New Threshold", text("t")),
                 make_row("Verification Required", text("verification_required")),

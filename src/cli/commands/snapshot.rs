@@ -384,7 +384,9 @@ impl ArchiveSummary {
             .into_iter()
             .map(|(name, count, size)| json!({ "Name": name, "Count": count, "Size": size }))
             .collect();
-        let mut shown = json!({ "Meta": self.meta, "StatsKV": kinds, "TotalSizeKV": self.total });
+        let count: u64 = self.kinds.values().map(|(count, _)| count).sum();
+        let mut shown =
+            json!({ "Meta": self.meta, "StatsKV": kinds, "TotalCountKV": count, "TotalSizeKV": self.total });
         if let Some(time) = self.time.filter(|_| self.meta.holdfast.is_some()) {
             shown["Time"] = time.rfc3339().into();
         }

@@ -129,7 +129,7 @@ async fn connect_with_certificate(context: &Context, ssh: &Ssh, user: &str) -> O
     let permits = ["X11-forwarding", "agent-forwarding", "port-forwarding", "pty", "user-rc"];
     let permits = permits.map(|what| (format!("permit-{what}"), Value::from("")));
     let body = json!({
-        "public_key": String::from_utf8_lossy(&key),
+        "public_key": holdfast_base::text::decode_lossy(&key),
         "valid_principals": ssh.valid_principals.as_deref().unwrap_or(user),
         "cert_type": "user",
     });

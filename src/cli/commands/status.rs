@@ -21,6 +21,11 @@ struct FullStatus<'a> {
     seal: &'a SealStatus,
     #[serde(flatten)]
     leader: &'a Leader,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovery_seal_type: Option<&'a str>,
+    /// The time of a node that was never active, which [`Leader`] leaves out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    active_time: Option<&'a str>,
 }
 
 pub async fn run(context: &Context, status: Status) -> Outcome {
@@ -42,7 +47,13 @@ pub async fn show(context: &Context, client: &Client, seal: &SealStatus) -> Outc
         }
         Err(error) => return Err(to_failure(error).context("Error checking leader status").with_exit_code(EXIT_LOCAL)),
     };
-    let whole = FullStatus { seal, leader: &leader };
+    let follows_vault = context.brand.follows_vault();
+    let whole = FullStatus {
+        seal,
+        leader: &leader,
+        recovery_seal_type: (follows_vault && seal.recovery_seal).then_some("shamir"),
+        active_time: (follows_vault && is_never(&leader.active_time)).then_some("0001-01-01T00:00:00Z"),
+    };
     if let Some(field) = context.field() {
         let value = serde_json::to_value(&whole).ok().and_then(|value| value.get(field).cloned());
         return output::print_field(context, value, field, "map");
@@ -50,14 +61,14 @@ pub async fn show(context: &Context, client: &Client, seal: &SealStatus) -> Outc
     if context.format != Format::Table {
         return output::print_structured(context, &whole);
     }
-    output::print_line(&table::format_key_values(&status_rows(seal, &leader)));
+    output::print_line(&table::format_key_values(&status_rows(seal, &leader, follows_vault)));
     for warning in &seal.warnings {
         output::print_error(warning);
     }
     Ok(0)
 }
 
-fn status_rows(seal: &SealStatus, leader: &Leader) -> Vec<table::Row> {
+fn status_rows(seal: &SealStatus, leader: &Leader, follows_vault: bool) -> Vec<table::Row> {
     let mut rows = Vec::new();
     let mut add = |key: &str, value: String| rows.push((key.to_string(), value));
     add("Seal Type", seal.kind.clone());
@@ -78,9 +89,11 @@ fn status_rows(seal: &SealStatus, leader: &Leader) -> Vec<table::Row> {
         add("Seal Migration in Progress", "true".to_string());
     }
     add("Version", seal.version.clone());
-    match &seal.commit_date {
-        Some(date) => add("Commit Date", date.clone()),
-        None => add("Build Date", seal.build_date.clone()),
+    if follows_vault || seal.commit_date.is_none() {
+        add("Build Date", seal.build_date.clone());
+    }
+    if let Some(date) = &seal.commit_date {
+        add("Commit Date", date.clone());
     }
     add("Storage Type", seal.storage_type.clone());
     if !seal.cluster_name.is_empty() && !seal.cluster_id.is_empty() {
@@ -133,6 +146,6 @@ mod tests {
                         Threshold          2\nUnseal Progress    0/2\nUnseal Nonce       n/a\n\
                         Version            2.7.2\nCommit Date        2026-10-26T20:32:27Z\n\
                         Storage Type       raft\nHA Enabled         true";
-        assert_eq!(table::format_key_values(&status_rows(&seal, &leader)), expected);
+        assert_eq!(table::format_key_values(&status_rows(&seal, &leader, false)), expected);
     }
 }

@@ -32,6 +32,9 @@ pub enum Token {
 
 #[derive(Debug, clap::Args)]
 pub struct Capabilities {
+    /// The first argument is an accessor.
+    #[arg(long)]
+    accessor: bool,
     #[arg(value_name = "[TOKEN] PATH")]
     args: Vec<String>,
 }
@@ -99,6 +102,9 @@ pub struct Renew {
     /// The argument is an accessor.
     #[arg(long)]
     accessor: bool,
+    /// Exit with code 1 if the token gets less time than -increment asks for.
+    #[arg(long)]
+    fail_if_not_fulfilled: bool,
     /// The TTL to request.
     #[arg(long, alias = "i", value_name = "duration", value_parser = crate::cli::args::parse_duration, default_value = "0")]
     increment: Duration,
@@ -210,8 +216,14 @@ async fn renew(context: &Context, renew: Renew) -> Outcome {
     };
     let client = context.client().await?;
     let answer = context.write(&client, request).await;
-    let answer = answer.map_err(|failure| failure.context("Error renewing token"))?;
-    output::print_secret(context, &answer.unwrap_or_default())
+    let answer = answer.map_err(|failure| failure.context("Error renewing token"))?.unwrap_or_default();
+    let granted = answer.auth.as_ref().map(|auth| auth.lease_duration.unsigned_abs());
+    if let Some(granted) = granted.filter(|granted| renew.fail_if_not_fulfilled && *granted < increment) {
+        return Err(Failure::local(format!(
+            "The token was renewed for {granted}s, not for the requested {increment}s"
+        )));
+    }
+    output::print_secret(context, &answer)
 }
 
 async fn revoke(context: &Context, revoke: Revoke) -> Outcome {
@@ -246,12 +258,19 @@ async fn capabilities(context: &Context, capabilities: Capabilities) -> Outcome 
     let client = context.client().await?;
     let mut args = capabilities.args.into_iter();
     let (token, path, endpoint) = match (args.next(), args.next()) {
+        _ if capabilities.accessor && got < 2 => {
+            return Err(Failure::local(format!("Not enough arguments with -accessor (expected 2, got {got})")));
+        }
+        (Some(accessor), Some(path)) if capabilities.accessor && got == 2 => {
+            (accessor, path, "sys/capabilities-accessor")
+        }
         (Some(path), None) => (client.config().token.danger_expose_text().to_string(), path, "sys/capabilities-self"),
         (Some(token), Some(path)) if got == 2 => (token, path, "sys/capabilities"),
         (None, _) => return Err(Failure::local("Not enough arguments (expected 1-2, got 0)")),
         _ => return Err(Failure::local(format!("Too many arguments (expected 1-2, got {got})"))),
     };
-    let answer = context.write(&client, ApiRequest::post(endpoint, json!({ "path": path, "token": token }))).await;
+    let field = if capabilities.accessor { "accessor" } else { "token" };
+    let answer = context.write(&client, ApiRequest::post(endpoint, json!({ "path": path, field: token }))).await;
     let answer = answer.map_err(|failure| failure.context("Error listing capabilities"))?.unwrap_or_default();
     let found = answer.get("capabilities").or_else(|| answer.get(&path)).and_then(Value::as_array).cloned();
     let mut found: Vec<String> =

@@ -56,7 +56,7 @@ pub async fn run(context: &Context, transit: Transit) -> Outcome {
 /// Returns the key in base64 or, from a file, as PEM.
 async fn read_key_material(context: &Context, given: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let text = match given.strip_prefix('@') {
-        Some(path) => data::read_file_or_stdin(&context.runtime, path).await.map_err(Failure::local)?,
+        Some(path) => data::read_text_file(&context.runtime, path).await.map_err(Failure::local)?.into_bytes(),
         None => given.as_bytes().to_vec(),
     };
     let text = Zeroizing::new(text);

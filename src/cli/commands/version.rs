@@ -63,10 +63,15 @@ pub async fn run_history(context: &Context, _history: VersionHistory) -> Outcome
     let rows: Vec<Vec<String>> = keys
         .map(|key| {
             let info = &info.get(key).cloned().unwrap_or_default();
-            vec![key.to_string(), text(info, "timestamp_installed"), text(info, "commit_date")]
+            vec![
+                key.to_string(),
+                text(info, "timestamp_installed"),
+                text(info, "commit_date"),
+                text(info, "build_date"),
+            ]
         })
         .collect();
-    output::print_line(&table::format_table(&["Version", "Installation Time", "Commit Date"], &rows));
+    output::print_line(&table::format_table(&["Version", "Installation Time", "Commit Date", "Build Date"], &rows));
     Ok(0)
 }
 

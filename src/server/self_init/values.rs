@@ -83,8 +83,9 @@ impl Evaluator<'_> {
                 Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(String::new()),
                 _ => Err(std::io::Error::other("this is not a regular file")),
             },
-            size @ 1..=FILE_BYTES_MAX => String::from_utf8(file.read_at(0, size as usize).await?.to_vec())
-                .map_err(|_| std::io::Error::other("the file is not UTF-8")),
+            size @ 1..=FILE_BYTES_MAX => holdfast_base::text::decode(&file.read_at(0, size as usize).await?)
+                .map(String::from)
+                .map_err(std::io::Error::other),
             _ => Err(std::io::Error::other(format!("the file is larger than {FILE_BYTES_MAX} bytes"))),
         }
     }

@@ -48,6 +48,7 @@ async fn tokens_are_filtered_by_each_property() {
         (json!({ "login": "auth/user" }), &[]),
         (json!({ "entity_id": entity }), &["userpass-ann"]),
         (json!({ "expires_after": "2h", "expires_before": "20h" }), &["userpass-ann"]),
+        (json!({ "expires_after": "2200-01-01 00:00:00 +0000" }), &["root"]),
         (json!({ "expires_after": "2200-01-01T00:00:00Z" }), &["root"]),
     ] {
         assert_eq!(names(&node, &node.root, filter.clone()).await, expected, "{filter}");

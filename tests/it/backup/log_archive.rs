@@ -477,6 +477,7 @@ fn wrong_settings_and_sources_are_refused() {
         ("snapshot-load/log", json!({ "url": outside }), "directly in"),
         ("snapshot-load/log", json!({ "time": "2026-03-01T10:15:00" }), "have a zone"),
         ("snapshot-load/log", json!({ "time": "2001-01-01T00:00:00Z" }), "before the start"),
+        ("snapshot-load/log", json!({ "time": "Mon 2001-01-01 00:00:00 UTC" }), "before the start"),
         ("snapshot-load/log", json!({ "time": "2200-01-01T00:00:00Z" }), "after the end"),
         ("snapshot-load/log", json!({ "time": "latest", "timeline": "other" }), "this timeline has no"),
     ] {

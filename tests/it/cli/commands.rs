@@ -261,7 +261,8 @@ fn cases() -> Vec<Case> {
             })),
             code: 0,
             prints: "\nKey                      Value\n---                      -----\nNonce                    a\n\
-                     Started                  true\nProgress                 0/1\nNew Shares               3\n\
+                     Started                  true\nRekey Progress           0/1\n\
+                     Progress                 0/1\nNew Shares               3\n\
                      New Threshold            2\nVerification Required    true\n",
         },
         Case {
@@ -578,6 +579,38 @@ fn the_answer_of_another_service_is_an_error() {
     }
     let server = MockServer::start(&[(200, "# HELP a b")]);
     assert_eq!(server.run(&["read", "-format=raw", "sys/metrics"], &[]).stdout, "# HELP a b\n");
+}
+
+#[test]
+fn a_list_flag_takes_commas() {
+    for (value, sent) in [("pw, team", r#"["pw","team"]"#), ("", r#"[""]"#)] {
+        let flag = format!("-audit-non-hmac-request-keys={value}");
+        let done = MockServer::start(&[(204, "")]).run(&["secrets", "tune", &flag, "kv"], &[]);
+        assert_contains_all(&done.requests[0], &[&format!(r#""audit_non_hmac_request_keys":{sent}"#)]);
+    }
+}
+
+#[test]
+fn a_field_of_a_new_rekey_stands_alone() {
+    let done = MockServer::start(&[(200, REKEY)]).run(&["operator", "rekey", "-init", "-field=nonce"], &[]);
+    assert_eq!(done.stdout, "a");
+}
+
+#[test]
+fn a_closed_output_causes_no_panic() {
+    let server = MockServer::start(&[(200, MOUNTS), (200, "a line of the log\n")]);
+    for (line, code) in
+        [("auth list", 0), ("monitor", 0), ("-h", 0), ("completion bash", 0), ("read", 1), ("server", 1)]
+    {
+        let closed = || std::io::pipe().expect("a pipe").1;
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_holdfast"));
+        command
+            .args(line.split(' '))
+            .env_clear()
+            .envs([("VAULT_ADDR", server.address.as_str()), ("VAULT_TOKEN", "root")]);
+        let status = command.stdout(closed()).stderr(closed()).status().expect("the program runs");
+        assert_eq!(status.code(), Some(code), "{line}");
+    }
 }
 
 #[test]

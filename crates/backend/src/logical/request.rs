@@ -11,6 +11,7 @@ use holdfast_base::cidr::Cidr;
 use holdfast_base::limits::http::JSON_VALUES;
 use holdfast_base::secret::Secret;
 use holdfast_base::text::json::{JsonError, parse_field};
+use holdfast_base::text::split_list;
 
 use super::Upload;
 
@@ -214,9 +215,7 @@ impl Request {
             Some(Value::String(text)) if text.split(',').nth(JSON_VALUES).is_some() => {
                 Err(super::Error::field(field, &format!("exceeds the limit of {JSON_VALUES} entries")))
             }
-            Some(Value::String(text)) => {
-                Ok(Some(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(String::from).collect()))
-            }
+            Some(Value::String(text)) => Ok(Some(split_list(text).map(String::from).collect())),
             Some(Value::Array(values)) => values
                 .iter()
                 .map(|value| match value {

@@ -65,7 +65,7 @@ pub fn mutant(name: &'static str) -> bool {
 fn print_reached_once(name: &str) {
     static WANTED: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
     if *WANTED.get_or_init(|| std::env::var_os("HOLDFAST_TEST_REACHED").is_some()) {
-        eprintln!("reached the place {name}");
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("reached the place {name}\n").as_bytes());
     }
 }
 

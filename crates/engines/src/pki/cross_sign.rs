@@ -198,12 +198,8 @@ fn parse_object_list(given: Option<&Value>, field: &str) -> Result<Vec<Map<Strin
 
 /// Reads a time from a text, or from seconds since 1970.
 fn parse_time(value: &Value) -> Option<UnixTime> {
-    let seconds = match value {
-        Value::String(text) => match UnixTime::parse_rfc3339(text) {
-            Some(moment) => return Some(moment),
-            None => text.parse().ok()?,
-        },
-        value => value.as_i64()?,
-    };
-    Some(UnixTime(i64::checked_mul(seconds, 1_000_000_000)?))
+    match value {
+        Value::String(text) => holdfast_base::time::parse_or_seconds(text).ok(),
+        value => value.as_i64()?.checked_mul(1_000_000_000).map(UnixTime),
+    }
 }

@@ -19,6 +19,7 @@ use holdfast_backend::policy::template::TemplateBudget;
 use holdfast_backend::{Call, json, rsa};
 use holdfast_base::runtime::Pool;
 use holdfast_base::secret::Secret;
+use holdfast_base::text::split_list;
 
 pub(super) const SHA1_WARNING: &str =
     "the role signs with rsa-sha2-256 instead of ssh-rsa (SHA-1), so hosts need OpenSSH 7.2 or later";
@@ -226,7 +227,7 @@ fn resolve_options(
     empty_allows: bool,
 ) -> Result<BTreeMap<String, String>> {
     let Some(asked) = asked.filter(|asked| !asked.is_empty()) else { return Ok(usual.clone()) };
-    let listed: Vec<&str> = list.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+    let listed: Vec<&str> = split_list(list).collect();
     let fits = |name: &str| listed.is_empty() && empty_allows || listed.contains(&"*") || listed.contains(&name);
     let refused: Vec<&str> = asked.keys().map(String::as_str).filter(|name| !fits(name)).collect();
     match refused.is_empty() {

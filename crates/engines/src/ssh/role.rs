@@ -10,6 +10,7 @@ use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::policy::template::{self, AllowedChars, TemplateBudget};
 use holdfast_base::cidr::Cidr;
+use holdfast_base::text::split_list;
 
 /// A role. The fields have the names of the API.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -113,7 +114,7 @@ impl Role {
             restricts_default_users: false,
         };
         // An invalid block would exclude no host.
-        for block in role.exclude_cidr_list.split(',').map(str::trim).filter(|block| !block.is_empty()) {
+        for block in split_list(&role.exclude_cidr_list) {
             Cidr::parse(block).map_err(|error| Error::field("exclude_cidr_list", &error.to_string()))?;
         }
         match role.key_type.as_str() {
@@ -184,7 +185,7 @@ impl Role {
 
     /// Returns the users of a certificate for which the client names none.
     pub fn default_users(&self) -> Vec<String> {
-        let users = self.default_user.split(',').map(str::trim).filter(|user| !user.is_empty());
+        let users = split_list(&self.default_user);
         users.map(String::from).collect()
     }
 
@@ -194,13 +195,13 @@ impl Role {
     }
 
     fn lists_user(&self, user: &str) -> bool {
-        let mut listed = self.allowed_users.split(',').map(str::trim).filter(|user| !user.is_empty());
+        let mut listed = split_list(&self.allowed_users);
         listed.any(|allowed| allowed == "*" || allowed == user)
     }
 
     /// Returns whether the role allows a host.
     pub fn allows_host(&self, host: &str) -> bool {
-        self.allowed_domains.split(',').map(str::trim).filter(|domain| !domain.is_empty()).any(|domain| {
+        split_list(&self.allowed_domains).any(|domain| {
             let below = host.strip_suffix(domain).is_some_and(|front| front.ends_with('.') && front.len() > 1);
             domain == "*" || self.allow_bare_domains && host == domain || self.allow_subdomains && below
         })

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, MountTxn, fields, json as record};
+use holdfast_base::text::split_list;
 
 /// The folders of the records.
 pub(super) const TEAMS: &str = "teams/";
@@ -29,7 +30,7 @@ pub(super) async fn policies(txn: &mut dyn MountTxn, folder: &str, names: &[Stri
     let mut policies = Vec::new();
     for key in keys {
         let value = record::get::<Mapping>(txn, &key).await?.and_then(|mapping| mapping.value).unwrap_or_default();
-        policies.extend(value.split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from));
+        policies.extend(split_list(&value).map(String::from));
     }
     Ok(policies)
 }

@@ -8,6 +8,7 @@ use super::config::Config;
 use super::role::Role;
 use super::workspace::Settings;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_base::text::split_list;
 use holdfast_base::url::with_default_scheme;
 use holdfast_outbound::{Http, Request, TransportError};
 
@@ -67,7 +68,7 @@ impl Config {
             claims.insert(groups_claim.to_string(), fetched.clone());
         }
         if let (SECUREAUTH, Some(Value::String(text))) = (self.provider(), claims.get(groups_claim)) {
-            let groups = text.split(',').map(str::trim).filter(|group| !group.is_empty());
+            let groups = split_list(text);
             let groups = json!(groups.collect::<Vec<_>>());
             claims.insert(groups_claim.to_string(), groups);
         }

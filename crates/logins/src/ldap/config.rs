@@ -9,6 +9,7 @@ use super::{directory, filter, rotation};
 use crate::private_keys;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, MountTxn, TokenParams, json as record};
+use holdfast_base::text::split_list;
 use holdfast_config::template::{Function, Template};
 
 const KEY: &str = "config";
@@ -204,7 +205,7 @@ impl Config {
 
     fn check(&self) -> Result<()> {
         for (field, urls) in [("url", &self.url), ("rotation_url", &self.rotation_url)] {
-            for url in urls.split(',').map(str::trim).filter(|url| !url.is_empty()) {
+            for url in split_list(urls) {
                 directory::parse_url(url).map_err(|reason| Error::field(field, &reason))?;
             }
         }

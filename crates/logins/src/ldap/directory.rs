@@ -9,6 +9,7 @@ use super::config::Config;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Runtime, Stream};
+use holdfast_base::text::split_list;
 use holdfast_base::url::{UrlParts, split_port};
 use holdfast_outbound::budget::ListBudget;
 use holdfast_outbound::{TlsFiles, tls};
@@ -103,7 +104,7 @@ impl LdapConnection {
     /// If no server answers.
     pub(super) async fn connect(runtime: &Runtime, config: &Config) -> Result<LdapConnection> {
         let mut reasons = Vec::new();
-        for url in config.url.split(',').map(str::trim).filter(|url| !url.is_empty()) {
+        for url in split_list(&config.url) {
             match tokio::time::timeout(config.connection_timeout, LdapConnection::open(runtime, config, url)).await {
                 Ok(Ok(directory)) => return Ok(directory),
                 Ok(Err(reason)) => reasons.push(format!("{url}: {reason}")),

@@ -168,16 +168,18 @@ impl Recipients {
 /// # Errors
 /// If the file has another format, or contains a private key.
 pub fn read_key_file(file: &[u8]) -> Result<Vec<u8>> {
-    let armoured = file.windows(ARMOUR.len()).any(|part| part == ARMOUR);
+    let text = holdfast_base::text::decode_lossy(file);
+    let armoured = text.as_bytes().windows(ARMOUR.len()).any(|part| part == ARMOUR);
     let key = match file.first() {
-        Some(first) if is_binary(*first) => file.to_vec(),
+        // A byte order mark begins like a packet.
+        Some(first) if is_binary(*first) && holdfast_base::text::decode(file).is_err() => file.to_vec(),
         _ if armoured => {
             let mut key = Vec::new();
-            let read = Dearmor::new(file).read_to_end(&mut key);
+            let read = Dearmor::new(text.as_bytes()).read_to_end(&mut key);
             read.map_err(|error| PgpError::Malformed(error.to_string()))?;
             key
         }
-        _ => decode(&String::from_utf8_lossy(file))?,
+        _ => decode(&text)?,
     };
     check_first_packet(&key).map(|()| key)
 }

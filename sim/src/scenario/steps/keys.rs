@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use holdfast_base::text::split_list;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use toml::Spanned;
@@ -259,6 +260,15 @@ impl StepFields<'_, '_> {
             true => Ok(name.to_string()),
             false => Err(format!("no earlier step has `as = \"{name}\"`")),
         };
+        let known_list = |names: &str| match split_list(names).next() {
+            Some(_) => split_list(names).map(known).collect::<Result<_, _>>(),
+            None => Err("expected names after the colon, which earlier steps gave with `as`".to_string()),
+        };
+        let last = self.sites.node_count();
+        let choices = format!(
+            "expected all, leader, follower, any, quorum, one node from n1 to n{last}, a name that an earlier `as` gave, \
+             others:NAME,NAME or other:NAME,NAME"
+        );
         let who = |text: &str| match text {
             "all" => Ok(NodeSelector::All),
             "leader" => Ok(NodeSelector::Leader),
@@ -266,17 +276,11 @@ impl StepFields<'_, '_> {
             "any" => Ok(NodeSelector::Any),
             "quorum" => Ok(NodeSelector::Quorum),
             _ => match (text.split_once(':'), text.strip_prefix('n').and_then(|number| number.parse::<usize>().ok())) {
-                (Some(("others", names)), _) => {
-                    names.split(',').map(known).collect::<Result<_, _>>().map(NodeSelector::Others)
-                }
-                (Some(("other", names)), _) => {
-                    names.split(',').map(known).collect::<Result<_, _>>().map(NodeSelector::Other)
-                }
-                (_, Some(number)) if (1..=self.sites.node_count()).contains(&number) => {
-                    Ok(NodeSelector::Node(number - 1))
-                }
-                (_, Some(_)) => Err(format!("there is no node `{text}`")),
-                _ => known(text).map(NodeSelector::Bound),
+                (Some(("others", names)), _) => known_list(names).map(NodeSelector::Others),
+                (Some(("other", names)), _) => known_list(names).map(NodeSelector::Other),
+                (_, Some(number)) if (1..=last).contains(&number) => Ok(NodeSelector::Node(number - 1)),
+                (_, Some(_)) => Err(format!("there is no node `{text}`: {choices}")),
+                _ => known(text).map(NodeSelector::Bound).map_err(|error| format!("{error}: {choices}")),
             },
         };
         self.parser.parse_value(text, key, |text| match text.split_once('@').filter(|_| self.sites.is_multi_site()) {

@@ -179,7 +179,7 @@ async fn read_namespace_shares(context: &Context, given: &[String]) -> Result<BT
             Some(file) => {
                 let bytes = context.runtime.disk.read(Path::new(file)).await;
                 let bytes = bytes.map_err(|error| Failure::local(format!("Error reading {file}: {error}")))?;
-                keys.extend(String::from_utf8_lossy(&bytes).split_whitespace().map(Secret::from));
+                keys.extend(holdfast_base::text::decode_lossy(&bytes).split_whitespace().map(Secret::from));
             }
             None => keys.push(Secret::from(key)),
         }

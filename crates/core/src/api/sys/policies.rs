@@ -451,21 +451,14 @@ fn requested_expiry(request: &Request, now: UnixTime) -> Result<Option<UnixTime>
     };
     let expiration = match request.text(EXPIRATION.name)?.filter(|text| !text.is_empty()) {
         Some(text) => Some(
-            parse_time(&text).ok_or_else(|| wrong("\"expiration\": could not parse string as date and time".into()))?,
+            holdfast_base::time::parse_or_seconds(&text)
+                .map_err(|_| wrong("\"expiration\": could not parse string as date and time".into()))?,
         ),
         None => None,
     };
     match (ttl, expiration) {
         (Some(_), Some(_)) => Err(Error::invalid("cannot supply both 'expiration' and 'ttl' for policies")),
         (ttl, expiration) => Ok(expiration.or(ttl.map(|seconds| now.plus(Duration::from_secs(seconds))))),
-    }
-}
-
-/// Parses a time in RFC 3339 or in whole seconds since 1970.
-fn parse_time(text: &str) -> Option<UnixTime> {
-    match text.parse::<i64>() {
-        Ok(seconds) => seconds.checked_mul(1_000_000_000).map(UnixTime),
-        Err(_) => UnixTime::parse_rfc3339(text),
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "storage/raft/history/load",
         about: "A past state, from the backups of the schedules or from an undo file.",
         fields: &[
-            Field::new("time", FieldKind::Text, "A time (RFC 3339), or `latest`. Without a log archive, it selects the last snapshot before it."),
+            Field::new("time", FieldKind::Text, "A time with its zone, or `latest`. Without a log archive, it selects the last snapshot before it."),
             Field::new("undo_file", FieldKind::Text, "Instead of `time`: the name of an undo file on any node."),
             FORCE,
         ],

@@ -186,7 +186,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[
             Field::new("name", FieldKind::Text, "Name of the schedule."),
             Field::new("url", FieldKind::Text, "URL of a snapshot, in the form of `last_snapshot_url`."),
-            Field::new("time", FieldKind::Text, "Instead of `url`: a time in the log archive (RFC 3339), or `latest`."),
+            Field::new(
+                "time",
+                FieldKind::Text,
+                "Instead of `url`: a time in the log archive, with its zone, or `latest`.",
+            ),
             Field::new("timeline", FieldKind::Text, "Name of the timeline, if several have that time."),
             FORCE,
         ],

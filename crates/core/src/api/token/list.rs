@@ -131,10 +131,9 @@ impl TokenFilter {
     fn from_request(request: &Request, namespace: NamespaceId, now: UnixTime) -> Result<TokenFilter> {
         let time = |field: &str| -> Result<Option<UnixTime>> {
             let Some(text) = given_text(request, field)? else { return Ok(None) };
-            let time =
-                UnixTime::parse_rfc3339(&text).or_else(|| Some(now.plus(holdfast_base::duration::parse(&text)?)));
-            time.map(Some)
-                .ok_or_else(|| Error::field(field, "expected a time (RFC 3339), or a duration such as \"24h\""))
+            let time = holdfast_base::duration::parse(&text)
+                .map_or_else(|| holdfast_base::time::parse(&text), |duration| Ok(now.plus(duration)));
+            time.map(Some).map_err(|error| Error::field(field, &format!("{error}; or use a duration such as \"24h\"")))
         };
         Ok(TokenFilter {
             namespace,

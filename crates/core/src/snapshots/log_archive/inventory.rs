@@ -97,11 +97,12 @@ pub(crate) struct ReplayPlan {
 
 impl RestoreTarget {
     pub(crate) fn parse(text: &str) -> Result<RestoreTarget> {
-        match UnixTime::parse_rfc3339(text) {
-            Some(time) => Ok(RestoreTarget::Time(time)),
-            None if text == "latest" => Ok(RestoreTarget::Latest),
-            None => Err(Error::invalid("the time must be `latest`, or have a zone as in 2026-03-01T10:15:00Z")),
+        if text == "latest" {
+            return Ok(RestoreTarget::Latest);
         }
+        holdfast_base::time::parse(text)
+            .map(RestoreTarget::Time)
+            .map_err(|error| Error::invalid(format!("{error}; or use `latest`")))
     }
 }
 

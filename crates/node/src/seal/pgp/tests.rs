@@ -161,7 +161,10 @@ fn files_may_have_any_form() {
             lines.join("\n")
         )
     };
-    for file in [binary.clone(), armoured("PUBLIC KEY BLOCK").into_bytes(), (lines.join("\n") + "\n").into_bytes()] {
+    let utf16 = format!("\u{feff}{}", armoured("PUBLIC KEY BLOCK")).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for file in
+        [binary.clone(), utf16, armoured("PUBLIC KEY BLOCK").into_bytes(), (lines.join("\n") + "\n").into_bytes()]
+    {
         assert_eq!(read_key_file(&file).as_ref(), Ok(&binary));
     }
     let private = read_key_file(keys["private"].as_bytes()).expect_err("it stays where it is").to_string();

@@ -11,6 +11,7 @@ use super::{Finding, Status};
 use crate::cli::commands::pki::issuer::{Issuer, has_signed, is_root, pem_to_der};
 use crate::client::ApiSecret;
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::text::split_list;
 
 type Findings = Result<Vec<Finding>, Finding>;
 
@@ -274,9 +275,7 @@ async fn check_audit_visibility(mount: &Mount, settings: &Settings) -> Findings 
 /// Returns the strings of a list, or of a text with commas.
 fn string_list(value: Option<&Value>) -> Vec<String> {
     match value {
-        Some(Value::String(text)) => {
-            text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect()
-        }
+        Some(Value::String(text)) => split_list(text).map(String::from).collect(),
         Some(Value::Array(values)) => values.iter().filter_map(Value::as_str).map(String::from).collect(),
         _ => Vec::new(),
     }

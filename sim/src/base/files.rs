@@ -1,0 +1,18 @@
+//! Reads the user's text files, in the encodings that the server accepts. An error begins with the path.
+
+use std::path::Path;
+
+use holdfast_base::text;
+
+pub fn read_text(path: &Path) -> Result<String, String> {
+    text::decode(&read(path)?).map(String::from).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Reads a log or a trace, which a few damaged bytes do not make useless.
+pub fn read_log(path: &Path) -> Result<String, String> {
+    Ok(text::decode_lossy(&read(path)?).into_owned())
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
+}
