@@ -88,13 +88,18 @@ await runCases({
   async "a schedule of snapshots is created and changed"(page) {
     await open(page, "snapshots/");
     await follow(page, "Add a schedule");
-    await submit(page, "Add", { Name: "hourly", "Path prefix": mkdtempSync(`${tmpdir()}/snapshots-`) });
+    await submit(page, "Add", {
+      Name: "hourly",
+      "Path prefix": mkdtempSync(`${tmpdir()}/snapshots-`),
+      "Archive interval": "1m",
+    });
+    await text(page, "this server keeps its snapshots in memory");
     await follow(page, "hourly");
     await submit(page, "Save", { Interval: "1h" });
     await text(page, "Saved.");
     await check(page, "schedule");
-    const { interval, retain } = await read("sys/storage/raft/snapshot-auto/config/hourly");
-    same([interval, retain], [3600, 28]);
+    const { interval, retain, archive_interval } = await read("sys/storage/raft/snapshot-auto/config/hourly");
+    same([interval, retain, archive_interval], [3600, 28, 60]);
     await breadcrumb(page, "Snapshots");
     await confirm(page, "Delete");
     await text(page, "There is no schedule yet.");

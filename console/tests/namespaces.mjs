@@ -6,6 +6,9 @@ import {
   breadcrumb,
   CONSOLE,
   check,
+  click,
+  confirm,
+  copied,
   destroy,
   discard,
   field,
@@ -14,6 +17,7 @@ import {
   menu,
   open,
   runCases,
+  signIn,
   submit,
   text,
   tokenFor,
@@ -52,6 +56,48 @@ await runCases({
     await breadcrumb(page, "root");
     await destroy(page, "Delete", "zürich", page.getByRole("row", { name: /zürich/ }));
     await text(page, "The namespace was deleted.");
+  },
+
+  async "an operator locks a namespace and unlocks it with the key"(page) {
+    await api("POST", "sys/namespaces/suspect", {});
+    await open(page, "namespaces/");
+    const row = page.getByRole("row", { name: /suspect/ });
+    await confirm(page, "Lock", row);
+    await row.getByText("locked", { exact: true }).waitFor();
+    await assert.rejects(api("GET", "suspect/sys/mounts"), /locked/);
+    const key = await copied(page, "suspect");
+    await click(row, "Unlock suspect/");
+    await submit(page, "Unlock", { "Unlock key": "wrong" });
+    await text(page, /incorrect unlock key/i);
+    await check(page, "locked-namespace");
+    await submit(page, "Unlock", { "Unlock key": key });
+    await text(page, "The namespace was unlocked.");
+    assert.equal(await row.getByText("locked", { exact: true }).count(), 0);
+    await api("GET", "suspect/sys/mounts");
+  },
+
+  async "bookmarks of Vault's console open the same object"(page) {
+    await api("POST", "secret/data/team/a b", { data: { marked: "1" } });
+    await page.goto(`${CONSOLE}vault/secrets/secret/kv/team%2Fa%20b/details?version=1`);
+    await signIn(page);
+    await text(page, "marked");
+    for (const [bookmark, place] of [
+      ["", ""],
+      ["auth?with=userpass", "#/"],
+      ["dashboard?namespace=shop", "#/?namespace=shop"],
+      ["secrets/secret/kv/list/team/", "#/secrets/secret/team/"],
+      ["secrets-engines/secret/kv/list", "#/secrets/secret/"],
+      ["secrets/kv/show/a/b?namespace=shop", "#/secrets/kv/a/b?namespace=shop"],
+      ["secrets/pki/pki/overview", "#/secrets/pki/"],
+      ["policy/acl/default/edit", "#/policies/default"],
+      ["access", "#/logins/"],
+      ["access/userpass/item/user", "#/logins/userpass/"],
+      ["access/leases/list/auth", "#/leases/"],
+      ["storage/raft", "#/cluster/"],
+    ]) {
+      const response = await fetch(`${CONSOLE}vault/${bookmark}`, { redirect: "manual" });
+      assert.equal(response.headers.get("location"), `/ui/${place}`, bookmark);
+    }
   },
 
   async "the same page shows only the data of its namespace"(page) {

@@ -20,6 +20,7 @@ use holdfast_config::Config;
 use holdfast_config::listener::Tls;
 use holdfast_config::storage::Pem;
 use holdfast_core::request::pipeline;
+use holdfast_core::snapshots::note_memory_disk;
 use holdfast_raft::state::EngineKind;
 
 // The files of `-dev-tls`, with the names that scripts expect.
@@ -66,6 +67,7 @@ pub(super) async fn serve(
     }
     first.http.set_request_log(requests_level);
     first.core().set_administrative_namespace(&administrative.unwrap_or_default());
+    note_memory_disk(first.core());
     first.accept_clients();
     let mut nodes = vec![first];
     for (config, own) in others {
@@ -73,6 +75,7 @@ pub(super) async fn serve(
         nodes.push(node.map_err(|error| error.to_string())?);
     }
     for node in &nodes[1..] {
+        note_memory_disk(node.core());
         unseal(node.core(), &secrets.share).await?;
     }
     wait_for_voters(&nodes).await;
@@ -299,6 +302,9 @@ fn print_banner(nodes: &[Node], product: &str, ca: Option<&Path>, secrets: &DevC
     let scheme = if ca.is_some() { "https" } else { "http" };
     print_line(&startup_line(product));
     print_line("    For development only: all data is in memory and is lost when the server stops.\n");
+    if nodes.len() > 1 {
+        print_line("    The files of audit devices are in memory too: use file_path=stdout to see the entries.\n");
+    }
     for (number, node) in nodes.iter().enumerate() {
         for address in node.addresses().into_iter().take(1).flatten() {
             print_line(&format!("    Node {}: {scheme}://{address}", number + 1));

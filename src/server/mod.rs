@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 
 use crate::core::Core;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
@@ -76,7 +76,7 @@ pub struct Node {
     tasks: Vec<tokio::task::JoinHandle<()>>,
     runtime: Runtime,
     environment: build::Environment,
-    pod: Option<Arc<registration::Pod>>,
+    registration: Option<registration::Registration>,
     self_init: Arc<self_init::SelfInit>,
     journal: JournalTasks,
     is_draining: Arc<AtomicBool>,
@@ -178,6 +178,9 @@ impl Node {
         let mut settings = build::core_settings(&config);
         settings.audit.stand_in = audit_override::load_device(&config, &data).await;
         let core = Core::new(runtime.clone(), settings, raft.clone(), Barrier::new(), metrics.clone());
+        if config.storage.kind == StorageKind::Inmem {
+            holdfast_core::snapshots::note_memory_disk(&core);
+        }
         let (syncs, recorder) = (metrics.clone(), Arc::clone(&core.journal));
         raft.observe_syncs(move |took| {
             syncs.observe_fsync(took);
@@ -250,9 +253,20 @@ impl Node {
         if !config.storage.auto_join.is_empty() {
             tasks.push(tokio::spawn(targets.clone().run()));
         }
-        let pod = registration::find_pod(&config, &runtime, &environment.0).await.map(Arc::new);
-        tasks.extend(pod.clone().map(|pod| tokio::spawn(pod.keep_labels_current(core.clone()))));
-        Ok(Node { core, raft, http, forwards, tasks, runtime, environment, pod, self_init, journal, is_draining })
+        let registration = registration::Registration::start(&config, &core, &environment.0, &is_draining).await;
+        Ok(Node {
+            core,
+            raft,
+            http,
+            forwards,
+            tasks,
+            runtime,
+            environment,
+            registration,
+            self_init,
+            journal,
+            is_draining,
+        })
     }
 
     /// Accepts clients, including those that have connected since the start.
@@ -337,21 +351,19 @@ impl Node {
     }
 
     /// Transfers the leadership, completes running requests, and stops Raft.
-    pub async fn shutdown(self) {
+    pub async fn shutdown(mut self) {
         self.journal.record_stopping();
         let writer = self.hand_over().await;
         // Other members then look for the new leader.
         self.raft.transport().decline(MessageKind::Forward);
-        tokio::join!(self.http.shutdown(DRAIN), self.forwards.drain(DRAIN));
+        let leave = OptionFuture::from(self.registration.take().map(registration::Registration::leave));
+        tokio::join!(self.http.shutdown(DRAIN), self.forwards.drain(DRAIN), leave);
         tokio::join!(self.core.drain_audit(AUDIT_DRAIN), flush_before_exit(&self.core, writer));
         self.journal.stop().await;
         for task in &self.tasks {
             task.abort();
         }
         self.core.node.stop();
-        if let Some(pod) = &self.pod {
-            pod.mark_inactive().await;
-        }
         // A disk that does not answer must not delay the exit: acknowledged writes are on disk.
         if tokio::time::timeout(DRAIN, self.raft.stop()).await.is_err() {
             tracing::warn!("stopping without closing the log, since the disk does not answer");

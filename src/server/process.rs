@@ -252,7 +252,7 @@ pub(super) fn print_line(line: &str) {
 
 /// Logs the warnings of the configuration.
 pub(super) fn log_config_warnings(config: &Config) {
-    for warning in &config.warnings {
+    for warning in config.warnings.iter().chain(&config.consequences) {
         tracing::warn!("{warning}");
     }
     if !config.later.is_empty() {

@@ -111,7 +111,7 @@ pub(super) fn strip_config(config: &mut Config) {
     config.storage.retry_join.clear();
     config.storage.auto_join.clear();
     config.audit.clear();
-    (config.node_key_path, config.service_registration) = (None, None);
+    (config.node_key_path, config.service_registration, config.consul) = (None, None, None);
     let telemetry = &mut config.telemetry;
     (telemetry.statsite_address, telemetry.statsd_address, telemetry.dogstatsd_addr) = (None, None, None);
     telemetry.otlp = None;

@@ -1,25 +1,29 @@
 // The namespaces above and below the open one.
 
-import { call, isDenied, list, read, withWarnings } from "../api";
+import { useState } from "preact/hooks";
+import { call, isDenied, type Listing, list, read, withWarnings } from "../api";
 import { ActionButton, Form, NameForm } from "../components/actions";
-import { Field } from "../components/controls";
-import { Card, Empty, PageHead } from "../components/layout";
+import { Button, Field } from "../components/controls";
+import { Badge, Card, Empty, PageHead } from "../components/layout";
 import { Loading, Messages } from "../components/messages";
 import { FilteredTable } from "../components/table";
-import { useAction, useInputs, useLoaded } from "../hooks";
+import { Secrets } from "../components/values";
+import { type Action, useAction, useInputs, useLoaded } from "../hooks";
 import { go, type Link, link } from "../location";
 import { namespacePath, namespaces } from "../namespace";
 import { usePermissions } from "../permissions";
 
 const PATH = "sys/namespaces/";
+const LOCK = `${PATH}api-lock/lock/`;
+const UNLOCK = `${PATH}api-lock/unlock/`;
 
 // A token that may not list all children still gets those that its policies reach.
-async function listChildren(): Promise<string[]> {
+async function listChildren(): Promise<Listing> {
   try {
-    return (await list(PATH)).keys;
+    return await list(PATH);
   } catch (error) {
     if (!isDenied(error)) throw error;
-    return (await read<{ keys?: string[] } | null>("sys/internal/ui/namespaces"))?.keys ?? [];
+    return { keys: (await read<{ keys?: string[] } | null>("sys/internal/ui/namespaces"))?.keys ?? [] };
   }
 }
 
@@ -35,10 +39,18 @@ export function Namespaces() {
   const children = useLoaded("children", listChildren);
   const [form, bind] = useInputs({ name: "" });
   const [action, permissions, trail] = [useAction(), usePermissions(), ancestorLinks()];
+  // The keys of the locks that this page has set, by the name of their namespace.
+  const [unlockKeys, setUnlockKeys] = useState<[string, string][]>([]);
+  const [unlocking, setUnlocking] = useState<string>();
+  const unlocked = async (name: string) => {
+    await children.reload();
+    setUnlockKeys((all) => all.filter(([other]) => other !== name));
+    setUnlocking(undefined);
+  };
   const create = async () => {
     const name = form.name.trim();
     if (name.includes("/")) throw new Error("A name must not contain a slash.");
-    if (children.value?.includes(`${name}/`)) throw new Error("This namespace exists already.");
+    if (children.value?.keys.includes(`${name}/`)) throw new Error("This namespace exists already.");
     const answer = await call("POST", `${PATH}${name}`, {});
     await children.reload();
     bind("name").onChange("");
@@ -52,13 +64,34 @@ export function Namespaces() {
       return "The namespace was deleted.";
     };
     const question = `Delete ${namespace} with all its secrets? Its tokens and credentials stop working.`;
+    const lock = async () => {
+      const { data } = await call<{ unlock_key: string }>("POST", `${LOCK}${name}`, {});
+      setUnlockKeys((all) => [...all.filter(([other]) => other !== name), [name, data.unlock_key]]);
+      await children.reload();
+      return "The namespace was locked.";
+    };
+    // Without the permission to list, the state is unknown.
+    const isLocked = children.value?.key_info?.[key]?.locked;
     return [
-      <a key="name" href={link("secrets/", { namespace })}>
-        {key}
-      </a>,
-      !name.includes("/") && permissions.allows("delete", `${PATH}${name}`) && (
-        <ActionButton key="delete" label="Delete" question={question} name={name} action={action} task={remove} />
-      ),
+      <span key="name">
+        <a href={link("secrets/", { namespace })}>{key}</a> {isLocked === true && <Badge tone="bad">locked</Badge>}
+      </span>,
+      <div key="actions" class="row">
+        {isLocked !== true && permissions.allows("update", `${LOCK}${name}`) && (
+          <ActionButton
+            label="Lock"
+            question={`Lock ${namespace}? All requests to it and to the namespaces below it fail.`}
+            action={action}
+            task={lock}
+          />
+        )}
+        {isLocked !== false && permissions.allows("update", `${UNLOCK}${name}`) && (
+          <Button label="Unlock" of={key} onClick={() => setUnlocking(name)} />
+        )}
+        {!name.includes("/") && permissions.allows("delete", `${PATH}${name}`) && (
+          <ActionButton label="Delete" question={question} name={name} action={action} task={remove} />
+        )}
+      </div>,
     ];
   };
   return (
@@ -74,12 +107,18 @@ export function Namespaces() {
         <FilteredTable
           label="Namespaces"
           head={["Namespace", "Actions"]}
-          items={children.value?.toSorted() ?? []}
+          items={children.value?.keys.toSorted() ?? []}
           text={(key) => key}
           row={row}
           empty={children.value && <Empty title="There are no namespaces here." />}
         />
       </Card>
+      {unlockKeys.length > 0 && (
+        <Card title="Unlock keys" about="Store each key now: the server does not show it again.">
+          <Secrets secrets={unlockKeys} />
+        </Card>
+      )}
+      {unlocking && <Unlock key={unlocking} name={unlocking} outcome={action} onDone={() => unlocked(unlocking)} />}
       {permissions.allowsSome("write", `${PATH}{name}`) && (
         <Card title="New namespace">
           <Form submit="Create" onSubmit={create}>
@@ -93,5 +132,27 @@ export function Namespaces() {
         onName={(path) => go("secrets/", { namespace: namespacePath(path) })}
       />
     </>
+  );
+}
+
+// The form goes away after its success, so `outcome` shows the message.
+function Unlock({ name, outcome, onDone }: { name: string; outcome: Action; onDone: () => Promise<void> }) {
+  const [form, bind] = useInputs({ unlock_key: "" });
+  const unlock = async () => {
+    const answer = await call("POST", `${UNLOCK}${name}`, { unlock_key: form.unlock_key.trim() });
+    await onDone();
+    outcome.run(async () => withWarnings("The namespace was unlocked.", answer));
+  };
+  return (
+    <Card title={`Unlock ${name}/`}>
+      <Form submit="Unlock" onSubmit={unlock}>
+        <Field
+          label="Unlock key"
+          kind="password"
+          hint="A token from above with sudo needs no key."
+          {...bind("unlock_key")}
+        />
+      </Form>
+    </Card>
   );
 }

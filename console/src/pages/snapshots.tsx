@@ -19,7 +19,8 @@ import { go, type Location, link } from "../location";
 import { usePermissions } from "../permissions";
 
 const SCHEDULES = "sys/storage/raft/snapshot-auto";
-const PROPOSAL = { interval: "6h", retain: "28", storage_type: "local", local_max_space: "10000000000" };
+// `retain` limits the space. A limit in bytes would exclude an archive interval.
+const PROPOSAL = { interval: "6h", retain: "28", storage_type: "local", local_max_space: "0" };
 
 export function Snapshots({ at }: { at: Location }) {
   const action = useAction();
@@ -70,6 +71,7 @@ interface Status {
   name: string;
   last_snapshot_end?: string | null;
   last_snapshot_error?: string;
+  last_snapshot_warning?: string;
   next_snapshot_start?: string | null;
   verify_status?: "verified" | "failed" | "not verified" | "off";
   verify_error?: string;
@@ -102,7 +104,7 @@ function Schedules() {
       <NameLink key="name" base="snapshots/" name={name} />,
       time(status.last_snapshot_end ?? "none yet"),
       time(status.next_snapshot_start ?? ""),
-      status.last_snapshot_error,
+      status.last_snapshot_error || status.last_snapshot_warning,
       <SelfCheck key="check" {...status} />,
       permissions.allows("delete", `${SCHEDULES}/config/${name}`, { sudo: true }) && (
         <ActionButton
@@ -115,7 +117,7 @@ function Schedules() {
       ),
     ];
   };
-  const head = ["Name", "Last success", "Next", "Last error", "Self-check", "Actions"];
+  const head = ["Name", "Last success", "Next", "Problem", "Self-check", "Actions"];
   const empty = <Empty title="There is no schedule yet.">Add one, so that there is always a recent snapshot.</Empty>;
   const add = permissions.allowsSome("write", `${SCHEDULES}/config/{name}`, { sudo: true }) && (
     <LinkButton label="Add a schedule" href={link("snapshots/", { create: "yes" })} />

@@ -23,6 +23,8 @@ pub mod auto_join;
 mod check;
 #[doc(hidden)]
 pub mod compat;
+mod consequences;
+pub mod consul;
 mod error;
 pub mod initialize;
 pub mod kubeconfig;
@@ -104,6 +106,8 @@ pub struct Config {
     pub directories: Vec<PathBuf>,
     /// The service at which the node registers its role.
     pub service_registration: Option<ServiceRegistration>,
+    /// The node's entry in Consul. [`ServiceRegistration`] is a closed type, so it lacks this kind.
+    pub consul: Option<consul::ConsulRegistration>,
     /// True to serve the web console.
     pub ui: bool,
     pub telemetry: Telemetry,
@@ -121,6 +125,8 @@ pub struct Config {
     pub administrative_namespace: Option<String>,
     /// Known keys without an effect.
     pub later: Vec<String>,
+    /// For each of these keys that changes what users get: its place, and what happens instead.
+    pub consequences: Vec<String>,
     /// Warnings to log at the start.
     pub warnings: Vec<String>,
 }
@@ -444,7 +450,7 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
     let seals = seal::read(&top, env, &mut notes)?;
     let initialize = initialize::read(&top, env, &storage, &seals, &mut notes)?;
     let audit = audit::read(&top, &mut notes)?;
-    let service_registration = registration::read(&top, env, &mut notes)?;
+    let (service_registration, consul) = registration::read(&top, env, &mut notes)?;
     let log = logging::read(&top, env)?;
     let telemetry = telemetry::read(&top, &mut notes)?;
     let mut api_addr = top.url("api_addr")?;
@@ -500,6 +506,7 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
         allow_audit_log_prefixing: top.flag("allow_audit_log_prefixing")?.unwrap_or(false),
         directories: sources.iter().filter_map(|source| Some(Path::new(&source.file).parent()?.into())).collect(),
         service_registration,
+        consul,
         ui: top.flag("ui")?.unwrap_or(false),
         telemetry,
         tls_auto_reload,
@@ -509,13 +516,15 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
         shutdown_delay: process::read_shutdown_delay(&top, env, &mut notes)?,
         administrative_namespace: process::read_administrative_namespace(&top, &mut notes),
         later: Vec::new(),
+        consequences: Vec::new(),
         warnings: Vec::new(),
     };
     check::check_lease_ttls(&top, &config)?;
     top.ignore_keys(LATER);
     top.ignore_flags(LATER_FLAGS)?;
+    notes.consequences.extend(consequences::find(&top, consequences::TOP_LEVEL));
     top.finish(&mut notes)?;
-    (config.later, config.warnings) = (notes.ignored_keys, notes.warnings);
+    (config.later, config.consequences, config.warnings) = (notes.ignored_keys, notes.consequences, notes.warnings);
     Ok(config)
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::address::HostPort;
+use crate::consequences;
 use crate::error::ConfigError;
 use crate::response_headers;
 pub use crate::response_headers::StatusPattern;
@@ -247,6 +248,7 @@ pub(crate) fn read(
     }
     section.ignore_keys(LATER);
     section.ignore_flags(LATER_FLAGS)?;
+    notes.consequences.extend(consequences::find(&section, consequences::LISTENER));
     section.finish(notes)?;
     // The error is reported after unknown keys, because one of them may be the missing key with a typing mistake.
     listener.tls = tls?;

@@ -12,7 +12,7 @@ pub(crate) const SHUTDOWN_DELAY: &str = "shutdown_delay";
 const SHUTDOWN_DELAY_MAX: Duration = Duration::from_secs(600);
 
 /// Earlier releases start with any value of these keys, so a wrong one is only a warning.
-fn warn<T>(read: Result<T, ConfigError>, consequence: &str, notes: &mut ConfigWarnings) -> Option<T> {
+pub(crate) fn warn<T>(read: Result<T, ConfigError>, consequence: &str, notes: &mut ConfigWarnings) -> Option<T> {
     read.map_err(|error| notes.warnings.push(format!("{error}; {consequence}"))).ok()
 }
 

@@ -154,13 +154,11 @@ const PKCS11: &[OptionSpec] = &[
     ("generate_key", &["*HSM_GENERATE_KEY"], &[]),
     ("force_rw_session", &["*HSM_FORCE_RW_SESSION"], &[]),
     ("max_parallel", &["*HSM_MAX_PARALLEL"], &[]),
-    // Vault needs these for mechanisms without authentication, and for its oldest data.
-    ("hmac_key_label", &[], &[]),
-    ("hmac_key_id", &[], &[]),
-    ("hmac_mechanism", &[], &[]),
-    ("default_key_label", &[], &[]),
-    ("default_hmac_key_label", &[], &[]),
 ];
+
+/// Known keys without an effect. Vault needs them for mechanisms without authentication, and for its oldest data.
+const PKCS11_LATER: &[&str] =
+    &["default_hmac_key_label", "default_key_label", "hmac_key_id", "hmac_key_label", "hmac_mechanism"];
 
 /// Options of every type.
 const COMMON: &[&str] = &[
@@ -233,6 +231,9 @@ fn read_stanza(
     let keys: Vec<&'static str> =
         kind.option_specs().iter().map(|(key, ..)| *key).chain(COMMON.iter().copied()).collect();
     let options = section.options(&keys)?;
+    if kind == SealKind::Pkcs11 {
+        section.ignore_keys(PKCS11_LATER);
+    }
     section.finish(notes)?;
     Ok(SealStanza { kind, name, priority: u32::try_from(priority).unwrap_or(0), disabled, options })
 }

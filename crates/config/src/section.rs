@@ -24,6 +24,8 @@ pub(crate) struct Source {
 pub(crate) struct ConfigWarnings {
     /// Known keys without an effect.
     pub ignored_keys: Vec<String>,
+    /// What users get instead, for the keys in [`crate::consequences`].
+    pub consequences: Vec<String>,
     pub warnings: Vec<String>,
 }
 

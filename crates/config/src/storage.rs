@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::address::Url;
 use crate::auto_join::{self, AutoJoin, Provider};
+use crate::consequences;
 use crate::error::ConfigError;
 use crate::section::{ConfigWarnings, Environment, Section};
 
@@ -130,16 +131,20 @@ pub(crate) fn read(
     let Some((label, section)) = Section::last_block(stanzas)? else {
         return Err(ConfigError::Whole("no storage stanza: add storage \"raft\" { path = \"...\" }".to_string()));
     };
-    let kind =
-        match label {
-            "raft" => StorageKind::Raft,
-            "file" => StorageKind::File,
-            "inmem" => StorageKind::Inmem,
-            _ => return Err(section.block_error(
-                "this type is not supported: raft, file or inmem. To keep the data of a Vault, move it to Raft with \
-             `vault operator migrate`, and convert a snapshot with `holdfast migrate from-snapshot`",
-            )),
-        };
+    let kind = match label {
+        "raft" => StorageKind::Raft,
+        "file" => StorageKind::File,
+        "inmem" => StorageKind::Inmem,
+        _ => {
+            let mut message = "this type is not supported: raft, file or inmem. To keep the data of a Vault, move it \
+                    to Raft with `vault operator migrate`, and convert a snapshot with `holdfast migrate from-snapshot`"
+                .to_string();
+            if label == "consul" && !matches!(section.flag("disable_registration"), Ok(Some(true))) {
+                message.push_str(". To keep the nodes in Consul's DNS, add service_registration \"consul\"");
+            }
+            return Err(section.block_error(&message));
+        }
+    };
     let mut storage = Storage { kind, path: section.path("path")?, ..Storage::inmem() };
     if kind == StorageKind::Raft {
         read_raft(&mut storage, &section, env, notes)?;
@@ -198,6 +203,7 @@ fn read_raft(
     }
     section.duration("raft_log_verification_interval")?;
     section.ignore_keys(LATER);
+    notes.consequences.extend(consequences::find(section, consequences::RAFT));
     read_join_blocks(storage, section, notes)
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::address::HostPort;
+use crate::consequences;
 use crate::error::ConfigError;
 use crate::options::Options;
 use crate::section::{ConfigWarnings, Section};
@@ -139,6 +140,7 @@ pub(crate) fn read(top: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Tele
     }
     section.ignore_flags(LATER)?;
     section.ignore_keys(OTHERS);
+    notes.consequences.extend(consequences::find(&section, consequences::TELEMETRY));
     section.finish(notes)?;
     Ok(telemetry)
 }

@@ -27,6 +27,7 @@ pub mod request;
 mod rollback;
 pub mod snapshots;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -107,6 +108,8 @@ pub struct CoreInner {
     pub(crate) traffic: RequestTracking,
     /// The canonical `administrative_namespace_path`.
     pub(crate) administrative_namespace: OnceLock<String>,
+    /// See [`snapshots::note_memory_disk`].
+    pub(crate) has_memory_disk: AtomicBool,
     pub journal: Arc<journal::recorder::Recorder>,
 }
 
@@ -176,6 +179,7 @@ impl Core {
                 loaded_snapshot: snapshots::loaded::SnapshotSlot::default(),
                 traffic: RequestTracking::default(),
                 administrative_namespace: OnceLock::new(),
+                has_memory_disk: AtomicBool::new(false),
                 journal,
             }
         });

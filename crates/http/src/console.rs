@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Path, RawQuery, State};
+use axum::extract::{Path, State};
+use axum::http::Uri;
 use axum::routing::get;
 
 use crate::app::to_http_response;
@@ -33,10 +34,14 @@ pub(crate) fn routes() -> Router<Arc<Service>> {
     Router::new()
         .route("/", get(to_console))
         .route("/ui", get(to_console))
+        .route("/ui/vault", get(to_console))
+        .route("/ui/vault/", get(to_console))
         .route(
             "/ui/vault/{*path}",
-            get(|State(service): State<Arc<Service>>, Path(path): Path<String>, RawQuery(query): RawQuery| async move {
-                to_http_response(&service, serve_vault_path(&path, &query.unwrap_or_default()))
+            get(|State(service): State<Arc<Service>>, Path(path): Path<String>, uri: Uri| async move {
+                let (encoded, query) = (uri.path().trim_start_matches("/ui/vault/"), uri.query().unwrap_or_default());
+                let reply = serve_vault_path(&path, query).unwrap_or_else(|| redirect_bookmark(encoded, query));
+                to_http_response(&service, reply)
             }),
         )
         .route("/ui/", get(|State(service): State<Arc<Service>>| async move { to_http_response(&service, serve_file("index.html")) }))
@@ -49,19 +54,50 @@ pub(crate) fn routes() -> Router<Arc<Service>> {
 }
 
 /// Serves the paths of Vault's console that other programs know.
-fn serve_vault_path(path: &str, query: &str) -> Reply {
+fn serve_vault_path(path: &str, query: &str) -> Option<Reply> {
     let segments: Vec<&str> = path.split('/').collect();
-    match segments.as_slice() {
+    Some(match segments.as_slice() {
         // OIDC providers redirect users here after a login.
         ["auth", _, ..] => Reply::redirect("", &format!("/ui/?{query}")),
         // OpenID Connect clients of this server send users here for the login. The page sends passwords below this path.
-        [namespace @ .., "identity", "oidc", "provider", _, "authorize"]
-            if namespace.iter().all(|name| check_name(name).is_ok()) =>
-        {
-            serve_file("authorize.html")
+        [namespace @ .., "identity", "oidc", "provider", _, "authorize"] => {
+            match namespace.iter().all(|name| check_name(name).is_ok()) {
+                true => serve_file("authorize.html"),
+                false => Refusal::NoSuchPath.reply(""),
+            }
         }
-        _ => Refusal::NoSuchPath.reply(""),
-    }
+        _ => return None,
+    })
+}
+
+/// Redirects an address of Vault's console to the page with the same object, or else to the nearest list. The segments
+/// stay percent-encoded: Vault encodes the slashes in a name, and our console decodes each segment.
+fn redirect_bookmark(path: &str, query: &str) -> Reply {
+    let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+    let folder = |segments: &[&str]| segments.iter().flat_map(|segment| [*segment, "/"]).collect::<String>();
+    let page = match segments.as_slice() {
+        ["secrets" | "secrets-engines", mount, rest @ ..] => match rest {
+            ["kv", "list", names @ ..] | ["list", names @ ..] => format!("secrets/{mount}/{}", folder(names)),
+            ["kv", "create" | "configuration"] => format!("secrets/{mount}/"),
+            ["kv", name, ..] => format!("secrets/{mount}/{name}"),
+            ["show" | "edit", names @ ..] => format!("secrets/{mount}/{}", names.join("/")),
+            _ => format!("secrets/{mount}/"),
+        },
+        ["policy", "acl", name, ..] => format!("policies/{name}"),
+        ["policies" | "policy", ..] => "policies/".into(),
+        ["access", "identity" | "mfa" | "oidc", ..] => "identity/".into(),
+        ["access", page @ ("leases" | "namespaces"), ..] => format!("{page}/"),
+        ["access", "token", ..] => "tokens/".into(),
+        ["access", mount @ ..] => format!("logins/{}", folder(mount.get(..1).unwrap_or_default())),
+        ["settings", "auth", ..] => "logins/".into(),
+        ["storage", "raft", "restore"] => "snapshots/".into(),
+        ["storage", ..] | ["settings", "seal"] => "cluster/".into(),
+        ["replication", ..] => "sites/".into(),
+        ["tools", ..] => "tools/".into(),
+        _ => String::new(),
+    };
+    let namespace = query.split('&').find(|pair| pair.starts_with("namespace="));
+    Reply::redirect("", &format!("/ui/#/{page}{}", namespace.map(|pair| format!("?{pair}")).unwrap_or_default()))
 }
 
 fn serve_file(name: &str) -> Reply {
@@ -82,7 +118,7 @@ mod tests {
     fn the_login_page_is_served_below_a_namespace() {
         for (namespace, status) in [("", 200), ("a/", 200), ("a/x/", 200), ("a//", 404), ("sys/", 404)] {
             let path = format!("{namespace}identity/oidc/provider/default/authorize");
-            assert_eq!(serve_vault_path(&path, "").status, status, "{path}");
+            assert_eq!(serve_vault_path(&path, "").unwrap().status, status, "{path}");
         }
     }
 

@@ -30,8 +30,18 @@ const WORKLOAD_IDENTITY: Field = Field::unsupported(
 pub(crate) const ENTERPRISE_FIELDS: &[Field] = &[
     WORKLOAD_IDENTITY,
     Field::unsupported("rotation_window", "is not supported: call rotate-root when you want a rotation"),
-    Field::new("identity_token_ttl", FieldKind::Duration, "Accepted, without effect.").deprecated(),
-    Field::new("disable_automated_rotation", FieldKind::Flag, "Accepted, without effect.").deprecated(),
+    Field::new(
+        "identity_token_ttl",
+        FieldKind::Duration,
+        "Not needed: it applies only with identity_token_audience, which is refused.",
+    )
+    .deprecated(),
+    Field::new(
+        "disable_automated_rotation",
+        FieldKind::Flag,
+        "Not needed: the server never rotates this credential by itself.",
+    )
+    .deprecated(),
 ];
 
 /// Returns the reply to a question. It contains the question, because the settings may change before the request runs again.

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
+use crate::server::registration::consul::Agent;
 use crate::server::self_init::lint::lint_plan;
 use crate::server::self_init::sources::find_unreadable_sources;
 use holdfast_base::runtime::Runtime;
@@ -119,7 +120,10 @@ pub async fn diagnose(
             "audit" => audit::check_devices(runtime, &config, &mut report).await,
             "tls" => certificate::check_listeners(runtime, &config, &mut report).await,
             "listen" => network::check_ports(runtime, &config, &mut report).await,
-            "peers" => network::check_peers(runtime, &config, environment, &mut report).await,
+            "peers" => {
+                network::check_peers(runtime, &config, environment, &mut report).await;
+                check_consul(runtime, &config, &mut report).await;
+            }
             "sites" => replication::check_dr_connection(runtime, &config, environment, &mut report).await,
             _ => seal::check_seal_services(runtime, &config, environment, &mut report).await,
         }
@@ -140,6 +144,9 @@ async fn check_configuration(
             for warning in &config.warnings {
                 report.warning("config", warning, "change the configuration accordingly, unless this is intended");
             }
+            for consequence in &config.consequences {
+                report.warning("config", consequence, "check whether clients or operators rely on this key");
+            }
             if !config.later.is_empty() {
                 let message = format!("these keys have no effect in this version: {}", config.later.join(", "));
                 report.warning("config", message, "remove them, or do not rely on them");
@@ -150,6 +157,18 @@ async fn check_configuration(
             report.failure("config", error.to_string(), "correct this first: all other checks need the configuration");
             None
         }
+    }
+}
+
+async fn check_consul(runtime: &Runtime, config: &Config, report: &mut Report) {
+    let Some(consul) = &config.consul else { return };
+    match Agent::new(consul, runtime).probe().await {
+        Ok(()) => report.success("peers", format!("the Consul agent at {} answers", consul.address)),
+        Err(problem) => report.warning(
+            "peers",
+            format!("the Consul agent at {} cannot be used: {problem}", consul.address),
+            "start the agent, or correct service_registration: until then, Consul's DNS lacks this node",
+        ),
     }
 }
 

@@ -10,6 +10,7 @@ use super::values::{Evaluator, to_flag, to_map, to_text, to_text_list};
 use crate::catalog;
 use holdfast_backend::Backend;
 use holdfast_backend::logical::namespace::HEADER;
+use holdfast_backend::logical::no_effect;
 use holdfast_backend::logical::route::Field;
 use holdfast_backend::policy::{name, path};
 use holdfast_base::runtime::Runtime;
@@ -25,7 +26,7 @@ pub(in crate::server) async fn lint_plan(
     lint_requests(&Evaluator { runtime, environment, history: BTreeMap::new() }, requests).await
 }
 
-/// Returns a warning for each field that its endpoint does not know, and each policy that no request creates.
+/// Returns a warning for each field that its endpoint does not know or honour, and each policy that no request creates.
 pub(super) async fn lint_requests(values: &Evaluator<'_>, requests: &[InitRequest]) -> Vec<String> {
     let builtin = builtin_endpoint_rows();
     let mut mounts: Vec<(String, &'static dyn Backend)> = Vec::new();
@@ -59,7 +60,11 @@ pub(super) async fn lint_requests(values: &Evaluator<'_>, requests: &[InitReques
                 None if fields.iter().all(|field| field.name != "*") => {
                     warnings.push(format!("{}: the endpoint ignores the unknown field {key:?}", request.name));
                 }
-                _ => {}
+                Some(field) => {
+                    let warning = no_effect::warning(field, &value);
+                    warnings.extend(warning.map(|warning| format!("{}: {warning}", request.name)));
+                }
+                None => {}
             }
         }
     }

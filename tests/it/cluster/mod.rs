@@ -2,6 +2,7 @@
 
 mod auto_join;
 mod availability;
+mod consul;
 mod data_directory;
 mod divergence;
 mod failover;

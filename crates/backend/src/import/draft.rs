@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 use super::fields::{ROOT_ROTATION, unsupported_field};
 use super::{Import, ImportError, ImportResult, Object};
+use crate::logical::no_effect;
 use crate::logical::route::FieldKind;
 use crate::logical::{Request, Result};
 use crate::{Backend, Call, Effect, MountCache, MountTxn, endpoint, json};
@@ -26,6 +27,8 @@ pub struct Draft {
     records: BTreeMap<String, Bytes>,
     /// The endpoint gets this value instead of the answer of another service, because an import has no network.
     pub external_reply: Value,
+    /// The path of each write that has set a field without an effect, and the warning for the report.
+    warnings: Vec<(String, String)>,
 }
 
 impl Draft {
@@ -83,6 +86,8 @@ impl Import<'_> {
         let request = Request { data, ..Request::internal(path) };
         match self.call(&mut changed, &request, async |call| endpoint::run(endpoint, call).await)? {
             Effect::Answer(_) => {
+                let warnings = no_effect::warnings(endpoint.fields, &request);
+                changed.warnings.extend(warnings.map(|warning| (path.to_string(), warning)));
                 *draft = changed;
                 Ok(())
             }
@@ -123,6 +128,7 @@ impl Import<'_> {
 
     /// Writes all records of a draft to the new mount.
     pub fn store(&mut self, draft: Draft) -> ImportResult<()> {
+        draft.warnings.into_iter().for_each(|(path, warning)| self.note_change(&path, warning));
         draft.records.iter().try_for_each(|(key, value)| self.put(key, value))
     }
 

@@ -203,7 +203,7 @@ fn add_size(value: &Value, size: &mut Size) {
 }
 
 /// Returns whether a value is empty or equals `default`. Tools such as Terraform send empty values for unused fields.
-fn is_default(value: &Value, default: &str) -> bool {
+pub(super) fn is_default(value: &Value, default: &str) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(flag) => !flag,

@@ -9,6 +9,7 @@ pub mod envelope;
 pub mod list_page;
 pub mod metadata;
 pub mod namespace;
+pub mod no_effect;
 pub mod pattern;
 pub(crate) mod printable;
 pub mod probe;

@@ -130,6 +130,10 @@ fn freeze_whole(mut open: crate::Config, ignored: Vec<String>) -> Result<Config,
     (open.administrative_namespace, open.log_requests_level) = (None, None);
     (open.hostname_header, open.node_id_header) = (false, false);
     open.later.extend(ignored);
+    open.warnings.append(&mut open.consequences);
+    if open.consul.take().is_some() {
+        open.warnings.push("service_registration \"consul\" has no effect: only `holdfast server` honours it".into());
+    }
     let frozen = freeze(open.clone());
     match crate::Config::from(frozen.clone()) == open {
         true => Ok(frozen),

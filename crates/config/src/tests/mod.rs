@@ -233,7 +233,8 @@ fn wrong_configs_are_explained() {
         (
             "storage \"consul\" {}".into(),
             "vault.hcl:1: storage \"consul\": this type is not supported: raft, file or inmem. To keep the data of a Vault, move it to Raft with \
-             `vault operator migrate`, and convert a snapshot with `holdfast migrate from-snapshot`",
+             `vault operator migrate`, and convert a snapshot with `holdfast migrate from-snapshot`. To keep the nodes in \
+             Consul's DNS, add service_registration \"consul\"",
         ),
         ("storage \"raft\" {}".into(), "vault.hcl:1: storage \"raft\": \"path\" is missing"),
         ("storage = \"raft\"".into(), "vault.hcl:1: \"storage\": expected storage \"TYPE\" { ... }, got a string"),
@@ -400,6 +401,7 @@ fn wrong_configs_are_explained() {
 }
 
 mod initialize;
+mod no_effect;
 mod stanzas;
 
 #[test]

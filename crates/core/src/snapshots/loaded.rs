@@ -193,6 +193,7 @@ impl LoadedSnapshot {
         shown["created_at"] = json!(self.created.rfc3339());
         shown["expires_at"] = json!(self.created.plus(LIFETIME).rfc3339());
         shown["auto_snapshot_config"] = json!(self.source.schedule);
+        shown["auto_config_name"] = json!(self.source.schedule);
         shown["url"] = json!(self.source.url);
         shown["undo_file"] = json!(self.source.undo_file);
         shown["mount_error"] = json!(*self.mount_error.lock());

@@ -19,3 +19,8 @@ pub mod startup_restore;
 #[cfg(test)]
 mod testing;
 pub mod undo;
+
+/// Records that the node's disk is in memory. A schedule with a directory then warns that no file appears there.
+pub fn note_memory_disk(core: &crate::Core) {
+    core.has_memory_disk.store(true, std::sync::atomic::Ordering::Relaxed);
+}

@@ -32,8 +32,18 @@ const ROOT_FIELDS: &[Field] = &[
         .defaults_to("-1"),
     Field::new("username_template", FieldKind::Text, "Template for the names of new users and sessions.")
         .with_example("vault-{{.PolicyName | truncate 8}}-{{random 16}}"),
-    Field::new("identity_token_ttl", FieldKind::Duration, "Stored, but has no effect.").deprecated(),
-    Field::new("disable_automated_rotation", FieldKind::Flag, "Stored, but has no effect.").deprecated(),
+    Field::new(
+        "identity_token_ttl",
+        FieldKind::Duration,
+        "Not needed: it applies only with identity_token_audience, which is refused.",
+    )
+    .deprecated(),
+    Field::new(
+        "disable_automated_rotation",
+        FieldKind::Flag,
+        "Not needed: the server never rotates this credential by itself.",
+    )
+    .deprecated(),
     Field::unsupported("identity_token_audience", NO_WORKLOAD_IDENTITY),
     Field::unsupported("role_arn", NO_WORKLOAD_IDENTITY),
     Field::unsupported("rotation_period", NOT_ROTATED),

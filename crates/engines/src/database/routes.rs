@@ -3,6 +3,7 @@ use holdfast_backend::endpoint::{Endpoint, Serve, serve};
 use holdfast_backend::fields;
 use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named};
+use holdfast_backend::no_effect;
 use holdfast_backend::policy::aliases::{PathAlias, alias};
 
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the connection or role.");
@@ -70,7 +71,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                     "mysql-rds-database-plugin",
                     "mysql-legacy-database-plugin",
                 ]),
-            Field::new("plugin_version", FieldKind::Text, "Ignored: there is only one version.").deprecated(),
+            no_effect!("plugin_version", Text, "there is only one version"),
             Field::new("connection_url", FieldKind::Text, "URL or keywords, with `{{username}}` and `{{password}}`.")
                 .main()
                 .with_example("postgresql://{{username}}:{{password}}@db.example.com:5432/app"),
@@ -140,7 +141,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new(
                 "disable_escaping",
                 FieldKind::Flag,
-                "Stored, but has no effect: the values in connection_url are never escaped.",
+                "Not needed: the values in connection_url are never escaped.",
             )
             .deprecated(),
         ],
@@ -219,12 +220,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 "Statements that extend the user's expiry; the default depends on the database.",
             )
             .multiline(),
-            Field::new(
-                "rollback_statements",
-                FieldKind::List,
-                "Stored, but has no effect: after a failure, revocation_statements remove the user.",
-            )
-            .deprecated(),
+            no_effect!("rollback_statements", List, "after a failure, revocation_statements remove the user"),
             Field::new("default_ttl", FieldKind::Duration, "Duration of a lease; default: the mount's.").main(),
             Field::new(
                 "max_ttl",

@@ -2,6 +2,7 @@
 
 use super::request_fields::{SIGNATURE_BITS, SUBJECT, USE_PSS};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
+use holdfast_backend::no_effect;
 
 pub(super) const ROLE: &[Field] = joined![ROLE_RULES, SUBJECT, ROLE_STORAGE];
 
@@ -179,13 +180,12 @@ pub(super) const TIDY: &[Field] = &[
     Field::new("tidy_revoked_certs", FieldKind::Flag, "Whether to remove revocations of expired certificates.").main(),
     Field::new("tidy_expired_issuers", FieldKind::Flag, "Whether to remove expired issuers. Their keys are kept."),
     Field::new("tidy_acme", FieldKind::Flag, "Whether to remove ACME accounts without orders."),
-    Field::new("tidy_invalid_certs", FieldKind::Flag, "Has no effect: no invalid certificates are stored.")
-        .deprecated(),
-    Field::new("tidy_move_legacy_ca_bundle", FieldKind::Flag, "Has no effect: there is no legacy bundle.").deprecated(),
+    Field::new("tidy_invalid_certs", FieldKind::Flag, "Not needed: no invalid certificates are stored.").deprecated(),
+    Field::new("tidy_move_legacy_ca_bundle", FieldKind::Flag, "Not needed: there is no legacy bundle.").deprecated(),
     Field::new(
         "tidy_revoked_cert_issuer_associations",
         FieldKind::Flag,
-        "Has no effect: the issuers of revoked certificates are always stored.",
+        "Not needed: the issuers of revoked certificates are always stored.",
     )
     .deprecated(),
     Field::new("safety_buffer", FieldKind::Duration, "Time after a certificate's end before removal; default 72h.")
@@ -200,8 +200,8 @@ pub(super) const TIDY: &[Field] = &[
         "Time before an unused ACME account is removed; default 30 days.",
     )
     .defaults_to("720h"),
-    Field::new("page_size", FieldKind::Integer, "Has no effect: the page size is fixed.").deprecated(),
-    Field::new("pause_duration", FieldKind::Text, "Has no effect: other requests run between the pages.").deprecated(),
+    no_effect!("page_size", Integer, "the page size is fixed").defaults_to("1000"),
+    no_effect!("pause_duration", Text, "other requests run between the pages"),
 ];
 
 pub(super) const AUTO_TIDY: &[Field] = &[
@@ -216,10 +216,5 @@ pub(super) const AUTO_TIDY: &[Field] = &[
         FieldKind::Flag,
         "Whether tidy-status counts the stored certificates.",
     ),
-    Field::new(
-        "publish_stored_certificate_count_metrics",
-        FieldKind::Flag,
-        "Has no effect: only tidy-status has the counts.",
-    )
-    .deprecated(),
+    no_effect!("publish_stored_certificate_count_metrics", Flag, "only tidy-status has the counts"),
 ];

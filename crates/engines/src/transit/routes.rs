@@ -5,6 +5,7 @@ use holdfast_backend::endpoint::{Endpoint, Serve, serve};
 use holdfast_backend::fields::{AFTER, KEYS as NAMES, LIMIT};
 use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
+use holdfast_backend::no_effect;
 use holdfast_backend::policy::aliases::{PathAlias, alias};
 use holdfast_backend::tools;
 
@@ -590,7 +591,7 @@ const UPSERT: Field = Field::new(
     FieldKind::Flag,
     "Whether encrypting with a missing key fails, instead of creating the key.",
 );
-const SIZE: Field = Field::new("size", FieldKind::Integer, "Number of keys, at least 10; 0 for no limit.");
+const SIZE: Field = no_effect!("size", Integer, "the server chooses the size of its cache of keys");
 pub(super) const BITS: Field =
     Field::new("bits", FieldKind::Integer, "Length of the data key: 128, 256 (the default) or 512.").defaults_to("256");
 const RESTORE_RISK: &str = "With force, the backup replaces a key of that name, whose versions are then lost.";

@@ -46,8 +46,12 @@ const OWN: [Field; 5] = [
     Field::new("secret_id_bound_cidrs", FieldKind::List, "Addresses and networks that may log in."),
     Field::new("secret_id_num_uses", FieldKind::Integer, "Number of logins with one secret id; 0 is no limit.").main(),
     Field::new("secret_id_ttl", FieldKind::Duration, "Lifetime of a secret id; 0 is forever.").main(),
-    Field::new("local_secret_ids", FieldKind::Flag, "Accepted for a new role, without effect: there are no replicas.")
-        .deprecated(),
+    Field::new(
+        "local_secret_ids",
+        FieldKind::Flag,
+        "Accepted for a new role. There is no performance replication, so it changes nothing.",
+    )
+    .deprecated(),
 ];
 const OLDER_CIDRS: Field =
     Field::new("bound_cidr_list", FieldKind::List, "The older name of secret_id_bound_cidrs.").deprecated();

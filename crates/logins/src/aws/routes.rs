@@ -8,6 +8,7 @@ use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{AFTER, KEYS, LIMIT};
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
+use holdfast_backend::no_effect;
 use holdfast_backend::policy::aliases::{PathAlias, alias};
 use holdfast_backend::token_params::{self, OLDER_FIELDS};
 
@@ -39,9 +40,9 @@ const CLIENT_FIELDS: &[Field] = &[
     )
     .main(),
     Field::new("secret_key", FieldKind::Text, "The secret key of access_key. Never returned.").main().secret(),
-    Field::new("endpoint", FieldKind::Text, "Accepted, without effect: the server does not ask EC2.").deprecated(),
+    Field::new("endpoint", FieldKind::Text, "Not needed: the server does not ask EC2.").deprecated(),
     Field::new("iam_endpoint", FieldKind::Text, "The URL of AWS IAM; by default AWS's own for the account."),
-    Field::new("max_retries", FieldKind::Integer, "Accepted, without effect.").deprecated(),
+    no_effect!("max_retries", Integer, "the server chooses the number of retries").defaults_to("-1"),
 ];
 const ACCOUNT_FIELDS: &[Field] = &[
     Field::new(
@@ -65,19 +66,11 @@ const IDENTITY_FIELDS: &[Field] = &[
         FieldKind::List,
         "Properties of the caller that become metadata of the token; by default `account_id` and `auth_type`.",
     ),
-    Field::new(
-        "ec2_alias",
-        FieldKind::Text,
-        "Accepted, without effect: EC2 instances cannot log in by their identity.",
-    )
-    .deprecated()
-    .one_of(config::ALIASES_OF_INSTANCES),
-    Field::new(
-        "ec2_metadata",
-        FieldKind::List,
-        "Accepted, without effect: EC2 instances cannot log in by their identity.",
-    )
-    .deprecated(),
+    Field::new("ec2_alias", FieldKind::Text, "Not needed: EC2 instances cannot log in by their identity.")
+        .deprecated()
+        .one_of(config::ALIASES_OF_INSTANCES),
+    Field::new("ec2_metadata", FieldKind::List, "Not needed: EC2 instances cannot log in by their identity.")
+        .deprecated(),
 ];
 const OWN_ROLE_FIELDS: &[Field] = &[
     Field::new(

@@ -60,10 +60,7 @@ impl Importer for Cert {
         }
         import.store(lists)?;
         keys.iter().for_each(|_| import.count("revocation lists"));
-        import.with_object("config", "config", |import, config| {
-            let fields = config.without(&["ocsp_cache_size", "role_cache_size", "enable_metadata_on_failures"]);
-            import.write(&Cert, "config", fields)
-        })?;
+        import.with_object("config", "config", |import, config| import.write(&Cert, "config", config))?;
         import.for_each_object("cert/", "certs/", "roles", |import, name, role| {
             let fields = role.without(&["Name"]).renamed(ROLE_NAMES).with_token_fields()?;
             import.write(&Cert, &format!("certs/{name}"), fields)

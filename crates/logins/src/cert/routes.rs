@@ -8,6 +8,7 @@ use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{AFTER, KEYS, LIMIT};
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
+use holdfast_backend::no_effect;
 use holdfast_backend::token_params::{self, OLDER_FIELDS as OLDER};
 
 const OWN: [Field; 18] = [
@@ -64,8 +65,7 @@ const OWN: [Field; 18] = [
         FieldKind::Duration,
         "Maximum age of an answer of the OCSP service; 0 is the age that the answer itself allows.",
     ),
-    Field::new("ocsp_max_retries", FieldKind::Integer, "Accepted, without effect: each login asks a service once.")
-        .deprecated(),
+    no_effect!("ocsp_max_retries", Integer, "each login asks an OCSP service once").defaults_to("4"),
     Field::new("allowed_organizations", FieldKind::List, "Allowed organizations; one must match."),
 ];
 const ROLE_SHOWN: &[Field] = joined![&OWN, &token_params::FIELDS];
@@ -100,7 +100,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "config",
         about: "Settings of the whole mount.",
-        fields: CONFIG_FIELDS,
+        fields: joined![
+            CONFIG_FIELDS,
+            &[
+                no_effect!("enable_metadata_on_failures", Flag, "a failed login returns no details of its certificate"),
+                no_effect!("ocsp_cache_size", Integer, "the server chooses the sizes of its caches").defaults_to("100"),
+                no_effect!("role_cache_size", Integer, "the server chooses the sizes of its caches").defaults_to("200"),
+            ]
+        ],
         verbs: &[
             read("Returns the settings.", serve!(config::read)).with_response_fields(CONFIG_FIELDS),
             update("Changes the given settings.", serve!(config::write)),

@@ -8,6 +8,7 @@ use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{KEYS, ROOT_ROTATION};
 use holdfast_backend::logical::endpoint::{list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
+use holdfast_backend::no_effect;
 use holdfast_backend::policy::aliases::{PathAlias, alias};
 use holdfast_backend::token_params::{self, OLDER_FIELDS};
 
@@ -40,7 +41,12 @@ const SETTINGS: &[Field] = &[
         "URLs that replace those of Google, by the names `api`, `iam`, `crm` and `compute`. That of `compute` ends with \
          `/compute/v1/`.",
     ),
-    Field::new("service_account_email", FieldKind::Text, "Accepted, without effect.").deprecated(),
+    Field::new(
+        "service_account_email",
+        FieldKind::Text,
+        "Not needed: it applies only with identity_token_audience, which is refused.",
+    )
+    .deprecated(),
 ];
 const WRITTEN: &[Field] = &[
     Field::new(
@@ -52,7 +58,7 @@ const WRITTEN: &[Field] = &[
     .secret()
     .multiline()
     .main(),
-    Field::new("google_certs_endpoint", FieldKind::Text, "Accepted, without effect.").deprecated(),
+    no_effect!("google_certs_endpoint", Text, "the address of Google's keys comes from custom_endpoint"),
 ];
 const KEY_ID: Field = Field::new("private_key_id", FieldKind::Text, "The id of the key in the credentials.");
 const SHOWN: &[Field] = &[

@@ -8,11 +8,7 @@ use holdfast_backend::import::{ForeignLogin, Import, ImportResult, Importer};
 impl Importer for Jwt {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {
         import.with_object("config", "config", |import, config| {
-            const MORE_CERTIFICATES: &str = "unsupported_critical_cert_extensions";
-            if config.is_set(MORE_CERTIFICATES) {
-                import.note_change("config", format!("{MORE_CERTIFICATES} has no effect"));
-            }
-            import.write(&Jwt, "config", config.without(&[MORE_CERTIFICATES]).with_default("namespace_in_state", false))
+            import.write(&Jwt, "config", config.with_default("namespace_in_state", false))
         })?;
         import.for_each_object("role/", "role/", "roles", |import, name, mut role| {
             if role.text("callback_mode")? == "client" {

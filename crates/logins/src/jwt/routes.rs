@@ -7,6 +7,7 @@ use crate::roles;
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::logical::endpoint::{read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
+use holdfast_backend::no_effect;
 use holdfast_backend::token_params::{self, OLDER_FIELDS};
 
 const CONFIG_FIELDS: &[Field] = &[
@@ -58,8 +59,8 @@ const CONFIG_FIELDS: &[Field] = &[
         "How the provider sends the browser back: by `query` (the default), or by `form_post`.",
     )
     .one_of(&["query", config::FORM_POST]),
-    Field::new("oidc_response_types", FieldKind::List, "Accepted, without effect. Only `code` is supported.")
-        .deprecated(),
+    no_effect!("oidc_response_types", List, "logins by browser always use the response type `code`")
+        .defaults_to("code"),
     Field::new(
         "provider_config",
         FieldKind::Any,
@@ -127,7 +128,7 @@ const OWN_ROLE_FIELDS: &[Field] = &[
         "Allowed addresses to which the provider sends the browser back. A role of the type `oidc` needs this.",
     )
     .main(),
-    Field::new("verbose_oidc_logging", FieldKind::Flag, "Accepted, without effect.").deprecated(),
+    no_effect!("verbose_oidc_logging", Flag, "the log never contains tokens or their claims"),
     Field::new("oidc_scopes", FieldKind::List, "Scopes that the provider is asked for, in addition to `openid`."),
 ];
 const ROLE_FIELDS: &[Field] = joined![OWN_ROLE_FIELDS, &token_params::FIELDS];
@@ -139,6 +140,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[
             Field::new("role", FieldKind::Text, "The name of the role; by default the configured default_role."),
             Field::new("jwt", FieldKind::Text, "The signed token.").required().secret(),
+            no_effect!("distributed_claim_access_token", Text, "the server fetches no groups with this token"),
         ],
         verbs: &[update("Returns a token.", serve!(log_in)).without_authentication()],
     },
@@ -169,12 +171,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[
             Field::new("state", FieldKind::Text, "The `state` that the provider gave to the browser."),
             Field::new("code", FieldKind::Text, "The `code` that the provider gave to the browser."),
-            Field::new(
-                "id_token",
-                FieldKind::Text,
-                "Accepted, without effect: the server gets the token from the provider.",
-            )
-            .deprecated(),
+            Field::new("id_token", FieldKind::Text, "Not needed: the server gets the token from the provider.")
+                .deprecated(),
             Field::new("client_nonce", FieldKind::Text, "The `client_nonce` of the request to `oidc/auth_url`."),
             Field::new("error", FieldKind::Text, "The provider's reason for a refused login."),
             Field::new("error_description", FieldKind::Text, "The same reason in words."),
@@ -191,7 +189,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "config",
         about: "The issuer whose tokens are trusted.",
-        fields: CONFIG_FIELDS,
+        fields: joined![
+            CONFIG_FIELDS,
+            &[no_effect!(
+                "unsupported_critical_cert_extensions",
+                List,
+                "a certificate with an unknown critical extension is refused"
+            )]
+        ],
         verbs: &[
             read("Returns the configuration without secrets.", serve!(config::read))
                 .with_response_fields(joined![CONFIG_FIELDS, &[STATUS]]),

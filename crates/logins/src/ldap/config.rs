@@ -333,11 +333,5 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     if config.enable_samaccountname_login && config.binddn.is_empty() && !config.discoverdn {
         response = response.warn("enable_samaccountname_login has no effect without a binddn or discoverdn");
     }
-    if !config.deny_null_bind {
-        response = response.warn(
-            "deny_null_bind=false has no effect: a login needs a password, since a directory accepts an empty one for every \
-             user",
-        );
-    }
     Ok(response)
 }

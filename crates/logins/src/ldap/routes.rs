@@ -6,6 +6,7 @@ use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{AFTER, KEYS, LIMIT, ROOT_ROTATION};
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
+use holdfast_backend::no_effect;
 use holdfast_backend::token_params;
 
 const OWN_CONFIG_FIELDS: &[Field] = &[
@@ -97,7 +98,7 @@ const OWN_CONFIG_FIELDS: &[Field] = &[
         FieldKind::Duration,
         "Deadline for each answer of the directory; 50 seconds by default."
     ).defaults_to("50s"),
-    Field::new("deny_null_bind", FieldKind::Flag, "Accepted, without effect: a login always needs a password.").deprecated(),
+    no_effect!("deny_null_bind", Flag, "a login always needs a password").defaults_to("true"),
     Field::new(
         "max_page_size",
         FieldKind::Integer,

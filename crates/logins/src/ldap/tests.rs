@@ -38,8 +38,7 @@ fn an_empty_password_is_never_sent() {
         let refused = mount.login("login/ann", json!({ "password": password })).unwrap_err();
         assert_eq!(refused, Error::invalid("password cannot be of zero length"));
     }
-    let allowed = mount.update("config", json!({"deny_null_bind": false})).unwrap();
-    assert!(allowed.warnings[0].contains("deny_null_bind"));
+    mount.update("config", json!({"deny_null_bind": false})).unwrap();
     assert!(mount.login("login/ann", json!({"password": ""})).is_err());
 }
 

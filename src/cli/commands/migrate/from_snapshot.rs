@@ -95,6 +95,7 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
     };
 
     let user_lockout = config.as_ref().map(|config| config.user_lockout.clone()).unwrap_or_default();
+    let consequences = config.as_ref().map(|config| config.consequences.clone()).unwrap_or_default();
     let max_lease_ttl = config.map_or(holdfast_config::DEFAULT_LEASE_TTL, |config| config.max_lease_ttl);
     let options =
         ConvertOptions { catalog: &crate::catalog::ALL, max_lease_ttl, user_lockout, dry_run: output.is_none() };
@@ -105,7 +106,7 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
     let (mut summary, converted) = run_step(context, "Converting the records", size, convert).await?;
     if !args.config.is_empty() {
         let loaded = holdfast_config::load(disk, &args.config, &environment, &interfaces).await;
-        report_config(&mut summary.report, loaded);
+        report_config(&mut summary.report, loaded, consequences);
     }
     match context.format {
         Format::Table => output::print_line(&format_report(&summary)),
@@ -199,15 +200,21 @@ async fn open_with_kms(context: &Context, snapshot: ForeignSnapshot, config: &Co
     snapshot.open_with_kms(&seals).await.map_err(failure)
 }
 
-/// Adds what this server would say about the old configuration.
-fn report_config(report: &mut Report, loaded: Result<Config, holdfast_config::ConfigError>) {
-    match loaded {
-        Err(error) => report.note_change(CONFIGURATION, format!("a server does not start with it: {error}")),
+/// Adds what this server would say about the old configuration. `without_storage` has the consequences of its other
+/// stanzas, which are known even if the storage is refused.
+fn report_config(
+    report: &mut Report,
+    loaded: Result<Config, holdfast_config::ConfigError>,
+    without_storage: Vec<String>,
+) {
+    let changes = match loaded {
+        Err(error) => [vec![format!("a server does not start with it: {error}")], without_storage],
         Ok(config) => {
-            config.warnings.into_iter().for_each(|warning| report.note_change(CONFIGURATION, warning));
             config.later.iter().for_each(|key| report.leave_out(CONFIGURATION, format!("{key} has no effect")));
+            [config.warnings, config.consequences]
         }
-    }
+    };
+    changes.into_iter().flatten().for_each(|change| report.note_change(CONFIGURATION, change));
 }
 
 fn format_report(summary: &Summary) -> String {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use holdfast_backend::logical::route::FieldKind;
-use holdfast_backend::logical::{Error, Operation};
+use holdfast_backend::logical::{Error, Operation, no_effect};
 use serde_json::{Value, json};
 
 use super::{Log, NAME, Server, assert_none, fixture, list_mounted_endpoints, lists, usual};
@@ -85,6 +85,43 @@ async fn each_unsupported_field_is_refused() {
         }
     }
     assert!(refused >= 25, "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_field_without_an_effect_warns_unless_it_has_its_default() {
+    let (server, places) = (Server::start().await, list_mounted_endpoints());
+    server.create_objects(&places, NAME).await;
+    let (mut faults, mut warned) = (Vec::new(), BTreeSet::new());
+    for place in places.iter().filter(|place| place.has(Operation::Update)) {
+        for (number, field) in place.fields().enumerate() {
+            let Some(reason) = no_effect::reason(field) else {
+                if ["no effect", "without effect"].iter().any(|words| field.about.contains(words)) {
+                    faults.push(format!("{} of {} needs `no_effect!`", field.name, place.pattern()));
+                }
+                continue;
+            };
+            let set = match field.kind {
+                FieldKind::Flag => json!(field.default.is_none()),
+                FieldKind::Integer => json!(70),
+                FieldKind::Text => json!("1s"),
+                _ => usual(field),
+            };
+            for (value, expected) in [(set, 1), (field.default_as_json().unwrap_or_default(), 0)] {
+                let mut body = server.body(place);
+                body[field.name] = value;
+                let path = server.path(place, &format!("{NAME}-{number}-{expected}"));
+                // Some rows need another service or another site.
+                let Ok(response) = server.write(&path, body).await else { continue };
+                let warning = format!("{} has no effect: {reason}", field.name);
+                if response.warnings.iter().filter(|it| **it == warning).count() != expected {
+                    faults.push(format!("{} of {}: {:?}", field.name, place.pattern(), response.warnings));
+                }
+                warned.extend((expected == 1).then_some(field.name));
+            }
+        }
+    }
+    assert_none(&faults);
+    assert!(warned.len() >= 15 && warned.contains("autoload_enabled"), "{warned:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -48,7 +48,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 FieldKind::Map,
                 "Options of the device, such as file_path, and the format of its entries.",
             ),
-            Field::new("local", FieldKind::Flag, "Stored and returned, but has no effect: there is only one cluster."),
+            Field::new(
+                "local",
+                FieldKind::Flag,
+                "Stored and returned. There is no performance replication, so it changes nothing.",
+            ),
         ],
         verbs: &[
             update("Enables the audit device after it has accepted a test entry.", serve!(enable_device).journaled())

@@ -15,6 +15,7 @@ use crate::request::revocations::vacate_path;
 use holdfast_backend::catalog::{self, Catalog};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::no_effect;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::{Mount, MountClass, uuid_text};
@@ -49,20 +50,14 @@ const ENABLE: &[Field] = &[
     Field::new("description", FieldKind::Text, "Description of the mount.").main(),
     Field::new("config", FieldKind::Any, "Settings of the mount, with the same fields as `tune`."),
     Field::new("options", FieldKind::Map, "Options of the engine, such as version for kv."),
-    Field::new("local", FieldKind::Flag, "Stored and returned, but has no effect: there is only one cluster.")
-        .deprecated(),
     Field::new(
-        "seal_wrap",
+        "local",
         FieldKind::Flag,
-        "Stored and returned, but has no effect: all data is encrypted the same way.",
+        "Stored and returned. There is no performance replication, so it changes nothing.",
     )
     .deprecated(),
-    Field::new(
-        "external_entropy_access",
-        FieldKind::Flag,
-        "Stored and returned, but has no effect: entropy always comes from the operating system.",
-    )
-    .deprecated(),
+    no_effect!("seal_wrap", Flag, "the barrier key encrypts all data, and the seal adds no second layer"),
+    no_effect!("external_entropy_access", Flag, "entropy always comes from the operating system"),
     Field::new("plugin_name", FieldKind::Text, "Name of the engine if the type is `plugin`, as older clients send it.")
         .deprecated(),
     Field::new("plugin_version", FieldKind::Text, "Must be empty: all engines are built in.").deprecated(),

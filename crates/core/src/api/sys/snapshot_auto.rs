@@ -1,5 +1,6 @@
 //! `sys/storage/raft/snapshot-auto/*`: schedules of automatic snapshots, and their status.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -23,8 +24,9 @@ use crate::snapshots::retention::Destination;
 use crate::snapshots::schedule::check_directory;
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
 use crate::snapshots::self_check;
-use holdfast_backend::logical::route::{Field, FieldKind};
+use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::no_effect;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::state::settings;
@@ -43,7 +45,8 @@ pub(crate) const FIELDS: &[Field] = &[
         "archive_interval",
         FieldKind::Duration,
         "Time between two uploads of the log, with which any second can be restored; 0, the default, turns them off.",
-    ),
+    )
+    .main(),
     Field::new("path_prefix", FieldKind::Text, "Directory on the active node, or folder in the object store.").main(),
     Field::new("file_prefix", FieldKind::Text, "Prefix of the file names; `vault-snapshot` by default."),
     Field::new(
@@ -65,7 +68,7 @@ pub(crate) const FIELDS: &[Field] = &[
     Field::new("storage_type", FieldKind::Text, "Type of the storage: `local`, `aws-s3`, `google-gcs` or `azure-blob`.")
         .one_of(&["local", "aws-s3", "google-gcs", "azure-blob"])
         .main(),
-    Field::new("local_max_space", FieldKind::Integer, "Maximum size of all snapshots together, in bytes; 0 for no limit.")
+    Field::new("local_max_space", FieldKind::Integer, "Maximum size of all snapshots together, in bytes; 0 for no limit, which `archive_interval` needs.")
         .main(),
     Field::new("aws_s3_bucket", FieldKind::Text, "Name of the bucket."),
     Field::new("aws_s3_region", FieldKind::Text, "Region of the bucket."),
@@ -121,7 +124,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "storage/raft/snapshot-auto/config/{name}",
         about: "One schedule of automatic snapshots.",
-        fields: FIELDS,
+        fields: joined![
+            FIELDS,
+            &[no_effect!("autoload_enabled", Flag, "load a snapshot when you need it, or use `recover -at`")]
+        ],
         verbs: &[
             read("Returns the schedule.", serve!(read_schedule)).with_response_fields(FIELDS),
             update("Writes the schedule.", serve!(write_schedule).journaled()),
@@ -142,6 +148,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                     "Why the last snapshot failed; empty if it succeeded.",
                 ),
                 Field::new("last_snapshot_url", FieldKind::Text, "URL of the last successful snapshot."),
+                Field::new("snapshot_start", FieldKind::Moment, "The same as `last_snapshot_start`."),
+                Field::new("snapshot_url", FieldKind::Text, "The same as `last_snapshot_url`."),
                 Field::new(
                     "last_snapshot_warning",
                     FieldKind::Text,
@@ -232,6 +240,14 @@ async fn read_status(core: &Core, context: &mut EndpointContext<'_>) -> Result<R
     let status = records::read_status(context.txn, &name).await?;
     let mut data = self_check::status_to_json(&schedule, &status.clone().unwrap_or_default().check);
     data.extend(status_to_json(&schedule, status));
+    for (alias, name) in [("snapshot_start", "last_snapshot_start"), ("snapshot_url", "last_snapshot_url")] {
+        data.insert(alias.into(), data.get(name).cloned().unwrap_or_default());
+    }
+    if let Some(warning) = memory_disk_warning(core, &schedule)
+        && data.get("last_snapshot_warning").is_some_and(|other| other == "")
+    {
+        data.insert("last_snapshot_warning".into(), warning.into());
+    }
     if schedule.archives() {
         if !core.node.is_active() {
             return Err(Error::Standby);
@@ -322,6 +338,7 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     let is_twin = |other: &str, found: &Schedule| other != name && found.destination() == schedule.destination();
     let twin = others.iter().find(|(other, found, _)| is_twin(other, found) && found.tag.is_none());
     let mut response = Response::empty();
+    response.warnings.extend(memory_disk_warning(core, &schedule));
     if let Some((other, ..)) = twin.filter(|_| schedule.tag.is_none()) {
         schedule.tag = Some(new_tag(&core.runtime.entropy));
         if core.raft.cluster_version() < holdfast_node::history::HISTORY_VERSION {
@@ -340,6 +357,13 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
         );
     }
     Ok(response)
+}
+
+fn memory_disk_warning(core: &Core, schedule: &Schedule) -> Option<String> {
+    (schedule.storage_kind() == LOCAL && core.has_memory_disk.load(Ordering::Relaxed)).then(|| {
+        let directory = &schedule.path_prefix;
+        format!("this server keeps its snapshots in memory, not in {directory}: they are lost when it stops")
+    })
 }
 
 /// Reads all schedules in the transaction, so that two concurrent requests cannot both turn an archive on.

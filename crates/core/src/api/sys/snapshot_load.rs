@@ -30,6 +30,7 @@ pub(super) const STATUS: &[Field] = &[
     Field::new("index", FieldKind::Integer, "Log index of the loaded data."),
     Field::new("time", FieldKind::Text, "Time of the loaded data (RFC 3339)."),
     Field::new("auto_snapshot_config", FieldKind::Text, "Schedule that the snapshot is from."),
+    Field::new("auto_config_name", FieldKind::Text, "The same as `auto_snapshot_config`."),
     Field::new("url", FieldKind::Text, "Location that the snapshot is from."),
     Field::new("undo_file", FieldKind::Text, "Undo file that the snapshot is from."),
     Field::new("mount_recovery", FieldKind::Any, "While a mount is recovered: its new `uuid` and `copied_records`."),

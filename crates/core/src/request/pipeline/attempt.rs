@@ -7,7 +7,7 @@ use crate::request::init_exchange;
 use crate::request::pipeline::consistency::ReadProof;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::upgrades::await_upgrades;
-use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::logical::{Error, Request, Response, Result, no_effect};
 use holdfast_base::limits;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::RequestStep;
@@ -52,7 +52,7 @@ impl<'a> Attempt<'a> {
     pub(super) async fn finish(self, AttemptResult { authorized, next }: AttemptResult) -> Result<Option<Response>> {
         let Attempt { core, request, state, unsealed, mut txn, .. } = self;
         // The rare steps are boxed, so that the future of most requests needs no space for them.
-        let response = match next {
+        let mut response = match next {
             NextStep::Respond(response) => {
                 let init_name = state.init_name.as_ref().filter(|_| !txn.is_read_only() && response.partial.is_none());
                 plant!("init-progress-after-commit", let init_name = None);
@@ -80,6 +80,9 @@ impl<'a> Attempt<'a> {
                 done?
             }
         };
+        if let Some(contract) = state.target.contract() {
+            no_effect::add_warnings(contract.fields, request, &mut response);
+        }
         if response.upgrades {
             Box::pin(await_upgrades(core, unsealed, state.namespace.id())).await;
             state.record_time(core, RequestStep::Raft);

@@ -13,6 +13,8 @@ use crate::cli::commands::migrate::servers::server::{RequestError, Side};
 use crate::cli::commands::migrate::servers::{Data, number, text, texts};
 use crate::client::ApiRequest;
 use holdfast_backend::import::{Draft, ForeignMount, Import, Product, Report};
+use holdfast_backend::logical::endpoint::EndpointInfo;
+use holdfast_backend::logical::no_effect;
 use holdfast_backend::logical::route::Field;
 use holdfast_backend::logical::{Operation, Request, pattern};
 use holdfast_backend::policy::builtin::DEFAULT_TEXT;
@@ -191,7 +193,7 @@ fn is_replaceable(object: &Object, data: &Data, present: &Data, found: &Fields, 
         }),
         // Some settings show their defaults before the first write.
         _ if object.kind.shape == Shape::Single => {
-            let fields = find_fields(object).unwrap_or_default();
+            let fields = find_row(object).map(|row| row.fields).unwrap_or_default();
             let default = |name: &str| fields.iter().find(|field| field.name == name)?.default_as_json();
             found.set_names().all(|name| default(name).is_some_and(|default| present.get(name) == Some(&default)))
         }
@@ -209,9 +211,11 @@ fn find_refusal(object: &Object, wanted: &Fields, body: &Data) -> Option<String>
             "the role has {name} and two credential types: set one credential_type on the old server"
         ));
     }
-    let fields = find_fields(object)?;
+    let row = find_row(object)?;
+    let answer = row.find_operation(Operation::Read).map(|read| read.answer).unwrap_or_default();
+    let is_kept = |field: &&Field| no_effect::reason(field).is_none() || answer.iter().any(|it| it.name == field.name);
     body.iter().filter(|(name, _)| wanted.is_set(name)).find_map(|(name, value)| {
-        match fields.iter().find(|field| field.name == name) {
+        match row.fields.iter().find(|field| field.name == name).filter(is_kept) {
             Some(field) => field.check_supported(value).err().map(|_| format!("{name} {}", field.about)),
             None => Some(format!("Holdfast does not support {name}")),
         }
@@ -227,13 +231,12 @@ fn find_backend(object: &Object) -> Option<&'static dyn Backend> {
     crate::catalog::find_backend(object.mount.mount_type(), object.mount.is_auth(), &object.mount.options())
 }
 
-/// Returns the fields of the row that writes the object; `None` for the built-in mounts.
-fn find_fields(object: &Object) -> Option<&'static [Field]> {
+/// Returns the row that writes the object; `None` for the built-in mounts.
+fn find_row(object: &Object) -> Option<EndpointInfo> {
     let backend = find_backend(object)?;
     let path = write_path(object);
     let path = path.strip_prefix(&object.mount.path)?;
-    let row = backend.rows().into_iter().find(|row| pattern::match_params(row.path, false, path).is_some())?;
-    Some(row.fields)
+    backend.rows().into_iter().find(|row| pattern::match_params(row.path, false, path).is_some())
 }
 
 fn write_path(object: &Object) -> String {

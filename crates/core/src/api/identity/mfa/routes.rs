@@ -8,6 +8,7 @@ use crate::api::identity::mfa::{
 use holdfast_backend::fields;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
+use holdfast_backend::no_effect;
 
 const METHOD_FIELDS: &[Field] = &[
     Field::new("method_name", FieldKind::Text, "Name of the method, in addition to its id.").main(),
@@ -32,6 +33,7 @@ const METHOD_FIELDS: &[Field] = &[
         "Number of wrong codes in a row before all codes are refused for a while.",
     )
     .defaults_to("5"),
+    no_effect!("enable_self_enrollment", Flag, "a user without a secret cannot log in, so generate one first"),
 ];
 const METHOD_SHOWN: &[Field] = &[
     field_named(METHOD_FIELDS, "issuer"),

@@ -10,6 +10,7 @@ use crate::request::operation_token::{self, FIELD as OPERATION_TOKEN};
 use holdfast_backend::logical::response::WrapInfo;
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::no_effect;
 use holdfast_base::url::UrlParts;
 use holdfast_config::address::HostPort;
 use holdfast_raft::sites::Mode;
@@ -30,10 +31,9 @@ const CLUSTER_ADDR: Field = Field::new(
 );
 const ID: Field = Field::new("id", FieldKind::Text, "Name of the secondary.").required();
 const TOKEN: Field = Field::new("token", FieldKind::Text, "Activation token from the primary.").secret();
-const API_ADDR: Field =
-    Field::new("primary_api_addr", FieldKind::Text, "Has no effect: sites use only the cluster port.");
-const CA_FILE: Field = Field::new("ca_file", FieldKind::Text, "Has no effect: the token contains the primary's keys.");
-const CA_PATH: Field = Field::new("ca_path", FieldKind::Text, "Has no effect: the token contains the primary's keys.");
+const API_ADDR: Field = no_effect!("primary_api_addr", Text, "sites use only the cluster port");
+const CA_FILE: Field = no_effect!("ca_file", Text, "the token contains the primary's keys");
+const CA_PATH: Field = no_effect!("ca_path", Text, "the token contains the primary's keys");
 
 const IN_STEP: Field = Field::new(
     "secondaries_in_step",

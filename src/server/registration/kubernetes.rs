@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
+use super::{DEADLINE, LEAVE, ROLE_POLL};
 use crate::core::Core;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::telemetry::LogThrottle;
@@ -20,15 +20,6 @@ use holdfast_outbound::{Http, HttpOptions, Request, TlsFiles};
 
 /// Kubernetes mounts the files of the service account here.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-
-/// Interval at which the role is checked.
-const LOOK: Duration = Duration::from_millis(500);
-
-/// Deadline for requests to Kubernetes' API server.
-const DEADLINE: Duration = Duration::from_secs(5);
-
-/// A shorter deadline while the node stops.
-const LEAVE: Duration = Duration::from_secs(2);
 
 /// This server's pod in the API of Kubernetes.
 pub(super) struct Pod {
@@ -81,7 +72,7 @@ impl Pod {
             if sent.as_ref() != Some(&labels) && self.set_labels(&labels).await {
                 sent = Some(labels);
             }
-            sleep(LOOK).await;
+            sleep(ROLE_POLL).await;
         }
     }
 
