@@ -2,22 +2,25 @@
 //! the check have Vault's names, because DNS names and load balancers select by them.
 
 use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{HeaderName, Method};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{DEADLINE, LEAVE, ROLE_POLL};
-use holdfast_base::runtime::Runtime;
+use holdfast_base::runtime::net::{NetworkSource, SocketFile};
+use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_config::HostPort;
 use holdfast_config::consul::{ConsulRegistration, ConsulToken};
 use holdfast_node::node_info::HealthStatus;
-use holdfast_outbound::pool::{OutgoingRequest, Pool};
-use holdfast_outbound::{Address, HttpOptions, Request, TlsFiles, percent_encode, response_excerpt};
+use holdfast_outbound::{Http, HttpOptions, Request, TlsFiles, percent_encode, response_excerpt};
 
 /// Pause after a failed request.
 const RETRY: Duration = Duration::from_secs(1);
@@ -43,9 +46,8 @@ impl Status {
 
 /// The HTTP API of a Consul agent.
 pub(in crate::server) struct Agent {
-    /// Unlike `Http`, a pool can send a request with a path to a Unix socket.
-    pool: Pool,
-    address: String,
+    http: Http,
+    url: String,
     token: Option<ConsulToken>,
     runtime: Runtime,
 }
@@ -62,8 +64,15 @@ impl Agent {
             skip_verify: tls.skip_verify,
             ..TlsFiles::default()
         };
-        let pool = Pool::new(runtime.clone(), HttpOptions { tls, ..HttpOptions::default() });
-        Agent { pool, address: settings.address.clone(), token: settings.token.clone(), runtime: runtime.clone() }
+        let (url, net) = match settings.address.strip_prefix("unix://") {
+            Some(path) => {
+                ("http://localhost", Network::new(UnixSocket { net: runtime.net.clone(), path: path.into() }))
+            }
+            None => (settings.address.as_str(), runtime.net.clone()),
+        };
+        let options = HttpOptions { tls, deadline: DEADLINE, ..HttpOptions::default() };
+        let http = Http::new(Runtime { net, ..runtime.clone() }, options);
+        Agent { http, url: format!("{url}/v1/agent"), token: settings.token.clone(), runtime: runtime.clone() }
     }
 
     /// Checks that the agent answers and knows the token. Only a write would show the token's permissions.
@@ -76,17 +85,12 @@ impl Agent {
     }
 
     async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<(), String> {
-        let exchange = async {
-            let mut request = Request::new(method, "", body);
-            if let Some(token) = self.read_token().await? {
-                let name = HeaderName::from_static("x-consul-token");
-                request = request.with_secret(name, token.trim()).map_err(|error| error.reason)?;
-            }
-            let Request { method, headers, body, .. } = request;
-            let outgoing = OutgoingRequest { method, path: format!("/v1/agent/{path}"), headers, body };
-            self.pool.send(&Address::parse(&self.address)?, outgoing).await.map_err(|error| error.reason)
-        };
-        let answer = timeout(DEADLINE, exchange).await.map_err(|_| format!("no answer within {DEADLINE:?}"))??;
+        let mut request = Request::new(method, format!("{}/{path}", self.url), body);
+        if let Some(token) = self.read_token().await? {
+            let name = HeaderName::from_static("x-consul-token");
+            request = request.with_secret(name, token.trim()).map_err(|error| error.reason)?;
+        }
+        let answer = self.http.send(request).await.map_err(|error| error.reason)?;
         let excerpt = || response_excerpt(answer.status.as_u16(), &answer.body);
         match answer.status.as_u16() {
             200 => Ok(()),
@@ -105,6 +109,31 @@ impl Agent {
                 Some(String::from_utf8_lossy(&bytes).into_owned())
             }
         })
+    }
+}
+
+/// A network in which every address leads to one socket. A URL cannot name both a socket and the path of a request.
+struct UnixSocket {
+    net: Network,
+    path: PathBuf,
+}
+
+impl NetworkSource for UnixSocket {
+    fn connect(&self, _: String) -> BoxFuture<'static, io::Result<Stream>> {
+        self.connect_unix(&self.path)
+    }
+
+    fn connect_unix(&self, path: &Path) -> BoxFuture<'static, io::Result<Stream>> {
+        let (net, path) = (self.net.clone(), path.to_path_buf());
+        Box::pin(async move { net.connect_unix(&path).await })
+    }
+
+    fn listen(&self, _: String) -> BoxFuture<'static, io::Result<Listener>> {
+        Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
+    }
+
+    fn listen_unix(&self, _: &SocketFile) -> io::Result<Listener> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 
@@ -150,7 +179,7 @@ impl Service {
                     self.register(status).await.map(|()| next)
                 }
             };
-            let (agent, id) = (&self.agent.address, &self.id);
+            let (agent, id) = (&self.settings.address, &self.id);
             match &sent {
                 Ok(_) if published.is_none() => tracing::info!(agent, id, "service_registration: registered in Consul"),
                 Err(problem) if throttle.allows(&self.agent.runtime.clock, "consul") => {
@@ -215,7 +244,6 @@ fn check_status(status: Status) -> &'static str {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::path::PathBuf;
     use std::sync::atomic::{AtomicU16, Ordering};
 
     use super::*;

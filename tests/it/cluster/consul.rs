@@ -147,10 +147,13 @@ fn the_active_name_follows_a_failover_a_seal_and_a_stop() {
     cluster.nodes[killed].start();
     cluster.unseal(&cluster.nodes[killed]);
 
-    let sealed = consul.wait_for_roles(&cluster, &ALL);
-    cluster.nodes[sealed].http("PUT", "sys/seal", &cluster.root, &json!({})).ok();
-    consul.wait_for_roles(&cluster, &all_but(sealed));
-    cluster.unseal(&cluster.nodes[sealed]);
+    let active = consul.wait_for_roles(&cluster, &ALL);
+    cluster.nodes[active].http("PUT", "sys/seal", &cluster.root, &json!({})).ok();
+    poll_until("the DNS has no node of the sealed cluster", 60, || {
+        let is_empty = |name| consul.resolve(name).is_some_and(|ports| ports.is_empty());
+        (is_empty("active.vault.service.consul") && is_empty("vault.service.consul")).then_some(())
+    });
+    cluster.unseal_all();
 
     let stopping = consul.wait_for_roles(&cluster, &ALL);
     let id = format!("vault:127.0.0.1:{}", cluster.nodes[stopping].api);
