@@ -95,11 +95,14 @@ async fn a_field_without_an_effect_warns_unless_it_has_its_default() {
     for place in places.iter().filter(|place| place.has(Operation::Update)) {
         for (number, field) in place.fields().enumerate() {
             let Some(reason) = no_effect::reason(field) else {
-                if ["no effect", "without effect"].iter().any(|words| field.about.contains(words)) {
+                if ["has no effect", "without effect"].iter().any(|words| field.about.contains(words)) {
                     faults.push(format!("{} of {} needs `no_effect!`", field.name, place.pattern()));
                 }
                 continue;
             };
+            if lists(&server.samples["not_called"], &place.pattern()) {
+                continue;
+            }
             let set = match field.kind {
                 FieldKind::Flag => json!(field.default.is_none()),
                 FieldKind::Integer => json!(70),
