@@ -100,7 +100,11 @@ pub enum ServerError {
 
 impl Node {
     /// Starts a node: Raft first, then the core, and the listeners last.
-    pub async fn launch(config: Config, runtime: Runtime, tuning: Tuning) -> std::result::Result<Node, ServerError> {
+    pub(crate) async fn launch(
+        config: Config,
+        runtime: Runtime,
+        tuning: Tuning,
+    ) -> std::result::Result<Node, ServerError> {
         let metrics = Metrics::new(runtime.clock.clone());
         Node::start_boxed(config, runtime, tuning, metrics, holdfast_http::Server::accept, || {}).await
     }
@@ -315,7 +319,7 @@ impl Node {
     ///
     /// # Errors
     /// The error names the stanza. The current seals stay.
-    pub async fn apply_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
+    pub(crate) async fn apply_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
         self.core.node.set_seals(build::build_seals(config, &self.runtime, &self.environment).await?);
         Ok(())
     }

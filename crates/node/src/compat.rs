@@ -250,6 +250,13 @@ impl SharedState {
     pub fn begin_in_term(&self, unsealed: &UnsealedKeys, term: u64) -> BarrierTxn {
         self.begin_job(unsealed, NamespaceId::ROOT, term)
     }
+
+    #[deprecated(note = "use `delete_page`")]
+    pub async fn delete_prefix(&self, prefix: Vec<u8>) -> logical::Result<()> {
+        let epoch = self.replicated().epoch();
+        while self.delete_page(epoch, &prefix).await? {}
+        Ok(())
+    }
 }
 
 #[doc(hidden)]

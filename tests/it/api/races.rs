@@ -1,7 +1,8 @@
-//! Requests that wait while the keys, the state or the role of their node change. Each test fails without the guard at a
-//! mark (`scenarios/marks.txt`).
+//! Requests that wait while the keys, the state or the role of their node change. Each test fails without one guard, which
+//! often has a mark (`scenarios/marks.txt`).
 
 use std::cell::{Cell, RefCell};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,10 +16,12 @@ use holdfast_base::limits::Limits;
 use holdfast_base::runtime::clock::ClockSource;
 use holdfast_base::runtime::delay::{DelayPoint, DelaySource, install};
 use holdfast_base::runtime::{Clock, Runtime, UnixTime};
+use holdfast_raft::observer::current_scope;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
+use crate::logins::upgrades::revocations;
 use crate::support::mock_server::MockServer;
 use crate::support::{LocalNode, assert_contains_all, wait_until};
 
@@ -43,6 +46,8 @@ tokio::task_local! {
 thread_local! {
     /// A hold point, and the pause of the next background job that reaches it.
     static JOB_PAUSE: RefCell<Option<(&'static str, BoxFuture<'static, ()>)>> = const { RefCell::new(None) };
+    /// The name of a job's function, and the breakpoint of that job.
+    static JOB_BREAKPOINT: RefCell<Option<(&'static str, Breakpoint)>> = const { RefCell::new(None) };
 }
 
 struct Breakpoints;
@@ -68,7 +73,12 @@ fn pause_at(point: Point) -> Option<BoxFuture<'static, ()>> {
         let is_hit = breakpoint.point == point && arrivals.replace(arrivals.get() + 1) == breakpoint.passes;
         if is_hit { breakpoint.pause.take() } else { None }
     };
-    BREAKPOINT.try_with(take_pause).ok().flatten()
+    BREAKPOINT.try_with(take_pause).unwrap_or_else(|_| {
+        JOB_BREAKPOINT.with_borrow(|of_job| {
+            let (job, breakpoint) = of_job.as_ref()?;
+            if current_scope()?.name.contains(job) { take_pause(breakpoint) } else { None }
+        })
+    })
 }
 
 /// The suspended task continues when this is dropped.
@@ -89,6 +99,14 @@ fn new_pause() -> (BoxFuture<'static, ()>, oneshot::Receiver<Suspension>) {
 fn suspend_job(point: &'static str) -> oneshot::Receiver<Suspension> {
     let (pause, suspension) = new_pause();
     JOB_PAUSE.set(Some((point, pause)));
+    suspension
+}
+
+/// Suspends a job when its next commit has been applied.
+fn suspend_job_after_commit(job: &'static str) -> oneshot::Receiver<Suspension> {
+    let ((pause, suspension), point) = (new_pause(), Point::Delay(DelayPoint::Proposal));
+    let breakpoint = Breakpoint { point, passes: 1, arrivals: Cell::new(0), pause: Cell::new(Some(pause)) };
+    JOB_BREAKPOINT.set(Some((job, breakpoint)));
     suspension
 }
 
@@ -243,6 +261,41 @@ async fn a_restore_ends_a_streamed_list() {
         text.push_str(&String::from_utf8_lossy(&part));
     }
     assert!(!text.contains("only-in-snapshot") && text.parse::<Value>().is_err(), "{text}");
+}
+
+#[tokio::test]
+async fn a_job_spares_the_tokens_that_a_restore_brings_back() {
+    /// Each round of the jobs begins here.
+    const ROUND: &str = "expired-tokens-listed";
+    for (job, path) in [("finish_revocations", "auth/token/revoke"), ("finish_orphaning", "auth/token/revoke-orphan")] {
+        let data = tempfile::tempdir().expect("a directory");
+        let node = LocalNode::start_in(Some(data.path()), &[], Limits::PRODUCTION).await;
+        node.mount_one_time_passwords().await;
+        let mut owners = Vec::new();
+        for _ in 0..2 {
+            let (token, _) = node.create_token(&node.root, json!({})).await;
+            node.call(Update, "cubbyhole/a", &token, json!({ "value": "old" })).await.expect("a write");
+            let lease = node.call(Update, "ssh/creds/otp", &token, json!({ "ip": "127.0.0.1" })).await;
+            owners.push((token, json!({ "otp": lease.expect("a password").data.expect("data")["key"] })));
+        }
+        let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
+        let round = suspend_job(ROUND).await;
+        for (token, _) in &owners {
+            node.write(path, json!({ "token": token })).await;
+        }
+        let step = suspend_job_after_commit(job);
+        drop(round);
+        let step = step.await;
+        node.restore_snapshot(snapshot).await.expect("a restore");
+        let round = suspend_job(ROUND);
+        drop(step);
+        drop(round.await);
+        for (token, password) in owners {
+            let cubbyhole = node.call(Read, "cubbyhole/a", &token, json!({})).await;
+            let login = node.call(Update, "ssh/verify", "", password).await;
+            assert_eq!((cubbyhole.err(), login.err()), (None, None), "{job}");
+        }
+    }
 }
 
 /// Otherwise a later read at a slower leader could return the older value.
@@ -418,12 +471,16 @@ impl ClockSource for SkippingClock {
     }
 }
 
+async fn start_with_skipping_clock(data: Option<&Path>) -> (Arc<LocalNode>, Arc<AtomicU64>) {
+    let (real, skipped) = (Runtime::real(), Arc::new(AtomicU64::new(0)));
+    let runtime = Runtime { clock: Clock::new(SkippingClock(real.clock.clone(), Arc::clone(&skipped))), ..real };
+    (LocalNode::start_on(runtime, data, &[], |_, _| {}).await, skipped)
+}
+
 #[tokio::test]
 async fn a_mount_copy_yields_its_path_and_its_snapshot_expires() {
     const LOAD: &str = "sys/storage/raft/snapshot-load";
-    let (real, skipped) = (Runtime::real(), Arc::new(AtomicU64::new(0)));
-    let runtime = Runtime { clock: Clock::new(SkippingClock(real.clock.clone(), Arc::clone(&skipped))), ..real };
-    let node = LocalNode::start_on(runtime, None, &[], |_, _| {}).await;
+    let (node, skipped) = start_with_skipping_clock(None).await;
     let as_root = |path: &str| Request { token: Some(node.root.as_str().into()), ..Request::internal(path) };
     node.write("sys/mounts/kv", json!({ "type": "kv" })).await;
     node.write("kv/a", json!({ "v": "old" })).await;
@@ -455,9 +512,7 @@ async fn a_mount_copy_yields_its_path_and_its_snapshot_expires() {
 
 #[tokio::test]
 async fn a_renewal_that_began_in_time_keeps_its_lease() {
-    let (real, skipped) = (Runtime::real(), Arc::new(AtomicU64::new(0)));
-    let runtime = Runtime { clock: Clock::new(SkippingClock(real.clock.clone(), Arc::clone(&skipped))), ..real };
-    let node = LocalNode::start_on(runtime, None, &[], |_, _| {}).await;
+    let (node, skipped) = start_with_skipping_clock(None).await;
     let iam = mount_aws(&node).await;
     node.write("sys/mounts/aws/tune", json!({ "default_lease_ttl": "1h" })).await;
     let lease = create_user(&node, &node.root).await.expect("credentials");
@@ -473,6 +528,112 @@ async fn a_renewal_that_began_in_time_keeps_its_lease() {
     let other = create_user(&node, &node.root).await.expect("credentials");
     node.write("sys/leases/revoke", json!({ "lease_id": other, "sync": true })).await;
     assert_eq!((has_lease(&node, &lease).await, count_calls(&iam, "DeleteUser")), (true, 1));
+}
+
+/// Returns two leases that end after `ttl`: one by its own expiry, and one with its token.
+async fn create_ending_leases(node: &LocalNode, namespace: &str, ttl: &str) -> Vec<String> {
+    let mut leases = Vec::new();
+    for (lease_ttl, token_ttl) in [(ttl, "99h"), ("99h", ttl)] {
+        node.write(&format!("{namespace}sys/mounts/ssh/tune"), json!({ "default_lease_ttl": lease_ttl })).await;
+        let body = json!({ "policies": ["user"], "ttl": token_ttl });
+        let made = node.call(Update, &format!("{namespace}auth/token/create"), &node.root, body).await;
+        let token = made.expect("a token").auth.expect("a token").client_token;
+        let answer =
+            node.call(Update, &format!("{namespace}ssh/creds/otp"), &token, json!({ "ip": "127.0.0.1" })).await;
+        leases.push(answer.expect("a password").lease.expect("a lease").id);
+    }
+    leases
+}
+
+#[tokio::test]
+async fn a_restore_delays_only_the_expiries_before_it() {
+    let data = tempfile::tempdir().expect("a directory");
+    let (node, skipped) = start_with_skipping_clock(Some(data.path())).await;
+    let count_stored = async |leases: &[String]| {
+        let found = futures_util::future::join_all(leases.iter().map(|lease| node.has_key_with(lease))).await;
+        found.into_iter().filter(|is_stored| *is_stored).count()
+    };
+    node.write("sys/namespaces/a", json!({})).await;
+    let (mut held, mut later) = (Vec::new(), Vec::new());
+    for namespace in ["", "a/"] {
+        let role = json!({ "key_type": "otp", "default_user": "app", "cidr_list": "127.0.0.0/8" });
+        let policy = json!({ "policy": r#"path "ssh/*" { capabilities = ["update"] }"# });
+        node.write(&format!("{namespace}sys/mounts/ssh"), json!({ "type": "ssh" })).await;
+        node.write(&format!("{namespace}ssh/roles/otp"), role).await;
+        node.write(&format!("{namespace}sys/policies/acl/user"), policy).await;
+        held.extend(create_ending_leases(&node, namespace, "1h").await);
+    }
+    let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
+    skipped.store(2 * 3600, Ordering::SeqCst);
+    node.restore_snapshot(snapshot).await.expect("a restore");
+    for namespace in ["", "a/"] {
+        later.extend(create_ending_leases(&node, namespace, "4m").await);
+    }
+    skipped.fetch_add(5 * 60, Ordering::SeqCst);
+    wait_until("the later leases end", async || count_stored(&later).await == 0).await;
+    assert_eq!(count_stored(&held).await, held.len());
+    skipped.fetch_add(11 * 60, Ordering::SeqCst);
+    wait_until("the held leases end", async || count_stored(&held).await == 0).await;
+}
+
+/// Allows this number of one-time passwords, and returns a token that may create them.
+async fn limit_passwords(node: &LocalNode, most: u64) -> String {
+    node.mount_one_time_passwords().await;
+    node.write("sys/quotas/lease-count/few", json!({ "path": "ssh/", "max_leases": most })).await;
+    node.token_with_policy("user", r#"path "ssh/creds/otp" { capabilities = ["update"] }"#).await
+}
+
+async fn expect_full_quota(node: &LocalNode, token: &str) {
+    let answer = node.call(Update, "ssh/creds/otp", token, json!({ "ip": "127.0.0.1" })).await;
+    assert_contains_all(&answer.expect_err("a refusal").to_string(), &["lease count quota exceeded"]);
+}
+
+#[tokio::test]
+async fn a_quota_counts_the_leases_of_another_leader() {
+    let VoterPair { nodes: [first, second], .. } = &VoterPair::start().await;
+    let token = limit_passwords(first, 2).await;
+    first.create_lease(&token).await;
+    hand_over(first, second).await;
+    second.create_lease(&token).await;
+    hand_over(second, first).await;
+    expect_full_quota(first, &token).await;
+}
+
+#[tokio::test]
+async fn a_quota_counts_the_lease_of_a_running_request() {
+    let (node, skipped) = start_with_skipping_clock(None).await;
+    let token = limit_passwords(&node, 1).await;
+    let rival = async {
+        // The pause between two counts ends.
+        skipped.store(60, Ordering::SeqCst);
+        expect_full_quota(&node, &token).await;
+    };
+    let (lease, ()) = race(Point::Hold("commit"), 0, node.create_lease(&token), rival).await.expect("a race");
+    node.write("sys/leases/revoke", json!({ "lease_id": lease, "sync": true })).await;
+    skipped.store(120, Ordering::SeqCst);
+    node.create_lease(&token).await;
+}
+
+#[tokio::test]
+async fn simultaneous_revocation_lists_keep_the_maximum() {
+    let (node, list) = (LocalNode::start().await, revocations(1));
+    node.write("sys/auth/cert", json!({ "type": "cert" })).await;
+    for number in 1..100 {
+        node.write(&format!("auth/cert/crls/{number}"), list.clone()).await;
+    }
+    let send = async |verb, name: &str| {
+        let body = if verb == Update { list.clone() } else { json!({}) };
+        node.call(verb, &format!("auth/cert/crls/{name}"), &node.root, body).await.is_ok()
+    };
+    for passes in 0.. {
+        let Some(stored) = race(Point::Delay(DelayPoint::Read), passes, send(Update, "a"), send(Update, "b")).await
+        else {
+            assert!(passes >= 4, "the request waits before and after it reads the names and the version");
+            break;
+        };
+        assert_eq!(stored, (false, true), "after {passes} waits");
+        assert!(send(Delete, "b").await);
+    }
 }
 
 async fn has_lease(node: &LocalNode, id: &str) -> bool {

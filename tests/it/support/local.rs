@@ -10,7 +10,7 @@ use holdfast_backend::logical::{Client, Error, Operation, Request, Response, Upl
 use holdfast_base::limits::Limits;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::secret::Secret;
-use holdfast_config::Config;
+use holdfast_config::compat::Config;
 use holdfast_raft::state::EngineKind;
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ impl LocalNode {
             ..Tuning::default()
         };
         adjust(&mut config, &mut tuning);
-        let node = Node::launch(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
+        let node = Node::start(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
         let mut local = LocalNode { node, root: String::new(), share: String::new(), config, tuning, _ports: ports };
         let made = local.write_unauthenticated("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await;
         local.root = made["root_token"].as_str().expect("a token").to_string();
@@ -98,7 +98,7 @@ impl LocalNode {
         config.storage.performance_multiplier = self.config.storage.performance_multiplier;
         let runtime = Runtime { limits: self.node.core().runtime.limits, ..Runtime::real() };
         let (root, share, tuning) = (self.root.clone(), self.share.clone(), self.tuning.clone());
-        let node = Node::launch(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
+        let node = Node::start(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
         let standby = LocalNode { node, root, share, config, tuning, _ports: ports };
         let unseal =
             async || standby.call(Operation::Update, "sys/unseal", "", json!({ "key": self.share })).await.is_ok();
@@ -127,7 +127,7 @@ impl LocalNode {
         old.node.shutdown().await;
         let mut tuning = old.tuning.clone();
         adjust(&mut old.config, &mut tuning);
-        let node = Node::launch(old.config.clone(), Runtime::real(), tuning).await.expect("the node starts");
+        let node = Node::start(old.config.clone(), Runtime::real(), tuning).await.expect("the node starts");
         let local = LocalNode { node, ..old };
         local.unseal().await;
         Arc::new(local)

@@ -7,20 +7,20 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use crate::Core;
+use crate::jobs::expiry_index::ExpiryIndex;
 use crate::jobs::scheduler::Scheduler;
 use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable};
 use crate::jobs::tokens::{expire_tokens, finish_orphaning, finish_revocations};
 use crate::jobs::{RoundResult, is_namespace_pressed, log_failure};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::token::keys;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
-use holdfast_node::history;
 use holdfast_node::token_store::queues;
+use holdfast_raft::barrier::Txn;
 
 /// Steps that run at the same time. Most steps are small, and their commits can share one write to the disk.
 const SLOTS: usize = 8;
@@ -53,7 +53,7 @@ impl TokenJob<'_> {
             }
             let mut pause = core.runtime.limits.job_pause;
             if let Some((from, to)) = unread.pop() {
-                match self.add_to_timetable(&from, &to, core.runtime.limits.revoke_page).await {
+                match self.add_to_timetable(&from, &to).await {
                     Ok(next) => {
                         unread.extend(next.map(|next| (next, to)));
                         pause = SCAN_PAUSE;
@@ -76,8 +76,8 @@ impl TokenJob<'_> {
     }
 
     /// Reads a page of keys. Returns the beginning of the next namespace's keys, so a scan reads at most one page of each.
-    async fn add_to_timetable(&self, from: &[u8], to: &[u8], page: usize) -> Result<Option<Vec<u8>>> {
-        let keys = self.core.raft.state().keys(from, to, page).await?;
+    async fn add_to_timetable(&self, from: &[u8], to: &[u8]) -> Result<Option<Vec<u8>>> {
+        let keys = self.core.raft.state().keys(from, to, self.core.runtime.limits.revoke_page).await?;
         for (namespace, at) in keys.iter().filter_map(|key| queues::parse_due_time(key)) {
             self.inbox.lock().work.add(namespace, at);
         }
@@ -115,13 +115,13 @@ impl TokenJob<'_> {
             fit_page(limits.children_page, |page| finish_revocations(core, unsealed, namespace, term, page)).await,
         );
         round.add(fit_page(limits.revoke_page, |page| finish_orphaning(core, unsealed, namespace, term, page)).await);
-        let by_expiry = queues::key_in(namespace, schema::key(Kind::TokenExpiry, b""));
-        let mut from = by_expiry.clone();
-        if let Some((restored, end)) = history::hold(&core.node, core.lease_time()).await? {
-            from = queues::key_in(namespace, keys::expiry_upper_bound(restored));
-            self.inbox.lock().work.add(namespace, end);
+        let all = queues::key_in(namespace, schema::key(Kind::TokenExpiry, b""));
+        let (index, mut reads) = (ExpiryIndex::Tokens(namespace), Txn::new(core.raft.state().clone()));
+        let next = index.list(core, &mut reads, (&all, &schema::prefix_end(&all)), 1).await?;
+        let expiry = next.keys.first().and_then(|key| queues::parse_expiry(key)).map(|(at, _)| at);
+        for at in expiry.into_iter().chain(next.hold_end) {
+            self.inbox.lock().work.add(namespace, at);
         }
-        self.add_to_timetable(&from, &schema::prefix_end(&by_expiry), 1).await?;
         Ok(())
     }
 }

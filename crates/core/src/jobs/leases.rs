@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use crate::Core;
 use crate::jobs::backlog::{Queue, Step};
+use crate::jobs::expiry_index::{ExpiryIndex, ExpiryPage, FIRST_EXPIRY};
 use crate::jobs::scheduler::Scheduler;
 use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable, parse_due_time};
 use crate::request::revocations::{CHILD_MARKS, MARKS, PrefixRevocation};
@@ -28,7 +29,6 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
-use holdfast_node::history;
 use holdfast_node::lease::keys::{self, DueTime};
 use holdfast_node::lease::{self, Lease, MountId, store};
 use holdfast_node::mounts::engine_memory::run_with_timeout;
@@ -37,7 +37,7 @@ use holdfast_node::mounts::view::MountView;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::state::settings;
 use holdfast_node::token_store;
-use holdfast_raft::barrier::BarrierTxn;
+use holdfast_raft::barrier::{BarrierTxn, Txn};
 use holdfast_raft::state::Pair;
 
 /// Pause of a mount whose due leases are all being renewed, or where a request wrote the same records first.
@@ -249,32 +249,27 @@ async fn first_due_time(core: &Core, mount: &MountId) -> Result<Option<UnixTime>
     for kind in ORDERS {
         let from = keys::mount_prefix(kind, mount);
         plant!("retry-waits-for-other-leases" if kind == Kind::LeaseRetry, continue);
-        if let Some(first) = due_keys(core, (kind, mount), (&from, &schema::prefix_end(&from)), 1).await?.pop() {
-            times.push(parse_due_time(&first).ok_or_else(malformed_key_error)?.1);
+        let next = due_keys(core, (kind, mount), (&from, &schema::prefix_end(&from)), 1).await?;
+        if let Some(first) = next.keys.first() {
+            times.push(parse_due_time(first).ok_or_else(malformed_key_error)?.1);
         }
+        times.extend(next.hold_end);
     }
-    times.extend(history::hold(&core.node, core.lease_time()).await?.map(|(_, end)| end));
     Ok(times.into_iter().min())
 }
 
-/// Returns the first keys of a range in a mount's index, without the expiries that a recent restore [holds](history::hold).
+/// Returns the first keys of a range in one of a mount's indexes.
 async fn due_keys(
     core: &Core,
     (kind, mount): (Kind, &MountId),
     (from, to): (&[u8], &[u8]),
     limit: usize,
-) -> Result<Vec<Bytes>> {
-    let hold = history::hold(&core.node, core.lease_time()).await?.filter(|_| kind == Kind::LeaseDue);
-    let Some((restored, _)) = hold else { return Ok(core.raft.state().keys(from, to, limit).await?) };
-    let (first_held, after_held) =
-        (keys::due_key(mount, DueTime::At(UnixTime(2)), ""), keys::due_range_end(kind, mount, restored));
-    let mut found = Vec::new();
-    for (from, to) in [(from, to.min(&first_held[..])), (from.max(&after_held[..]), to)] {
-        if from < to && found.len() < limit {
-            found.extend(core.raft.state().keys(from, to, limit - found.len()).await?);
-        }
+) -> Result<ExpiryPage> {
+    let state = core.raft.state();
+    match kind {
+        Kind::LeaseDue => ExpiryIndex::Leases(mount).list(core, &mut Txn::new(state.clone()), (from, to), limit).await,
+        _ => Ok(ExpiryPage { keys: state.keys(from, to, limit).await?, hold_end: None }),
     }
-    Ok(found)
 }
 
 fn malformed_key_error() -> Error {
@@ -308,10 +303,10 @@ async fn revoke_due_page(
             keys::due_range_end(kind, mount, now),
         );
         let mut at_most = if is_busy { few } else { limits.leases_page };
-        let mut found = due_keys(core, (kind, mount), (&from, &to), at_most).await?;
+        let mut found = due_keys(core, (kind, mount), (&from, &to), at_most).await?.keys;
         if is_busy && found.len() == at_most && found.first().is_some_and(|first| is_overdue(first, now)) {
             at_most = limits.leases_page;
-            found = due_keys(core, (kind, mount), (&from, &to), at_most).await?;
+            found = due_keys(core, (kind, mount), (&from, &to), at_most).await?.keys;
         }
         page.cursors[at] = found.last().filter(|_| mark_if("due-leases-second-page", found.len() == at_most)).cloned();
         places.extend(found);
@@ -343,6 +338,7 @@ async fn revoke_due_page(
     }
     // The records are read again for the commit, because the engine may take long until then.
     let mut reads = core.state.begin_job(&unsealed, namespace, term);
+    reads.raw_txn().bind_to_epoch(epoch);
     let ids = places.iter().filter_map(|place| keys::parse_schedule_key(place));
     reads.prefetch(ids.map(|(_, _, id)| keys::record_key(id)).collect()).await?;
     let mut endings: BTreeMap<String, DueLease> = BTreeMap::new();
@@ -454,8 +450,14 @@ async fn notify_engine(core: &Core, txn: &mut BarrierTxn, mount: &Mount, lease: 
     backend.ended(&secret, core.mounts.call_context(&request, mount, "", &mut view, &kept)).await
 }
 
-/// Marks some pages of a revoked token's leases as due. Returns whether more may be left.
-pub(crate) async fn expire_token_leases(core: &Core, unsealed: &UnsealedKeys, term: u64, token: &Hash) -> Result<bool> {
+/// Marks some pages of leases as due, whose token is revoked in `epoch`. Returns whether more may be left.
+pub(crate) async fn expire_token_leases(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    term: u64,
+    epoch: u64,
+    token: &Hash,
+) -> Result<bool> {
     plant!("token-keeps-leases", return Ok(false));
     let from = keys::token_index_prefix(token);
     for _ in 0..core.runtime.limits.job_steps {
@@ -465,6 +467,7 @@ pub(crate) async fn expire_token_leases(core: &Core, unsealed: &UnsealedKeys, te
             return Ok(false);
         }
         let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
+        txn.raw_txn().bind_to_epoch(epoch);
         mark_if("leases-of-token-second-page", found.len() == core.runtime.limits.leases_marked);
         for key in found {
             if let Some((mount, id)) = keys::parse_token_index_key(&key) {
@@ -485,7 +488,7 @@ pub(crate) async fn expire_mount_leases(
     epoch: u64,
     mount: &MountId,
 ) -> Result<bool> {
-    let from = keys::due_key(mount, DueTime::At(UnixTime(2)), "");
+    let from = ExpiryIndex::Leases(mount).key_at(FIRST_EXPIRY);
     let to = schema::prefix_end(&keys::mount_prefix(Kind::LeaseDue, mount));
     let alive = core.raft.state().keys(&from, &to, core.runtime.limits.leases_marked).await?;
     if alive.is_empty() {

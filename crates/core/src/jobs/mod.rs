@@ -7,6 +7,7 @@ pub(crate) mod backlog;
 mod bounded_counts;
 mod child_tokens;
 mod children;
+mod expiry_index;
 pub mod gauges;
 pub(crate) mod key_rotation;
 pub(crate) mod leases;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use crate::Core;
 use crate::jobs::backlog::{Queue, Step};
+use crate::jobs::expiry_index::ExpiryIndex;
 use crate::jobs::leases::expire_token_leases;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::{Hash, keys};
@@ -13,9 +14,9 @@ use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_kv::cubbyhole;
+use holdfast_node::lease;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store::{self, queues};
-use holdfast_node::{history, lease};
 use holdfast_raft::barrier::BarrierTxn;
 
 /// A step under the pressure of a backlog takes this many pages, because it waits for its commit much longer than it works.
@@ -38,12 +39,11 @@ pub(crate) async fn expire_tokens(
     let now = core.leases.clock.now(&core.runtime.clock);
     let (size, yields) = step_size(core, Queue::Tokens(namespace), page);
     let start = core.job_signals.last_expiry.lock().remove(&namespace).filter(|start| *start <= now);
-    // The held tokens are refused anyway, but their leases and those of their children wait for the end of the hold.
-    let start = start.max(history::hold(&core.node, now).await?.map(|(restored, _)| UnixTime(restored.0 + 1)));
-    if start.is_some_and(|start| start > now) {
-        return Ok(false);
-    }
-    let expired = token_store::list_expired_since(&mut txn, start, now, size as u32).await?;
+    let index = ExpiryIndex::Tokens(namespace);
+    let (from, to) =
+        (index.key_at(start.unwrap_or_default()), queues::key_in(namespace, keys::expiry_upper_bound(now)));
+    let listed = index.list(core, txn.raw_txn(), (&from, &to), size).await?;
+    let expired: Vec<(UnixTime, Hash)> = listed.keys.iter().filter_map(|key| queues::parse_expiry(key)).collect();
     let (has_more, overdue) = (expired.len() == size, expired.first().map(|(at, _)| now.since(*at)));
     core.backlogs.record_step(Queue::Tokens(namespace), Step { items: expired.len(), page, has_more, overdue });
     holdfast_base::runtime::delay::hold_point("expired-tokens-listed").await;
@@ -114,10 +114,12 @@ pub(crate) async fn finish_revocations(
         // Starts after the last child, so that the store need not skip deleted keys each time.
         let from = if last.is_empty() { all.to_vec() } else { schema::key_after(&last) };
         if last.is_empty() {
-            if expire_token_leases(core, unsealed, term, &hash).await? {
+            // These steps have commits of their own. After a restore the token may be valid again.
+            let epoch = txn.raw_txn().epoch();
+            if expire_token_leases(core, unsealed, term, epoch, &hash).await? {
                 break;
             }
-            delete_cubbyhole(core, cubbyholes.for_token(&hash)).await?;
+            delete_cubbyhole(core, epoch, &cubbyholes.for_token(&hash)).await?;
         }
         // The search for children does not join the read set, because then every node would repeat it in `apply`. This
         // is safe: a request that adds a child has the parent in its read set, and the parent is deleted.
@@ -199,6 +201,10 @@ pub(crate) async fn finish_orphaning(
     for mark in &marks {
         let Some(hash) = queues::parse_token(mark) else { continue };
         let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
+        // A restore since the list may have made the token valid again.
+        if txn.get(mark).await?.is_none() {
+            continue;
+        }
         let from = keys::children_prefix(&hash);
         let children = txn.scan_keys(&from, &schema::prefix_end(&from), page as u32).await?;
         let count = token_store::orphans_per_commit(&mut txn, &children, core.raft.entry_bytes_max()).await?;
@@ -278,11 +284,11 @@ async fn list_marker_keys(core: &Core, from: &[u8]) -> Result<Vec<Bytes>> {
     Ok(found.into_iter().map(|(mark, _)| mark).collect())
 }
 
-async fn delete_cubbyhole(core: &Core, cubbyhole: Vec<u8>) -> Result<()> {
-    if core.raft.state().scan(&cubbyhole, &schema::prefix_end(&cubbyhole), 1).await?.is_empty() {
-        return Ok(());
+async fn delete_cubbyhole(core: &Core, epoch: u64, cubbyhole: &[u8]) -> Result<()> {
+    if !core.raft.state().scan(cubbyhole, &schema::prefix_end(cubbyhole), 1).await?.is_empty() {
+        while mark_if("cubbyhole-second-page", core.state.delete_page(epoch, cubbyhole).await?) {}
     }
-    core.state.delete_prefix(cubbyhole).await
+    Ok(())
 }
 
 async fn find_cubbyhole_prefix(core: &Core, unsealed: &UnsealedKeys) -> Result<Option<CubbyholePrefix>> {

@@ -1,7 +1,10 @@
 //! Lease count quotas: the most leases and tokens that may exist below a path. The server adds new leases to the result
-//! of the last count. It counts all leases again only when this sum reaches the limit.
+//! of the last count. It counts all leases again only when this sum reaches the limit, and after another node or site has
+//! served.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -65,41 +68,66 @@ pub(crate) struct LeaseRequest<'a> {
 /// Results of the last counts, by quota.
 #[derive(Default)]
 pub(crate) struct Counters {
-    cached: Mutex<BTreeMap<QuotaId, Counter>>,
+    cached: Mutex<BTreeMap<CounterId, Counter>>,
     /// The permit of a quota is held during its count. Other requests wait for it and use its result.
     counting: SemaphoreTable<QuotaId>,
 }
 
-#[derive(Clone, Copy)]
+/// A counter misses the leases that another leader or another site has created, so it ends with its term and its turn.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct CounterId {
+    term: u64,
+    turn: u64,
+    quota: QuotaId,
+}
+
+#[derive(Default)]
 struct Counter {
     /// Leases and tokens at the last count, and those created since.
     count: u64,
     /// Earliest time of the next count (boot time).
     next_count_at: Duration,
+    /// Each clone stands for a lease that a running request may still store.
+    reservations: Arc<()>,
+}
+
+tokio::task_local! {
+    static RESERVATIONS: RefCell<Vec<Arc<()>>>;
+}
+
+/// Runs one attempt of a request. Until it ends, each count includes its new leases, which it may not have stored yet.
+pub(super) fn with_reservations<F: Future>(attempt: F) -> impl Future<Output = F::Output> {
+    RESERVATIONS.scope(RefCell::default(), attempt)
 }
 
 impl Counters {
-    /// Adds `room` if the limit `most` is not reached. Returns whether it was added, or `None` before the first count.
-    fn try_reserve(&self, id: &QuotaId, most: u64, room: u64) -> Option<bool> {
+    /// Returns whether the limit `most` is not reached, or `None` before the first count. If `counts`, it adds a lease then.
+    fn try_reserve(&self, id: &CounterId, most: u64, counts: bool) -> Option<bool> {
         let mut known = self.cached.lock();
         let counter = known.get_mut(id)?;
         let is_free = counter.count < most;
-        if is_free {
-            counter.count += room;
+        if is_free && counts {
+            counter.count += 1;
+            let _ = RESERVATIONS.try_with(|own| own.borrow_mut().push(Arc::clone(&counter.reservations)));
         }
         Some(is_free)
     }
 
-    fn time_until_recount(&self, id: &QuotaId, now: Duration) -> Option<Duration> {
+    fn reserved(&self, id: &CounterId) -> u64 {
+        self.cached.lock().get(id).map_or(0, |counter| Arc::strong_count(&counter.reservations) as u64 - 1)
+    }
+
+    fn time_until_recount(&self, id: &CounterId, now: Duration) -> Option<Duration> {
         let known = self.cached.lock();
         known.get(id).map(|counter| counter.next_count_at.saturating_sub(now)).filter(|wait| !wait.is_zero())
     }
 
-    fn set(&self, id: &QuotaId, counter: Counter) {
+    fn set(&self, id: &CounterId, count: u64, next_count_at: Duration) {
         let mut known = self.cached.lock();
-        // Counters of deleted quotas are left in the map, so its size is limited.
+        let reservations = known.remove(id).unwrap_or_default().reservations;
+        // Counters of deleted quotas and of earlier terms are left in the map, so its size is limited.
         while known.len() >= limits::LEASE_COUNTERS && known.pop_first().is_some() {}
-        known.insert(id.clone(), counter);
+        known.insert(id.clone(), Counter { count, next_count_at, reservations });
     }
 }
 
@@ -121,8 +149,11 @@ impl ClientLimits {
             })?;
             Some((fit, found))
         });
-        let Some((_, (id, rule))) = fitting.max_by_key(|(fit, _)| *fit) else { return Ok(()) };
-        if self.lease_counts.try_reserve(id, rule.max_leases, u64::from(given.counts)) == Some(true) {
+        let Some((_, (quota, rule))) = fitting.max_by_key(|(fit, _)| *fit) else { return Ok(()) };
+        let site = self.state.replicated().site();
+        let term = site.applied.map_or(0, |applied| applied.leader_id.term);
+        let id = &CounterId { term, turn: site.standing.turn, quota: quota.clone() };
+        if self.lease_counts.try_reserve(id, rule.max_leases, given.counts) == Some(true) {
             return Ok(());
         }
         // The requests of all tenants may wait for this count.
@@ -132,12 +163,12 @@ impl ClientLimits {
     async fn recount_and_take(
         &self,
         unsealed: &UnsealedKeys,
-        (id, rule): (&QuotaId, &LeaseCountQuota),
+        (id, rule): (&CounterId, &LeaseCountQuota),
         given: LeaseRequest<'_>,
     ) -> Result<()> {
-        let take = || self.lease_counts.try_reserve(id, rule.max_leases, u64::from(given.counts));
+        let take = || self.lease_counts.try_reserve(id, rule.max_leases, given.counts);
         delay(DelayPoint::Lock).await;
-        let _turn = self.lease_counts.counting.acquire(id.clone(), 1).await;
+        let _turn = self.lease_counts.counting.acquire(id.quota.clone(), 1).await;
         delay(DelayPoint::Lock).await;
         if take() == Some(true) {
             return Ok(());
@@ -146,10 +177,12 @@ impl ClientLimits {
         let wait = match self.lease_counts.time_until_recount(id, began) {
             Some(wait) => wait,
             None => {
-                let count = self.count_leases(unsealed, rule, rule.max_leases).await?;
+                // This comes first, because a request may store its lease behind the position of the count, and end.
+                let reserved = self.lease_counts.reserved(id);
+                let count = reserved + self.count_leases(unsealed, rule, rule.max_leases).await?;
                 let now = self.runtime.clock.boot();
                 let wait = (5 * now.saturating_sub(began)).max(PAUSE);
-                self.lease_counts.set(id, Counter { count, next_count_at: now + wait });
+                self.lease_counts.set(id, count, now + wait);
                 if take() == Some(true) {
                     return Ok(());
                 }
@@ -268,10 +301,13 @@ mod tests {
     #[test]
     fn new_leases_are_added_to_the_last_count() {
         let (counters, seconds) = (Counters::default(), Duration::from_secs);
-        let id = QuotaId { revision: 1, key: "a".into() };
-        assert_eq!(counters.try_reserve(&id, 2, 1), None);
-        counters.set(&id, Counter { count: 0, next_count_at: seconds(5) });
-        assert_eq!([1, 0, 1, 1].map(|room| counters.try_reserve(&id, 2, room)), [true, true, true, false].map(Some));
+        let id = CounterId { term: 1, turn: 0, quota: QuotaId { revision: 1, key: "a".into() } };
+        assert_eq!(counters.try_reserve(&id, 2, true), None);
+        counters.set(&id, 0, seconds(5));
+        assert_eq!(
+            [true, false, true, true].map(|counts| counters.try_reserve(&id, 2, counts)),
+            [true, true, true, false].map(Some)
+        );
         assert_eq!(
             (counters.time_until_recount(&id, seconds(3)), counters.time_until_recount(&id, seconds(5))),
             (Some(seconds(2)), None)

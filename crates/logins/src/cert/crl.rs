@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use x509_parser::num_bigint::BigUint;
 
 use super::crl_der::{Crl, SignedCrl};
-use super::crl_store::{self, LISTS, LISTS_MAX};
+use super::crl_store::{self, LISTS};
 use super::role::Role;
 use super::{crl_source, ocsp, trust};
 use crate::{http_client, roles};
@@ -90,10 +90,7 @@ pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
         }
     };
     let new = ReceivedCrl::parse(bytes.into(), call.offload).await?;
-    let is_new = call.txn.get(&format!("{LISTS}{name}")).await?.is_none();
-    if is_new && call.txn.list(LISTS, "", LISTS_MAX).await?.len() == LISTS_MAX {
-        return Err(Error::invalid(format!("the mount already has the maximum of {LISTS_MAX} lists")));
-    }
+    crl_store::check_room(call.txn, &name).await?;
     let mut response = Response::empty();
     if is_fetched {
         crl_source::put(&mut call, &name, &url, new.crl.ends);

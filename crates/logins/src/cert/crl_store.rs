@@ -97,7 +97,8 @@ pub(super) async fn load_all(call: &mut Call<'_>) -> Result<Arc<CrlSet>> {
     *kept = Arc::default();
     call.kept.release(KEPT);
     let (mut lists, mut bytes) = (CrlSet { version, ..CrlSet::default() }, 0);
-    for name in call.txn.list(LISTS, "", LISTS_MAX).await? {
+    // An earlier release may have stored more than the maximum.
+    for name in call.txn.list(LISTS, "", usize::MAX).await? {
         let Some(mut der) = call.txn.get(&format!("{LISTS}{name}")).await? else { continue };
         if let Some(parts) = CrlParts::from_record(&der)? {
             der = parts.load_and_join_parts(call.txn).await?;
@@ -111,6 +112,17 @@ pub(super) async fn load_all(call: &mut Call<'_>) -> Result<Arc<CrlSet>> {
     }
     *kept = Arc::new(lists);
     Ok(Arc::clone(&kept))
+}
+
+/// Refuses a new list if the mount has the maximum.
+pub(super) async fn check_room(txn: &mut dyn MountTxn, name: &str) -> Result<()> {
+    // The names do not join the read set, but the version changes with them.
+    txn.get(VERSION).await?;
+    let is_new = txn.get(&format!("{LISTS}{name}")).await?.is_none();
+    if is_new && txn.list(LISTS, "", LISTS_MAX).await?.len() == LISTS_MAX {
+        return Err(Error::invalid(format!("the mount already has the maximum of {LISTS_MAX} lists")));
+    }
+    Ok(())
 }
 
 /// Creates or replaces a list.

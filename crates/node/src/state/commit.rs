@@ -10,7 +10,7 @@ use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{box_in_place, meter};
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::barrier::Txn;
@@ -123,12 +123,6 @@ impl SharedState {
         // Background jobs expire, revoke and delete, so they may use the space that is reserved for this.
         txn.raw_txn().allow_disk_reserve();
         txn
-    }
-
-    pub async fn delete_prefix(&self, prefix: Vec<u8>) -> Result<()> {
-        let epoch = self.raft.state().epoch();
-        while mark_if("cubbyhole-second-page", self.delete_page(epoch, &prefix).await?) {}
-        Ok(())
     }
 
     /// Deletes a limited number of keys, unless a snapshot was restored since `epoch`. Returns whether more keys are

@@ -195,21 +195,7 @@ pub async fn list_expired(
     now: UnixTime,
     limit: u32,
 ) -> Result<Vec<(UnixTime, Hash)>, BarrierError> {
-    list_expired_since(txn, None, now, limit).await
-}
-
-/// Like [`list_expired`], without the tokens that have expired before `start`.
-///
-/// # Errors
-/// If the store fails.
-pub async fn list_expired_since(
-    txn: &mut BarrierTxn,
-    start: Option<UnixTime>,
-    now: UnixTime,
-    limit: u32,
-) -> Result<Vec<(UnixTime, Hash)>, BarrierError> {
-    let from = start.map_or_else(|| schema::key(schema::Kind::TokenExpiry, b""), |at| keys::expiry(at, &[0; 32]));
-    let from = queues::key_in(txn.namespace(), from);
+    let from = queues::key_in(txn.namespace(), schema::key(schema::Kind::TokenExpiry, b""));
     let to = queues::key_in(txn.namespace(), keys::expiry_upper_bound(now));
     let found = txn.scan_keys(&from, &to, limit).await?;
     Ok(found.iter().filter_map(|key| queues::parse_expiry(key)).collect())

@@ -33,7 +33,7 @@ use holdfast_backend::policy::path::{canonicalize, with_trailing_slash};
 use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::secret::Secret;
-use holdfast_config::Config;
+use holdfast_config::compat::Config;
 use holdfast_core::api::sys::{RowScope, row_scope};
 use holdfast_core::request::pipeline::process_request;
 use holdfast_raft::state::EngineKind;
@@ -230,7 +230,7 @@ impl Server {
         ));
         let tuning = Tuning { disk_engine, segment_bytes: 1 << 20, environment, ..tuning };
         let mut server = Server {
-            node: Node::launch(config, runtime, tuning).await.expect("the node starts"),
+            node: Node::start(config, runtime, tuning).await.expect("the node starts"),
             root: String::new(),
             share: Value::Null,
             namespace: "",

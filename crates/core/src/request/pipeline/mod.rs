@@ -40,12 +40,14 @@ pub use rates::serve_counted_reads;
 pub use resend::may_resend;
 pub use tenants::tenant_of_body;
 
+use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use crate::Core;
 use crate::api::endpoint::AnonymousAccess;
+use crate::request::lease_counts::with_reservations;
 use crate::request::pipeline::admission::{check_rate_limits_early, refuse_unresolved};
 use crate::request::pipeline::consistency::explain_if_replaced;
 use crate::request::pipeline::guards::run_attempt;
@@ -239,7 +241,8 @@ async fn retry_on_conflict(core: &Core, request: &Request, state: &mut RequestSt
             Box::pin(core.traffic.conflicts.wait_for_queued(&path)).await;
             state.record_time(core, RequestStep::Queue);
         }
-        match run_attempt(core, request, state).await {
+        let outcome = with_reservations(pin!(run_attempt(core, request, state))).await;
+        match outcome {
             Ok(None) => continue,
             Err(error) if state.is_misrouted => return Err(error),
             Err(Error::Standby) if mark_if("deposed-after-use", state.use_consumed) => {
