@@ -72,6 +72,12 @@ pub struct KvOp {
 }
 
 impl KvOp {
+    /// Returns a call that has no id and no answer yet.
+    pub fn begin(client: usize, node: usize, key: &str, call: KvCall, phase: Phase, start_ns: u64) -> KvOp {
+        let outcome = KvOutcome::Unknown { why: String::new() };
+        KvOp { id: 0, client, node, key: key.to_string(), call, phase, start_ns, end_ns: u64::MAX, outcome }
+    }
+
     /// Returns the version that was the current one at some time during this call, if the result proves one.
     pub fn observed_version(&self) -> Option<u64> {
         match self.outcome {

@@ -72,19 +72,7 @@ impl KvWorkload {
     pub async fn call(&self, client: usize, node: usize, key: &str, ask: KvCall, phase: Phase) -> KvOp {
         let trace = self.world.trace();
         let now_ns = || trace.now().as_nanos() as u64;
-        let outcome = KvOutcome::Unknown { why: String::new() };
-        let key_text = key.to_string();
-        let op = KvOp {
-            id: 0,
-            client,
-            node,
-            key: key_text,
-            call: ask,
-            phase,
-            start_ns: now_ns(),
-            end_ns: u64::MAX,
-            outcome,
-        };
+        let op = KvOp::begin(client, node, key, ask, phase, now_ns());
         let id = self.history.begin(op.clone());
         let path = format!("secret/data/{key}");
         let request = match &op.call {

@@ -1,17 +1,25 @@
-//! Tests that the scripts have each operation that may change state, and the periodic work of each backend.
+//! Tests that the scripts have each operation that may change state, and the periodic work of each backend. Reads and
+//! lists are not checked, although a few reads change state, such as `creds/` and `crl/rotate`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast::catalog;
+use holdfast_backend::logical::Operation;
+use holdfast_backend::logical::endpoint::EndpointInfo;
 
 use super::files::load_scripts;
 use super::parser::{Action, Script};
-use crate::workload::objects::route_coverage::{
-    Exemptions, backends_with_periodic_work, check_exemptions, mount_by_type, uncalled_routes,
-};
+use super::read_sets::matches_pattern;
+use crate::workload::objects::planned_requests;
+
+/// A script cannot sign the messages of ACME, so the requests of these kinds of objects count too.
+const ACME_KINDS: [&str; 2] = ["acme-order", "acme-binding"];
 
 /// The namespace that scripts create for themselves.
 const CHILD_NAMESPACE: &str = "team/";
 
-const WITHOUT_SCRIPT: Exemptions = &[
+/// Reasons, each with the methods and rows that it applies to. `*` stands for any text.
+const WITHOUT_SCRIPT: &[(&str, &[&str])] = &[
     (
         "it changes the members, the seal or the sites of the cluster: the procedures of `lag+` and the scenarios call it",
         &[
@@ -41,18 +49,6 @@ const WITHOUT_SCRIPT: Exemptions = &[
         &["* sys/plugins/*", "POST sys/config/reload/{subsystem}", "* auth/approle/role/{role_name}/local-secret-ids"],
     ),
     (
-        "a script cannot sign the messages of ACME: the kinds of objects `acme-order` and `acme-binding` call it",
-        &[
-            "POST pki/*acme/new-account",
-            "POST pki/*acme/account/*",
-            "POST pki/*acme/*order*",
-            "POST pki/*acme/authorization/*",
-            "POST pki/*acme/challenge/*",
-            "POST pki/*acme/revoke-cert",
-            "POST pki/acme/mgmt/*",
-        ],
-    ),
-    (
         "it only computes an answer",
         &[
             "POST sys/decode-token",
@@ -75,6 +71,78 @@ const WITHOUT_SCRIPT: Exemptions = &[
     ("`jwt` and `oidc` are one method, whose script uses the name `jwt`", &["* auth/oidc/*"]),
 ];
 
+/// Returns the path of the mount that a request enables, and the path of its type in [`all_rows`].
+fn mount_by_type(path: &str, body: &str) -> Option<(String, String)> {
+    let body: serde_json::Value = serde_json::from_str(body).ok()?;
+    let kind = body["type"].as_str()?;
+    match path.strip_prefix("sys/")?.split_once('/')? {
+        ("mounts", path) => Some((format!("{path}/"), format!("{kind}/"))),
+        ("auth", path) => Some((format!("auth/{path}/"), format!("auth/{kind}/"))),
+        _ => None,
+    }
+}
+
+/// Returns the rows of the core, and those of each engine and auth method below the name of its type.
+fn all_rows() -> Vec<(String, Vec<EndpointInfo>)> {
+    let rows = |kind: &str, is_auth: bool, version: &str| {
+        let options = BTreeMap::from([("version".to_string(), version.to_string())]);
+        catalog::find_backend(kind, is_auth, &options).expect("a built-in type").rows()
+    };
+    let mut all = Vec::from(holdfast_core::api::builtin_endpoint_rows().map(|(path, rows)| (path.to_string(), rows)));
+    all.extend(catalog::KINDS.iter().map(|kind| (format!("{kind}/"), rows(kind, false, "1"))));
+    all.extend(catalog::AUTH_KINDS.iter().map(|kind| (format!("auth/{kind}/"), rows(kind, true, "1"))));
+    all.push(("kv-v2/".to_string(), rows("kv", false, "2")));
+    all.push(("cubbyhole/".to_string(), rows("cubbyhole", false, "1")));
+    all
+}
+
+/// Returns the method and path of each operation that may change state and that none of the requests calls.
+fn uncalled_routes(requests: &BTreeSet<(String, String)>) -> BTreeSet<String> {
+    let mut uncalled = BTreeSet::new();
+    for (mount, rows) in all_rows() {
+        let mount = mount.as_str();
+        // As in the server, a path belongs to the first row that fits.
+        let row_of =
+            |path: &str| rows.iter().find(|row| path.strip_prefix(mount).is_some_and(|rest| row.matches_path(rest)));
+        let called: BTreeSet<(&str, &str)> =
+            requests.iter().filter_map(|(method, path)| Some((row_of(path)?.path, method.as_str()))).collect();
+        for (row, verb) in rows.iter().flat_map(|row| row.verbs.iter().map(move |verb| (row, verb))) {
+            let method = match verb.operation {
+                Operation::Read | Operation::List | Operation::Scan => continue,
+                Operation::Patch => "PATCH",
+                Operation::Delete => "DELETE",
+                _ => "POST",
+            };
+            if !called.contains(&(row.path, method)) {
+                uncalled.insert(format!("{method} {mount}{}", row.path));
+            }
+        }
+    }
+    uncalled
+}
+
+/// Returns the backends with periodic work, as `CRATE/MODULE`.
+fn backends_with_periodic_work() -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for package in ["engines", "kv", "logins"] {
+        for entry in std::fs::read_dir(format!("{}/../crates/{package}/src", env!("CARGO_MANIFEST_DIR"))).unwrap() {
+            let path = entry.unwrap().path();
+            let file = if path.is_dir() { path.join("mod.rs") } else { path.clone() };
+            let source = std::fs::read_to_string(file).unwrap_or_default();
+            let has_work = ["fn tick<", "fn due<", "backend_methods!("].into_iter().any(|text| source.contains(text));
+            if has_work && source.contains("impl Backend for") {
+                found.insert(format!("{package}/{}", path.file_stem().unwrap().to_string_lossy()));
+            }
+        }
+    }
+    found
+}
+
+fn path_by_type(mounts: &[(String, String)], path: &str) -> String {
+    let by_type = mounts.iter().find_map(|(from, to)| Some(format!("{to}{}", path.strip_prefix(from.as_str())?)));
+    by_type.unwrap_or(path.to_string())
+}
+
 /// Returns the mounts that a script enables, each with the path of its type.
 fn mounts_of(script: &Script) -> Vec<(String, String)> {
     script
@@ -94,17 +162,27 @@ fn scripted_requests() -> BTreeSet<(String, String)> {
         for request in lines.filter_map(|line| line.request()) {
             let path = request.path_without_query();
             let path = path.strip_prefix(CHILD_NAMESPACE).unwrap_or(path);
-            let by_type =
-                mounts.iter().find_map(|(from, to)| Some(format!("{to}{}", path.strip_prefix(from.as_str())?)));
-            all.insert((request.method.to_string(), by_type.unwrap_or(path.to_string())));
+            all.insert((request.method.to_string(), path_by_type(&mounts, path)));
         }
     }
     all
 }
 
+fn acme_requests() -> BTreeSet<(String, String)> {
+    let requests = planned_requests(&ACME_KINDS);
+    let mounts: Vec<_> = requests.iter().filter_map(|(_, path, body)| mount_by_type(path, body)).collect();
+    let requests = requests.into_iter().map(|(method, path, _)| (method, path_by_type(&mounts, &path)));
+    requests.filter(|(_, path)| path.contains("acme/")).collect()
+}
+
 #[test]
 fn each_writing_row_has_a_script_or_a_reason() {
-    check_exemptions(&uncalled_routes(&scripted_requests()), WITHOUT_SCRIPT, "a script in scenarios/scripts/");
+    let uncalled = uncalled_routes(&(&scripted_requests() | &acme_requests()));
+    let mut exempt: Vec<&str> = WITHOUT_SCRIPT.iter().flat_map(|(_, rows)| rows.iter().copied()).collect();
+    let missing = Vec::from_iter(uncalled.iter().filter(|route| !exempt.iter().any(|row| matches_pattern(row, route))));
+    assert!(missing.is_empty(), "add these to a script in scenarios/scripts/, or give them a reason: {missing:#?}");
+    exempt.retain(|row| !uncalled.iter().any(|route| matches_pattern(row, route)));
+    assert!(exempt.is_empty(), "remove the reasons of these: {exempt:#?}");
 }
 
 #[test]

@@ -131,19 +131,7 @@ impl KvWorkload {
     ) -> KvOp {
         let trace = self.cluster.trace();
         let now_ns = || trace.now().as_nanos() as u64;
-        let outcome = KvOutcome::Unknown { why: String::new() };
-        let key_text = key.to_string();
-        let op = KvOp {
-            id: 0,
-            client,
-            node,
-            key: key_text,
-            call: ask,
-            phase,
-            start_ns: now_ns(),
-            end_ns: u64::MAX,
-            outcome,
-        };
+        let op = KvOp::begin(client, node, key, ask, phase, now_ns());
         let id = self.history.begin(op.clone());
         let (method, body) = match &op.call {
             KvCall::Get => (Method::GET, None),

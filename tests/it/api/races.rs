@@ -263,39 +263,47 @@ async fn a_restore_ends_a_streamed_list() {
     assert!(!text.contains("only-in-snapshot") && text.parse::<Value>().is_err(), "{text}");
 }
 
-#[tokio::test]
-async fn a_job_spares_the_tokens_that_a_restore_brings_back() {
+/// Revokes two tokens at `path`, and restores them between two commits of the job. They must keep all that they had.
+async fn restore_during_revocation(job: &'static str, path: &str) {
     /// Each round of the jobs begins here.
     const ROUND: &str = "expired-tokens-listed";
-    for (job, path) in [("finish_revocations", "auth/token/revoke"), ("finish_orphaning", "auth/token/revoke-orphan")] {
-        let data = tempfile::tempdir().expect("a directory");
-        let node = LocalNode::start_in(Some(data.path()), &[], Limits::PRODUCTION).await;
-        node.mount_one_time_passwords().await;
-        let mut owners = Vec::new();
-        for _ in 0..2 {
-            let (token, _) = node.create_token(&node.root, json!({})).await;
-            node.call(Update, "cubbyhole/a", &token, json!({ "value": "old" })).await.expect("a write");
-            let lease = node.call(Update, "ssh/creds/otp", &token, json!({ "ip": "127.0.0.1" })).await;
-            owners.push((token, json!({ "otp": lease.expect("a password").data.expect("data")["key"] })));
-        }
-        let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
-        let round = suspend_job(ROUND).await;
-        for (token, _) in &owners {
-            node.write(path, json!({ "token": token })).await;
-        }
-        let step = suspend_job_after_commit(job);
-        drop(round);
-        let step = step.await;
-        node.restore_snapshot(snapshot).await.expect("a restore");
-        let round = suspend_job(ROUND);
-        drop(step);
-        drop(round.await);
-        for (token, password) in owners {
-            let cubbyhole = node.call(Read, "cubbyhole/a", &token, json!({})).await;
-            let login = node.call(Update, "ssh/verify", "", password).await;
-            assert_eq!((cubbyhole.err(), login.err()), (None, None), "{job}");
-        }
+    let data = tempfile::tempdir().expect("a directory");
+    let node = LocalNode::start_in(Some(data.path()), &[], Limits::PRODUCTION).await;
+    node.mount_one_time_passwords().await;
+    let mut owners = Vec::new();
+    for _ in 0..2 {
+        let (token, _) = node.create_token(&node.root, json!({})).await;
+        node.call(Update, "cubbyhole/a", &token, json!({ "value": "old" })).await.expect("a write");
+        let lease = node.call(Update, "ssh/creds/otp", &token, json!({ "ip": "127.0.0.1" })).await;
+        owners.push((token, json!({ "otp": lease.expect("a password").data.expect("data")["key"] })));
     }
+    let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
+    let round = suspend_job(ROUND).await;
+    for (token, _) in &owners {
+        node.write(path, json!({ "token": token })).await;
+    }
+    let step = suspend_job_after_commit(job);
+    drop(round);
+    let step = step.await;
+    node.restore_snapshot(snapshot).await.expect("a restore");
+    let round = suspend_job(ROUND);
+    drop(step);
+    drop(round.await);
+    for (token, password) in owners {
+        let cubbyhole = node.call(Read, "cubbyhole/a", &token, json!({})).await;
+        let login = node.call(Update, "ssh/verify", "", password).await;
+        assert_eq!((cubbyhole.err(), login.err()), (None, None));
+    }
+}
+
+#[tokio::test]
+async fn a_revocation_spares_the_tokens_that_a_restore_brings_back() {
+    restore_during_revocation("finish_revocations", "auth/token/revoke").await;
+}
+
+#[tokio::test]
+async fn an_orphaning_spares_the_tokens_that_a_restore_brings_back() {
+    restore_during_revocation("finish_orphaning", "auth/token/revoke-orphan").await;
 }
 
 /// Otherwise a later read at a slower leader could return the older value.

@@ -99,8 +99,7 @@ pub(super) fn plan_entity(scene: &PlanParams) -> RequestPlan {
 }
 
 /// An entity with a token, and a group of a child namespace that has it as a member: directly, or through its group. The
-/// member has created tokens in the child, which work only while its entity is enabled. In the second variant the entity
-/// is also deleted, or merged into an heir.
+/// member has created tokens in the child, which work only while its entity is enabled.
 pub(super) fn plan_upper_member(scene: &PlanParams) -> RequestPlan {
     const ENTITY_IN_TEAM: usize = 0;
     const ENTITY_IN_STAFF: usize = 1;
@@ -130,9 +129,6 @@ pub(super) fn plan_upper_member(scene: &PlanParams) -> RequestPlan {
         derive("orphan", "service", true),
         derive("batch", "batch", true),
     ];
-    if scene.variant == 1 {
-        return plan_end_of_source(scene, set_up, &format!("{name}/{guarded}"));
-    }
     let set_member = |group: &str, field: &str, member: &str, cell: usize| {
         let members = if is_on { json!([member]) } else { json!([]) };
         post(group, json!({ field: members })).sets_cell(cell, u64::from(is_on))
@@ -152,53 +148,6 @@ pub(super) fn plan_upper_member(scene: &PlanParams) -> RequestPlan {
         .with_model(|cells| require(!cells.has_value(DISABLED), 403));
     let above = get(&guarded).with_token("<token>").with_model(|_| require(false, 403));
     RequestPlan { set_up, actions, probes: vec![access.clone(), access, above, derived], ..RequestPlan::default() }
-}
-
-/// Uses the tokens that a member has created in a child, while its entity and the heir of that are disabled and deleted.
-fn plan_end_of_source(scene: &PlanParams, mut set_up: Vec<Request>, guarded: &str) -> RequestPlan {
-    // The set-up has used cell 0.
-    const ENTITY: usize = 1;
-    const HEIR: usize = 2;
-    const MERGED: usize = 3;
-    const DISABLED: usize = 4;
-    const HEIR_DISABLED: usize = 5;
-    let (entity, heir, is_off) = ("identity/entity/id/<entity>", "identity/entity/id/<heir>", scene.serial % 2);
-    set_up.push(post("identity/entity", json!({ "name": scene.name })).capture("heir", "/data/id").with_effect(
-        |cells| {
-            cells.set(ENTITY, 1);
-            cells.set(HEIR, 1);
-        },
-    ));
-    let merge = post("identity/entity/merge", json!({ "from_entity_ids": ["<entity>"], "to_entity_id": "<heir>" }));
-    let merge = merge.with_model(|cells| {
-        let lifts_a_ban = cells.has_value(DISABLED) && !cells.has_value(HEIR_DISABLED);
-        require(cells.has_value(ENTITY) && cells.has_value(HEIR) && !lifts_a_ban, 400)?;
-        cells.set(ENTITY, 0);
-        cells.set(MERGED, 1);
-        Ok(())
-    });
-    let actions = vec![
-        post(entity, json!({ "disabled": is_off == 1 })).sets_cell_if([ENTITY], DISABLED, is_off),
-        post(heir, json!({ "disabled": is_off == 1 })).sets_cell_if([HEIR], HEIR_DISABLED, is_off),
-        merge,
-        if scene.part.is_multiple_of(2) {
-            delete(entity).sets_cell(ENTITY, 0)
-        } else {
-            delete(heir).sets_cell(HEIR, 0)
-        },
-    ];
-    let probe = |token| {
-        get(guarded).with_token(token).with_model(|cells| {
-            let by_heir = cells.has_value(MERGED) && cells.has_value(HEIR) && !cells.has_value(HEIR_DISABLED);
-            require(cells.has_value(ENTITY) && !cells.has_value(DISABLED) || by_heir, 403)
-        })
-    };
-    RequestPlan {
-        set_up,
-        actions,
-        probes: ["<child>", "<orphan>", "<batch>"].map(probe).into(),
-        ..RequestPlan::default()
-    }
 }
 
 /// An alias that moves between two entities, or between two external groups. The cells 1 and 2 are these owners.

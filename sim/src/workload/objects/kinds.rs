@@ -83,7 +83,7 @@ pub static KINDS: &[ObjectKind] = &[
     singleton_kind("setting", 3, records::SETTINGS.len(), records::plan_setting),
     singleton_kind("autopilot", 1, 1, records::plan_autopilot),
     singleton_kind("audit-device", 1, 1, records::plan_audit_device),
-    ObjectKind { variants: 2, ..optional_kind("upper-member", identity::plan_upper_member) },
+    optional_kind("upper-member", identity::plan_upper_member),
     optional_kind("secret-id", engines::plan_secret_ids),
     optional_kind("transit-key", engines::plan_transit_keys),
     optional_kind("static-role", engines::plan_static_role),

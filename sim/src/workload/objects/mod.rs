@@ -2,8 +2,7 @@
 //! at the same time through random nodes: the same act twice, different acts, and reads. If the object has a short TTL,
 //! one burst comes at its last moment. The finale reads every object again, and changes it once more.
 //!
-//! To add an endpoint, add a request with its model to a kind (`kinds.rs`). The property `objects` judges all answers by
-//! these models.
+//! Each request of a kind (`kinds.rs`) has a model, and the property `objects` judges all answers by these models.
 
 mod acme;
 mod acme_client;
@@ -30,8 +29,6 @@ mod one_time_logins;
 mod policies;
 mod records;
 mod request;
-#[cfg(test)]
-pub(crate) mod route_coverage;
 mod secrets;
 mod signing_keys;
 mod switches;
@@ -447,3 +444,27 @@ impl Object {
 
 /// Number of values of [`PlanParams::part`]. The kinds divide it by 2, 3 and 4.
 const PARTS: usize = 48;
+
+/// Returns the method, path and body of each request that these kinds may send.
+#[cfg(test)]
+pub(crate) fn planned_requests(names: &[&str]) -> BTreeSet<(String, String, String)> {
+    let mut all = BTreeSet::new();
+    for kind in kinds::KINDS.iter().filter(|kind| names.contains(&kind.name)) {
+        for (variant, part) in (0..kind.variants).flat_map(|variant| (0..PARTS).map(move |part| (variant, part))) {
+            let plan = (kind.plan)(&PlanParams {
+                name: "name".into(),
+                number: 0,
+                is_in_child: false,
+                variant,
+                ttl: LONG,
+                serial: 2,
+                part,
+                has_kms: None,
+                now: 0,
+            });
+            let requests = [plan.set_up, plan.actions, plan.probes, plan.clean_up].concat();
+            all.extend(requests.into_iter().map(|request| (request.method.to_string(), request.path, request.body)));
+        }
+    }
+    all
+}
