@@ -268,11 +268,13 @@ async fn restore_during_revocation(job: &'static str, path: &str) {
     /// Each round of the jobs begins here.
     const ROUND: &str = "expired-tokens-listed";
     let data = tempfile::tempdir().expect("a directory");
-    let node = LocalNode::start_in(Some(data.path()), &[], Limits::PRODUCTION).await;
+    // The request leaves all children to the job.
+    let node = LocalNode::start_in(Some(data.path()), &[], Limits { orphans: 0, ..Limits::PRODUCTION }).await;
     node.mount_one_time_passwords().await;
     let mut owners = Vec::new();
     for _ in 0..2 {
         let (token, _) = node.create_token(&node.root, json!({})).await;
+        node.create_token(&token, json!({})).await;
         node.call(Update, "cubbyhole/a", &token, json!({ "value": "old" })).await.expect("a write");
         let lease = node.call(Update, "ssh/creds/otp", &token, json!({ "ip": "127.0.0.1" })).await;
         owners.push((token, json!({ "otp": lease.expect("a password").data.expect("data")["key"] })));
