@@ -1,9 +1,10 @@
 //! Audit devices on a whole node.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_backend::logical::{Error, Operation};
+use holdfast_backend::logical::{Error, Operation, Request};
 use serde_json::{Value, json};
 use tokio::net::UnixDatagram;
 use tokio::task::JoinHandle;
@@ -129,4 +130,84 @@ async fn a_request_that_no_device_accepts_has_no_effect() {
     };
     let found = tokio::time::timeout(Duration::from_secs(30), read).await.expect("it serves again");
     assert_eq!(found.map(Value::Object), Some(json!({ "n": 1 })));
+}
+
+/// A node with a file device, and the user `ann`, whose password is `hunter2`.
+struct AuditedNode {
+    node: Arc<LocalNode>,
+    folder: tempfile::TempDir,
+}
+
+impl AuditedNode {
+    async fn start() -> AuditedNode {
+        let (node, folder) = (LocalNode::start().await, tempfile::tempdir().expect("a folder"));
+        node.write("sys/audit/file", json!({ "type": "file", "options": { "file_path": folder.path().join("log") } }))
+            .await;
+        node.write("sys/auth/userpass", json!({ "type": "userpass" })).await;
+        node.write("auth/userpass/users/ann", json!({ "password": "hunter2" })).await;
+        AuditedNode { node, folder }
+    }
+
+    fn last_entry(&self) -> Value {
+        let text = std::fs::read_to_string(self.folder.path().join("log")).expect("the log");
+        assert!(!text.contains("hunter2") && !text.contains("hvs."), "{text}");
+        lines(&text).pop().expect("an entry")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_names_its_person_even_if_wrapped() {
+    let (audited, path, password) =
+        (AuditedNode::start().await, "auth/userpass/login/ann", json!({ "password": "hunter2" }));
+    let login = audited.node.call(Operation::Update, path, "", password.clone()).await.expect("a login");
+    assert!(login.headers.is_empty(), "{:?}", login.headers);
+    let (entity, entry) = (login.auth.expect("a token").entity_id, audited.last_entry());
+    assert_eq!((&entry["auth"], &entry["auth"]["entity_created"]), (&entry["response"]["auth"], &json!(true)));
+    audited.node.call_wrapped(Operation::Update, path, "", password).await;
+    for entry in [entry, audited.last_entry()] {
+        assert_eq!(
+            (&entry["auth"]["display_name"], &entry["auth"]["entity_id"]),
+            (&json!("userpass-ann"), &json!(entity))
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clients_text_is_bounded_and_has_no_token() {
+    let audited = AuditedNode::start().await;
+    let mut request = Request { operation: Operation::Read, ..Request::internal("sys/mounts") };
+    request.headers.insert("user-agent".into(), "é\"\n".repeat(1000));
+    request.headers.insert("x-correlation-id".into(), format!("id {}", audited.node.root));
+    assert!(audited.node.send(&request).await.is_err());
+    let headers = audited.last_entry()["request"]["headers"].clone();
+    assert_eq!(headers["user-agent"][0].as_str().map(|text| text.chars().count()), Some(256));
+    assert!(headers["x-correlation-id"][0].as_str().is_some_and(|text| text.starts_with("hmac-sha256:")), "{headers}");
+
+    audited.node.write("sys/config/auditing/request-headers/User-Agent", json!({ "hmac": true })).await;
+    assert!(audited.node.send(&request).await.is_err());
+    let hash = audited.last_entry()["request"]["headers"]["user-agent"][0].clone();
+    let input = json!({ "input": request.headers["user-agent"] });
+    assert_eq!(hash, audited.node.write("sys/audit-hash/file", input).await["hash"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn granting_policies_are_those_of_the_deciding_rule() {
+    let audited = AuditedNode::start().await;
+    for (name, path, capability) in [
+        ("capital", "auth/userpass/users/ANN", "read"),
+        ("exact", "auth/userpass/users/ann", "read"),
+        ("other", "auth/userpass/users/ann", "delete"),
+        ("wide", "auth/*", "read"),
+    ] {
+        let policy = format!("path {path:?} {{ capabilities = [{capability:?}] }}");
+        audited.node.write(&format!("sys/policies/acl/{name}"), json!({ "policy": policy })).await;
+    }
+    let (token, _) =
+        audited.node.create_token(&audited.node.root, json!({ "policies": "capital,exact,other,wide" })).await;
+    audited.node.call(Operation::Read, "auth/userpass/users/Ann", &token, json!({})).await.expect("the user");
+    let expected = ["capital", "exact"].map(|name| json!({ "name": name, "namespace_id": "root", "type": "acl" }));
+    assert_eq!(
+        audited.last_entry()["auth"]["policy_results"],
+        json!({ "allowed": true, "granting_policies": expected })
+    );
 }

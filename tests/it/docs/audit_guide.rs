@@ -169,7 +169,8 @@ fn the_guides_devices_and_queries_work() {
     shell(&format!(
         "cat {at}/audit.log | jq 'select(.auth.display_name == \"userpass-mallory\")' > {at}/suspicious.json"
     ));
-    assert_eq!(objects(&shell(&format!("cat {at}/suspicious.json"))).len(), 4);
+    // The response of the login, and both entries of the read and of the refusal.
+    assert_eq!(objects(&shell(&format!("cat {at}/suspicious.json"))).len(), 5);
     shell(&format!(
         "cat {at}/audit.log | jq 'select(.request.remote_address | startswith(\"10.0.1.4\"))' >> {at}/suspicious.json"
     ));

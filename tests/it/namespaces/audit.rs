@@ -38,6 +38,11 @@ async fn entries_name_both_namespaces_and_filters_select_by_them() {
     assert_eq!(below["request"]["path"], "kv/s");
     assert_eq!(below["request"]["mount_point"], "a/x/kv/");
     assert_eq!(below["auth"]["namespace"]["path"], "a/");
+    let granting = &below["auth"]["policy_results"]["granting_policies"][0];
+    assert_eq!(
+        (&granting["namespace_id"], &granting["namespace_path"]),
+        (&below["auth"]["namespace"]["id"], &json!("a/"))
+    );
     assert_eq!(above["request"]["namespace"], json!({ "id": "root" }));
     assert!(unknown.to_string().contains("nope/auth/token/revoke/hmac-sha256:"), "{unknown}");
     // A new device gets a test entry, whatever its filter is.

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 
 use super::capability::{Capabilities, Capability};
 use super::explanation::MergedRule;
+use super::grants::{Grant, Grants, PolicySource};
 use super::lists::ListRules;
 use super::parameters::Parameters;
 use super::parse::{PathRule, Policy};
@@ -44,6 +45,8 @@ pub struct Acl {
     /// Bytes that the values of templates have added to the paths.
     template_bytes: usize,
     template_error: Option<BudgetExceeded>,
+    /// The policies to which the grants of the rules refer.
+    sources: Vec<PolicySource>,
 }
 
 /// The policies that a caller has in one namespace.
@@ -81,6 +84,7 @@ struct Rule {
     capabilities: Capabilities,
     /// Boxed because few rules have any.
     parameters: Option<Box<Parameters>>,
+    grants: Grants,
 }
 
 impl Acl {
@@ -114,17 +118,25 @@ impl Acl {
             let value = |name: &str| budget.look_up(|| value(position, name));
             for policy in layer.policies {
                 acl.root |= policy.name == name::ROOT && layer.prefix.is_empty();
+                let source = u32::try_from(acl.sources.len()).unwrap_or(u32::MAX);
+                acl.sources.push(PolicySource { name: policy.name.to_string(), layer: position });
                 for rule in policy.rules.iter().filter(|rule| rule.expires.is_none_or(|end| end > now)) {
                     acl.until = acl.until.into_iter().chain(rule.expires).min();
                     // A long prefix multiplies the size of short rules, as the value of a template does.
                     if budget.spend(layer.prefix.len()).is_ok() {
-                        acl.add_rule(&mut patterns, layer.prefix, rule, expand_rule_paths(policy, rule, &value));
+                        acl.add_rule(
+                            &mut patterns,
+                            layer.prefix,
+                            source,
+                            rule,
+                            expand_rule_paths(policy, rule, &value),
+                        );
                     }
                 }
             }
         }
         if let (Err(error), false) = (budget.check(), acl.root) {
-            let denial = Rule { capabilities: Capabilities::of(&[Capability::Deny]), parameters: None };
+            let denial = Rule { capabilities: Capabilities::of(&[Capability::Deny]), ..Rule::default() };
             let patterns = Pattern::parse("*").map(|all| (all, denial)).into_iter().collect();
             return Acl {
                 patterns,
@@ -141,6 +153,7 @@ impl Acl {
         &mut self,
         patterns: &mut BTreeMap<Pattern, Rule>,
         prefix: &str,
+        source: u32,
         rule: &PathRule,
         paths: Vec<(String, Option<Pattern>)>,
     ) {
@@ -159,6 +172,7 @@ impl Acl {
                 None => self.exact.entry(path.into()).or_default(),
             };
             merged.merge(rule.capabilities, Some(&*parameters));
+            merged.grants.add(Grant { policy: source, capabilities: rule.capabilities });
         }
     }
 
@@ -179,16 +193,13 @@ impl Acl {
         };
         for (path, rule) in self.exact {
             if path.starts_with(acl.prefix.as_str()) {
-                acl.exact.entry(spell(&path).into()).or_default().merge(rule.capabilities, rule.parameters.as_deref());
+                acl.exact.entry(spell(&path).into()).or_default().merge_rule(&rule);
             }
         }
         let mut patterns: BTreeMap<Pattern, Rule> = BTreeMap::new();
         for (pattern, rule) in self.patterns {
             if pattern.can_match_below(&acl.prefix) {
-                patterns
-                    .entry(pattern.respell(spell))
-                    .or_default()
-                    .merge(rule.capabilities, rule.parameters.as_deref());
+                patterns.entry(pattern.respell(spell)).or_default().merge_rule(&rule);
             }
         }
         Acl { patterns: sort_by_priority(patterns), ..acl }
@@ -250,14 +261,14 @@ impl Acl {
                 continue;
             }
             let merged = exact.entry(lowercase_segments(path, segments).into()).or_default();
-            merged.merge(rule.capabilities, rule.parameters.as_deref());
+            merged.merge_rule(rule);
         }
         let mut patterns: BTreeMap<Pattern, Rule> = BTreeMap::new();
         let is_relevant =
             |pattern: &Pattern| pattern.may_match_ignoring_case(lowered) && pattern.can_match_below(&prefix);
         for (pattern, rule) in self.patterns.iter().filter(|(pattern, _)| is_relevant(pattern)) {
             for pattern in pattern.lowercase_variants(segments) {
-                patterns.entry(pattern).or_default().merge(rule.capabilities, rule.parameters.as_deref());
+                patterns.entry(pattern).or_default().merge_rule(rule);
             }
         }
         Acl {
@@ -470,6 +481,27 @@ impl Acl {
     }
 }
 
+/// Calls `visit` with the name and the layer of each policy that gives `needed` in the rule that decides about a request.
+/// `caseless` is [`EndpointTerms::caseless`](super::EndpointTerms::caseless).
+pub fn for_each_granting_policy(
+    acl: &Acl,
+    ask: &AclRequest<'_>,
+    needed: Capability,
+    caseless: &[usize],
+    mut visit: impl FnMut(&str, usize),
+) {
+    if acl.root {
+        return visit(name::ROOT, 0);
+    }
+    let (rules, path) = acl.ignoring_case(ask.path, caseless);
+    let Some(rule) = rules.find_rule(&path, rules.lookup_operation(&AclRequest { path: &path, ..*ask })) else {
+        return;
+    };
+    for source in rule.grants.policies_with(needed).filter_map(|at| acl.sources.get(at)) {
+        visit(&source.name, source.layer);
+    }
+}
+
 /// Returns the rest of a path after `count` segments and their slashes.
 fn skip_segments(path: &str, count: usize) -> Option<&str> {
     path.splitn(count + 1, '/').nth(count)
@@ -507,6 +539,11 @@ pub(super) fn expand_rule_paths(
 }
 
 impl Rule {
+    fn merge_rule(&mut self, other: &Rule) {
+        self.merge(other.capabilities, other.parameters.as_deref());
+        other.grants.iter().for_each(|grant| self.grants.add(grant));
+    }
+
     fn merge(&mut self, capabilities: Capabilities, parameters: Option<&Parameters>) {
         self.capabilities.merge(capabilities);
         if let Some(parameters) = parameters.filter(|parameters| !parameters.is_empty()) {

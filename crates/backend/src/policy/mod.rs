@@ -6,6 +6,7 @@ pub mod builtin;
 pub mod capability;
 pub mod decision;
 pub mod explanation;
+mod grants;
 pub mod lists;
 pub mod name;
 mod parameter_values;

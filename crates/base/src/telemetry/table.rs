@@ -76,7 +76,7 @@ figures! {
     HandleLogin              Summary   "vault.core.handle_login_request" "Time to serve a login.";
     ResponseStatus           Counter   "vault.core.response_status_code" "Responses by status code." ["code" "type"];
     Route                    Summary   "vault.route.{operation}.{mount_point}" "Time that a mount's engine or auth method takes to serve a request." ["operation" "mount_point"];
-    MountEntries             Gauge     "vault.core.mount_table.num_entries" "Number of mounts, by type: auth method or secrets engine." ["type" "local"];
+    MountEntries             Gauge     "vault.core.mount_table.num_entries" "Number of mounts, by type: auth method or secrets engine." ["cluster" "type" "local"];
     SealsHealthy             Gauge     "vault.core.seals_healthy" "1 if each configured seal could unseal this node now.";
     UnsealFailures           Counter   "vault.core.unseal_failures" "Failed attempts to unseal this node by a KMS, by the remedy." ["remedy"];
     Initialized              Gauge     "vault.core.initialized" "1 once the cluster is initialised.";
@@ -108,10 +108,10 @@ figures! {
     RaftFsyncSeconds         Histogram "vault.raft.log.fsync.duration_seconds" "Time to sync the Raft log to disk.";
     RaftLeaderships          Counter   "vault.raft.state.leader" "Times that this node became active.";
     RaftFaulted              Gauge     "vault.raft.faulted" "1 after this node's storage has failed.";
-    PeerCommitIndex          Gauge     "vault.raft_storage.stats.commit_index" "Index of the last entry that a node knows to be committed." ["peer_id"];
-    PeerAppliedIndex         Gauge     "vault.raft_storage.stats.applied_index" "Index of the last entry that a node has applied." ["peer_id"];
-    PeerPending              Gauge     "vault.raft_storage.stats.fsm_pending" "Committed entries that a node has not applied yet." ["peer_id"];
-    PeerTerm                 Gauge     "vault.raft_storage.stats.term" "A node's current Raft term." ["peer_id"];
+    PeerCommitIndex          Gauge     "vault.raft_storage.stats.commit_index" "Index of the last entry that a node knows to be committed." ["cluster" "peer_id"];
+    PeerAppliedIndex         Gauge     "vault.raft_storage.stats.applied_index" "Index of the last entry that a node has applied." ["cluster" "peer_id"];
+    PeerPending              Gauge     "vault.raft_storage.stats.fsm_pending" "Committed entries that a node has not applied yet." ["cluster" "peer_id"];
+    PeerTerm                 Gauge     "vault.raft_storage.stats.term" "A node's current Raft term." ["cluster" "peer_id"];
     FollowerBehind           Gauge     "vault.raft_storage.follower.applied_index_delta" "Entries that a follower lacks, as seen by the leader." ["peer_id"];
 
     AutopilotHealthy         Gauge     "vault.autopilot.healthy" "1 while all members are healthy, as seen by the active node.";
@@ -125,8 +125,8 @@ figures! {
     SnapshotTime             Summary   "vault.autosnapshots.save.duration" "Time to take an automated snapshot and store it." ["snapshot_config_name"];
     SnapshotErrors           Counter   "vault.autosnapshots.save.errors" "Automated snapshots that failed." ["snapshot_config_name"];
 
-    ReplicationPrimary       Gauge     "vault.core.replication.dr.primary" "1 while this cluster is a DR primary.";
-    ReplicationSecondary     Gauge     "vault.core.replication.dr.secondary" "1 while this cluster is a DR secondary.";
+    ReplicationPrimary       Gauge     "vault.core.replication.dr.primary" "1 while this cluster is a DR primary." ["cluster"];
+    ReplicationSecondary     Gauge     "vault.core.replication.dr.secondary" "1 while this cluster is a DR secondary." ["cluster"];
     ReplicationReign         Gauge     "vault.replication.reign" "Number of the latest primary that this cluster knows; it rises with each promotion.";
     ReplicationLastWal       Gauge     "vault.replication.wal.last_wal" "Position of this primary.";
     ReplicationLastDrWal     Gauge     "vault.replication.wal.last_dr_wal" "Position of this primary.";
@@ -236,6 +236,14 @@ figures! {
     HandshakeFailures        Counter   "vault.http.handshake_failures" "Failed TLS handshakes at the API listeners." ["reason"];
     SlotTime                 Counter   "vault.core.slot_microseconds" "Time for which requests have run beside the worker threads, by the topmost namespace of their tenant." ["namespace"];
     CleanupOverdue           Gauge     "vault.expire.overdue" "Seconds for which the oldest item of a queue has waited, while its job has more than a page of work: tokens, revocations, leases or mounts." ["queue"];
+    LockedUsers              Gauge     "vault.core.locked_users" "Number of names that failed logins have locked out; only on the active node.";
+    RateLimitViolations      Counter   "vault.quota.rate_limit.violation" "Requests that a rate limit has refused." ["cluster" "name"];
+    RootTokens               Counter   "vault.token.create_root" "Root tokens created after the initialisation.";
+    EntityCreation           Counter   "vault.identity.entity.creation" "Entities that a login has created." ["cluster" "namespace" "auth_method" "mount_point"];
+    Policies                 Gauge     "vault.policy.configured.count" "Number of stored policies in the root namespace." ["cluster" "policy_type"];
+    PerformanceStandby       Gauge     "vault.core.performance_standby" "Always 0: all standbys are of one kind." ["cluster"];
+    PerformancePrimary       Gauge     "vault.core.replication.performance.primary" "Always 0: there is no performance replication." ["cluster"];
+    PerformanceSecondary     Gauge     "vault.core.replication.performance.secondary" "Always 0: there is no performance replication." ["cluster"];
     Ready                    Gauge     "vault.core.ready" "1 while this node passes sys/health/ready.";
 }
 

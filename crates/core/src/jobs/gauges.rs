@@ -20,12 +20,18 @@ pub fn update_gauges(core: &Core) {
         metrics.by_id(MetricId::SnapshotsForeign).clear();
         metrics.by_id(MetricId::SnapshotLatestStale).clear();
         metrics.by_id(MetricId::CleanupOverdue).clear();
+        metrics.by_id(MetricId::LockedUsers).clear();
+        metrics.by_id(MetricId::Policies).clear();
         crate::snapshots::self_check::update_gauges(core, &[]);
     } else {
         metrics.by_id(MetricId::CleanupOverdue).replace_series(core.backlogs.overdue_series());
+        metrics.by_id(MetricId::LockedUsers).set(core.limits.count_locked_users() as f64);
         if let Some(leases) = core.raft.state().lease_count() {
             metrics.set(Metric::Leases, leases as f64);
         }
+    }
+    for never in [MetricId::PerformanceStandby, MetricId::PerformancePrimary, MetricId::PerformanceSecondary] {
+        metrics.by_id(never).set(0.0);
     }
     metrics.by_id(MetricId::Ready).set_flag(not_ready_reason(&core.node.health()).is_none());
     metrics.set_flag(Metric::Initialized, core.node.is_initialized_now());

@@ -2,6 +2,7 @@
 //! responses.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, MutexGuard};
 use std::time::Duration;
 
@@ -23,12 +24,12 @@ use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, Metrics};
 use holdfast_kv::kv2::Kv2;
-use holdfast_node::audit::broker::{DeviceSpec, REMEDY, is_share_full};
+use holdfast_node::audit::broker::{DeviceSpec, REMEDY, is_share_full, log_response_with_details};
+use holdfast_node::audit::entry::{IssuedToken, ResponseDetails};
 use holdfast_node::audit::{
     Broker, Definition, DefinitionSource, DeviceLimits, EmergencyDevice, Event, LoggedRequest, MountInfo, Options,
     Outcome, RequestDetails,
 };
-use holdfast_node::identity::lower_groups::LowerGroups;
 use holdfast_node::lease;
 use holdfast_node::lease::keys::DueTime;
 use holdfast_node::mounts::table::{Mount, MountClass, TuneValue};
@@ -277,9 +278,17 @@ pub(crate) struct AuditReceipt {
     operation: Operation,
     table: Option<Arc<AuditTable>>,
     names_refusal: bool,
+    /// The token in the response of the latest attempt.
+    pub(super) issued: Option<Box<IssuedToken>>,
+    has_wrong_credentials: AtomicBool,
 }
 
 impl AuditReceipt {
+    /// Notes that an auth method has refused a password or a similar credential.
+    pub(crate) fn note_wrong_credentials(&self) {
+        self.has_wrong_credentials.store(true, Ordering::Relaxed);
+    }
+
     /// Returns whether the entry says that the request was refused.
     pub(crate) fn names_refusal(&self) -> bool {
         self.names_refusal
@@ -436,9 +445,10 @@ impl Core {
             operation: authorized.as_ref().map_or(request.operation, |authorized| authorized.operation),
             table,
             names_refusal: authorized.is_err(),
+            issued: None,
+            has_wrong_credentials: AtomicBool::new(false),
         };
-        let lower = caller.map(|caller| caller.lower_groups.as_slice()).unwrap_or_default();
-        self.log_request(unsealed, request, audit, audited, lower, authorized.as_ref().err()).await
+        self.log_request(unsealed, request, audit, audited, caller, authorized.as_ref().map(Some)).await
     }
 
     /// Writes the audit entry of a request that needs no token, or that failed before its token was checked.
@@ -463,8 +473,10 @@ impl Core {
             operation,
             table,
             names_refusal: refusal.is_some(),
+            issued: None,
+            has_wrong_credentials: AtomicBool::new(false),
         };
-        self.log_request(unsealed.as_ref(), request, audit, audited, &[], refusal).await
+        self.log_request(unsealed.as_ref(), request, audit, audited, None, refusal.map_or(Ok(None), Err)).await
     }
 
     async fn log_request(
@@ -473,9 +485,10 @@ impl Core {
         request: &Request,
         audit: AuditMode,
         mut audited: AuditReceipt,
-        lower_groups: &[LowerGroups],
-        refusal: Option<&Error>,
+        caller: Option<&Caller>,
+        verdict: std::result::Result<Option<&AuthorizedRequest>, &Error>,
     ) -> Result<AuditReceipt> {
+        let lower_groups = caller.map(|caller| caller.lower_groups.as_slice()).unwrap_or_default();
         let mut details = RequestDetails::default();
         details.has_user_data = has_user_data(audited.mount.as_deref(), request);
         for level in lower_groups.iter().filter(|level| !level.policies.is_empty()) {
@@ -489,6 +502,19 @@ impl Core {
         } else {
             details.tenant = Some(ANONYMOUS);
         }
+        if let (Some(unsealed), Ok(Some(authorized))) = (unsealed, verdict)
+            && caller.is_some()
+            && self.auditing.broker.is_on()
+        {
+            details.acl = Some(Arc::clone(&authorized.acl));
+            details.caseless.clone_from(&authorized.caseless);
+            for level in lower_groups {
+                let found = Box::pin(self.mounts.namespaces.get(unsealed, level.namespace)).await?;
+                let id = found.map(|found| found.public_id().to_string()).unwrap_or_default();
+                details.lower_namespaces.push((id, level.path.clone()));
+            }
+        }
+        let refusal = verdict.err();
         details.related = match unsealed {
             Some(unsealed) => related_paths::find(&self.mounts, unsealed, request).await?,
             None => Vec::new(),
@@ -545,7 +571,10 @@ impl Core {
         }
         let event = audited.event(self, request, None);
         let shown: Outcome<'_> = outcome.as_ref();
-        match self.auditing.broker.log_response(&event, &audited.logged, shown).await {
+        let has_wrong_credentials = audited.has_wrong_credentials.load(Ordering::Relaxed);
+        let facts = ResponseDetails { issued: audited.issued.as_deref(), has_wrong_credentials };
+        let written = log_response_with_details(&self.auditing.broker, &event, &audited.logged, shown, facts).await;
+        match written {
             // The active node answers the request and writes its own entries.
             Err(_) if matches!(outcome, Err(Error::Standby)) => outcome,
             Err(refused) if outcome.is_ok() && audit == AuditMode::AnswerLater => {

@@ -136,6 +136,8 @@ pub(crate) struct AuthorizedRequest {
     pub sudo: bool,
     /// Rules of all policies of the caller.
     pub acl: Arc<Acl>,
+    /// Positions of the path's segments whose case the rules have ignored.
+    pub caseless: Vec<usize>,
     pub source: Source,
 }
 
@@ -511,6 +513,7 @@ impl AccessControl {
             sudo: verdict.sudo,
             caller: Some(caller),
             acl,
+            caseless: caseless.to_vec(),
             source: source.clone(),
         })
     }
@@ -789,6 +792,7 @@ impl Core {
             sudo: false,
             caller: None,
             acl: Arc::new(Acl::new(&[], self.runtime.clock.now())),
+            caseless: Vec::new(),
             source: source.clone(),
         }
     }

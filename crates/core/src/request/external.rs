@@ -275,6 +275,7 @@ impl Core {
                 )
                 .await?;
         }
-        Ok(AuthorizedRequest { caller, namespace, mount, rest, operation, sudo, acl, source: Source::Live })
+        let caseless = before.caseless.clone();
+        Ok(AuthorizedRequest { caller, namespace, mount, rest, operation, sudo, acl, caseless, source: Source::Live })
     }
 }

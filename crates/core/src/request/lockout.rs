@@ -423,6 +423,11 @@ impl ClientLimits {
         self.lockouts.locked_names(&scoped_accessor(namespace.record(), ""), self.runtime.clock.boot())
     }
 
+    /// Returns the number of names that are locked now, in all namespaces.
+    pub(crate) fn count_locked_users(&self) -> usize {
+        self.lockouts.0.lock().active_lockouts(self.runtime.clock.boot()).count()
+    }
+
     /// Ends the lockout of a name.
     pub(crate) fn unlock(&self, namespace: &Namespace, accessor: &str, name: &str) {
         self.lockouts.clear(&scoped_accessor(namespace.record(), accessor), name);

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use crate::Core;
 use crate::request::authorize::merge_names;
+use crate::request::issued_token;
 use crate::request::lease_counts::{self, LeaseRequest};
 use crate::request::revocations;
-use crate::request::source_entities::identity_policies;
-use holdfast_backend::logical::{Auth, Error, Operation, Request, Response, Result};
+use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::{AclRequest, name};
 use holdfast_backend::token::cidr::{self, Cidr};
 use holdfast_backend::token::role::TokenType;
@@ -30,6 +30,7 @@ pub(crate) struct ResolvedLogin<'a> {
     pub login: Login,
     pub path: &'a str,
     pub entity: Option<Entity>,
+    pub has_new_entity: bool,
 }
 
 impl Core {
@@ -43,15 +44,18 @@ impl Core {
         request: &Request,
         login: Login,
     ) -> Result<Response> {
-        let entity = self.resolve_login_entity(unsealed, txn, mount, &login).await?;
+        let (entity, has_new_entity) = self.resolve_login_entity(unsealed, txn, mount, &login).await?;
         if let Some(entity) = &entity {
             let asked = Box::pin(self.require_second_factor(unsealed, txn, mount, request, &login, entity)).await?;
-            if let Some(asked) = asked {
+            if let Some(mut asked) = asked {
+                if has_new_entity {
+                    issued_token::mark_new_entity(&mut asked);
+                }
                 Box::pin(self.allow_emergency_login(unsealed, txn, &login, Some(entity))).await?;
                 return Ok(asked);
             }
         }
-        let login = ResolvedLogin { login, path: &request.path, entity };
+        let login = ResolvedLogin { login, path: &request.path, entity, has_new_entity };
         self.create_login_token(unsealed, txn, mount, request, login).await
     }
 
@@ -81,16 +85,17 @@ impl Core {
         Ok(())
     }
 
-    /// Finds or creates the entity of a login; `None` if the auth method has no aliases.
+    /// Finds or creates the entity of a login; `None` if the auth method has no aliases. Also returns whether it is new.
     pub(crate) async fn resolve_login_entity(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         mount: &Mount,
         login: &Login,
-    ) -> Result<Option<Entity>> {
-        let Some(alias) = &login.alias else { return Ok(None) };
-        if store::entity_by_alias(txn, &mount.accessor, &alias.name).await?.is_none()
+    ) -> Result<(Option<Entity>, bool)> {
+        let Some(alias) = &login.alias else { return Ok((None, false)) };
+        let is_new = store::entity_by_alias(txn, &mount.accessor, &alias.name).await?.is_none();
+        if is_new
             && let Some(reason) = Box::pin(self.twin_conflict(unsealed, txn, &mount.accessor, &alias.name, "")).await?
         {
             tracing::warn!(
@@ -101,7 +106,7 @@ impl Core {
             return Err(Error::denied());
         }
         let custom = &login.token.alias_metadata;
-        self.access.entities.entity_of_login(txn, mount, alias, custom, &login.groups).await.map(Some)
+        Ok((Some(self.access.entities.entity_of_login(txn, mount, alias, custom, &login.groups).await?), is_new))
     }
 
     /// Returns the reason why an alias must not be created because of its twins. They may be the same person, who would
@@ -147,7 +152,7 @@ impl Core {
         request: &Request,
         resolved: ResolvedLogin<'_>,
     ) -> Result<Response> {
-        let ResolvedLogin { login, path, entity } = resolved;
+        let ResolvedLogin { login, path, entity, has_new_entity } = resolved;
         Box::pin(self.allow_emergency_login(unsealed, txn, &login, entity.as_ref())).await?;
         let Login {
             alias: _,
@@ -231,8 +236,11 @@ impl Core {
             token_store::create(txn, salt, &salt.hash(&id), &entry);
             id
         };
-        let auth = build_auth(&entry, id, life);
-        Ok(Response { auth: Some(auth), warnings, ..Response::default() })
+        let mut response = issued_token::response(entry, id, life, warnings);
+        if has_new_entity {
+            issued_token::mark_new_entity(&mut response);
+        }
+        Ok(response)
     }
 }
 
@@ -261,25 +269,6 @@ fn is_batch(mount: &Mount, params: &TokenParams) -> bool {
         (_, Some(kind)) => kind,
     };
     kind.makes_batch(None)
-}
-
-/// Returns the `auth` part of the response for a token with this lifetime.
-pub(crate) fn build_auth(entry: &Entry, id: String, life: Duration) -> Auth {
-    Auth {
-        client_token: id,
-        accessor: entry.accessor.clone(),
-        policies: merge_names(&entry.policies, identity_policies(entry)),
-        token_policies: entry.policies.clone(),
-        identity_policies: identity_policies(entry).to_vec(),
-        entity_id: entry.entity_id.clone(),
-        metadata: entry.metadata.clone(),
-        lease_duration: life,
-        renewable: entry.renewable,
-        token_type: token_type_name(entry),
-        orphan: entry.parent.is_none(),
-        num_uses: entry.num_uses,
-        mfa_requirement: None,
-    }
 }
 
 pub(crate) fn token_type_name(entry: &Entry) -> &'static str {

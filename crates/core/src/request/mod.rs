@@ -13,6 +13,7 @@ pub(crate) mod external;
 pub(crate) mod imported_tokens;
 pub(crate) mod in_flight;
 mod init_exchange;
+pub(crate) mod issued_token;
 pub(crate) mod lease;
 pub(crate) mod lease_counts;
 pub(crate) mod limits;

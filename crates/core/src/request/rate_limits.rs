@@ -18,6 +18,7 @@ use holdfast_base::limits;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::schema::{Kind, key};
 use holdfast_base::sync::Mutex;
+use holdfast_base::telemetry::MetricId;
 use holdfast_node::audit::RelatedPath;
 use holdfast_node::mounts::table::RouteMatch;
 use holdfast_node::mounts::view::MountView;
@@ -501,13 +502,18 @@ impl ClientLimits {
     ) -> Option<Allowance> {
         let now = self.runtime.clock.boot();
         let strictest = |counting| {
-            let each =
-                rules.iter().map(|(id, rule)| self.rates.consume(id, rule, &request.client.address, now, counting));
-            each.min_by_key(|allowance| (allowance.allowed, allowance.left))
+            let client = &request.client.address;
+            let each = rules.iter().map(|(id, rule)| (self.rates.consume(id, rule, client, now, counting), rule));
+            each.min_by_key(|(allowance, _)| (allowance.allowed, allowance.left))
         };
         // A request that one rule refuses does not count for the others.
         let trial = if rules.len() > 1 { strictest(CountMode::OnlyIfRefused) } else { None };
-        trial.filter(|allowance| !allowance.allowed).or_else(|| strictest(counting))
+        let (allowance, rule) = trial.filter(|(allowance, _)| !allowance.allowed).or_else(|| strictest(counting))?;
+        if !allowance.allowed {
+            let violations = holdfast_node::state::metrics(&self.state).by_id(MetricId::RateLimitViolations);
+            violations.add_with_labels(&[rule.name.as_str()], 1);
+        }
+        Some(allowance)
     }
 
     /// Returns the role that a login request names.

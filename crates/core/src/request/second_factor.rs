@@ -251,8 +251,8 @@ impl Core {
         let mount =
             mount.filter(|mount| mount.namespace == identity.namespace && waiting.path.starts_with(&mount.path));
         let mount = mount.ok_or_else(|| Error::invalid("the auth method of this login was disabled or moved"))?;
-        let entity = self.resolve_login_entity(unsealed, txn, &mount, &waiting.login).await?;
-        let login = ResolvedLogin { login: waiting.login, path: &waiting.path, entity };
+        let (entity, has_new_entity) = self.resolve_login_entity(unsealed, txn, &mount, &waiting.login).await?;
+        let login = ResolvedLogin { login: waiting.login, path: &waiting.path, entity, has_new_entity };
         self.create_login_token(unsealed, txn, &mount, request, login).await
     }
 

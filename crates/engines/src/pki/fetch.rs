@@ -50,7 +50,13 @@ fn default_chain_pem(authority: &Authority) -> Result<String> {
 }
 
 pub(super) async fn read_issuer_file(call: Call<'_>, reference: &str, in_pem: bool) -> Result<Response> {
-    Ok(issuer_file_response(Authority::load(call.txn).await?.issuer(reference)?.1, in_pem))
+    let authority = Authority::load(call.txn).await?;
+    let issuer = authority.issuer(reference)?.1;
+    // Below `issuer/`, Vault ends a PEM file with a line break, so scripts join such files.
+    Ok(match in_pem {
+        true => file_response(PEM, format!("{}\n", issuer.pem()).into_bytes(), 200),
+        false => issuer_file_response(issuer, false),
+    })
 }
 
 pub(super) async fn read_issuer(call: Call<'_>, reference: &str) -> Result<Response> {
@@ -81,6 +87,12 @@ pub(super) async fn read_crl(mut call: Call<'_>, issuer: &str, which: CrlKind) -
     Ok(Response::data(json!({ "crl": encode_pem("X509 CRL", &der) })))
 }
 
+/// Unlike [`read_crl_file`], ends the file with a line break.
+pub(super) async fn read_issuer_crl_pem(mut call: Call<'_>, issuer: &str, which: CrlKind) -> Result<Response> {
+    let der = crl::load_or_rebuild(&mut call, issuer, which, false).await?;
+    Ok(file_response("application/x-pem-file", encode_pem("X509 CRL", &der).into_bytes(), 200))
+}
+
 pub(super) async fn read_crl_file(mut call: Call<'_>, issuer: &str, which: CrlKind, in_pem: bool) -> Result<Response> {
     let der = crl::load_or_rebuild(&mut call, issuer, which, false).await?;
     Ok(match in_pem {
@@ -105,13 +117,12 @@ pub(super) async fn read_certificate_file(call: Call<'_>, serial: &str, in_pem: 
 pub(super) async fn read_certificate(mut call: Call<'_>, serial: &str) -> Result<Response> {
     let mut key_id = String::new();
     let text = match serial {
-        "ca" => {
+        "ca" | "ca_chain" => {
             let authority = Authority::load(call.txn).await?;
             let issuer = authority.issuer("default")?.1;
             key_id = authority_key_id(&issuer.der());
-            issuer.pem()
+            if serial == "ca" { issuer.pem() } else { default_chain_pem(&authority)? }
         }
-        "ca_chain" => default_chain_pem(&Authority::load(call.txn).await?)?,
         "crl" | "delta-crl" => {
             let which = if serial == "crl" { CrlKind::Complete } else { CrlKind::Delta };
             let der = crl::load_or_rebuild(&mut call, "default", which, false).await?;

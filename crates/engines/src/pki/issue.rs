@@ -363,7 +363,7 @@ pub(super) fn common_name(csr: &CertReq) -> Option<String> {
     subject_attribute(csr, COMMON_NAME)
 }
 
-fn subject_attribute(csr: &CertReq, oid: ObjectIdentifier) -> Option<String> {
+pub(super) fn subject_attribute(csr: &CertReq, oid: ObjectIdentifier) -> Option<String> {
     subject_attributes(csr, oid).last()
 }
 

@@ -12,8 +12,8 @@ use x509_cert::request::{CertReqInfo, ExtensionReq};
 
 use super::authority::{Authority, Issuer, Key, USAGES, format_serial, subject_key_id};
 use super::certificate::{
-    CaConstraint as Kind, CertificateContent, Signer, Urls, ValidityPeriod, encode_alt_names, encode_extension,
-    encoding_error, format_key_id, format_unix_seconds, issue, key_id,
+    COMMON_NAME, CaConstraint as Kind, CertificateContent, SERIAL, Signer, Urls, ValidityPeriod, encode_alt_names,
+    encode_extension, encoding_error, format_key_id, format_unix_seconds, issue, key_id,
 };
 use super::chain::IssuerGraph;
 use super::constraints::{Constraints, remove_forbidden_names};
@@ -179,8 +179,10 @@ pub(super) async fn sign_intermediate(mut call: Call<'_>, reference: &str) -> Re
     let authority = Authority::load(call.txn).await?;
     let csr = parse_csr_field(call.request)?;
     let mut request = call.request.clone();
-    if request.text("common_name")?.is_none_or(|name| name.is_empty()) {
-        request.data.insert("common_name".into(), json!(super::issue::common_name(&csr).unwrap_or_default()));
+    for (field, oid) in [("common_name", COMMON_NAME), ("serial_number", SERIAL)] {
+        if request.text(field)?.is_none_or(|text| text.is_empty()) {
+            request.data.insert(field.into(), json!(super::issue::subject_attribute(&csr, oid).unwrap_or_default()));
+        }
     }
     let request = &request;
     let (id, issuer, key) = find_signing_issuer(&authority, reference)?;

@@ -266,10 +266,7 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/crl/delta/pem",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &crl_file_operations(
-            CRL_PEM,
-            serve!(fetch::read_crl_file, param(0), value(CrlKind::Delta), value(true)),
-        ),
+        verbs: &crl_file_operations(CRL_PEM, serve!(fetch::read_issuer_crl_pem, param(0), value(CrlKind::Delta))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/resign-crls",
@@ -362,10 +359,7 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/crl/pem",
         about: REVOKED,
         fields: &[],
-        verbs: &crl_file_operations(
-            CRL_PEM,
-            serve!(fetch::read_crl_file, param(0), value(CrlKind::Complete), value(true)),
-        ),
+        verbs: &crl_file_operations(CRL_PEM, serve!(fetch::read_issuer_crl_pem, param(0), value(CrlKind::Complete))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}",
@@ -539,6 +533,7 @@ const OWN: &[Endpoint] = &[
         verbs: &[read("Returns the certificate.", serve!(fetch::read_certificate, param(0)))
             .with_response_fields(&[
                 Field::new("certificate", FieldKind::Text, "The certificate, PEM.").multiline(),
+                Field::new("ca_chain", FieldKind::Text, "The chain, PEM; only for `ca_chain`.").multiline(),
                 Field::new(
                     "revocation_time",
                     FieldKind::Integer,

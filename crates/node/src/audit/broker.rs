@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::definition::Definition;
 use super::device::{Device, Refusal, RefusalReasons, WriteAck};
-use super::entry::{self, Event, LoggedRequest, Outcome, RelatedPath, RequestDetails};
+use super::entry::{self, Event, LoggedRequest, Outcome, RelatedPath, RequestDetails, ResponseDetails};
 use super::filter::EntryFilter;
 use super::options::Options;
 use super::redact::Redactor;
@@ -206,6 +206,16 @@ impl Broker {
         logged: &LoggedRequest,
         outcome: Outcome<'_>,
     ) -> Result<(), AuditError> {
+        self.write_response(event, logged, outcome, ResponseDetails::default()).await
+    }
+
+    async fn write_response(
+        &self,
+        event: &Event<'_>,
+        logged: &LoggedRequest,
+        outcome: Outcome<'_>,
+        facts: ResponseDetails<'_>,
+    ) -> Result<(), AuditError> {
         let devices = self.devices();
         plant!("answers-unaudited", return Ok(()));
         if devices.is_empty() {
@@ -224,12 +234,12 @@ impl Broker {
                 let shown = logged.common_fields.iter().find(|(number, _)| *number == device.number);
                 let line = match shown {
                     Some((_, common)) => {
-                        entry::response_line(event, &logged.details, outcome, common, &device.redactor)
+                        entry::response_line(event, &logged.details, outcome, facts, common, &device.redactor)
                     }
                     // The device was added while the request was served.
                     None => {
                         let common = entry::format_common_fields(event, &logged.details, &device.redactor);
-                        entry::response_line(event, &logged.details, outcome, &common, &device.redactor)
+                        entry::response_line(event, &logged.details, outcome, facts, &common, &device.redactor)
                     }
                 };
                 device.enqueue(line, logged.details.tenant, Some(&vote));
@@ -370,6 +380,17 @@ impl Broker {
     fn devices(&self) -> Devices {
         Arc::clone(&self.devices.read())
     }
+}
+
+/// Does the same as [`Broker::log_response`], with the facts that an [`Outcome`] lacks.
+pub fn log_response_with_details<'a>(
+    broker: &'a Broker,
+    event: &'a Event<'a>,
+    logged: &'a LoggedRequest,
+    outcome: Outcome<'a>,
+    facts: ResponseDetails<'a>,
+) -> impl Future<Output = Result<(), AuditError>> {
+    broker.write_response(event, logged, outcome, facts)
 }
 
 /// Returns the devices for an entry: those that want it and have room in their queue. Includes the fallback device if

@@ -1,20 +1,30 @@
 //! Audit entries: one JSON object per line, with the fields that tools for Vault's audit logs expect.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::Value;
 
-use super::redact::Redactor;
+use super::redact::{Redactor, contains_token, first_chars, without_headers};
+use super::shorten::find_field;
 use holdfast_backend::logical::envelope::write_json;
 use holdfast_backend::logical::{Auth, Error, Operation, Request, Response, data_text, namespace, snapshot};
+use holdfast_backend::policy::acl::for_each_granting_policy;
+use holdfast_backend::policy::{Acl, AclRequest, Capability};
 use holdfast_backend::token;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::shares::TenantId;
 
 /// The operation of a recovery from a loaded snapshot, in entries and filters.
 pub(super) const RECOVER: &str = "recover";
+
+/// Headers that are logged without a setting, as in Vault.
+const DEFAULT_HEADERS: [&str; 3] = ["correlation-id", "user-agent", "x-correlation-id"];
+
+/// Characters that an entry keeps of such a header. Any client can send them, and no operator has asked for them.
+const DEFAULT_HEADER_CHARS: usize = 256;
 
 /// A request, with all that its audit entry needs.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +88,29 @@ pub struct RequestDetails {
     pub namespace_policies: BTreeMap<String, Vec<String>>,
     /// The tenant whose share of the queues the entries take; `None` for a token of the root namespace.
     pub tenant: Option<TenantId>,
+    /// The rules that have allowed the request.
+    pub acl: Option<Arc<Acl>>,
+    /// Positions of the path's segments whose case these rules have ignored.
+    pub caseless: Vec<usize>,
+    /// Id and path of the namespace of each further layer of these rules.
+    pub lower_namespaces: Vec<(String, String)>,
+}
+
+/// Facts about a response that its entry needs in addition to the [`Outcome`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ResponseDetails<'a> {
+    pub issued: Option<&'a IssuedToken>,
+    /// Whether an auth method has refused a password or a similar credential.
+    pub has_wrong_credentials: bool,
+}
+
+/// A token that a request has created or renewed, also if the response is wrapped.
+#[derive(Debug)]
+pub struct IssuedToken {
+    pub auth: Auth,
+    pub display_name: String,
+    /// Whether the login has created the token's entity.
+    pub has_new_entity: bool,
 }
 
 /// Result of a request.
@@ -147,6 +180,8 @@ impl<'a> ObjectWriter<'a> {
     }
 }
 
+const REQUEST_FIELD: &[u8] = b",\"request\":";
+
 /// Returns `"auth":{...},"request":{...}`, the common part of a request's entry and its response's entry.
 pub(super) fn format_common_fields(event: &Event<'_>, details: &RequestDetails, redactor: &Redactor) -> Vec<u8> {
     let mut names = TokenFields::default();
@@ -159,7 +194,7 @@ pub(super) fn format_common_fields(event: &Event<'_>, details: &RequestDetails, 
     let mut out = Vec::with_capacity(1536);
     out.extend_from_slice(b"\"auth\":");
     write_caller(&mut out, event, details, &names);
-    out.extend_from_slice(b",\"request\":");
+    out.extend_from_slice(REQUEST_FIELD);
     write_request(&mut out, event, details, &names, redactor);
     out
 }
@@ -187,17 +222,38 @@ pub(super) fn response_line(
     event: &Event<'_>,
     details: &RequestDetails,
     outcome: Outcome<'_>,
+    facts: ResponseDetails<'_>,
     common: &[u8],
     redactor: &Redactor,
 ) -> Vec<u8> {
-    let mut out = begin_entry(event.time, "response", common);
+    let mut out = match facts.issued.filter(|_| event.caller.is_none() && outcome.is_ok()) {
+        Some(issued) => begin_entry(event.time, "response", &with_login_as_caller(common, issued, redactor)),
+        None => begin_entry(event.time, "response", common),
+    };
     out.extend_from_slice(b",\"response\":");
-    write_response(&mut out, event, details, outcome, redactor);
-    if let Err(error) = outcome {
+    write_response(&mut out, event, details, outcome, facts, redactor);
+    if let Some(error) = failure(event, outcome) {
         out.extend_from_slice(b",\"error\":");
-        write_json(&mut out, &redactor.redact_error(error));
+        write_json(&mut out, &redactor.redact_failure(error, facts.has_wrong_credentials));
     }
     out.push(b'}');
+    out
+}
+
+/// Returns the error of a request that has failed. A read that finds nothing has not: clients look in several places.
+fn failure<'a>(event: &Event<'_>, outcome: Outcome<'a>) -> Option<&'a Error> {
+    let reads = event.operation == Operation::Read || event.operation.lists();
+    outcome.err().filter(|error| !reads || *without_headers(error) != Error::Absent)
+}
+
+/// Returns the common fields with the new token in `auth`, so that a search for a person finds their login.
+fn with_login_as_caller(common: &[u8], issued: &IssuedToken, redactor: &Redactor) -> Vec<u8> {
+    // Without a caller, `auth` has no text of a client that could contain this name.
+    let request = common.windows(REQUEST_FIELD.len()).position(|part| part == REQUEST_FIELD).unwrap_or(common.len());
+    let mut out = Vec::with_capacity(common.len() + 512);
+    out.extend_from_slice(b"\"auth\":");
+    write_issued_token(&mut out, &issued.auth, Some(issued), redactor);
+    out.extend_from_slice(&common[request..]);
     out
 }
 
@@ -235,6 +291,7 @@ fn write_caller(out: &mut Vec<u8>, event: &Event<'_>, details: &RequestDetails, 
     let Some(caller) = event.caller else {
         // Queries expect this field in every entry.
         auth.write_value("policies", &[""; 0]);
+        write_policy_results(&mut auth, event, details);
         auth.write_value("token_type", "default");
         return auth.end();
     };
@@ -253,9 +310,7 @@ fn write_caller(out: &mut Vec<u8>, event: &Event<'_>, details: &RequestDetails, 
     if !details.namespace_policies.is_empty() {
         auth.write_value("namespace_policies", &details.namespace_policies);
     }
-    let mut results = ObjectWriter::begin(auth.begin_field("policy_results"));
-    results.write_value("allowed", &event.refusal.is_none());
-    results.end();
+    write_policy_results(&mut auth, event, details);
     if !caller.metadata.is_empty() {
         auth.write_value("metadata", &caller.metadata);
     }
@@ -272,6 +327,36 @@ fn write_caller(out: &mut Vec<u8>, event: &Event<'_>, details: &RequestDetails, 
     }
     auth.write_value("token_issue_time", &UnixTime(caller.created.seconds().saturating_mul(1_000_000_000)).rfc3339());
     auth.end();
+}
+
+fn write_policy_results(auth: &mut ObjectWriter<'_>, event: &Event<'_>, details: &RequestDetails) {
+    let (request, operation) = (event.request, event.operation);
+    let mut results = ObjectWriter::begin(auth.begin_field("policy_results"));
+    results.write_value("allowed", &event.refusal.is_none());
+    let needed = snapshot::recovery_id(request).map(|_| Capability::Recover).or(Capability::for_operation(operation));
+    if let (Some(acl), Some(needed)) = (&details.acl, needed) {
+        let ask = AclRequest { operation, path: &request.path, data: &request.data, wrap_ttl: request.wrap_ttl };
+        let out = results.begin_field("granting_policies");
+        out.push(b'[');
+        for_each_granting_policy(acl, &ask, needed, &details.caseless, |name, layer| {
+            let namespace = match layer.checked_sub(1) {
+                Some(level) => details.lower_namespaces.get(level),
+                None => details.caller_namespace.as_ref(),
+            };
+            let (id, path) = namespace.map_or(("root", ""), |(id, path)| (id.as_str(), path.as_str()));
+            if out.last() != Some(&b'[') {
+                out.push(b',');
+            }
+            let mut policy = ObjectWriter::begin(out);
+            policy.write_value("name", name);
+            policy.write_value("namespace_id", id);
+            policy.write_text("namespace_path", path);
+            policy.write_value("type", "acl");
+            policy.end();
+        });
+        out.push(b']');
+    }
+    results.end();
 }
 
 fn write_request(
@@ -292,6 +377,7 @@ fn write_request(
         write_mount(&mut shown, event.request.namespace(), mount);
         shown.write_value("mount_running_version", VERSION);
     }
+    shown.write_text("client_id", event.caller.map_or("", |caller| caller.entity_id.as_str()));
     shown.write_raw_json("client_token", &names.token);
     shown.write_raw_json("client_token_accessor", &names.accessor);
     write_namespace(&mut shown, request.namespace_id(), request.namespace());
@@ -321,8 +407,19 @@ fn write_request(
     shown.write_value("remote_address", &*request.client.address);
     shown.write_value("remote_port", &request.client.port);
     shown.write_value("wrap_ttl", &request.requested_wrap_ttl().map_or(0, |ttl| ttl.as_secs()));
-    let sent = event.headers.iter().filter_map(|(name, hashed)| Some((name, *hashed, request.headers.get(name)?)));
-    let mut sent = sent.peekable();
+    write_headers(&mut shown, event, redactor);
+    shown.end();
+}
+
+fn write_headers(shown: &mut ObjectWriter<'_>, event: &Event<'_>, redactor: &Redactor) {
+    let value = |name: &str| event.request.headers.get(name).map(String::as_str);
+    let chosen = event.headers.iter().filter_map(|(name, hashed)| Some((name.as_str(), *hashed, value(name)?)));
+    let defaults = DEFAULT_HEADERS.into_iter().filter(|name| event.headers.iter().all(|(chosen, _)| chosen != name));
+    let defaults = defaults.filter_map(|name| {
+        let text = first_chars(value(name)?, DEFAULT_HEADER_CHARS);
+        Some((name, contains_token(text), text))
+    });
+    let mut sent = chosen.chain(defaults).peekable();
     if sent.peek().is_some() {
         let mut headers = ObjectWriter::begin(shown.begin_field("headers"));
         for (name, hashed, value) in sent {
@@ -337,7 +434,6 @@ fn write_request(
         }
         headers.end();
     }
-    shown.end();
 }
 
 fn write_response(
@@ -345,11 +441,12 @@ fn write_response(
     event: &Event<'_>,
     details: &RequestDetails,
     outcome: Outcome<'_>,
+    facts: ResponseDetails<'_>,
     redactor: &Redactor,
 ) {
     let mut shown = ObjectWriter::begin(out);
     if let Ok(Response { auth: Some(auth), .. }) = outcome {
-        write_issued_token(shown.begin_field("auth"), auth, redactor);
+        write_issued_token(shown.begin_field("auth"), auth, facts.issued, redactor);
     }
     if let Some(mount) = &event.mount {
         write_mount(&mut shown, event.request.namespace(), mount);
@@ -362,13 +459,13 @@ fn write_response(
         secret.write_value("lease_id", &lease.id);
         secret.end();
     }
-    match outcome {
-        Err(error) => {
-            let mut data = ObjectWriter::begin(shown.begin_field("data"));
-            data.write_value("error", &redactor.redact_error(error));
-            data.end();
-        }
-        Ok(response) => write_response_fields(&mut shown, event, details, response, redactor),
+    if let Ok(response) = outcome {
+        write_response_fields(&mut shown, event, details, response, redactor);
+    } else if let Some(error) = failure(event, outcome) {
+        let plain = event.mount.map(|mount| mount.plain_response_keys).unwrap_or_default();
+        let mut data = ObjectWriter::begin(shown.begin_field("data"));
+        data.write_value("error", &redactor.redact_error_field(error, plain));
+        data.end();
     }
     shown.end();
 }
@@ -386,7 +483,9 @@ fn write_response_fields(
             redactor.write_data_text(shown.begin_field("data"), &raw.body, details.has_user_data, plain)
         }
         (Some(raw), _) => {
-            let mut data = ObjectWriter::begin(shown.begin_field("data"));
+            let is_unwrapped = event.request.path.trim_end_matches('/') == "sys/wrapping/unwrap";
+            let fields = is_unwrapped.then(|| find_field(&raw.body, "data")).flatten();
+            let mut data = begin_with_secrets(shown.begin_field("data"), fields, redactor);
             data.write_value("http_content_type", raw.content_type);
             // A body that is sent in pieces is not complete yet, so its length is unknown.
             if response.rest.is_none() {
@@ -415,15 +514,37 @@ fn write_response_fields(
     }
 }
 
+/// Begins an object with the hashed fields of `json`, if that is an object. A search for the hash of a secret then finds
+/// the client that has unwrapped it.
+fn begin_with_secrets<'a>(out: &'a mut Vec<u8>, json: Option<&[u8]>, redactor: &Redactor) -> ObjectWriter<'a> {
+    let start = out.len();
+    if let Some(json) = json.filter(|json| json.starts_with(b"{\"")) {
+        redactor.write_data_text(out, json, true, &[]);
+        if out.pop() == Some(b'}') {
+            return ObjectWriter { out, first: false };
+        }
+    }
+    out.truncate(start);
+    ObjectWriter::begin(out)
+}
+
 /// Writes a token that the request created or renewed.
-fn write_issued_token(out: &mut Vec<u8>, auth: &Auth, redactor: &Redactor) {
+fn write_issued_token(out: &mut Vec<u8>, auth: &Auth, issued: Option<&IssuedToken>, redactor: &Redactor) {
     let mut shown = ObjectWriter::begin(out);
     redactor.write_secret(shown.begin_field("client_token"), &auth.client_token);
     if !auth.accessor.is_empty() {
         redactor.write_accessor(shown.begin_field("accessor"), &auth.accessor);
     }
+    shown.write_text("display_name", issued.map_or("", |issued| issued.display_name.as_str()));
     shown.write_value("policies", &auth.policies);
     shown.write_value("token_policies", &auth.token_policies);
+    if !auth.identity_policies.is_empty() {
+        shown.write_value("identity_policies", &auth.identity_policies);
+    }
+    shown.write_text("entity_id", &auth.entity_id);
+    if issued.is_some_and(|issued| issued.has_new_entity) {
+        shown.write_value("entity_created", &true);
+    }
     if !auth.metadata.is_empty() {
         shown.write_value("metadata", &auth.metadata);
     }

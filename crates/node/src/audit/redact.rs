@@ -214,6 +214,28 @@ impl Redactor {
         Cow::Owned(path.split('/').map(part).collect::<Vec<_>>().join("/"))
     }
 
+    /// Returns the field `error` of a response's entry. Alerts for Vault look for its words about wrong credentials.
+    pub(super) fn redact_failure<'a>(&self, error: &'a Error, has_wrong_credentials: bool) -> Cow<'a, str> {
+        match without_headers(error) {
+            Error::Invalid(_) if has_wrong_credentials && !self.raw => Cow::Borrowed("invalid credentials"),
+            _ => self.redact_error(error),
+        }
+    }
+
+    /// Returns the field `error` of a response's data. If that is among the `plain` fields, a refusal has its own words.
+    pub(super) fn redact_error_field<'a>(&self, error: &'a Error, plain: &[String]) -> Cow<'a, str> {
+        let is_plain = !self.raw && plain.iter().any(|name| name == "error");
+        let text = match without_headers(error) {
+            Error::Invalid(messages) => messages.first(),
+            Error::Forbidden(message) | Error::NoRoute(message) => Some(message),
+            _ => None,
+        };
+        match text.filter(|text| is_plain && !contains_token(text)) {
+            Some(text) => Cow::Borrowed(first_chars(text, ERROR_CHARS)),
+            None => self.redact_error(error),
+        }
+    }
+
     /// Returns the kind of an error. The full text could repeat secrets that the client sent.
     pub(super) fn redact_error<'a>(&self, error: &'a Error) -> Cow<'a, str> {
         if self.raw {
@@ -235,6 +257,25 @@ impl Redactor {
             Error::Internal(_) => "internal error",
         })
     }
+}
+
+/// Characters that an entry keeps of the words of an error.
+const ERROR_CHARS: usize = 512;
+
+pub(super) fn without_headers(error: &Error) -> &Error {
+    match error {
+        Error::With { error, .. } => without_headers(error),
+        error => error,
+    }
+}
+
+/// Returns whether a client's text may contain a token.
+pub(super) fn contains_token(text: &str) -> bool {
+    TOKENS.iter().any(|prefix| text.contains(prefix))
+}
+
+pub(super) fn first_chars(text: &str, count: usize) -> &str {
+    text.char_indices().nth(count).map_or(text, |(end, _)| &text[..end])
 }
 
 /// The rules for a value in JSON text, which come from the fields around it.

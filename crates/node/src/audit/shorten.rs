@@ -15,8 +15,16 @@ use holdfast_base::text::json::JsonPosition;
 
 /// The objects whose fields the server chooses. Each of their fields is a part of its own, so that padding in one field
 /// removes no other.
-const SPLIT: [&str; 7] =
-    ["/auth", "/request", "/request/headers", "/response", "/response/auth", "/response/secret", "/response/wrap_info"];
+const SPLIT: [&str; 8] = [
+    "/auth",
+    "/auth/policy_results",
+    "/request",
+    "/request/headers",
+    "/response",
+    "/response/auth",
+    "/response/secret",
+    "/response/wrap_info",
+];
 
 /// The parts that say where a request went. Their own limits keep them far below the default limit of an entry.
 const KEPT: [&str; 2] = ["/request/path", "/request/namespace"];
@@ -91,23 +99,31 @@ fn replacement_of(json: &[u8]) -> Vec<u8> {
 
 /// Adds the parts of the object at `start`. Entries have no white space between these fields.
 fn find_large_parts(entry: &[u8], start: usize, pointer: &str, parts: &mut Vec<Part>) {
-    let mut at = start + 1;
-    while entry.get(at) == Some(&b'"') {
-        let colon = find_after(entry, at, b":");
-        let value = colon + 1..find_after(entry, colon + 1, b",}]");
-        if value.len() > SMALL_BYTES {
-            let pointer = format!("{pointer}/{}", String::from_utf8_lossy(&entry[at + 1..colon - 1]));
-            if SPLIT.contains(&pointer.as_str()) {
-                find_large_parts(entry, value.start, &pointer, parts);
-            } else if !KEPT.contains(&pointer.as_str()) {
-                parts.push(Part { pointer, value: value.clone() });
-            }
+    for (name, value) in fields(entry, start).filter(|(_, value)| value.len() > SMALL_BYTES) {
+        let pointer = format!("{pointer}/{}", String::from_utf8_lossy(name));
+        if SPLIT.contains(&pointer.as_str()) {
+            find_large_parts(entry, value.start, &pointer, parts);
+        } else if !KEPT.contains(&pointer.as_str()) {
+            parts.push(Part { pointer, value });
         }
-        if entry.get(value.end) != Some(&b',') {
-            break;
-        }
-        at = value.end + 1;
     }
+}
+
+/// Returns the value of a field of an object without white space.
+pub(super) fn find_field<'a>(json: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
+    json.get(fields(json, 0).find(|(name, _)| *name == wanted.as_bytes())?.1)
+}
+
+/// Returns the name and the position of the value for each field of the object at `start`.
+fn fields(json: &[u8], start: usize) -> impl Iterator<Item = (&[u8], Range<usize>)> {
+    let mut next = Some(start + 1);
+    std::iter::from_fn(move || {
+        let at = next.filter(|at| json.get(*at) == Some(&b'"'))?;
+        let colon = find_after(json, at, b":");
+        let value = colon + 1..find_after(json, colon + 1, b",}]");
+        next = (json.get(value.end) == Some(&b',')).then_some(value.end + 1);
+        Some((json.get(at + 1..colon - 1)?, value))
+    })
 }
 
 /// Returns the position of the first of `marks` after the name or value at `start`.

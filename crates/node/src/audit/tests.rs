@@ -532,8 +532,8 @@ proptest! {
         let response = Response::data(json!({ "x": answered }));
         for line in [
             entry::request_line(&Event { refusal: Some(&failure), ..event }, &common, &redactor),
-            entry::response_line(&event, &details, Ok(&response), &common, &redactor),
-            entry::response_line(&event, &details, Err(&failure), &common, &redactor),
+            entry::response_line(&event, &details, Ok(&response), Default::default(), &common, &redactor),
+            entry::response_line(&event, &details, Err(&failure), Default::default(), &common, &redactor),
         ] {
             let text = String::from_utf8(line).unwrap();
             prop_assert!(!text.contains("MARK") && !text.contains('\n'), "{}", text);

@@ -392,6 +392,10 @@ impl Replication {
         let (site, flag) = (self.site(), |value: bool| f64::from(u8::from(value)));
         let (standing, seen) = (&site.standing, self.own_view());
         if standing.turn == 0 {
+            // Only a leader knows that replication was never enabled.
+            for metric in [Metric::ReplicationPrimary, Metric::ReplicationSecondary] {
+                if seen.leads { self.metrics.set(metric, 0.0) } else { self.metrics.clear(metric) }
+            }
             return;
         }
         let (is_on, is_secondary) = (standing.mode != Mode::Disabled, standing.mode == Mode::Secondary);
@@ -405,8 +409,8 @@ impl Replication {
         let (reign, is_promotable) =
             facts.map_or((standing.reign, false), |facts| (facts.latest_reign(), facts.promotion_obstacle().is_none()));
         let gauges = [
-            (Metric::ReplicationPrimary, is_on.then_some(flag(!is_secondary))),
-            (Metric::ReplicationSecondary, is_on.then_some(flag(is_secondary))),
+            (Metric::ReplicationPrimary, Some(flag(is_on && !is_secondary))),
+            (Metric::ReplicationSecondary, Some(flag(is_secondary))),
             (Metric::ReplicationReign, is_on.then_some(reign as f64)),
             (Metric::ReplicationLastWal, head),
             (Metric::ReplicationLastDrWal, head),

@@ -29,6 +29,10 @@ pub struct SharedState {
     metrics: Metrics,
 }
 
+pub fn metrics(state: &SharedState) -> &Metrics {
+    &state.metrics
+}
+
 impl SharedState {
     pub fn new(runtime: Runtime, raft: Raft, metrics: Metrics) -> SharedState {
         SharedState { runtime, raft, metrics }

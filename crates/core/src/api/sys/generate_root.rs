@@ -18,6 +18,7 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain::SealConfig;
+use holdfast_base::telemetry::MetricId;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 use holdfast_node::unseal::attempts::root_token::TokenEncoding;
@@ -361,6 +362,9 @@ async fn create_token(
     // A promotion before the commit has not deleted this token, so nobody may learn its id.
     if purpose == TokenPurpose::Operation && !core.replication.is_secondary() {
         return Err(operation_token::not_secondary_error());
+    }
+    if purpose != TokenPurpose::Operation {
+        core.metrics.by_id(MetricId::RootTokens).add(1);
     }
     tracing::warn!(
         nonce = attempt.nonce,

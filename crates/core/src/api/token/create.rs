@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::*;
 use crate::api::token::roles::find_role;
 use crate::api::token::routes::RENEWABLE;
+use crate::request::issued_token;
 use crate::request::lease_counts::LeaseRequest;
-use crate::request::login::build_auth;
 use crate::request::source_entities::SourceEntities;
 use holdfast_backend::Alias;
 use holdfast_backend::policy::name;
@@ -86,8 +86,7 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
         true => encrypt_batch_token(core, context, &entry).await?,
         false => store_token(core, context, &mut entry, wish.id).await?,
     };
-    let auth = build_auth(&entry, id, life);
-    Ok(Response { auth: Some(auth), warnings, ..Response::default() })
+    Ok(issued_token::response(entry, id, life, warnings))
 }
 
 /// Checks that the caller's token may have children.

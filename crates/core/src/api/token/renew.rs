@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::api::token::roles::find_role;
 use crate::request::authorize::merge_names;
-use crate::request::login::build_auth;
+use crate::request::issued_token;
 use crate::request::login::login_policies;
 use holdfast_backend::token::{Role, ttl};
 use holdfast_backend::{Call, Login};
@@ -174,8 +174,7 @@ fn store_renewal(
     let warnings = Vec::from_iter(warning);
     // The TTL is rounded, because a limit may have shortened it by some milliseconds. The client expects the exact
     // number of seconds.
-    let auth = build_auth(&new, id.to_string(), ttl::round_to_seconds(life));
-    Ok(Response { auth: Some(auth), warnings, ..Response::default() })
+    Ok(issued_token::response(new, id.to_string(), ttl::round_to_seconds(life), warnings))
 }
 
 fn can_be_renewed(entry: &Entry) -> bool {

@@ -10,6 +10,7 @@ use crate::journal::event::LOCKOUT;
 use crate::request::audit::AuditReceipt;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
+use crate::request::issued_token;
 use crate::request::lease_counts::LeaseRequest;
 use crate::request::pipeline::attempt::{Attempt, AttemptResult};
 use crate::request::pipeline::progress::RequestState;
@@ -82,6 +83,10 @@ impl Attempt<'_> {
         let took = state.record_time(core, RequestStep::Engine).saturating_sub(began);
         core.record_request_metrics(request, state.target.operation_spec, &authorized.mount, took, response);
         let mut next = done?;
+        if let (NextStep::Respond(response), Some(receipt)) = (&mut next, &mut state.audit_receipt) {
+            let is_audited = response.auth.is_some() && core.auditing.broker.is_on();
+            receipt.issued = issued_token::take(response, is_audited);
+        }
         if request.wrap_ttl.is_some() && !state.on_standby {
             Box::pin(tenants::admit_wrapping(core, unsealed, request, authorized, &next)).await?;
         }
@@ -191,6 +196,9 @@ impl Dispatch<'_> {
     async fn carry_out(&mut self, effect: Effect) -> Result<NextStep> {
         let Dispatch { core, request, unsealed, authorized, .. } = *self;
         let AuthorizedRequest { namespace, mount, .. } = authorized;
+        if matches!(effect, Effect::Refuse { .. } | Effect::RefuseUnknown { .. }) {
+            self.state.audit_receipt()?.note_wrong_credentials();
+        }
         let response: Result<Response> = match effect {
             Effect::Answer(response) => Ok(response),
             Effect::Refuse { name, error } => {
