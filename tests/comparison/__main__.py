@@ -5,6 +5,7 @@ import json
 import shutil
 import sys
 import tempfile
+import tomllib
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -14,14 +15,17 @@ import functions
 import material
 import mocks
 import values
+from audit import AuditComparison
 from cases import Case
 from compare import Comparison, Difference
+from metrics import compare_metrics
 from move import compare_move
 from namespaces import Neighbours
+from reads import ReadCase, read_cases
 from report import Report
 from rows import Row, fetch_document, shared_rows, unmounted_types
-from runner import Runner
-from samples import MOUNTS, Sample, matches, reason_to_omit, samples_of, select_scope
+from runner import Recording, Runner
+from samples import FOLDER, MOUNTS, Sample, matches, parse_steps, reason_to_omit, samples_of, select_scope
 from servers import Server, isolate_network
 
 
@@ -59,10 +63,25 @@ def load_material(recordings: Path | None) -> dict[str, str]:
     return json.loads(file.read_text())
 
 
+def show_answers(title: str, vault: Recording, own: Recording) -> None:
+    for step in vault.answers | own.answers:
+        print(title, step)
+        for name, recording in (("Vault", vault), ("Holdfast", own)):
+            print(f"  {name:8} {recording.answers.get(step)}")
+            for entry in recording.entries.get(step, {}).values():
+                print(f"    audit  {json.dumps(entry)}")
+
+
 class Driver:
     def __init__(self, arguments: argparse.Namespace, report: Report, runners: list[Runner]) -> None:
         self.arguments, self.report = arguments, report
         self.vault, self.control, self.own = runners
+        self.audit = AuditComparison(report)
+
+    def compare_reads(self, reads: list[ReadCase]) -> None:
+        for case in reads:
+            self.compare_case(case, [])
+            self.report.print_differences(case.row.path)
 
     def compare_rows(self, rows: list[Row]) -> None:
         compared = [row for row in rows if not all(reason_to_omit(row, name) for name in row.fields)]
@@ -89,6 +108,21 @@ class Driver:
             by_input[" ".join(case.inputs)] = self.compare_case(case, inherited) or []
         self.report.print_differences(f"{row.path} {sample.variant}".strip())
 
+    def compare_probe(self, vault: Server, own: Server) -> None:
+        steps = parse_steps(tomllib.loads((FOLDER / "probe.toml").read_text())["steps"])
+        recordings = []
+        for server in (vault, own):
+            server.start(with_raft=True)
+            server.enable_audit()
+            recordings.append(Runner(server, vault, {}, {}).run_steps(steps, {}))
+        theirs, ours = ([recording.answers.get(step.label, (0,))[0] // 100 for step in steps] for recording in recordings)
+        failed = [step.label for step, expected, found in zip(steps, theirs, ours) if found != expected or not found]
+        self.report.problems += [f"probe.toml: the step {label} is skipped, or the servers end it differently" for label in failed]
+        if self.arguments.show:
+            show_answers("probe", *recordings)
+        self.audit.compare("probe", [], *recordings)
+        compare_metrics(vault, own, self.report)
+
     def select_cases(self, row: Row, sample: Sample) -> list[Case]:
         found = list(cases.single_fields(row, sample))
         if self.arguments.fixed:
@@ -103,14 +137,16 @@ class Driver:
     def compare_case(self, case: Case, known: list[Difference]) -> list[Difference] | None:
         """Returns the differences that are not yet known, or None if the sample does not work."""
         vault = self.vault.recall_or_run(case, self.arguments.recordings)
-        if not case.change and not vault.accepted:
+        if case.row.fields and not case.change and not vault.accepted:
             refusals = {step: answer for step, answer in vault.answers.items() if answer[0] >= 300}
             self.report.problems.append(f"{case.row.path} needs a working sample or a reason in row-samples.toml; Vault: {refusals}")
             return None
         own = self.own.run(case)
         if self.arguments.show:
-            for step in vault.answers | own.answers:
-                print(case.row.path, *case.inputs, f"{step}\n  Vault    {vault.answers.get(step)}\n  Holdfast {own.answers.get(step)}")
+            show_answers(" ".join([case.row.path, *case.inputs]), vault, own)
+        # With a second device, Holdfast answers as soon as one has the entry, so the compared log may be behind.
+        if not case.row.path.startswith("sys/audit"):
+            self.audit.compare(case.row.path, case.inputs, vault, own)
         seen, found = {difference.symptom for difference in known}, []
         for difference in Comparison(vault, own).differences():
             if difference.symptom not in seen:
@@ -133,23 +169,39 @@ def main() -> bool:
     mocks.start(signer.jwk)
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
         programs = {"vault": arguments.vault, "control": arguments.vault, "holdfast": arguments.holdfast}
+        programs |= {"probed-vault": arguments.vault, "probed-holdfast": arguments.holdfast}
         servers = [Server(path, 8200 + 10 * index, Path(folder, name), keys) for index, (name, path) in enumerate(programs.items())]
         for server in servers:
             stack.callback(server.stop)
-        vault, _, own = servers
+        vault, control, own, *probed = servers
         vault.start(with_raft=arguments.move)
         own.start()
+        has_all_outputs = not arguments.move and not arguments.namespace
+        if has_all_outputs:
+            vault.enable_audit()
+            own.enable_audit()
         neighbours = Neighbours(own) if arguments.namespace else None
         mounts = {path: mount["body"] for path, mount in MOUNTS.items() if "body" in mount}
-        shared = shared_rows(fetch_document(vault, mounts), fetch_document(own, mounts))
+        documents = fetch_document(vault, mounts), fetch_document(own, mounts)
+        shared = shared_rows(*documents)
+        reads = [case for case in read_cases(*documents, shared) if has_all_outputs and matches(case.row.path, arguments.rows)]
+        for server in (vault, control, own):
+            server.set_open_paths(documents[0])
         report.problems += [f"mounts.toml lacks the type {name}" for name in unmounted_types(own, mounts)]
         vault.require("POST", "sys/mounts/origin", {"type": "transit"})
         vault.require("POST", "sys/mounts/origin-pki", {"type": "pki"})
         rows = [row for path, row in shared.items() if matches(path, arguments.rows)]
-        if not rows:
+        has_probe = has_all_outputs and matches("probe", arguments.rows)
+        if not rows and not reads and not has_probe:
             sys.exit(f"No row of both servers matches {' '.join(arguments.rows)}.")
-        driver = Driver(arguments, report, [Runner(server, vault, keys, functions.by_name(signer)) for server in servers])
+        driver = Driver(arguments, report, [Runner(server, vault, keys, functions.by_name(signer)) for server in (vault, control, own)])
+        # The reads come first, while the lists of both servers are still equal.
+        driver.compare_reads(reads)
         driver.compare_rows(rows)
+        if has_probe:
+            driver.compare_probe(*probed)
+        if has_all_outputs:
+            report.counts.insert(0, driver.audit.count())
         report.problems += neighbours.find_problems() if neighbours else []
         report.problems += [f"Holdfast's log: {line}" for line in own.log().splitlines() if "panic" in line]
     if arguments.fields == "*" and not arguments.fixed and not arguments.move:

@@ -15,6 +15,7 @@ from servers import Json
 
 # The labels of the steps that write the object. After a different status at one of them, the later steps say nothing new.
 WRITES = ("write", "update", "write_back", "null", "write_again", "empty", "patch")
+WEAK_TOKEN = '_weak: POST auth/token/create {"policies": ["nothing"], "no_default_policy": true, "type": "batch"}'
 
 
 @dataclass(frozen=True)
@@ -75,6 +76,8 @@ class Case:
         if self.with_updates and self.read_path and (self.read_path == self.path or self.sample.update is not None):
             for label, method, body in self.updates():
                 steps += [Step(label, method, self.path, body), Step(f"read_after_{label}", "GET", self.read_path)]
+        if not self.change and self.row.needs_token:
+            steps += [*parse_steps([WEAK_TOKEN]), Step("_denied", "POST", self.path, self.body, "${_weak.auth.client_token}")]
         return steps + parse_steps(self.sample.cleanup)
 
     def updates(self) -> Iterator[tuple[str, str, Json]]:
@@ -104,7 +107,9 @@ def single_fields(row: Row, sample: Sample) -> Iterator[Case]:
                 yield Case(row, sample, {name: value}, with_updates=index == 0)
         else:
             first = [value for value in suggested if field.differs_from_default(value)][:1]
-            yield from (Case(row, sample, {name: value}) for value in values.unique(first + values.enumerated(field)))
+            # Rows that share a function may still differ in what they do to capitals.
+            mixed = [value for value in suggested if "Mixed" in str(value)]
+            yield from (Case(row, sample, {name: value}) for value in values.unique(first + mixed + values.enumerated(field)))
 
 
 def drawn(row: Row, sample: Sample, seed: int) -> Iterator[Case]:

@@ -19,6 +19,7 @@ MASKS = {
     r"<\1 token>": re.compile(r"\b(hv[sb])\.[\w.-]{20,}"),
     r"\1_<id>": re.compile(r"\b([a-z_-]+)_[0-9a-f]{8}\b"),
     "<server>": re.compile(r"127\.0\.0\.1:82\d0"),
+    "<audit log>": re.compile(r"/[\w/.-]+/audit/[\w-]+\.log"),
     "<name>": re.compile(r"\bn[0-9a-f]{10}"),
 }
 # The control would drop these too, but a mask saves its requests.

@@ -1,41 +1,73 @@
-"""Reads the deliberate differences from excuses.toml, which describes the format."""
+"""Reads the deliberate differences from excuses.toml. README.md describes the format."""
 
+import re
 import tomllib
 from dataclasses import dataclass, field
 
-from cases import Case
-from compare import Difference
 from samples import FOLDER, matches
+
+KINDS = ("field", "audit", "metric", "command", "request")
+WORD = re.compile(r"[\w/-]+")
+
+
+@dataclass(frozen=True)
+class Finding:
+    """A difference in any output, in the terms of an excuse."""
+
+    kind: str
+    scope: str
+    inputs: list[str]
+    at: str
+    peer: str
+    own: str
 
 
 @dataclass(frozen=True)
 class Excuse:
-    rows: list[str]
+    kind: str
+    scope: list[str]
     at: list[str]
     why: str
     inputs: list[str] = field(default_factory=lambda: ["*"])
-    vault: str = "*"
+    fields: str = "FIELD"
+    peer: str = "*"
     own: str = "*"
 
     def __post_init__(self) -> None:
+        if self.kind not in KINDS:
+            raise ValueError(f"the kind of this entry is none of {', '.join(KINDS)}: {self.why}")
+        if self.kind == "field" and not self.names_field():
+            raise ValueError(f"this entry names no field in `inputs` or `at`: {self.why}")
+
+    def names_field(self) -> bool:
         names_input = not any(pattern.partition("=")[0] == "*" for pattern in self.inputs)
         names_output = not any(place.endswith(("/*", " *", " status")) or place == "*" for place in self.at)
         # Two refusals, or two successes, that differ only in their status can hide no field.
-        same_outcome = self.vault[0] + self.own[0] in ("54", "44", "22")
+        same_outcome = self.peer[0] + self.own[0] in ("54", "44", "22")
         # This step sends all fields, so it has none to name.
         accepts_own_answer = self.at == ["write_back status"] and self.own.startswith("2")
-        if not (names_input or names_output or same_outcome or accepts_own_answer):
-            raise ValueError(f"this entry names no field in `inputs` or `at`: {self.why}")
+        return names_input or names_output or same_outcome or accepts_own_answer
 
-    def covers(self, case: Case, difference: Difference) -> bool:
+    def covers(self, finding: Finding) -> bool:
         return (
-            matches(case.row.path, self.rows)
-            and matches(difference.place, self.at)
-            and any(matches(text, self.inputs) for text in case.inputs)
-            and matches(difference.vault, [self.vault])
-            and matches(difference.own, [self.own])
+            finding.kind == self.kind
+            and matches(finding.scope, self.scope)
+            and matches(finding.at, [place.replace("FIELD", name) for place in self.at for name in self.fields.split()])
+            and any(matches(text, self.inputs) for text in finding.inputs or [""])
+            and matches(finding.peer, [self.peer])
+            and self.allows_own(finding)
         )
+
+    def allows_own(self, finding: Finding) -> bool:
+        if self.own == "INPUT":
+            # Only the words count, because a list may be sent as one text.
+            return any(WORD.findall(text.partition("=")[2]) == WORD.findall(finding.own) for text in finding.inputs)
+        if self.own == "NUMBERS":
+            return bool(re.fullmatch(r"[-+\d.e, \[\]]+", finding.own))
+        return matches(finding.own, [self.own])
 
 
 def read() -> list[Excuse]:
-    return [Excuse(**entry) for entry in tomllib.loads((FOLDER / "excuses.toml").read_text())["difference"]]
+    """Leaves out the kind `request`, which the tests of tests/differential/ check."""
+    entries = tomllib.loads((FOLDER / "excuses.toml").read_text())["difference"]
+    return [Excuse(**entry) for entry in entries if entry["kind"] != "request"]

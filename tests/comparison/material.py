@@ -13,6 +13,11 @@ from servers import Json
 
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey
 NAMES = x509.SubjectAlternativeName([x509.DNSName("csr.example.com"), x509.IPAddress(ip_address("127.0.0.1"))])
+ALL_NAMES = x509.SubjectAlternativeName(
+    [*NAMES, x509.RFC822Name("ann@example.com"), x509.UniformResourceIdentifier("spiffe://example.com/a")]
+)
+# A server can lose only what a document contains. So these documents have every attribute that Vault knows.
+WITH_ALL_ATTRIBUTES = ("full_csr", "other_root")
 
 
 def create() -> dict[str, str]:
@@ -25,6 +30,8 @@ def create() -> dict[str, str]:
         material |= key_encodings(name, key)
     request = x509.CertificateSigningRequestBuilder().subject_name(subject("csr")).add_extension(NAMES, False)
     material["csr"] = request.sign(keys["leaf"], hashes.SHA256()).public_bytes(Encoding.PEM)
+    request = x509.CertificateSigningRequestBuilder().subject_name(subject("full_csr")).add_extension(ALL_NAMES, False)
+    material["full_csr"] = request.sign(keys["leaf"], hashes.SHA256()).public_bytes(Encoding.PEM)
     material["next_month"] = f"{datetime.now(UTC) + timedelta(days=30):%Y-%m-%dT%H:%M:%SZ}".encode()
     return {name: value.decode().strip() for name, value in material.items()}
 
@@ -39,7 +46,10 @@ def key_encodings(name: str, key: PrivateKey) -> dict[str, bytes]:
 
 
 def subject(name: str) -> x509.Name:
-    return x509.Name.from_rfc4514_string(f"CN={name.replace('_', '-')}.example.com,OU=alpha,O=alpha")
+    text = f"CN={name.replace('_', '-')}.example.com,OU=alpha,O=alpha"
+    if name in WITH_ALL_ATTRIBUTES:
+        text = f"UID=ann,2.5.4.5=77,{text},2.5.4.17=1011,STREET=Main Street,L=Town,ST=North,C=NL"
+    return x509.Name.from_rfc4514_string(text)
 
 
 def certificate(name: str, key: PrivateKey, issuer: str, issuer_key: PrivateKey) -> bytes:

@@ -4,7 +4,7 @@ from collections import defaultdict
 
 from cases import Case
 from compare import Difference
-from excuses import Excuse
+from excuses import Excuse, Finding
 from rows import Row
 from samples import reason_to_omit
 
@@ -16,6 +16,11 @@ def describe(found: Difference) -> str:
     return f"{found.place}: Vault {vault}, Holdfast {own}" + (f" ({detail})" if detail else "")
 
 
+def describe_finding(found: Finding) -> str:
+    place = " ".join([found.kind, found.scope, *found.inputs])
+    return f"{place}: {found.at}: Vault {found.peer[:SHOWN_CHARACTERS]}, Holdfast {found.own[:SHOWN_CHARACTERS]}"
+
+
 class Report:
     def __init__(self, excuses: list[Excuse]) -> None:
         self.excuses = excuses
@@ -24,6 +29,10 @@ class Report:
         self.covered: dict[str, set[str]] = {excuse.why: set() for excuse in excuses}
         self.problems: list[str] = []
         self.pending: dict[Difference, list[Case]] = defaultdict(list)
+        # The unexplained findings by kind, place and values. Most of them repeat in many steps.
+        self.findings: dict[tuple[str, ...], list[Finding]] = defaultdict(list)
+        # Each further output adds a last line that counts what both programs have.
+        self.counts: list[str] = []
 
     def add(self, case: Case, accepted: bool, differences: list[Difference]) -> None:
         self.cases += 1
@@ -40,7 +49,20 @@ class Report:
                 self.pending[difference].append(case)
 
     def find_excuse(self, case: Case, difference: Difference) -> Excuse | None:
-        return next((excuse for excuse in self.excuses if not difference.is_crash and excuse.covers(case, difference)), None)
+        finding = Finding("field", case.row.path, case.inputs, difference.place, difference.vault, difference.own)
+        return None if difference.is_crash else self.excuse_for(finding)
+
+    def excuse_for(self, finding: Finding) -> Excuse | None:
+        return next((excuse for excuse in self.excuses if excuse.covers(finding)), None)
+
+    def judge(self, finding: Finding) -> None:
+        """Takes a difference in an output other than the answers."""
+        if excuse := self.excuse_for(finding):
+            self.covered[excuse.why].add(describe_finding(finding))
+        elif finding.kind == "audit":
+            self.findings[finding.kind, finding.at.split(" ", 2)[2], finding.peer, finding.own].append(finding)
+        else:
+            self.findings[finding.kind, finding.scope, finding.at, finding.peer, finding.own].append(finding)
 
     def print_excuses(self) -> None:
         for why, differences in self.covered.items():
@@ -72,6 +94,9 @@ class Report:
                     self.problems.append(f"{row.path}: Vault accepted no value for {', '.join(names)}; add a value or a reason")
 
     def finish(self, rows: list[Row]) -> bool:
+        for _, (first, *others) in sorted(self.findings.items()):
+            print(describe_finding(first) + (f" (and {len(others)} more)" if others else ""))
+        self.unexplained += len(self.findings)
         for problem in self.problems:
             print(problem)
         print(
@@ -80,4 +105,6 @@ class Report:
             f"Both servers have {sum(len(row.fields) for row in rows)} fields; "
             f"Vault accepted a value other than the default for {len(self.accepted)}."
         )
+        for count in self.counts:
+            print(count)
         return not self.unexplained and not self.problems

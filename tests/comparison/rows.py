@@ -30,12 +30,14 @@ class Row:
     fields: dict[str, Field]
     has_read: bool
     has_patch: bool
+    needs_token: bool
 
 
 def fetch_document(server: Server, mounts: dict[str, Json]) -> Json:
     for path, body in mounts.items():
         server.require("POST", mount_endpoint(path), body)
-    return server.require("GET", "sys/internal/specs/openapi")
+    # Vault can answer with status 500 while it still sets up a new mount.
+    return server.wait_for("sys/internal/specs/openapi")
 
 
 def unmounted_types(server: Server, mounts: dict[str, Json]) -> list[str]:
@@ -61,7 +63,8 @@ def shared_rows(vault: Json, holdfast: Json) -> dict[str, Row]:
             parameter["name"] == "list" and parameter.get("required") for parameter in theirs.get("get", {}).get("parameters", [])
         )
         if fields:
-            rows[path[1:]] = Row(path[1:], fields, "get" in theirs and not is_list, "patch" in theirs)
+            needs_token = not theirs.get("x-vault-unauthenticated")
+            rows[path[1:]] = Row(path[1:], fields, "get" in theirs and not is_list, "patch" in theirs, needs_token)
     return rows
 
 

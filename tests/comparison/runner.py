@@ -5,7 +5,7 @@ import re
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cases import Case
@@ -23,6 +23,8 @@ class Recording:
     answers: dict[str, tuple[int, Json]]
     started: float
     ended: float
+    # The audit entries by their type, by the label of the step.
+    entries: dict[str, dict[str, Json]] = field(default_factory=dict)
 
     @property
     def accepted(self) -> bool:
@@ -38,6 +40,8 @@ class Runner:
     def run(self, case: Case) -> Recording:
         if not self.server.process:
             self.server.start()
+            if self.vault.audit_log:
+                self.server.enable_audit()
         # Holdfast forgets its nonces when it has removed the mount of the previous case in the background.
         for _ in range(NONCE_RETRIES):
             with suppress(BadNonceError):
@@ -51,14 +55,17 @@ class Runner:
         return replace(self.run_steps(case.steps, self.mount_scope | case.variables), started=started)
 
     def run_steps(self, steps: list[Step], scope: dict[str, Json]) -> Recording:
-        started, answers, refused = time.time(), {}, False
+        started, answers, entries, refused = time.time(), {}, {}, False
         for step in steps:
             if refused and not step.label.startswith("cleanup"):
                 continue
+            self.server.new_audit_entries()
             if answer := self.send(step, scope):
                 answers[step.label] = answer
+                if self.server.audit_log and not step.at_vault:
+                    entries[step.label] = self.server.new_audit_entries()
                 refused |= step.label == "write" and not 200 <= answer[0] < 300
-        return Recording(answers, started, time.time())
+        return Recording(answers, started, time.time(), entries)
 
     def recall_or_run(self, case: Case, folder: Path | None) -> Recording:
         if not folder:
@@ -70,7 +77,7 @@ class Runner:
 
     def prepare_mount(self, case: Case) -> None:
         last = self.prepared_for
-        if last and last.sample is case.sample and last.setup == case.setup and not case.sample.new_mount:
+        if last and (last.sample is case.sample or not last.row.fields and not case.row.fields) and last.setup == case.setup and not case.sample.new_mount:
             return
         self.prepared_for, self.mount_scope = None, dict(self.material)
         for step in case.setup:

@@ -4,6 +4,7 @@ import fcntl
 import http.client
 import json
 import os
+import re
 import select
 import socket
 import ssl
@@ -13,11 +14,14 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 Json = Any
 TIMEOUT_SECONDS = 120
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
+# A step names this token to send none.
+NO_TOKEN = "none"
+LOGIN = r"auth/[^/]+/login(/.*)?"
 ISOLATED = "HOLDFAST_COMPARISON_ISOLATED"
 
 
@@ -49,6 +53,8 @@ class Server:
         # The requests whose answers had the forbidden word.
         self.leaks: list[str] = []
         self.last_headers = http.client.HTTPMessage()
+        self.open_paths = re.compile(LOGIN)
+        self.audit_log: BinaryIO | None = None
         folder.mkdir()
         self.identity = folder / "tls.pem"
         self.identity.write_text(f"{material['leaf']}\n{material['leaf_key']}\n")
@@ -83,6 +89,10 @@ class Server:
             log_level = "error"
             api_addr = "{self.url}"
             cluster_addr = "https://127.0.0.1:{self.port + 1}"
+            telemetry {{
+              disable_hostname = true
+              usage_gauge_period = "{"2s" if with_raft else "10m"}"
+            }}
             listener "tcp" {{
               address = "127.0.0.1:{self.port}"
               tls_disable = true
@@ -103,16 +113,39 @@ class Server:
         if self.process:
             self.process.kill()
             self.process.wait()
+        if self.audit_log:
+            self.audit_log.close()
+
+    def set_open_paths(self, document: Json) -> None:
+        """Clients send no token to these paths. Some rows of sys/ have this mark although they need a token."""
+        paths = [path[1:] for path, row in document["paths"].items() if row.get("x-vault-unauthenticated") and path[:5] != "/sys/"]
+        self.open_paths = re.compile("|".join([LOGIN, *(re.sub(r"\{.*?\}", "[^/]+", path) for path in paths)]))
+
+    def enable_audit(self) -> None:
+        # Holdfast allows no audit log beside its own files.
+        file = self.folder.parent / "audit" / f"{self.folder.name}.log"
+        file.parent.mkdir(exist_ok=True)
+        self.require("POST", "sys/audit/compared", {"type": "file", "options": {"file_path": str(file)}})
+        self.audit_log = file.open("rb")
+
+    def new_audit_entries(self) -> dict[str, Json]:
+        """Returns the last entry of each type since the previous call. Both servers write them before they answer."""
+        if not self.audit_log:
+            return {}
+        *lines, unfinished = self.audit_log.read().split(b"\n")
+        self.audit_log.seek(-len(unfinished), os.SEEK_CUR)
+        return {entry["type"]: entry for entry in map(json.loads, lines)}
 
     def log(self) -> str:
         return (self.folder / "log").read_text(errors="replace")
 
-    def wait_for(self, path: str, condition: Callable[[Json], bool] = bool) -> None:
+    def wait_for(self, path: str, condition: Callable[[Json], bool] = bool) -> Json:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while (answer := self.send("GET", path))[0] != 200 or not condition(answer[1]):
             if time.monotonic() > deadline or not self.process or self.process.poll() is not None:
                 raise RuntimeError(f"{self.program} does not answer {path}:\n{self.log()}")
             time.sleep(0.1)
+        return answer[1]
 
     def download(self, path: str) -> bytes:
         self.plain.request("GET", f"/v1/{path}", headers={"X-Vault-Token": self.root_token})
@@ -126,7 +159,9 @@ class Server:
 
     def send(self, method: str, path: str, body: Json = None, token: str | None = None) -> tuple[int, Json]:
         """Returns the status and the body. The status is 0 if the server did not answer."""
-        headers = {"X-Vault-Token": token or self.root_token}
+        headers = {"User-Agent": "shop/1.0", "X-Correlation-Id": "c7"}
+        if token != NO_TOKEN and (token or not self.open_paths.fullmatch(path.partition("?")[0])):
+            headers["X-Vault-Token"] = token or self.root_token
         headers["Content-Type"] = "application/merge-patch+json" if method == "PATCH" else "application/json"
         if isinstance(body, dict) and "protected" in body:
             headers["Content-Type"] = "application/jose+json"

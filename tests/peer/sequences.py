@@ -22,7 +22,7 @@ import sys
 import tempfile
 import time
 
-# Intended differences, by request and place. tests/differential/differences.toml has the reasons.
+# Intended differences, by request and place. tests/comparison/excuses.toml has the reasons.
 MEANT = [
     r"passthrough_request_headers",
     r"^GET sys/policies/acl/.*own='absent'",  # a simple policy has only a name and a text, as in Vault

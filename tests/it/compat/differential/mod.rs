@@ -1,5 +1,5 @@
 //! Sends the same requests to OpenBao (`bao server -dev`), to Vault if it is installed, and to `holdfast server -dev`, all
-//! new. Each difference is listed in `tests/differential/differences.toml` with its reason, or it is a bug. Where the two
+//! new. Each difference is listed in `tests/comparison/excuses.toml` with its reason, or it is a bug. Where the two
 //! others differ, Holdfast answers like Vault, unless there is a reason.
 //!
 //! `tests/differential/AREA.toml` has the requests of an area, and `endpoints.toml` the endpoints that need a test. The
@@ -63,7 +63,7 @@ fn every_endpoint_has_a_request() {
 #[test]
 fn differences_name_their_fields() {
     for known in Book::read().differences {
-        assert_ne!(known.at, "/data/*", "use `/data/FIELD` and `fields`: {}", known.why);
+        assert!(known.at.iter().all(|at| at != "/data/*"), "use `/data/FIELD` and `fields`: {}", known.why);
     }
 }
 
@@ -224,7 +224,7 @@ fn judge(book: &Book, area: &str, request: &Request, peer: Peer, observed: &[Obs
 fn stale(book: &Book, area: &Area, all: &[Outcome]) -> Vec<String> {
     let mut stale = Vec::new();
     let was_asked = |peer| all.iter().any(|outcome| outcome.differences.iter().any(|(asked, _)| *asked == peer));
-    for known in book.differences.iter().filter(|known| known.is_in(&area.name) && known.from.is_none_or(was_asked)) {
+    for known in book.differences.iter().filter(|known| known.is_in(&area.name) && known.server.is_none_or(was_asked)) {
         // If a request is sent several times, one of the answers must have the difference.
         let mut about: BTreeMap<String, bool> = BTreeMap::new();
         for (request, outcome) in area.requests.iter().zip(all) {
@@ -234,17 +234,17 @@ fn stale(book: &Book, area: &Area, all: &[Outcome]) -> Vec<String> {
                     differences.flat_map(|(_, all)| all).any(|observed| known.explains(observed));
             }
         }
-        if about.is_empty() && known.areas != "*" {
-            stale.push(format!("no request in {} is like {:?} ({})\n", area.name, known.requests, known.why));
+        if about.is_empty() && !known.is_everywhere() {
+            stale.push(format!("no request in {} is like {:?} ({})\n", area.name, known.inputs, known.why));
         }
         // Entries for all areas need not apply to the answers that OpenBao's HTTP library creates itself.
         // An entry about one server may match more requests than differ.
-        if known.from.is_some() && known.areas != "*" && !about.values().any(|differs| *differs) {
-            stale.push(format!("no answer to {:?} differs any more ({})\n", known.requests, known.why));
+        if known.server.is_some() && !known.is_everywhere() && !about.values().any(|differs| *differs) {
+            stale.push(format!("no answer to {:?} differs any more ({})\n", known.inputs, known.why));
         }
-        let strict = known.areas != "*" && known.from.is_none();
+        let strict = !known.is_everywhere() && known.server.is_none();
         for (shown, _) in about.iter().filter(|(_, differs)| !**differs && strict) {
-            stale.push(format!("{shown}\n    no longer differs at {} as differences.toml says\n", known.at));
+            stale.push(format!("{shown}\n    no longer differs at {:?} as excuses.toml says\n", known.at));
         }
     }
     for (request, _) in area.requests.iter().zip(all).filter(|(_, outcome)| outcome.succeeded) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use super::table::{Area, Book, Difference, Endpoint, FieldDifference, Kind, Peer};
+use super::table::{Area, Book, Difference, Endpoint, Kind, Output, Peer};
 
 /// A request of any area, with its endpoint and its listed differences.
 struct ComparedRequest<'a> {
@@ -33,15 +33,15 @@ pub fn write(book: &Book) -> String {
         let _ = writeln!(out, "| {verdict} | {count} |");
     }
     out.push_str("\n## On every answer\n\n");
-    for known in book.differences.iter().filter(|known| known.areas == "*" && known.is_from(Peer::OpenBao)) {
+    for known in book.differences.iter().filter(|known| known.is_everywhere() && known.is_from(Peer::OpenBao)) {
         let _ = writeln!(out, "- {}", known.why);
     }
     out.push_str(VAULT);
     let mut seen = BTreeSet::new();
-    for known in book.differences.iter().filter(|known| known.from == Some(Peer::Vault) && seen.insert(&known.why)) {
+    for known in book.differences.iter().filter(|known| known.server == Some(Peer::Vault) && seen.insert(&known.why)) {
         let _ = writeln!(out, "- {}: {}", affected_endpoints(book, &known.why), known.why);
     }
-    write_field_differences(&mut out);
+    write_generated_differences(&mut out, book);
     let notes = common_reasons(&rows);
     out.push_str("\n## Notes\n\nThe tables refer to these common differences from OpenBao.\n\n");
     for (index, why) in notes.iter().enumerate() {
@@ -71,18 +71,30 @@ pub fn write(book: &Book) -> String {
 }
 
 /// Lists the deliberate differences of the generated comparison.
-fn write_field_differences(out: &mut String) {
-    out.push_str(FIELDS);
-    for FieldDifference { rows, why } in FieldDifference::read_all() {
-        let endpoints = if rows == ["*"] { "All endpoints".to_string() } else { format!("`{}`", rows.join("`, `")) };
-        let _ = writeln!(out, "- {endpoints}: {why}");
+fn write_generated_differences(out: &mut String, book: &Book) {
+    for (kind, heading) in GENERATED {
+        let mut entries = book.generated.iter().filter(|known| known.kind == kind).peekable();
+        if entries.peek().is_some() {
+            out.push_str(heading);
+        }
+        let mut seen = BTreeSet::new();
+        for known @ Difference { scope, why, .. } in entries {
+            let line = match kind {
+                Output::Audit => format!("- {why}"),
+                Output::Field if known.is_everywhere() => format!("- All endpoints: {why}"),
+                _ => format!("- `{}`: {why}", scope.join("`, `")),
+            };
+            if seen.insert(line.clone()) {
+                let _ = writeln!(out, "{line}");
+            }
+        }
     }
 }
 
 /// Names the first endpoints at which Holdfast may differ from Vault for this reason.
 fn affected_endpoints(book: &Book, why: &str) -> String {
     let differences: Vec<&Difference> =
-        book.differences.iter().filter(|known| known.from == Some(Peer::Vault) && known.why == why).collect();
+        book.differences.iter().filter(|known| known.server == Some(Peer::Vault) && known.why == why).collect();
     let mut paths = BTreeSet::new();
     for area in &book.areas {
         for request in &area.requests {
@@ -115,7 +127,7 @@ fn list_compared_requests<'a>(book: &'a Book, area: &'a Area) -> impl Iterator<I
     let known: Vec<&Difference> = book
         .differences
         .iter()
-        .filter(|known| known.is_from(Peer::OpenBao) && known.areas != "*" && known.is_in(&area.name))
+        .filter(|known| known.is_from(Peer::OpenBao) && !known.is_everywhere() && known.is_in(&area.name))
         .collect();
     area.requests.iter().map(move |request| ComparedRequest {
         endpoint: book.endpoint(request),
@@ -126,7 +138,7 @@ fn list_compared_requests<'a>(book: &'a Book, area: &'a Area) -> impl Iterator<I
 fn row<'a>(asked: &[ComparedRequest<'a>], endpoint: &'a Endpoint) -> Row<'a> {
     let is_here = |asked: &&ComparedRequest<'a>| asked.endpoint.is_some_and(|found| std::ptr::eq(found, endpoint));
     let here = || asked.iter().filter(is_here);
-    let worst = here().flat_map(|asked| &asked.differences).map(|known| known.kind).max();
+    let worst = here().flat_map(|asked| &asked.differences).map(|known| known.verdict).max();
     let (verdict, why) = match (&endpoint.missing, &endpoint.extra, worst) {
         (Some(reason), _, _) => ("missing", vec![reason.as_str()]),
         (None, Some(reason), _) => ("only here", vec![reason.as_str()]),
@@ -166,6 +178,16 @@ The test also sends all requests to Vault 2.0.1. Where Vault and OpenBao differ,
 - A rule is refused if it has a single value twice in JSON, or a label at a block of parameters.
 ";
 
+const GENERATED: [(Output, &str); 4] = [
+    (Output::Field, FIELDS),
+    (
+        Output::Audit,
+        "\n## Differences in audit entries\n\n`ci/compare` compares the entries of each request with Vault's.\n\n",
+    ),
+    (Output::Metric, "\n## Differences in metrics\n\n`ci/compare` compares names, types and labels with Vault's.\n\n"),
+    (Output::Command, "\n## Differences in commands\n\n`ci/compare` compares output and exit code with Vault's.\n\n"),
+];
+
 const FIELDS: &str = "
 ## Differences in single fields
 
@@ -179,7 +201,7 @@ const INTRODUCTION: &str = "\
 
 `tests/it/compat/differential/mod.rs` writes this page; do not edit it. The test sends each request of `tests/differential/*.toml` to OpenBao
 2.7.2 (`bao`) and to Holdfast, both newly started, in the same order. It compares status, headers, the fields of the body, values,
-warnings and error texts. `tests/differential/differences.toml` lists the differences and their reasons. The tests fail for any
+warnings and error texts. `tests/comparison/excuses.toml` lists the differences and their reasons. The tests fail for any
 difference that is not listed, and for any that is listed but does not exist. Sections about types that OpenBao lacks say
 \"compared with Vault\": there, Vault 2.0.1 takes its place.
 

@@ -1,4 +1,4 @@
-//! Reads the files of `tests/differential/`: requests, endpoints, and intended differences.
+//! Reads the files of `tests/differential/`: requests and endpoints. Also reads the list of intended differences.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,10 @@ pub const AREAS: [&str; 30] = [
 pub struct Book {
     pub areas: Vec<Area>,
     pub groups: Vec<Group>,
+    /// The differences of the kind `request`.
     pub differences: Vec<Difference>,
+    /// The differences that the generated comparison checks.
+    pub generated: Vec<Difference>,
 }
 
 /// The requests of an area in their order.
@@ -129,41 +132,34 @@ pub struct Endpoint {
     pub extra: Option<String>,
 }
 
-/// An intended difference. Every request in its list must have it.
+/// An entry of `tests/comparison/excuses.toml`. The `README.md` beside that file describes the keys.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Difference {
-    /// The server whose answer differs; by default both.
-    pub from: Option<Peer>,
-    /// Names of areas, or `*` for all areas.
-    pub areas: String,
-    /// Requests, as [`Request::checked_value`] writes them. `*` stands for any text.
-    pub requests: Vec<String>,
-    /// Place of the difference: `status`, `header NAME`, or a JSON pointer. `*` stands for any text.
-    pub at: String,
-    /// The names for which `FIELD` in `at` stands, separated by spaces.
+    pub kind: Output,
+    pub server: Option<Peer>,
+    pub scope: Vec<String>,
+    /// For a request, as [`Request::shown`] writes it.
+    #[serde(default = "any_input")]
+    pub inputs: Vec<String>,
+    pub at: Vec<String>,
     pub fields: Option<String>,
-    /// The other server's value. `*` stands for any text.
     pub peer: Option<String>,
-    /// Holdfast's value. `*` stands for any text.
     pub own: Option<String>,
-    pub kind: Kind,
-    /// The reason, as a sentence for users.
+    #[serde(default)]
+    pub verdict: Kind,
     pub why: String,
 }
 
-/// An entry of `tests/comparison/excuses.toml`, with the keys that the report needs.
-#[derive(Deserialize)]
-pub struct FieldDifference {
-    pub rows: Vec<String>,
-    pub why: String,
-}
-
-impl FieldDifference {
-    pub fn read_all() -> Vec<FieldDifference> {
-        let mut tables: BTreeMap<String, Vec<FieldDifference>> = file("../comparison/excuses");
-        tables.remove("difference").unwrap_or_default()
-    }
+/// The output that differs. These tests check requests, and `tests/comparison/` checks the others.
+#[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum Output {
+    Request,
+    Field,
+    Audit,
+    Metric,
+    Command,
 }
 
 /// A server that Holdfast is compared with.
@@ -174,10 +170,11 @@ pub enum Peer {
 }
 
 /// Importance of a difference for users.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     Better,
+    #[default]
     Different,
     Missing,
 }
@@ -194,10 +191,13 @@ impl Book {
             difference: Vec<Difference>,
         }
         let area = |name: &&str| Area { name: name.to_string(), ..file::<Area>(name) };
+        let all = file::<Differences>("../comparison/excuses").difference;
+        let (differences, generated) = all.into_iter().partition(|known| known.kind == Output::Request);
         Book {
             areas: AREAS.iter().map(area).collect(),
             groups: file::<Endpoints>("endpoints").group,
-            differences: file::<Differences>("differences").difference,
+            differences,
+            generated,
         }
     }
 
@@ -243,7 +243,7 @@ pub fn fits(pattern: &str, path: &str) -> bool {
 }
 
 impl Request {
-    /// Returns method, path, headers, a token other than the root token, and body, as `differences.toml` names a
+    /// Returns method, path, headers, a token other than the root token, and body, as `excuses.toml` names a
     /// request.
     pub fn shown(&self) -> String {
         let mut shown = self.send.clone();
@@ -283,25 +283,29 @@ impl Request {
 impl Difference {
     /// Whether the difference applies to an area.
     pub fn is_in(&self, area: &str) -> bool {
-        self.areas == "*" || self.areas.split_whitespace().any(|known| known == area)
+        self.scope.iter().any(|pattern| glob(pattern, area))
+    }
+
+    pub fn is_everywhere(&self) -> bool {
+        self.scope == ["*"]
     }
 
     /// Whether the difference may be one from this server.
     pub fn is_from(&self, peer: Peer) -> bool {
-        self.from.is_none_or(|from| from == peer)
+        self.server.is_none_or(|from| from == peer)
     }
 
     /// Whether the difference applies to a request.
     pub fn is_about(&self, area: &str, request: &Request) -> bool {
         let shown = request.shown();
-        self.is_in(area) && self.requests.iter().any(|pattern| glob(pattern, &shown))
+        self.is_in(area) && self.inputs.iter().any(|pattern| glob(pattern, &shown))
     }
 
     /// Whether the observed difference is this one.
     pub fn explains(&self, observed: &Observed) -> bool {
         let value = |pattern: &Option<String>, value: &str| pattern.as_ref().is_none_or(|pattern| glob(pattern, value));
         let mut fields = self.fields.as_deref().unwrap_or("FIELD").split_whitespace();
-        fields.any(|field| glob(&self.at.replace("FIELD", field), &observed.at))
+        fields.any(|field| self.at.iter().any(|at| glob(&at.replace("FIELD", field), &observed.at)))
             && value(&self.peer, &observed.peer)
             && value(&self.own, &observed.own)
     }
@@ -322,6 +326,10 @@ fn file<T: serde::de::DeserializeOwned>(name: &str) -> T {
     let path = root().join("tests/differential").join(format!("{name}.toml"));
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     toml::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+fn any_input() -> Vec<String> {
+    vec!["*".to_string()]
 }
 
 fn root_token() -> String {
