@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import cases
+import commands
 import excuses
 import functions
 import material
@@ -191,7 +192,8 @@ def main() -> bool:
         mount_origins(vault)
         rows = [row for path, row in shared.items() if matches(path, arguments.rows)]
         has_probe = has_all_outputs and matches("probe", arguments.rows)
-        if not rows and not reads and not has_probe:
+        scripts = commands.select_scripts(arguments.rows, arguments.fixed) if has_all_outputs else []
+        if not scripts and not rows and not reads and not has_probe:
             sys.exit(f"No row of both servers matches {' '.join(arguments.rows)}.")
         driver = Driver(arguments, report, [Runner(server, vault, keys, functions.by_name(signer)) for server in (vault, control, own)])
         # The reads come first, while the lists of both servers are still equal.
@@ -201,6 +203,8 @@ def main() -> bool:
             driver.compare_probe(*probed)
         if has_all_outputs:
             report.counts.insert(0, driver.audit.count())
+        if scripts:
+            commands.compare_commands(scripts, arguments.vault, arguments.holdfast, Path(folder), keys, report)
         report.problems += neighbours.find_problems() if neighbours else []
         report.problems += [f"Holdfast's log: {line}" for line in own.log().splitlines() if "panic" in line]
     if arguments.fields == "*" and not arguments.fixed and not arguments.move:
