@@ -300,10 +300,8 @@ fn visible_headers(headers: &HeaderMap) -> BTreeMap<String, String> {
     let mut kept = BTreeMap::new();
     for (name, value) in headers {
         let name = name.as_str();
-        if !SECRET.contains(&name)
-            && let Ok(value) = value.to_str()
-        {
-            kept.insert(name.to_string(), value.to_string());
+        if !SECRET.contains(&name) {
+            kept.insert(name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned());
         }
     }
     kept
@@ -323,6 +321,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_header_with_other_letters_than_ascii_stays_visible() {
+        let value = http::HeaderValue::from_bytes("café".as_bytes()).unwrap();
+        assert_eq!(visible_headers(&HeaderMap::from_iter([(http::header::USER_AGENT, value)]))["user-agent"], "café");
+    }
 
     fn request_parts(method: &str, uri: &str, headers: &[(&str, &str)]) -> Parts {
         let mut request = http::Request::builder().method(method).uri(uri);

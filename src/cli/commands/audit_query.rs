@@ -153,7 +153,9 @@ impl Search<'_> {
             name => name == Some(wanted.as_str()),
         });
         // Counts each request once.
-        let kind = query.kind.clone().or_else(|| query.count.then(|| "request".to_string()).filter(|_| !query.errors));
+        let names_login = (query.name.is_some() || query.policy.is_some()) && is_login_response(entry);
+        let counts_requests = query.count && !query.errors && !names_login;
+        let kind = query.kind.clone().or_else(|| counts_requests.then(|| "request".to_string()));
         is_there
             && is_recent
             && has_policy
@@ -162,6 +164,13 @@ impl Search<'_> {
             && query.from.as_deref().is_none_or(|from| address.starts_with(from))
             && (!query.errors || entry["type"] == "response" && !entry["error"].is_null())
     }
+}
+
+/// Only the response of a login names the person. Its `auth` is the new token, which no policy has judged.
+fn is_login_response(entry: &Value) -> bool {
+    entry["type"] == "response"
+        && entry["auth"]["client_token"].is_string()
+        && entry["auth"]["policy_results"].is_null()
 }
 
 /// A condition on a shortened part counts as met: otherwise padding would hide a request from the search.
@@ -229,6 +238,16 @@ mod tests {
         search.process_line(line("a", "request").as_bytes());
         search.process_line(br#"{"type":"request","request":{"path":"a","namespace":{"path":"team/x/"}}}"#);
         assert_eq!((search.counts["a"], search.counts["team/x/a"]), (1, 1));
+
+        let query = Query { name: Some("ann".into()), ..query };
+        let mut search =
+            Search { query: &query, namespace: "", from: None, counts: BTreeMap::new(), unreadable: 0, shortened: 0 };
+        for (path, results) in [("login", Value::Null), ("read", serde_json::json!({ "allowed": true }))] {
+            let auth = serde_json::json!({ "client_token": "a", "display_name": "ann", "policy_results": results });
+            let entry = serde_json::json!({ "type": "response", "auth": auth, "request": { "path": path } });
+            search.process_line(entry.to_string().as_bytes());
+        }
+        assert_eq!(search.counts, BTreeMap::from([("login".into(), 1)]));
     }
 
     #[test]

@@ -173,6 +173,36 @@ async fn a_login_names_its_person_even_if_wrapped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_wrapped_token_is_logged_at_its_creation_and_when_it_is_unwrapped() {
+    let audited = AuditedNode::start().await;
+    let (node, body) = (&audited.node, json!({ "policies": ["root"] }));
+    let wrapper = node.call_wrapped(Operation::Update, "auth/token/create", &node.root, body).await;
+    let created = audited.last_entry()["response"]["auth"].take();
+    node.call(Operation::Update, "sys/wrapping/unwrap", &wrapper, json!({})).await.expect("the token");
+    let unwrapped = audited.last_entry()["response"]["auth"].take();
+    assert!(created["client_token"].is_string() && created["policies"] == json!(["root"]), "{created}");
+    for field in ["client_token", "accessor", "policies", "token_type"] {
+        assert_eq!(created[field], unwrapped[field], "{field}");
+    }
+
+    let wrapper =
+        node.call_wrapped(Operation::Update, "sys/wrapping/wrap", &node.root, json!({ "http_status_code": 5 })).await;
+    node.call(Operation::Update, "sys/wrapping/unwrap", &wrapper, json!({})).await.expect("the data");
+    let log = std::fs::read_to_string(audited.folder.path().join("log")).expect("the log");
+    assert_eq!(log.lines().last().map(|line| line.matches("http_status_code").count()), Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_in_a_child_names_its_namespace() {
+    let (audited, password) = (AuditedNode::start().await, json!({ "password": "hunter2" }));
+    audited.node.write("sys/namespaces/team", json!({})).await;
+    audited.node.write("team/sys/auth/userpass", json!({ "type": "userpass" })).await;
+    audited.node.write("team/auth/userpass/users/ann", password.clone()).await;
+    audited.node.call(Operation::Update, "team/auth/userpass/login/ann", "", password).await.expect("a login");
+    assert_eq!(audited.last_entry()["auth"]["namespace"]["path"], "team/");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_clients_text_is_bounded_and_has_no_token() {
     let audited = AuditedNode::start().await;
     let mut request = Request { operation: Operation::Read, ..Request::internal("sys/mounts") };
@@ -202,8 +232,10 @@ async fn granting_policies_are_those_of_the_deciding_rule() {
         let policy = format!("path {path:?} {{ capabilities = [{capability:?}] }}");
         audited.node.write(&format!("sys/policies/acl/{name}"), json!({ "policy": policy })).await;
     }
-    let (token, _) =
-        audited.node.create_token(&audited.node.root, json!({ "policies": "capital,exact,other,wide" })).await;
+    let (token, _) = audited
+        .node
+        .create_token(&audited.node.root, json!({ "policies": ["capital", "exact", "other", "wide"] }))
+        .await;
     audited.node.call(Operation::Read, "auth/userpass/users/Ann", &token, json!({})).await.expect("the user");
     let expected = ["capital", "exact"].map(|name| json!({ "name": name, "namespace_id": "root", "type": "acl" }));
     assert_eq!(

@@ -497,6 +497,10 @@ pub fn for_each_granting_policy(
     let Some(rule) = rules.find_rule(&path, rules.lookup_operation(&AclRequest { path: &path, ..*ask })) else {
         return;
     };
+    // Some endpoints serve a caller whom the rule denies.
+    if !rule.capabilities.has(needed) {
+        return;
+    }
     for source in rule.grants.policies_with(needed).filter_map(|at| acl.sources.get(at)) {
         visit(&source.name, source.layer);
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
 
 use super::redact::{Redactor, contains_token, first_chars, without_headers};
 use super::shorten::find_field;
@@ -25,6 +26,9 @@ const DEFAULT_HEADERS: [&str; 3] = ["correlation-id", "user-agent", "x-correlati
 
 /// Characters that an entry keeps of such a header. Any client can send them, and no operator has asked for them.
 const DEFAULT_HEADER_CHARS: usize = 256;
+
+/// The fields of `response.data` for a response that is sent as it is.
+const RAW_FIELDS: [&str; 3] = ["http_content_type", "http_raw_body", "http_status_code"];
 
 /// A request, with all that its audit entry needs.
 #[derive(Clone, Copy, Debug)]
@@ -227,7 +231,7 @@ pub(super) fn response_line(
     redactor: &Redactor,
 ) -> Vec<u8> {
     let mut out = match facts.issued.filter(|_| event.caller.is_none() && outcome.is_ok()) {
-        Some(issued) => begin_entry(event.time, "response", &with_login_as_caller(common, issued, redactor)),
+        Some(issued) => begin_entry(event.time, "response", &with_login_as_caller(event, common, issued, redactor)),
         None => begin_entry(event.time, "response", common),
     };
     out.extend_from_slice(b",\"response\":");
@@ -247,12 +251,17 @@ fn failure<'a>(event: &Event<'_>, outcome: Outcome<'a>) -> Option<&'a Error> {
 }
 
 /// Returns the common fields with the new token in `auth`, so that a search for a person finds their login.
-fn with_login_as_caller(common: &[u8], issued: &IssuedToken, redactor: &Redactor) -> Vec<u8> {
+fn with_login_as_caller(event: &Event<'_>, common: &[u8], issued: &IssuedToken, redactor: &Redactor) -> Vec<u8> {
     // Without a caller, `auth` has no text of a client that could contain this name.
     let request = common.windows(REQUEST_FIELD.len()).position(|part| part == REQUEST_FIELD).unwrap_or(common.len());
     let mut out = Vec::with_capacity(common.len() + 512);
     out.extend_from_slice(b"\"auth\":");
-    write_issued_token(&mut out, &issued.auth, Some(issued), redactor);
+    let mut auth = ObjectWriter::begin(&mut out);
+    write_issued_token(&mut auth, &issued.auth, Some(issued), redactor);
+    if !event.request.namespace().is_empty() {
+        write_namespace(&mut auth, event.request.namespace_id(), event.request.namespace());
+    }
+    auth.end();
     out.extend_from_slice(&common[request..]);
     out
 }
@@ -445,8 +454,14 @@ fn write_response(
     redactor: &Redactor,
 ) {
     let mut shown = ObjectWriter::begin(out);
-    if let Ok(Response { auth: Some(auth), .. }) = outcome {
-        write_issued_token(shown.begin_field("auth"), auth, facts.issued, redactor);
+    if let Ok(response) = outcome {
+        // A wrapped token appears twice, so that the log names its creator and its receiver.
+        let unwrapped = unwrapped_field(event, response, "auth").and_then(parse_auth);
+        if let Some(auth) = response.auth.as_ref().or(facts.issued.map(|issued| &issued.auth)).or(unwrapped.as_ref()) {
+            let mut fields = ObjectWriter::begin(shown.begin_field("auth"));
+            write_issued_token(&mut fields, auth, facts.issued, redactor);
+            fields.end();
+        }
     }
     if let Some(mount) = &event.mount {
         write_mount(&mut shown, event.request.namespace(), mount);
@@ -483,8 +498,9 @@ fn write_response_fields(
             redactor.write_data_text(shown.begin_field("data"), &raw.body, details.has_user_data, plain)
         }
         (Some(raw), _) => {
-            let is_unwrapped = event.request.path.trim_end_matches('/') == "sys/wrapping/unwrap";
-            let fields = is_unwrapped.then(|| find_field(&raw.body, "data")).flatten();
+            // Strict parsers refuse an object that has a name twice.
+            let has_own_name = |json: &[u8]| RAW_FIELDS.iter().any(|name| find_field(json, name).is_some());
+            let fields = unwrapped_field(event, response, "data").filter(|json| !has_own_name(json));
             let mut data = begin_with_secrets(shown.begin_field("data"), fields, redactor);
             data.write_value("http_content_type", raw.content_type);
             // A body that is sent in pieces is not complete yet, so its length is unknown.
@@ -514,6 +530,34 @@ fn write_response_fields(
     }
 }
 
+/// Returns a field of the response that this request has unwrapped.
+fn unwrapped_field<'a>(event: &Event<'_>, response: &'a Response, name: &str) -> Option<&'a [u8]> {
+    let is_unwrap = || event.request.path.trim_end_matches('/') == "sys/wrapping/unwrap";
+    find_field(&response.raw.as_ref().filter(|_| is_unwrap())?.body, name)
+}
+
+/// Reads the `auth` of an envelope, if that has a token.
+fn parse_auth(json: &[u8]) -> Option<Auth> {
+    fn take<T: DeserializeOwned + Default>(fields: &mut Map<String, Value>, name: &str) -> T {
+        fields.remove(name).and_then(|value| serde_json::from_value(value).ok()).unwrap_or_default()
+    }
+    let fields = &mut serde_json::from_slice(json).ok()?;
+    let auth = Auth {
+        client_token: take(fields, "client_token"),
+        accessor: take(fields, "accessor"),
+        policies: take(fields, "policies"),
+        token_policies: take(fields, "token_policies"),
+        identity_policies: take(fields, "identity_policies"),
+        entity_id: take(fields, "entity_id"),
+        metadata: take(fields, "metadata"),
+        lease_duration: Duration::from_secs(take(fields, "lease_duration")),
+        num_uses: take(fields, "num_uses"),
+        token_type: if take::<String>(fields, "token_type") == "batch" { "batch" } else { "service" },
+        ..Auth::default()
+    };
+    (!auth.client_token.is_empty()).then_some(auth)
+}
+
 /// Begins an object with the hashed fields of `json`, if that is an object. A search for the hash of a secret then finds
 /// the client that has unwrapped it.
 fn begin_with_secrets<'a>(out: &'a mut Vec<u8>, json: Option<&[u8]>, redactor: &Redactor) -> ObjectWriter<'a> {
@@ -528,9 +572,8 @@ fn begin_with_secrets<'a>(out: &'a mut Vec<u8>, json: Option<&[u8]>, redactor: &
     ObjectWriter::begin(out)
 }
 
-/// Writes a token that the request created or renewed.
-fn write_issued_token(out: &mut Vec<u8>, auth: &Auth, issued: Option<&IssuedToken>, redactor: &Redactor) {
-    let mut shown = ObjectWriter::begin(out);
+/// Writes the fields of a token that the request has created, renewed or unwrapped.
+fn write_issued_token(shown: &mut ObjectWriter<'_>, auth: &Auth, issued: Option<&IssuedToken>, redactor: &Redactor) {
     redactor.write_secret(shown.begin_field("client_token"), &auth.client_token);
     if !auth.accessor.is_empty() {
         redactor.write_accessor(shown.begin_field("accessor"), &auth.accessor);
@@ -553,7 +596,6 @@ fn write_issued_token(out: &mut Vec<u8>, auth: &Auth, issued: Option<&IssuedToke
     }
     shown.write_value("token_type", auth.token_type);
     shown.write_value("token_ttl", &auth.lease_duration.as_secs());
-    shown.end();
 }
 
 fn write_namespace(shown: &mut ObjectWriter<'_>, id: &str, path: &str) {

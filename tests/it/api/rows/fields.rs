@@ -124,7 +124,16 @@ async fn a_field_without_an_effect_warns_unless_it_has_its_default() {
         }
     }
     assert_none(&faults);
-    assert!(warned.len() >= 15 && warned.contains("autoload_enabled"), "{warned:?}");
+    assert!(warned.len() >= 15, "{warned:?}");
+
+    // The samples have no valid schedule.
+    let folder = tempfile::tempdir().expect("a folder");
+    let schedule = json!({
+        "interval": "1h", "storage_type": "local", "path_prefix": folder.path(), "local_max_space": 1 << 30,
+        "autoload_enabled": true,
+    });
+    let response = server.write("sys/storage/raft/snapshot-auto/config/own", schedule).await.expect("a schedule");
+    assert!(response.warnings.iter().any(|it| it.starts_with("autoload_enabled has no effect")), "{response:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
