@@ -283,7 +283,7 @@ fn a_damaged_archive_or_a_full_disk_restores_nothing() {
         assert_restore_fails(node, &folder, &time.rfc3339(), words);
     }
     assert_restore_fails(node, &folder, "latest", "files are missing");
-    assert_restore_fails(node, &folder, "yesterday", "the time must be");
+    assert_restore_fails(node, &folder, "yesterday", "is not a time: expected");
     assert_eq!(cluster.read(0, "app").as_deref(), Some("live"));
 
     // The failed attempts have left no data that would prevent this one.
@@ -451,7 +451,7 @@ fn a_failed_restore_leaves_the_directory_to_a_rehearsal() {
     let folder = start_archive(&cluster, &local_schedule(&cluster, "5m"));
     cluster.nodes[0].terminate();
     let mut spare = cluster.prepare_extra_node("spare", "");
-    assert_restore_fails(&mut spare, &folder, "yesterday", "the time must be");
+    assert_restore_fails(&mut spare, &folder, "yesterday", "is not a time: expected");
     let config = spare.config_path().display().to_string();
     spare.spawn(&[&format!("-config={config}"), &format!("-restore={config}"), "-rehearsal"]);
     assert!(!spare.wait_for_exit(60).success());

@@ -437,9 +437,11 @@ fn a_recovery_at_a_time_replaces_a_secret_only_on_request() {
 
     assert_contains_all(&cluster.run_own_cli(0, &format!("{at} sys/mounts/transit")).1, &["key versions", "force"]);
     run(&cluster, 0, &format!("{at} -force sys/mounts/transit"));
-    for (time, words) in
-        [("2200-01-01T00:00:00Z", "in the future"), ("2001-01-01T00:00:00Z", "name a file"), ("10:15", "zone")]
-    {
+    for (time, words) in [
+        ("2200-01-01T00:00:00Z", "in the future"),
+        ("2001-01-01T00:00:00Z", "name a file"),
+        ("2026-03-01T10:15", "zone"),
+    ] {
         assert_contains_all(&cluster.run_own_cli(0, &format!("operator rollback -to={time}")).1, &[words]);
     }
     assert_contains_all(&cluster.run_own_cli(0, "operator rollback -undo=../identity").1, &["no running node has"]);
