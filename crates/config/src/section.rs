@@ -25,7 +25,7 @@ pub(crate) struct Source {
 pub(crate) struct ConfigWarnings {
     /// Known keys without an effect.
     pub ignored_keys: Vec<String>,
-    /// What users get instead, for the keys in [`crate::consequences`].
+    /// One warning for each set key of [`crate::consequences`]. It names the behaviour that users get instead.
     pub consequences: Vec<String>,
     pub warnings: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! What all parts of a run use: its random draws, its sites, its trace, its log lines, its outcome, text files and printing.
+//! The shared parts of a run: random draws, sites, the trace, log lines, the outcome, text files and printing.
 
 pub mod files;
 pub mod outcome;

@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The check is renewed this often within its timeout, so that one late request does not fail it.
 const RENEWALS: u32 = 3;
 
-/// What the catalog says about this node.
+/// The role and health of this node, as Consul lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Status {
     is_active: bool,
@@ -148,7 +148,7 @@ pub(super) struct Service {
 
 /// The last status that the agent has accepted, and the times at which it must be sent again.
 #[derive(Clone, Copy)]
-struct Published {
+struct Registration {
     status: Status,
     renew_at: Instant,
     register_at: Instant,
@@ -165,17 +165,19 @@ impl Service {
     pub(super) async fn keep_current(self: Arc<Self>, status: impl Fn() -> Status) {
         let ConsulRegistration { check_timeout, reconcile_timeout, .. } = self.settings;
         let (renewal, throttle) = (check_timeout / RENEWALS, LogThrottle::default());
-        let (mut published, mut has_failed) = (None::<Published>, false);
+        let (mut published, mut has_failed) = (None::<Registration>, false);
         loop {
             let (status, now) = (status(), Instant::now());
             let current = published.filter(|last| last.status == status && now < last.register_at);
             let sent = match current {
                 Some(last) if now < last.renew_at => Ok(last),
-                Some(last) => self.update_check(status).await.map(|()| Published { renew_at: now + renewal, ..last }),
+                Some(last) => {
+                    self.update_check(status).await.map(|()| Registration { renew_at: now + renewal, ..last })
+                }
                 None => {
                     // An agent that was stalled may still carry out an older request, so the next registration is early.
                     let interval = if has_failed { reconcile_timeout.min(check_timeout) } else { reconcile_timeout };
-                    let next = Published { status, renew_at: now + renewal, register_at: now + interval };
+                    let next = Registration { status, renew_at: now + renewal, register_at: now + interval };
                     self.register(status).await.map(|()| next)
                 }
             };
