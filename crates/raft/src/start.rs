@@ -158,7 +158,8 @@ impl Raft {
             Raft::new(runtime.clone(), openraft, log, (state, scratch, pinned), transport, served, identity, options);
         raft.inner().version.store(version, Ordering::Relaxed);
         raft.hold_dir_lock(lock);
-        let observe = tokio::spawn(raft.clone().trace_changes());
+        let changes = trace_events::trace_changes(&runtime.trace, raft.inner().openraft.metrics(), &raft.inner().log);
+        let observe = tokio::spawn(changes);
         raft.serve_read_index();
         raft.serve_leader_health();
         raft.serve_failover_polls();

@@ -32,7 +32,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot, watch};
@@ -109,6 +109,7 @@ struct LogInner {
     disk: Disk,
     clock: Clock,
     trace: Trace,
+    before_vote: OnceLock<Box<dyn Fn() + Send + Sync>>,
     memory: Mutex<LogMemory>,
     /// This signal wakes the writer when something is queued, or when the log closes.
     work: Notify,
@@ -183,6 +184,7 @@ impl Log {
             disk: runtime.disk.clone(),
             clock: runtime.clock.clone(),
             trace: runtime.trace.clone(),
+            before_vote: OnceLock::new(),
             memory: Mutex::new(memory),
             work: Notify::new(),
             space: AtomicBool::new(true),
@@ -213,6 +215,11 @@ impl Log {
     pub(crate) fn recovered_position(&self) -> (Option<u64>, u64) {
         let memory = self.shared.memory();
         (memory.last_log_id().map(|last| last.index), memory.vote.as_ref().map_or(0, |vote| vote.leader_id.term))
+    }
+
+    /// Sets a function that runs before each vote is saved. Only the first call has an effect.
+    pub(crate) fn before_each_vote(&self, function: Box<dyn Fn() + Send + Sync>) {
+        let _ = self.shared.before_vote.set(function);
     }
 
     /// Returns the id of the last entry, durable or not. If there are no entries, returns the purge point.

@@ -28,6 +28,9 @@ impl RaftLogStorage<TypeConfig> for Log {
 
     /// Saves the vote. It is durable when this returns. A faulted log returns an error at once.
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        if let Some(function) = self.shared.before_vote.get() {
+            function();
+        }
         self.shared.trace(format_args!("vote {vote}"));
         let (reply, answer) = oneshot::channel();
         self.shared.update_memory(|memory| {
