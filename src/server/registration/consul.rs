@@ -17,6 +17,7 @@ use super::{DEADLINE, LEAVE, ROLE_POLL};
 use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::telemetry::LogThrottle;
+use holdfast_base::text;
 use holdfast_config::HostPort;
 use holdfast_config::consul::{ConsulRegistration, ConsulToken};
 use holdfast_node::node_info::HealthStatus;
@@ -39,7 +40,13 @@ pub(super) struct Status {
 
 impl Status {
     pub(super) fn new(health: &HealthStatus, is_draining: bool) -> Status {
-        let obstacle = if health.sealed { Some("Vault Sealed") } else { is_draining.then_some("Vault Stopping") };
+        let obstacles = [
+            (health.sealed, "Vault Sealed"),
+            (is_draining, "Vault Stopping"),
+            (health.removed, "Vault Removed From Its Cluster"),
+            (health.standby && health.ha_unhealthy, "Vault Reaches No Active Node"),
+        ];
+        let obstacle = obstacles.into_iter().find_map(|(applies, text)| applies.then_some(text));
         Status { is_active: !health.standby, is_initialized: health.initialized, obstacle }
     }
 }
@@ -106,7 +113,7 @@ impl Agent {
             Some(ConsulToken::File(file)) => {
                 let bytes = self.runtime.disk.read(file).await;
                 let bytes = bytes.map_err(|error| format!("{}: {error}", file.display()))?;
-                Some(String::from_utf8_lossy(&bytes).into_owned())
+                Some(text::decode_lossy(&bytes).into_owned())
             }
         })
     }
@@ -223,7 +230,7 @@ impl Service {
             "Check": {
                 "CheckID": self.check_id,
                 "Name": "Vault Sealed Status",
-                "Notes": "Passes while the node is unsealed and does not stop.",
+                "Notes": "Passes while the node can serve or forward requests.",
                 "TTL": format!("{}ms", settings.check_timeout.as_millis()),
                 "Status": check_status(status),
             },
@@ -314,6 +321,15 @@ mod tests {
             assert_eq!(services[0]["Tags"], json!(["initialized", "standby"]));
             assert_eq!(checks[0]["Status"], expected);
         }
+    }
+
+    #[test]
+    fn a_node_that_can_serve_nothing_fails_the_check() {
+        let standby = HealthStatus { initialized: true, standby: true, ..HealthStatus::default() };
+        let cut_off = HealthStatus { ha_unhealthy: true, ..standby.clone() };
+        let removed = HealthStatus { removed: true, ..standby.clone() };
+        let checks = [standby, cut_off, removed].map(|health| check_status(Status::new(&health, false)));
+        assert_eq!(checks, ["passing", "critical", "critical"]);
     }
 
     #[tokio::test(start_paused = true)]

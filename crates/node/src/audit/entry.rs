@@ -584,6 +584,9 @@ fn write_issued_token(shown: &mut ObjectWriter<'_>, auth: &Auth, issued: Option<
     if !auth.identity_policies.is_empty() {
         shown.write_value("identity_policies", &auth.identity_policies);
     }
+    if !auth.token_policies.iter().any(|name| name == "default" || name == "root") {
+        shown.write_value("no_default_policy", &true);
+    }
     shown.write_text("entity_id", &auth.entity_id);
     if issued.is_some_and(|issued| issued.has_new_entity) {
         shown.write_value("entity_created", &true);
