@@ -1,5 +1,5 @@
-//! The cases of a script. Their names are `script+SCRIPT+SETTING`, `script+SCRIPT+LINE+deadline` and
-//! `script+SCRIPT+LINE+DISTURBANCE`, where lines count from 1.
+//! The cases of a script. Their names are `script+SCRIPT+SETTING`, `script+SCRIPT+LINE+deadline`,
+//! `script+SCRIPT+LINE+rollback` and `script+SCRIPT+LINE+DISTURBANCE`, where lines count from 1.
 
 use std::fmt;
 use std::path::Path;
@@ -23,6 +23,7 @@ pub struct Case {
 pub(super) enum CaseKind {
     Whole(Setting),
     Deadline(usize),
+    Rollback(usize),
     Disturbed(usize, Disturbance),
 }
 
@@ -82,7 +83,7 @@ const DISTURBANCES: [(&str, Disturbance); 8] = [
 /// Groups of cases. A search with a budget gives each group a share of its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum Priority {
-    /// Settings and deadlines.
+    /// Settings, deadlines and rollbacks.
     Whole,
     /// The disturbances that have found most: see [`priority_of`].
     High,
@@ -135,6 +136,7 @@ impl CaseKind {
         };
         let disturbance = match name.strip_prefix("rival-") {
             _ if name == "deadline" => return Some(CaseKind::Deadline(index(line)?)),
+            _ if name == "rollback" => return Some(CaseKind::Rollback(index(line)?)),
             Some(rival) => Disturbance::Rival(index(rival)?),
             None => DISTURBANCES.iter().find(|(known, _)| *known == name)?.1,
         };
@@ -149,6 +151,7 @@ impl fmt::Display for CaseKind {
                 f.write_str(SETTINGS.iter().find(|(_, known)| known == setting).map_or("", |(name, _)| name))
             }
             CaseKind::Deadline(line) => write!(f, "{}+deadline", line + 1),
+            CaseKind::Rollback(line) => write!(f, "{}+rollback", line + 1),
             CaseKind::Disturbed(line, Disturbance::Rival(rival)) => write!(f, "{}+rival-{}", line + 1, rival + 1),
             CaseKind::Disturbed(line, disturbance) => write!(f, "{}+{}", line + 1, disturbance.name()),
         }
@@ -195,6 +198,8 @@ pub(super) fn list_cases(script: &Script, records: &[LineRecord]) -> Vec<(Priori
     };
     let settings = SETTINGS.into_iter().filter(|(_, setting)| is_possible(*setting));
     let mut cases: Vec<_> = settings.map(|(_, setting)| (Priority::Whole, CaseKind::Whole(setting))).collect();
+    let final_lines = (0..script.lines.len()).filter(|index| script.lines[*index].is_final);
+    cases.extend(final_lines.map(|index| (Priority::Whole, CaseKind::Rollback(index))));
     for (index, line) in script.lines.iter().enumerate().filter(|(_, line)| !line.is_set_up && !line.is_refused) {
         cases.extend(line.until.as_ref().map(|_| (Priority::Whole, CaseKind::Deadline(index))));
         let disturbances = DISTURBANCES.into_iter().map(|(_, disturbance)| disturbance);
@@ -236,7 +241,7 @@ fn priority_of(script: &Script, records: &[LineRecord], index: usize, disturbanc
         _ if !is_long => Priority::Low,
         Disturbance::Rival(rival) if rival != index && has_same_path(script, index, rival) => Priority::High,
         Disturbance::PowerCut => Priority::High,
-        Disturbance::LostAnswer if has_service => Priority::High,
+        Disturbance::LostAnswer | Disturbance::Outage if has_service => Priority::High,
         _ => Priority::Medium,
     }
 }
@@ -260,7 +265,7 @@ mod tests {
     #[test]
     fn the_name_of_a_case_can_be_parsed() {
         let script = parse_scripts("[a]\nGET a\nGET b").unwrap().remove(0);
-        for name in ["restarts", "2+deadline", "1+power-cut", "2+rival-1"] {
+        for name in ["restarts", "2+deadline", "2+rollback", "1+power-cut", "2+rival-1"] {
             assert_eq!(CaseKind::parse(name, &script).unwrap().to_string(), name);
         }
         assert_eq!(["3+crash", "0+crash", "1+rival-3", "fast"].map(|name| CaseKind::parse(name, &script)), [None; 4]);

@@ -51,6 +51,9 @@ pub fn run_case(
         CaseKind::Deadline(line) => {
             [false, true].into_iter().try_for_each(|is_late| judge.run(Plan::Deadline { line, is_late }).map(drop))
         }
+        CaseKind::Rollback(line) => {
+            (0..=line).try_for_each(|saved| judge.run(Plan::Rollback { line, saved }).map(drop))
+        }
         CaseKind::Disturbed(line, disturbance) => {
             judge.with_patience(|judge| judge.judge_disturbance(line, disturbance))
         }

@@ -31,6 +31,8 @@ pub struct Line {
     pub is_rival: bool,
     pub is_refused: bool,
     pub works_once: bool,
+    /// Whether the refusal of the line, or of its repetition, outlives each rollback.
+    pub is_final: bool,
     /// The time at which the request stops working: a field of an earlier answer, or `LABEL+DURATION`.
     pub until: Option<String>,
     /// The disturbances after which the request may leave a part of its work.
@@ -141,7 +143,7 @@ fn parse_line(text: &str) -> Result<Line, String> {
     let label = words.next_if(|word| word.ends_with(':')).map(|word| word.trim_end_matches(':').to_string());
     let (Some(verb), Some(target)) = (words.next(), words.next()) else { return Err("expected METHOD PATH".into()) };
     let mut request = Request { path: target.to_string(), body: body.to_string(), ..Request::default() };
-    let (mut is_rival, mut is_refused, mut works_once, mut until, mut exceptions) = Default::default();
+    let (mut is_rival, mut is_refused, mut works_once, mut is_final, mut until, mut exceptions) = Default::default();
     for word in words {
         match word.split_once('=').unwrap_or((word, "")) {
             ("as", token) => request.token = Some(token.to_string()),
@@ -152,10 +154,14 @@ fn parse_line(text: &str) -> Result<Line, String> {
             ("rival", "") => is_rival = true,
             ("refused", "") => is_refused = true,
             ("once", "") => works_once = true,
+            ("final", "") => is_final = true,
             ("until", time) => until = Some(time.to_string()),
             ("except", names) => exceptions = holdfast_base::text::split_list(names).map(str::to_string).collect(),
             _ => return Err(format!("unknown word `{word}`")),
         }
+    }
+    if is_final && !is_refused && !works_once {
+        return Err("`final` needs `refused` or `once`".into());
     }
     let action = match verb {
         "JUMP" => Action::Jump(parse_duration(target)?),
@@ -167,7 +173,7 @@ fn parse_line(text: &str) -> Result<Line, String> {
         _ => return Err(format!("unknown method `{verb}`")),
     };
     let text = text.to_string();
-    Ok(Line { text, label, action, is_set_up: false, is_rival, is_refused, works_once, until, exceptions })
+    Ok(Line { text, label, action, is_set_up: false, is_rival, is_refused, works_once, is_final, until, exceptions })
 }
 
 #[cfg(test)]

@@ -77,6 +77,11 @@ pub enum Plan {
         line: usize,
         is_late: bool,
     },
+    /// Sends the line again after a rollback to the state before the line `saved`.
+    Rollback {
+        line: usize,
+        saved: usize,
+    },
     Serial {
         line: usize,
         disturbance: Disturbance,
@@ -243,6 +248,7 @@ async fn follow_plan(session: &mut Session, plan: Plan, statuses: &mut (u16, Opt
             return session.expect_clean_end().await;
         }
         Plan::Deadline { line, is_late } => return send_at_deadline(session, line, is_late).await,
+        Plan::Rollback { line, saved } => return send_after_rollback(session, line, saved).await,
         Plan::Serial { line, disturbance, .. } | Plan::Interrupted { line, disturbance, .. } => (line, disturbance),
     };
     session.run_lines(line).await?;
@@ -255,7 +261,7 @@ async fn follow_plan(session: &mut Session, plan: Plan, statuses: &mut (u16, Opt
             session.recorder.stop(Stop::AtPoint(point));
             interrupt(session, line, call, rival, disturbance, kind).await?
         }
-        Plan::Whole(_) | Plan::Deadline { .. } => return Ok(()),
+        Plan::Whole(_) | Plan::Deadline { .. } | Plan::Rollback { .. } => return Ok(()),
     };
     *statuses = (answer.as_ref().map_or(0, |answer| answer.status), rival_answer.as_ref().map(|answer| answer.status));
     session.records.push(record);
@@ -418,6 +424,19 @@ async fn send_at_deadline(session: &mut Session, line: usize, is_late: bool) -> 
     })?;
     session.recorder.release();
     session.finish_jobs().await
+}
+
+/// A rollback must not bring back a credential that was revoked, replaced or spent since its snapshot.
+async fn send_after_rollback(session: &mut Session, line: usize, saved: usize) -> StepResult {
+    session.run_lines(saved).await?;
+    let snapshot = session.prepare_restore().await?;
+    session.run_lines(line + 1).await?;
+    session.roll_back(snapshot).await?;
+    let answer = session.perform(line, session.call_of(line)).await;
+    check_status(&session.script.lines[line].text, answer.as_ref(), true).map_err(|violation| {
+        let what = format!("after a rollback to the state before line {}, {}", saved + 1, violation.what);
+        Violation::safety("stays-refused", what)
+    })
 }
 
 fn find_deadline(session: &Session, line: usize) -> Option<UnixTime> {

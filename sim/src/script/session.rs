@@ -143,6 +143,14 @@ impl Session {
         Ok(Call { body: snapshot.bytes, ..self.call(Method::POST, SNAPSHOT, Value::Null) })
     }
 
+    /// Loads the snapshot of a request from [`Session::prepare_restore`], and rolls the cluster back to it.
+    pub async fn roll_back(&self, restore: Call) -> StepResult {
+        let loaded = self.require(&Call { path: format!("{SNAPSHOT}-load"), ..restore }).await?;
+        let body = json!({ "snapshot_id": loaded.text("/data/snapshot_id") });
+        self.send_until(0, &self.call(Method::POST, "sys/storage/raft/rollback", body), Answer::is_success).await?;
+        self.finish_jobs().await
+    }
+
     pub async fn require(&self, call: &Call) -> Result<Answer, Violation> {
         let answer = self.client.send(call).await;
         if answer.is_success() { Ok(answer) } else { Err(unexpected_status(&call.path, &answer)) }

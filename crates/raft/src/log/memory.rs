@@ -336,6 +336,10 @@ impl LogMemory {
         {
             removed.push(first.remove());
         }
+        debug_assert!(
+            self.slots.front().is_none_or(|oldest| self.find_segment(oldest.position).is_some()),
+            "a removed segment has an entry of the log"
+        );
         removed
     }
 

@@ -33,7 +33,7 @@ type Procedure = (&'static str, [u64; 2], fn(&mut ScenarioGenerator));
 
 const THREE: [u64; 2] = [3, 0];
 
-const PROCEDURES: [Procedure; 26] = [
+const PROCEDURES: [Procedure; 28] = [
     ("crash", THREE, |swarm| swarm.add_leader_loss("crash")),
     ("power-cut", THREE, |swarm| swarm.add_leader_loss("power-cut")),
     ("stop", THREE, |swarm| swarm.add_leader_loss("stop")),
@@ -43,6 +43,7 @@ const PROCEDURES: [Procedure; 26] = [
     ("step-down", THREE, |swarm| swarm.add_step("step-down", &[])),
     ("seal", THREE, |swarm| swarm.add_step("try-command", &[("who", "leader"), ("command", "seal")])),
     ("remove-peer", THREE, |swarm| swarm.add_step("try-command", &[("who", "leader"), ("command", "remove-peer")])),
+    ("shrink-while-down", THREE, ScenarioGenerator::add_shrinking_while_down),
     ("rolled-back-disk", THREE, ScenarioGenerator::add_rolled_back_disk),
     ("rolling-restart", THREE, ScenarioGenerator::add_rolling_restart),
     (UPGRADE, THREE, ScenarioGenerator::add_rolling_restart),
@@ -60,6 +61,7 @@ const PROCEDURES: [Procedure; 26] = [
     ("copy", THREE, |swarm| swarm.after_snapshot(ScenarioGenerator::add_copy)),
     ("rehearsal", THREE, |swarm| swarm.after_snapshot(ScenarioGenerator::add_rehearsal)),
     ("restore", THREE, |swarm| swarm.after_snapshot(|swarm| swarm.add_data_loss(DataLoss::Restore))),
+    ("restore-after-rekey", THREE, |swarm| swarm.after_snapshot(ScenarioGenerator::add_restore_after_rekey)),
     ("rebuild", THREE, |swarm| swarm.after_snapshot(|swarm| swarm.add_data_loss(DataLoss::Rebuild))),
     ("planned-switch", [3, 1], ScenarioGenerator::add_planned_switch),
     ("failover", [3, 1], |swarm| swarm.add_data_loss(DataLoss::Failover)),
@@ -165,6 +167,24 @@ impl ScenarioGenerator {
         self.snapshot_seal = Some(self.seal);
         self.add_wait(1000);
         add_procedure(self);
+    }
+
+    /// No change of the voters may cost the quorum while one of them is down.
+    fn add_shrinking_while_down(&mut self) {
+        self.add_step("crash", &[("who", "follower")]);
+        self.add_step("wait", &[("for", "2s..3s")]);
+        for command in ["remove-peer", "demote-voter", "remove-peer"] {
+            self.add_step("try-command", &[("who", "leader"), ("command", command)]);
+            self.add_step("progress", &[("who", "leader"), WITHIN]);
+        }
+    }
+
+    /// The present shares must unseal each node after the restore of a snapshot with older ones.
+    fn add_restore_after_rekey(&mut self) {
+        self.add_rekey();
+        self.add_return_to_service();
+        self.add_data_loss(DataLoss::Restore);
+        self.add_rolling_restart();
     }
 
     /// A voter returns with an old disk while all nodes that have its later writes are down. The old leader then returns.
