@@ -382,6 +382,15 @@ fn a_search_finds_keeps_and_replays_a_race_without_a_scenario() {
 }
 
 #[test]
+fn the_deletion_of_a_rotated_key_does_not_forget_the_next_one() {
+    let (folder, run) = (tempfile::tempdir().unwrap(), ["run", "script+aws-login+7+rival-6", "--seed=1"]);
+    let (code, out, err) = run_sim_in(folder.path(), &run);
+    assert_eq!(code, 0, "{out}{err}");
+    let (code, out, err) = run_sim_in(folder.path(), &[&run[..], &["--mutant=undo-overwrites-newer-record"]].concat());
+    assert!(code == 11 && out.contains("serial-run"), "{out}{err}");
+}
+
+#[test]
 fn a_scenario_takes_the_durations_and_encodings_of_the_server() {
     let folder = tempfile::tempdir().unwrap();
     let text = "\u{feff}name = 'x'\r\nabout = 'y'\r\nlimit = '1h'\r\nstep = [{ do = 'wait', for = '0.5s..1.5s' }]\r\n";

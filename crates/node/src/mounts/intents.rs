@@ -194,12 +194,12 @@ pub fn apply_writes(txn: &mut BarrierTxn, mount: &Mount, writes: &[RecordWrite])
     }
 }
 
-/// Reduces the reads of an intent's work to the conditions of its result. A convergent intent must not overwrite a newer
-/// record. If it writes nothing, it must have sent the newest value.
-pub fn retain_conditions(reads: &mut BarrierTxn, is_convergent: bool, writes: &[RecordWrite]) {
-    plant!("late-result-overwrites", let is_convergent = false);
+/// Reduces the reads of an intent's work to the conditions of its result. A checked result must not overwrite a newer
+/// record. If it writes nothing, the work must have sent the newest value.
+pub fn retain_conditions(reads: &mut BarrierTxn, is_checked: bool, writes: &[RecordWrite]) {
+    plant!("late-result-overwrites", let is_checked = false);
     let is_written = |key: &[u8]| writes.iter().any(|write| key.ends_with(write.key.as_bytes()));
-    reads.raw_txn().retain_reads(|key| is_convergent && (writes.is_empty() || is_written(key)));
+    reads.raw_txn().retain_reads(|key| is_checked && (writes.is_empty() || is_written(key)));
 }
 
 impl Mounts {
@@ -262,7 +262,10 @@ impl Mounts {
                     self.intents.settle_times.lock().remove(key);
                 }
                 let undone = undone?;
-                retain_conditions(&mut reads, is_convergent, &undone);
+                // Unlike a request's work, this can be repeated. So it never overwrites a record that has changed meanwhile.
+                let is_checked = is_convergent || !undone.is_empty();
+                plant!("undo-overwrites-newer-record", let is_checked = is_convergent);
+                retain_conditions(&mut reads, is_checked, &undone);
                 txn.raw_txn().expect_reads_of(reads.raw_txn());
                 apply_writes(&mut txn, &mount, &undone);
             }
