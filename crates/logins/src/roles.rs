@@ -13,7 +13,7 @@ use holdfast_backend::import::{Import, ImportResult, Object};
 use holdfast_backend::logical::endpoint::{self, OperationHandler, update};
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::{Call, Effect, MountTxn, RenewalLimits, TokenParams, fields, json as record};
+use holdfast_backend::{Call, Effect, Login, MountTxn, RenewalLimits, TokenParams, fields, json as record};
 use holdfast_base::limits;
 
 /// A role of an auth method, stored as JSON.
@@ -125,6 +125,13 @@ pub(crate) async fn renew_login<R: Role>(
     field: &str,
 ) -> Result<RenewalLimits> {
     Ok(load_for_renewal::<R>(call.txn, remembered, field).await?.token_params().renewal_limits())
+}
+
+/// Allows a renewal only if a login would get the token's policies now. Otherwise a periodic token would keep a policy
+/// for ever that its user has lost. Vault checks this for users and certificates, but not for the roles of machines.
+pub(crate) fn renewal_with_same_policies(token: TokenParams) -> RenewalLimits {
+    let limits = token.renewal_limits();
+    RenewalLimits { login: Some(Box::new(Login { token, ..Login::default() })), ..limits }
 }
 
 /// The role of a token that is being renewed. The token remembers the role's name as `field`.

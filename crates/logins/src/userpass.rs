@@ -137,7 +137,7 @@ impl Backend for Userpass {
             let user: Option<User> = roles::get(call.txn, name).await?;
             // The tokens of a deleted user stay valid until they end, but are not renewed.
             let user = user.ok_or_else(|| Error::invalid("the user of this token does not exist any more"))?;
-            Ok(user.token.renewal_limits())
+            Ok(roles::renewal_with_same_policies(user.token))
         })
     }
 

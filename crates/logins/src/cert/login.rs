@@ -100,5 +100,5 @@ pub(super) async fn renew(mut call: Call<'_>, remembered: &BTreeMap<String, Stri
             Some(reply) => ocsp::check_responses(&role, chain, reply, call.now)?,
         }
     }
-    Ok(role.token.renewal_limits())
+    Ok(roles::renewal_with_same_policies(role.token))
 }
