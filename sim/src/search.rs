@@ -98,16 +98,16 @@ fn list_groups(config: &SearchConfig, notes: &[Note]) -> Vec<(&'static str, u32,
         names.collect()
     };
     let mut groups = vec![
-        ("settings and deadlines", 22, cases_with(Priority::Whole)),
-        ("first disturbances", 26, cases_with(Priority::High)),
-        ("other disturbances", 4, cases_with(Priority::Medium)),
-        ("single commits", 2, cases_with(Priority::Low)),
-        ("lag", 19, lag::names()),
+        ("settings and deadlines", 32, cases_with(Priority::Whole)),
+        ("first disturbances", 24, cases_with(Priority::High)),
+        ("other disturbances", 3, cases_with(Priority::Medium)),
+        ("single commits", 1, cases_with(Priority::Low)),
+        ("lag", 17, lag::names()),
     ];
     // The models of the scenarios find wrong answers that all runs of a script share.
     if config.budget.is_some() {
         let scenarios = scenario::list_all().into_iter().map(|path| path.display().to_string());
-        groups.push(("scenarios", 27, scenarios.chain([SWARM.to_string()]).collect()));
+        groups.push(("scenarios", 23, scenarios.chain([SWARM.to_string()]).collect()));
     }
     groups
 }

@@ -41,15 +41,18 @@ pub(super) enum Setting {
     Restores,
     /// Three nodes, of which a standby gets the requests.
     Standby,
+    /// Three nodes, whose leader steps down after each line that writes.
+    StepDowns,
 }
 
-const SETTINGS: [(&str, Setting); 6] = [
+const SETTINGS: [(&str, Setting); 7] = [
     ("plain", Setting::Plain),
     ("namespace", Setting::Namespace),
     ("large-pages", Setting::LargePages),
     ("restarts", Setting::Restarts),
     ("restores", Setting::Restores),
     ("standby", Setting::Standby),
+    ("step-downs", Setting::StepDowns),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,7 +197,7 @@ pub(super) fn list_cases(script: &Script, records: &[LineRecord]) -> Vec<(Priori
         Setting::Plain => false,
         Setting::Namespace => !script.is_root_only,
         Setting::LargePages => true,
-        Setting::Restarts | Setting::Restores | Setting::Standby => !script.is_volatile,
+        Setting::Restarts | Setting::Restores | Setting::Standby | Setting::StepDowns => !script.is_volatile,
     };
     let settings = SETTINGS.into_iter().filter(|(_, setting)| is_possible(*setting));
     let mut cases: Vec<_> = settings.map(|(_, setting)| (Priority::Whole, CaseKind::Whole(setting))).collect();

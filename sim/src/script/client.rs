@@ -10,6 +10,7 @@ use bytes::Bytes;
 use holdfast_base::runtime::UnixTime;
 use hyper::Method;
 use serde_json::{Value, json};
+use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use super::parser::Request;
 use crate::cluster::Cluster;
@@ -42,6 +43,14 @@ pub struct Answer {
     pub body: Value,
     pub bytes: Bytes,
     pub time: UnixTime,
+}
+
+/// The facts of a CRL that do not depend on random numbers.
+#[derive(Clone, Copy)]
+pub struct Crl {
+    pub entries: usize,
+    /// Whether the time of its next update had passed when it was returned.
+    pub is_expired: bool,
 }
 
 /// Answers by their labels.
@@ -93,8 +102,18 @@ impl Answer {
         (200..400).contains(&self.status)
     }
 
+    /// A locked namespace answers with status 503, as in Vault.
     pub fn is_refusal(&self) -> bool {
-        (400..500).contains(&self.status)
+        (400..500).contains(&self.status) || self.text("/errors/0").is_some_and(|text| text.contains("has been locked"))
+    }
+
+    pub fn crl(&self) -> Option<Crl> {
+        let mut texts = ["/data/certificate", "/data/crl", "/text"].into_iter().filter_map(|field| self.text(field));
+        let text = texts.find(|text| text.starts_with("-----BEGIN X509 CRL"))?;
+        let (_, pem) = x509_parser::pem::parse_x509_pem(text.as_bytes()).ok()?;
+        let (_, crl) = CertificateRevocationList::from_der(&pem.contents).ok()?;
+        let is_expired = crl.next_update().is_some_and(|next| next.timestamp() < self.time.seconds());
+        Some(Crl { entries: crl.iter_revoked_certificates().count(), is_expired })
     }
 
     pub fn text(&self, pointer: &str) -> Option<&str> {

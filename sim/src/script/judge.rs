@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::case::{Case, CaseKind, Disturbance, Priority, Setting, list_cases};
 use super::files::read_unchecked_reads;
 use super::observation::Difference;
+use super::parser::Request;
 use super::read_sets::ReviewedReads;
 use super::recorder::{Point, PointKind};
 use super::runner::{Part, Plan, REQUEST, RIVAL, RunReport, Runner, SerialOrder};
@@ -51,9 +52,7 @@ pub fn run_case(
         CaseKind::Deadline(line) => {
             [false, true].into_iter().try_for_each(|is_late| judge.run(Plan::Deadline { line, is_late }).map(drop))
         }
-        CaseKind::Rollback(line) => {
-            (0..=line).try_for_each(|saved| judge.run(Plan::Rollback { line, saved }).map(drop))
-        }
+        CaseKind::Rollback(line) => judge.judge_rollbacks(line),
         CaseKind::Disturbed(line, disturbance) => {
             judge.with_patience(|judge| judge.judge_disturbance(line, disturbance))
         }
@@ -118,6 +117,13 @@ impl Judge {
         }
     }
 
+    /// A refusal must outlive the rollback to any earlier line. A success needs at least the set-up.
+    fn judge_rollbacks(&mut self, line: usize) -> Verdict {
+        let script = Arc::clone(&self.runner.script);
+        let mut earlier = (0..=line).filter(|saved| script.lines[line].is_spent() || !script.lines[*saved].is_set_up);
+        earlier.try_for_each(|saved| self.run(Plan::Rollback { line, saved }).map(drop))
+    }
+
     fn judge_disturbance(&mut self, line: usize, disturbance: Disturbance) -> Verdict {
         let first = SerialOrder { is_request_first: true, request: Part::Answered, rival: Part::Answered };
         let points = self.serial_run(line, disturbance, first)?.records[line].points.clone();
@@ -153,7 +159,17 @@ impl Judge {
             return Ok(());
         }
         let mut nearest: Option<(SerialOrder, Difference)> = None;
-        for order in possible_orders(interrupted.statuses, disturbance, point, has_service) {
+        let mut orders = possible_orders(interrupted.statuses, disturbance, point, has_service);
+        let is_read = |rival: usize| script.lines[rival].request().is_some_and(Request::is_read);
+        if point.is_in_job()
+            && matches!(disturbance, Disturbance::Rival(rival) if is_read(rival))
+            && script.lines[line].request().is_some()
+        {
+            // The request is committed before its job begins. A read may be refused meanwhile, but must not miss the data.
+            let finds_nothing = interrupted.statuses.1 == Some(404);
+            orders.retain(|order| order.is_request_first && (order.rival == Part::Answered || !finds_nothing));
+        }
+        for order in orders {
             let is_compared = |name: &str| match name {
                 // Of background work only the end state counts.
                 REQUEST => order.request == Part::Answered && !point.is_in_job(),

@@ -31,7 +31,7 @@ pub struct Line {
     pub is_rival: bool,
     pub is_refused: bool,
     pub works_once: bool,
-    /// Whether the refusal of the line, or of its repetition, outlives each rollback.
+    /// Whether a rollback leaves the outcome of the line as it is. With `works_once`, that is the refusal of a repetition.
     pub is_final: bool,
     /// The time at which the request stops working: a field of an earlier answer, or `LABEL+DURATION`.
     pub until: Option<String>,
@@ -62,6 +62,11 @@ pub struct Request {
 }
 
 impl Line {
+    /// Returns whether the line must be refused if it is sent again.
+    pub fn is_spent(&self) -> bool {
+        self.is_refused || self.works_once
+    }
+
     pub fn request(&self) -> Option<&Request> {
         if let Action::Request(request) = &self.action { Some(request) } else { None }
     }
@@ -159,9 +164,6 @@ fn parse_line(text: &str) -> Result<Line, String> {
             ("except", names) => exceptions = holdfast_base::text::split_list(names).map(str::to_string).collect(),
             _ => return Err(format!("unknown word `{word}`")),
         }
-    }
-    if is_final && !is_refused && !works_once {
-        return Err("`final` needs `refused` or `once`".into());
     }
     let action = match verb {
         "JUMP" => Action::Jump(parse_duration(target)?),

@@ -218,7 +218,7 @@ impl Runner {
         WorldSettings {
             // Odd seeds keep the state in memory, which is faster than RocksDB.
             seed: self.seed.wrapping_mul(2) + 1,
-            sites: SiteLayout::single(if setting == Setting::Standby { 3 } else { 1 }),
+            sites: SiteLayout::single(if matches!(setting, Setting::Standby | Setting::StepDowns) { 3 } else { 1 }),
             limit: Duration::from_secs(1800),
             latency_max: Duration::from_millis(4),
             log_kept: Some(4 << 20),
@@ -426,17 +426,26 @@ async fn send_at_deadline(session: &mut Session, line: usize, is_late: bool) -> 
     session.finish_jobs().await
 }
 
-/// A rollback must not bring back a credential that was revoked, replaced or spent since its snapshot.
+/// A rollback must neither bring back a credential that was revoked or spent, nor lose a key or a revocation.
 async fn send_after_rollback(session: &mut Session, line: usize, saved: usize) -> StepResult {
     session.run_lines(saved).await?;
     let snapshot = session.prepare_restore().await?;
     session.run_lines(line + 1).await?;
+    let before = session.perform(line, session.call_of(line)).await;
     session.roll_back(snapshot).await?;
-    let answer = session.perform(line, session.call_of(line)).await;
-    check_status(&session.script.lines[line].text, answer.as_ref(), true).map_err(|violation| {
-        let what = format!("after a rollback to the state before line {}, {}", saved + 1, violation.what);
-        Violation::safety("stays-refused", what)
-    })
+    let after = session.perform(line, session.call_of(line)).await;
+    let failed = |what: String| {
+        Violation::safety(
+            "outlives-rollback",
+            format!("after a rollback to the state before line {}, {what}", saved + 1),
+        )
+    };
+    let line = &session.script.lines[line];
+    check_status(&line.text, after.as_ref(), line.is_spent()).map_err(|violation| failed(violation.what))?;
+    match [before, after].map(|answer| Some(answer?.crl()?.entries)) {
+        [before, after] if before == after => Ok(()),
+        [before, after] => Err(failed(format!("the CRL has {after:?} entries instead of {before:?}"))),
+    }
 }
 
 fn find_deadline(session: &Session, line: usize) -> Option<UnixTime> {

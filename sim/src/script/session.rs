@@ -7,7 +7,6 @@ use std::time::Duration;
 use holdfast_base::records::schema::{self, Kind, SEALED_FROM};
 use hyper::Method;
 use serde_json::{Value, json};
-use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use super::case::Setting;
 use super::client::{Answer, Answers, Call, Client};
@@ -121,6 +120,14 @@ impl Session {
         self.unseal(0).await
     }
 
+    /// Returns when the next leader serves the client's node.
+    async fn step_down(&self) -> StepResult {
+        self.require(&self.call(Method::POST, "sys/step-down", Value::Null)).await?;
+        self.wait_until_idle().await;
+        let forwarded = self.call(Method::POST, "sys/tools/random", Value::Null);
+        self.send_until(self.client.node, &forwarded, Answer::is_success).await.map(drop)
+    }
+
     /// Returns a request with the root token, for the root namespace.
     pub fn call(&self, method: Method, path: &str, body: Value) -> Call {
         let body = if body.is_null() { Default::default() } else { body.to_string().into() };
@@ -193,6 +200,7 @@ impl Session {
             match self.setting {
                 Setting::Restarts if has_worked => self.restart(ClusterChange::PowerCut(vec![0])).await?,
                 Setting::Restores if has_worked => drop(self.require(&self.prepare_restore().await?).await?),
+                Setting::StepDowns if has_worked => self.step_down().await?,
                 _ => {}
             }
             if line.works_once && self.expects_statuses {
@@ -228,10 +236,13 @@ impl Session {
 
     /// Adds an answer to the observation. No answer may have an expired CRL.
     pub fn note(&mut self, name: &str, answer: Option<&Answer>) -> StepResult {
-        let value =
-            answer.map(|answer| json!({ "status": answer.status, "body": answer.body, "works": self.works(answer) }));
+        let crl = answer.and_then(Answer::crl);
+        let value = answer.map(|answer| {
+            let (works, revoked) = (self.works(answer), crl.map(|crl| crl.entries));
+            json!({ "status": answer.status, "body": answer.body, "works": works, "revoked": revoked })
+        });
         self.observation.add(name, value.unwrap_or_default());
-        match answer.filter(|answer| has_expired_crl(answer)) {
+        match crl.filter(|crl| crl.is_expired) {
             Some(_) => Err(Violation::safety("valid-until", format!("{name} returns a CRL after its next update"))),
             None => Ok(()),
         }
@@ -401,13 +412,4 @@ fn unexpected_status(request: &str, answer: &Answer) -> Violation {
 /// Returns a line without its body.
 pub fn summary(line: &str) -> &str {
     line.split(" {").next().unwrap_or_default()
-}
-
-fn has_expired_crl(answer: &Answer) -> bool {
-    let texts = ["/data/certificate", "/data/crl", "/text"].into_iter().filter_map(|field| answer.text(field));
-    texts.filter(|text| text.starts_with("-----BEGIN X509 CRL")).any(|text| {
-        let der = x509_parser::pem::parse_x509_pem(text.as_bytes()).map(|(_, pem)| pem.contents).unwrap_or_default();
-        let next = CertificateRevocationList::from_der(&der).ok().and_then(|(_, crl)| crl.next_update());
-        next.is_some_and(|next| next.timestamp() < answer.time.seconds())
-    })
 }

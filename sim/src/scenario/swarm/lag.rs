@@ -171,11 +171,16 @@ impl ScenarioGenerator {
 
     /// No change of the voters may cost the quorum while one of them is down.
     fn add_shrinking_while_down(&mut self) {
-        self.add_step("crash", &[("who", "follower")]);
+        let down = self.draw_node(0);
+        self.add_step("crash", &[("who", &down)]);
         self.add_step("wait", &[("for", "2s..3s")]);
-        for command in ["remove-peer", "demote-voter", "remove-peer"] {
-            self.add_step("try-command", &[("who", "leader"), ("command", command)]);
-            self.add_step("progress", &[("who", "leader"), WITHIN]);
+        self.add_step("progress", &[("who", "leader"), WITHIN]);
+        for node in self.node_names(0).into_iter().filter(|node| *node != down) {
+            for request in ["POST sys/storage/raft/remove-peer", "POST sys/storage/raft/demote"] {
+                self.add_step("call", &[("who", "leader"), ("request", request)]);
+                self.set_key("body", Table::from_iter([("server_id".into(), node.as_str().into())]).into());
+                self.set_key("status", vec![400].into());
+            }
         }
     }
 
