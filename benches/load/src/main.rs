@@ -25,6 +25,7 @@ mod scale;
 mod self_check;
 mod sites;
 mod snapshots;
+mod steady_state;
 mod token_churn;
 mod writers;
 
@@ -108,6 +109,9 @@ struct Args {
     /// Instead of the loads: measure a rollback with this many secrets.
     #[arg(long)]
     rollback: Option<u64>,
+    /// Instead of the loads: mix logins, reads and writes for this many seconds on each cluster, with TLS and audit.
+    #[arg(long)]
+    steady_state: Option<u64>,
     /// Instead of the loads: create tokens with a TTL of ten seconds for this many seconds. With `--database`, leases
     /// expire meanwhile.
     #[arg(long)]
@@ -135,6 +139,20 @@ struct Args {
     /// Format of the output: table or json.
     #[arg(long, default_value = "table")]
     format: String,
+}
+
+impl Args {
+    /// Returns the name, the program and the first port of each cluster to compare. Holdfast's is the first.
+    fn programs(&self) -> impl Iterator<Item = (&'static str, &PathBuf, u16)> {
+        let programs = [
+            ("holdfast", Some(&self.holdfast)),
+            ("bao", Some(&self.bao).filter(|_| !self.alone)),
+            ("vault", self.vault.as_ref()),
+            ("baseline", self.baseline.as_ref()),
+        ];
+        let with_ports = programs.into_iter().zip((self.port..).step_by(10));
+        with_ports.filter_map(|((name, program), port)| Some((name, program?, port)))
+    }
 }
 
 /// The loads of a round, in order: name, kind, connections.
@@ -189,6 +207,9 @@ async fn measure(args: &Args) -> Result<String, String> {
         _ if args.self_check.is_some() => self_check::measure(args, &directory, args.self_check.unwrap_or(0)).await,
         _ if args.rollback.is_some() => rollback::measure(args, &directory, args.rollback.unwrap_or(0)).await,
         _ if args.token_churn.is_some() => token_churn::measure(args, &directory, args.token_churn.unwrap_or(0)).await,
+        _ if args.steady_state.is_some() => {
+            steady_state::measure(args, &directory, Duration::from_secs(args.steady_state.unwrap_or(0))).await
+        }
         _ if args.flood.is_some() => flood::measure(args, &directory, args.flood.unwrap_or(0)).await,
         _ if args.two_sites.is_some() => sites::measure(args, &directory).await,
         (Some(megabytes), _) => measure_cold_start(args, &directory, megabytes)
@@ -295,15 +316,8 @@ async fn compare_setups(args: &Args, directory: &std::path::Path, json: bool) ->
 
 /// Starts the clusters of all programs at the same time. Holdfast's is the first.
 async fn start_clusters(args: &Args, directory: &std::path::Path, is_production: bool) -> Result<Vec<Cluster>, String> {
-    let programs = [
-        ("holdfast", Some(&args.holdfast)),
-        ("bao", Some(&args.bao).filter(|_| !args.alone)),
-        ("vault", args.vault.as_ref()),
-        ("baseline", args.baseline.as_ref()),
-    ];
-    let starts = programs.into_iter().zip((args.port..).step_by(10)).filter_map(|((name, program), port)| {
-        program.map(|program| Cluster::start_with(name, program, directory, port, is_production))
-    });
+    let starts =
+        args.programs().map(|(name, program, port)| Cluster::start_with(name, program, directory, port, is_production));
     futures_util::future::try_join_all(starts).await
 }
 
