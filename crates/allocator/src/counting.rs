@@ -1,13 +1,15 @@
-//! An allocator for tests that counts the bytes of each thread. Unlike times, these counts are equal on all machines.
+//! An allocator for tests that counts the allocations and bytes of each thread. Unlike times, these counts are equal on all machines.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 
 use crate::Allocator;
 
-/// The bytes of one thread.
+/// The counts of one thread.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
+    /// The number of allocations. A change of size counts as one.
+    pub allocations: usize,
     /// The sum of all allocations.
     pub allocated: usize,
     /// Allocated minus freed bytes. A thread can free the memory of another.
@@ -18,7 +20,7 @@ pub struct Counts {
 
 thread_local! {
     // Without a destructor, this variable needs no allocation and outlives all others.
-    static COUNTS: Cell<Counts> = const { Cell::new(Counts { allocated: 0, live: 0, peak: 0 }) };
+    static COUNTS: Cell<Counts> = const { Cell::new(Counts { allocations: 0, allocated: 0, live: 0, peak: 0 }) };
 }
 
 /// Returns the counts of this thread. They stay zero unless [`CountingAllocator`] is the global allocator.
@@ -34,7 +36,13 @@ pub fn replace_peak(peak: isize) -> isize {
 fn count(allocated: usize, freed: usize) {
     let old = COUNTS.get();
     let live = old.live.wrapping_add_unsigned(allocated).wrapping_sub_unsigned(freed);
-    COUNTS.set(Counts { allocated: old.allocated.wrapping_add(allocated), live, peak: old.peak.max(live) });
+    let allocations = old.allocations.wrapping_add(usize::from(allocated > 0));
+    COUNTS.set(Counts {
+        allocations,
+        allocated: old.allocated.wrapping_add(allocated),
+        live,
+        peak: old.peak.max(live),
+    });
 }
 
 pub struct CountingAllocator;

@@ -1,6 +1,7 @@
 //! The parts of the API that belong to no engine and no auth method.
 
 mod admission;
+mod allocations;
 mod audit_devices;
 mod bad_input;
 #[cfg(feature = "mutants")]
