@@ -10,7 +10,7 @@ use super::sessions::{self, Protocol};
 use super::{mysql, postgres_url, statements};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::token::role::matches_glob;
-use holdfast_backend::{Call, Effect, MountTxn, json, passwords};
+use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json, passwords};
 use holdfast_base::duration;
 
 /// Storage prefix of the connections.
@@ -109,6 +109,28 @@ pub(super) struct ConnectionLogin {
     pub name: String,
     pub connection: Connection,
     pub root: RootPassword,
+}
+
+/// The question whether new settings can log in.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Verification {
+    login: ConnectionLogin,
+    /// Whether the settings use the stored password, which a rotation may replace at any time.
+    keeps_password: bool,
+}
+
+impl Verification {
+    pub async fn run(mut self, outside: ExternalContext<'_>) -> Result<()> {
+        let verdict = sessions::verify_connection(outside.runtime, &self.login).await;
+        if verdict.is_ok() || !self.keeps_password {
+            return verdict;
+        }
+        let stored: Option<RootPassword> = json::get(outside.data, &root_password_key(&self.login.name)).await?;
+        let newest = stored.map(|stored| stored.next.unwrap_or(stored.password));
+        let Some(newest) = newest.filter(|newest| *newest != self.login.root.password) else { return verdict };
+        self.login.root.password = newest;
+        sessions::verify_connection(outside.runtime, &self.login).await
+    }
 }
 
 /// Returns the storage key of a connection.
@@ -330,7 +352,9 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     // Check the template and the password policy now, not when a client requests credentials.
     let repeats_names = statements::repeats_usernames(kind, &connection.username_template, call.entropy, call.now)?;
     passwords::generate_offloaded(call.txn, &connection.password_policy, call.entropy, call.offload).await?;
-    if let Some(password) = request.text("password")? {
+    let new_password = request.text("password")?;
+    let keeps_password = new_password.is_none();
+    if let Some(password) = new_password {
         // During a rotation, the database may have the next password already.
         root = RootPassword { password, next: None, former: root.next, ..root };
         // Another server must not get the passwords of this one.
@@ -340,7 +364,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     }
     let opening = ConnectionLogin { name: name.to_string(), connection, root };
     if !opening.connection.is_unverified && call.told.is_none() {
-        return Ok(Effect::Ask(super::creds::to_json(&opening)?));
+        return Ok(Effect::Ask(super::creds::to_json(&Verification { login: opening, keeps_password })?));
     }
     json::put(call.txn, &connection_key(name), &opening.connection);
     json::put(call.txn, &root_password_key(name), &opening.root);

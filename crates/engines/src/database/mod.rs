@@ -68,7 +68,7 @@ impl Backend for Database {
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         Box::pin(async move {
-            sessions::verify_connection(outside.runtime, &creds::from_json(question)?).await?;
+            creds::from_json::<config::Verification>(question)?.run(outside).await?;
             Ok(Value::Bool(true))
         })
     }
