@@ -65,6 +65,8 @@ pub(super) struct LoginMethod {
 #[derive(Clone, Copy)]
 pub(super) enum RenewalRule {
     RoleExists,
+    /// The role still has the policies of the token, whomever it admits now.
+    RoleKeepsPolicies,
     UserAdmitted,
     SamePolicies,
 }
@@ -154,6 +156,7 @@ fn userpass(params: &LoginParams<'_>) -> LoginMethod {
         [USERS[params.user], FORGED].map(|user| params.post("login/app", json!({ "password": first_password(user) })));
     LoginMethod {
         role_path: "users/app",
+        renewal: RenewalRule::RoleKeepsPolicies,
         // The login of an unknown user computes a hash of the usual cost, which would slow the run.
         can_delete_role: false,
         other_actions: vec![
@@ -175,7 +178,7 @@ fn cert(params: &LoginParams<'_>) -> LoginMethod {
     };
     LoginMethod {
         role_path: "certs/app",
-        renewal: RenewalRule::UserAdmitted,
+        renewal: RenewalRule::SamePolicies,
         other_actions: vec![
             revoke(&USERS),
             revoke(&["ca"]),

@@ -50,6 +50,7 @@ fn plan_login(params: &PlanParams, describe: fn(&LoginParams<'_>) -> LoginMethod
     let renew = post("auth/token/renew", json!({ "token": "<token>" })).with_protocol(initial.login.protocol);
     let renew = renew.with_model(move |cells| match rule {
         RenewalRule::RoleExists => cells.require_cell(ADMITTED, 400),
+        RenewalRule::RoleKeepsPolicies => require(cells.last_value(POLICY) == 1, 400),
         RenewalRule::UserAdmitted => require(is_admitted(cells, 1), 400),
         RenewalRule::SamePolicies => require(is_admitted(cells, 1) && cells.last_value(POLICY) == 1, 400),
     });
