@@ -127,8 +127,8 @@ pub(crate) async fn renew_login<R: Role>(
     Ok(load_for_renewal::<R>(call.txn, remembered, field).await?.token_params().renewal_limits())
 }
 
-/// Allows a renewal only if a login would get the token's policies now. Otherwise a periodic token would keep a policy
-/// for ever that its user has lost. Vault checks this for users and certificates, but not for the roles of machines.
+/// Allows a renewal only if a login would get the token's policies now. Otherwise a periodic token would never lose a
+/// removed policy. Vault checks this for users and certificates, but not for the roles of machines.
 pub(crate) fn renewal_with_same_policies(token: TokenParams) -> RenewalLimits {
     let limits = token.renewal_limits();
     RenewalLimits { login: Some(Box::new(Login { token, ..Login::default() })), ..limits }

@@ -47,12 +47,12 @@ pub(crate) fn trace_changes(trace: &Trace, mut metrics: Metrics, log: &Log) -> i
 struct Reporter {
     trace: Trace,
     metrics: Metrics,
-    told: Mutex<Reported>,
+    told: Mutex<LastEvents>,
 }
 
 /// The contents of the last events.
 #[derive(Default)]
-struct Reported {
+struct LastEvents {
     role: Option<(u64, ServerState)>,
     marks: Option<[Option<u64>; 5]>,
 }
