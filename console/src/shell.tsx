@@ -7,6 +7,7 @@ import { capabilities, session } from "./api";
 import { Button } from "./components/controls";
 import { Icon, type IconName } from "./components/icon";
 import { Loading } from "./components/messages";
+import { KeptWarnings } from "./components/warnings";
 import { timeLeft } from "./format";
 import { MountPage } from "./generic/mount";
 import { type Loaded, useLoaded } from "./hooks";
@@ -143,6 +144,7 @@ function Frame({ at, ...props }: Props & { at: Location }) {
       </header>
       <main ref={main} tabIndex={-1}>
         {props.notice}
+        <KeptWarnings />
         <PermissionsContext.Provider value={permissions}>
           {rules.value || rules.error ? <Page {...props} at={at} account={account} /> : <Loading of={rules} />}
         </PermissionsContext.Provider>

@@ -93,6 +93,7 @@ await runCases({
       "Path prefix": mkdtempSync(`${tmpdir()}/snapshots-`),
       "Archive interval": "1m",
     });
+    await heading(page, "Snapshots");
     await text(page, "this server keeps its snapshots in memory");
     await follow(page, "hourly");
     await submit(page, "Save", { Interval: "1h" });

@@ -5,6 +5,7 @@ import type { Answer, Data } from "../api";
 import { CERTIFICATE_FIELDS, certificateFacts } from "../components/certificate";
 import { Button } from "../components/controls";
 import { type Fact, Facts, useOneShown, Value } from "../components/values";
+import { Warnings } from "../components/warnings";
 import { download } from "../download";
 import { duration, isObject, label, time, toText } from "../format";
 import { link } from "../location";
@@ -30,11 +31,7 @@ export function AnswerView({ answer, fields, isSecret }: { answer: Answer; field
   useEffect(() => section.current?.focus(), [answer]);
   return (
     <>
-      {answer.warnings?.map((warning) => (
-        <p key={warning} class="message warning" role="status">
-          {warning}
-        </p>
-      ))}
+      <Warnings texts={answer.warnings} />
       {hasData && (
         <section aria-label="Result" class="result" ref={section} tabIndex={-1}>
           <h2>Result</h2>

@@ -31,7 +31,7 @@ interface Props {
 
 export function Collection(props: Props) {
   const { description, listing, page, query } = props;
-  // The answer to a creation can have warnings, or a secret that the server returns only once.
+  // The answer to a creation can have a secret that the server returns only once.
   const [created, setCreated] = useState<{ item?: string; answer: Answer }>();
   const write = findOperation(description, "POST", listing.itemPath);
   if (query.item) {
@@ -48,7 +48,7 @@ export function Collection(props: Props) {
   const open = (answer: Answer, values: Record<string, string>) => {
     const item = values[nameParameter(listing)];
     const hasSecret = write.answer.some(({ name, isSecret }) => isSecret && answer.data?.[name]);
-    setCreated({ item, answer: hasSecret ? answer : { data: null, warnings: answer.warnings } });
+    setCreated({ item, answer: hasSecret ? { ...answer, warnings: null } : { data: null } });
     go(page, { tab: query.tab, item });
   };
   const singular = lowerFirst(listing.title ?? "")

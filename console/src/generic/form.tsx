@@ -8,6 +8,7 @@ import { confirm } from "../components/confirm";
 import { Checkbox, Field } from "../components/controls";
 import { Card } from "../components/layout";
 import { Loading } from "../components/messages";
+import { keepWarnings } from "../components/warnings";
 import { isObject, label } from "../format";
 import { useInputs, useLoaded } from "../hooks";
 import { usePermissions } from "../permissions";
@@ -90,7 +91,7 @@ export function OperationForm(
     const isEcho = stored && Object.keys(result.data ?? {}).every((name) => name in stored);
     setAnswer(isEcho ? { data: null, warnings: result.warnings } : result);
     setSent(edits);
-    const [saved] = await Promise.all([props.reread?.(), props.onDone?.(result, values)]);
+    const [saved] = await Promise.all([props.reread?.(), keepWarnings(result, () => props.onDone?.(result, values))]);
     if (!stored) return result.data || result.auth || result.wrap_info ? undefined : "Done.";
     // The next save must not send these changes again.
     setEdits({});
