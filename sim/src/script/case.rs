@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::files::load_scripts;
-use super::parser::{Line, Script, parse_scripts};
+use super::parser::{Script, parse_scripts};
 use super::recorder::{LineRecord, PointKind};
 
 pub const PREFIX: &str = "script+";
@@ -184,10 +184,12 @@ impl Disturbance {
         }
     }
 
-    pub(super) fn is_excepted_by(self, line: &Line) -> bool {
+    pub(super) fn is_excepted_by(self, script: &Script, line: usize) -> bool {
         let is_stop = self.stops_node() || matches!(self, Self::LostAnswer | Self::Outage);
         let group = if is_stop { "faults" } else { "races" };
-        line.exceptions.iter().any(|name| name == self.name() || name == group)
+        let is_named =
+            |name: &str| name == self.name() || name == group || name == "itself" && self == Self::Rival(line);
+        script.lines[line].exceptions.iter().any(|name| is_named(name))
     }
 }
 

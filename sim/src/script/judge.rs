@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::case::{Case, CaseKind, Disturbance, Priority, Setting, list_cases};
 use super::files::read_unchecked_reads;
 use super::observation::Difference;
-use super::parser::Request;
+use super::parser::{Line, Request};
 use super::read_sets::ReviewedReads;
 use super::recorder::{Point, PointKind};
 use super::runner::{Part, Plan, REQUEST, RIVAL, RunReport, Runner, SerialOrder};
@@ -155,14 +155,14 @@ impl Judge {
         let interrupted = self.run(Plan::Interrupted { line, disturbance, point: index, kind: point.kind })?;
         let (script, last) = (Arc::clone(&self.runner.script), self.last.clone());
         // A restore does not undo the calls to a service.
-        if disturbance.is_excepted_by(&script.lines[line]) || disturbance == Disturbance::Restore && has_service {
+        if disturbance.is_excepted_by(&script, line) || disturbance == Disturbance::Restore && has_service {
             return Ok(());
         }
         let mut nearest: Option<(SerialOrder, Difference)> = None;
         let mut orders = possible_orders(interrupted.statuses, disturbance, point, has_service);
-        let is_read = |rival: usize| script.lines[rival].request().is_some_and(Request::is_read);
+        let is_read = |rival: &Line| rival.is_rival && rival.request().is_some_and(Request::is_read);
         if point.is_in_job()
-            && matches!(disturbance, Disturbance::Rival(rival) if is_read(rival))
+            && matches!(disturbance, Disturbance::Rival(rival) if is_read(&script.lines[rival]))
             && script.lines[line].request().is_some()
         {
             // The request is committed before its job begins. A read may be refused meanwhile, but must not miss the data.

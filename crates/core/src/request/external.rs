@@ -106,6 +106,7 @@ impl Core {
                 break outcome;
             }
         };
+        let is_carried_out = matches!(outcome, AttemptOutcome::CommitFailed(_));
         let (error, is_over) = match outcome {
             AttemptOutcome::Committed(answer) => return Ok(*answer),
             AttemptOutcome::Outdated => (Error::Unavailable("too many conflicting writes".into()), true),
@@ -129,11 +130,11 @@ impl Core {
             tracing::warn!(mount = mount.path, error = %failure, "rollback of an external change failed, will retry");
             self.mounts.intents.record_failure(&key, self.runtime.clock.boot());
         }
-        let notice = self.mounts.backend(mount).and_then(|backend| backend.failure_notice(&intent.0));
-        let next = match request.operation {
-            Operation::Delete => "the server goes on with the deletion",
-            _ => notice.unwrap_or("the change is rolled back"),
+        let lasting = match request.operation {
+            Operation::Delete => Some("the server goes on with the deletion"),
+            _ => self.mounts.backend(mount).and_then(|backend| backend.failure_notice(&intent.0)),
         };
+        let next = lasting.unwrap_or("the change is rolled back");
         Err(match error {
             // These errors would run the request again, but its change was already carried out once.
             Error::Standby | Error::Conflict => {
@@ -141,6 +142,11 @@ impl Core {
                 Error::Unavailable(format!("this node lost its leadership; {next}"))
             }
             Error::Unknown(reason) | Error::Unavailable(reason) => Error::Unavailable(format!("{reason}; {next}")),
+            Error::Internal(_) => error,
+            // The caller has lost its permission meanwhile. A refusal would say that nothing has changed.
+            error if is_carried_out && lasting.is_some() => {
+                Error::Unavailable(format!("the request became invalid while it ran ({error}); {next}"))
+            }
             error => error,
         })
     }

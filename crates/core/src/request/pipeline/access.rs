@@ -6,7 +6,7 @@ use crate::request::authorize::{AccessRequest, AuthorizedRequest, Caller, RouteM
 use crate::request::pipeline::attempt::Attempt;
 use crate::request::pipeline::recovery;
 use crate::request::pipeline::tenants::memory_priority;
-use holdfast_backend::logical::{Operation, Result};
+use holdfast_backend::logical::{Error, Operation, Result};
 use holdfast_base::runtime::record_memory::raise_priority;
 
 pub(super) struct Access {
@@ -27,6 +27,11 @@ impl Attempt<'_> {
             let authorized = core.authorize_anonymous(txn, namespace, routed, request, &target.source);
             return Ok(Access { caller: None, authorized: Ok(authorized), is_by_token: false });
         }
+        // A restore may have returned the use, so that the request would be free.
+        if self.state.use_epoch.is_some_and(|epoch| epoch != txn.raw_txn().epoch()) {
+            let text = "a restore replaced the data: the request had no effect, but may count as a use of its token";
+            return Err(Error::Unavailable(text.into()));
+        }
         raise_priority(memory_priority(target, None));
         let needs_operator = target.operation_spec.is_some_and(|verb| verb.needs_operation_token);
         let mut caller = match needs_operator && core.replication.is_secondary() {
@@ -35,7 +40,9 @@ impl Attempt<'_> {
                 Err(refusal) => return Ok(Access { caller: None, authorized: Err(refusal), is_by_token: true }),
             },
             false => {
-                core.access.authenticate(unsealed, txn, request, target.wrapping_use(), self.state.use_consumed).await?
+                core.access
+                    .authenticate(unsealed, txn, request, target.wrapping_use(), self.state.use_epoch.is_some())
+                    .await?
             }
         };
         raise_priority(memory_priority(target, caller.as_ref()));

@@ -174,7 +174,7 @@ impl Attempt<'_> {
         // The commit of an unwrap deletes the token together with the wrapped answer.
         let ends_token =
             is_allowed && target.wrapping_use() != WrappingUse::None && consumes_caller_token(caller, self.request);
-        let is_counted = self.state.use_consumed;
+        let is_counted = self.state.use_epoch.is_some();
         plant!("use-taken-each-attempt", let is_counted = false);
         if is_counted || ends_token || target.needs_no_policy() {
             return Ok(false);
@@ -183,7 +183,7 @@ impl Attempt<'_> {
         self.ensure_linearizable().await?;
         let seals = is_allowed && self.request.path == SEAL_PATH;
         Box::pin(self.core.access.consume_token_use(self.unsealed, caller, seals)).await?;
-        self.state.use_consumed = true;
+        self.state.use_epoch = Some(self.txn.raw_txn().epoch());
         self.state.record_time(self.core, RequestStep::Raft);
         Ok(true)
     }

@@ -245,7 +245,7 @@ async fn retry_on_conflict(core: &Core, request: &Request, state: &mut RequestSt
         match outcome {
             Ok(None) => continue,
             Err(error) if state.is_misrouted => return Err(error),
-            Err(Error::Standby) if mark_if("deposed-after-use", state.use_consumed) => {
+            Err(Error::Standby) if mark_if("deposed-after-use", state.use_epoch.is_some()) => {
                 let text =
                     "this node lost its leadership: the request had no effect, but it counts as a use of its token";
                 return Err(Error::Unavailable(text.into()));

@@ -44,8 +44,8 @@ pub(super) struct RequestState {
     /// Whether the request gets no further audit entry: no device has accepted the first one, or a rate limit without
     /// audit has refused the request.
     pub(super) skips_audit: bool,
-    /// Whether a use of the token was counted.
-    pub(super) use_consumed: bool,
+    /// The epoch of the state in which a use of the token was counted.
+    pub(super) use_epoch: Option<u64>,
     /// Whether the request has counted for the backlogs of the jobs.
     pub(super) has_met_backlog: bool,
     /// The request's place among those of its tenant.
