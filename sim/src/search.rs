@@ -75,7 +75,14 @@ pub fn search(config: &SearchConfig) -> Result<i32, String> {
     if has_all_scripts && is_failure_free && config.extra_args.is_empty() {
         check_jobs(&notes)?;
     }
-    for (name, share, cases) in list_groups(config, &notes) {
+    let groups = list_groups(config, &notes);
+    let names = || plain_cases.iter().chain(groups.iter().flat_map(|(_, _, cases)| cases));
+    let unknown = config.prefixes.iter().find(|prefix| !names().any(|name| name.starts_with(prefix.as_str())));
+    // A script whose plain run has failed lists no cases.
+    if let Some(prefix) = unknown.filter(|_| is_failure_free) {
+        return Err(format!("no case has such a name: `{prefix}`; `holdfast-sim search --list` shows all cases"));
+    }
+    for (name, share, cases) in groups {
         search.add_group(name, share, cases.into_iter().filter(|name| config.is_chosen(name)).collect());
     }
     if config.only_lists {
@@ -85,7 +92,7 @@ pub fn search(config: &SearchConfig) -> Result<i32, String> {
     } else {
         search.run_groups(config.budget);
     }
-    search.summarise()
+    Ok(search.summarise())
 }
 
 /// Returns the name, the share and the cases of each group.
@@ -189,11 +196,8 @@ impl Search<'_> {
         println!("{}\n    replay: holdfast-sim run {}{folder}", result.last_line, case.arguments().join(" "));
     }
 
-    fn summarise(&self) -> Result<i32, String> {
+    fn summarise(&self) -> i32 {
         let Progress { groups, failures, .. } = &*self.progress();
-        if groups.iter().all(|group| group.runs + group.waiting.len() == 0) {
-            return Err("no case has such a name; `holdfast-sim search --list` shows all cases".into());
-        }
         for Group { name, waiting, runs, cost, .. } in
             groups.iter().filter(|group| group.runs + group.waiting.len() > 0)
         {
@@ -211,7 +215,7 @@ impl Search<'_> {
             cost.sum::<Duration>().as_secs_f64()
         );
         // A killed process has no class.
-        Ok(failures.iter().map(|code| (*code).max(ViolationClass::Crash as i32)).min().unwrap_or(0))
+        failures.iter().map(|code| (*code).max(ViolationClass::Crash as i32)).min().unwrap_or(0)
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {

@@ -377,7 +377,7 @@ fn a_search_finds_keeps_and_replays_a_race_without_a_scenario() {
     let kept = out.lines().find_map(|line| line.trim().strip_prefix("folder: ")).unwrap();
     let (code, out, err) = run_sim_in(folder.path(), &["replay", kept]);
     assert!(code == 11 && out.ends_with("same result as before\n"), "{out}{err}");
-    let (code, _, err) = run_sim_in(folder.path(), &["search", "no-such"]);
+    let (code, _, err) = run_sim_in(folder.path(), &["search", "script+recovery+plain", "script+recovery+99"]);
     assert!(code == 14 && err.contains("no case has such a name"), "{err}");
 }
 

@@ -30,6 +30,9 @@ pub struct ShrunkScenario {
 /// case's seed and `seeds` others, `jobs` at the same time. Each success is reported to `tell`. Fails if the case does
 /// not fail, or if a file cannot be written.
 pub fn shrink(case: &FailureCase, seeds: u64, jobs: usize, tell: &dyn Fn(&str)) -> Result<ShrunkScenario, String> {
+    if crate::script::is_case(&case.scenario) {
+        return Err("a script cannot be shrunk: its failure names the one request and disturbance".into());
+    }
     let (name, original) = read_text(&case.scenario, case.seed).map_err(|ScenarioError(error)| error)?;
     let mut best: Table = original.parse().map_err(|error: toml::de::Error| error.message().to_string())?;
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;

@@ -101,6 +101,11 @@ pub fn is_case(name: &str) -> bool {
     Path::new(name).file_name().is_some_and(|file| file.to_string_lossy().starts_with(PREFIX))
 }
 
+/// Returns whether `except=` takes this name.
+pub(super) fn is_exception(name: &str) -> bool {
+    ["rival", "itself", "faults", "races"].contains(&name) || DISTURBANCES.iter().any(|(known, _)| *known == name)
+}
+
 /// Returns the undisturbed case of each script. Its run lists the other cases.
 pub fn plain_case_names() -> Result<Vec<String>, String> {
     Ok(load_scripts()?

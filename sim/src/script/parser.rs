@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hyper::Method;
 
+use super::case::is_exception;
 use crate::scenario::parse_duration;
 
 #[derive(Clone, Debug, Default)]
@@ -106,7 +107,29 @@ pub fn parse_scripts(text: &str) -> Result<Vec<Script>, String> {
             _ => script.lines.push(parse_line(&line).map_err(failed)?),
         }
     }
+    for script in &scripts {
+        for (index, line) in script.lines.iter().enumerate() {
+            check_line(line, &script.lines[..index]).map_err(|what| format!("`{}`: {what}", line.text))?;
+        }
+    }
     Ok(scripts)
+}
+
+/// Refuses the mistakes that would leave a check out.
+fn check_line(line: &Line, earlier: &[Line]) -> Result<(), String> {
+    if line.is_set_up && line.until.is_some() {
+        return Err("`until` has no effect in the set-up".into());
+    }
+    if let Some(name) = line.exceptions.iter().find(|name| !is_exception(name)) {
+        return Err(format!("`{name}` is no disturbance"));
+    }
+    let references = line.text.split("${").skip(1).chain(line.until.as_deref());
+    let labels = references.filter_map(|reference| reference.split(['.', '+', '}']).next());
+    let is_known = |label: &str| label == "fixed" || earlier.iter().any(|line| line.label.as_deref() == Some(label));
+    match labels.chain(line.request().and_then(|request| request.upload.as_deref())).find(|label| !is_known(label)) {
+        Some(label) => Err(format!("no earlier line has the label `{label}`")),
+        None => Ok(()),
+    }
 }
 
 fn join_continued_lines(text: &str) -> Vec<String> {
@@ -122,6 +145,9 @@ fn join_continued_lines(text: &str) -> Vec<String> {
 
 fn parse_header(header: &str, earlier: &[Script]) -> Result<Script, String> {
     let (name, words) = header.split_once(']').ok_or("the `]` is missing")?;
+    if !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_') {
+        return Err("a name has only letters, digits, `-` and `_`".into());
+    }
     let (mut script, mut flags) = (Script { name: name.to_string(), ..Script::default() }, String::new());
     for word in words.split_whitespace() {
         if let Some(base) = word.strip_prefix("from=") {
@@ -195,5 +221,17 @@ mod tests {
     #[test]
     fn an_error_names_its_line() {
         assert_eq!(parse_scripts("[a]\nGET x twice").unwrap_err(), "`GET x twice`: unknown word `twice`");
+    }
+
+    #[test]
+    fn a_mistake_that_would_leave_a_check_out_is_refused() {
+        for (text, error) in [
+            ("[a]\nGET x except=powercut", "`powercut` is no disturbance"),
+            ("[a]\nGET ${b.id} rival\nb: GET x", "no earlier line has the label `b`"),
+            ("[a]\nb: GET x\nGET x until=b+1h\n---", "`until` has no effect in the set-up"),
+            ("[a.b]", "a name has only letters, digits, `-` and `_`"),
+        ] {
+            assert!(parse_scripts(text).unwrap_err().ends_with(error), "{text}");
+        }
     }
 }

@@ -276,6 +276,29 @@ fn a_failed_deletion_of_a_static_role_says_that_it_goes_on() {
 }
 
 #[test]
+fn a_refused_change_of_a_static_role_says_what_may_last() {
+    needs!("moto_server");
+    let mut setup = Setup::start(1);
+    let role = json!({ "username": "app", "rotation_period": "1h" });
+    let refusals = AtomicUsize::new(0);
+    setup.use_relay(move |body, pass_on| {
+        let refused_action = ["=CreateAccessKey", "=DeleteAccessKey"].get(refusals.load(Ordering::SeqCst));
+        if !refused_action.is_some_and(|action| body.contains(action)) {
+            return pass_on();
+        }
+        refusals.fetch_add(1, Ordering::SeqCst);
+        (403, "<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>".into())
+    });
+    let send = |method, body| setup.cluster.active().http(method, "aws/static-roles/app", &setup.cluster.root, body);
+    let answer = send("POST", &role);
+    assert!(answer.status == 400 && answer.text().contains("one of them may be deleted"), "{}", answer.text());
+    assert_eq!(send("POST", &role).status, 200);
+    let answer = send("DELETE", &Value::Null);
+    assert!(answer.status == 400 && answer.text().contains("a second try may have deleted it"), "{}", answer.text());
+    assert!(setup.moto.access_keys("app").is_empty());
+}
+
+#[test]
 fn the_next_leader_cleans_up_after_a_killed_one() {
     needs!("moto_server");
     let mut setup = Setup::start(3);

@@ -168,6 +168,11 @@ impl Backend for AwsEngine {
         })
     }
 
+    fn failure_notice(&self, intent: &Value) -> Option<&'static str> {
+        let is_new_role = matches!(decode(intent).ok()?, Intent::ChangeStaticRole(attempt) if attempt.creates_role());
+        is_new_role.then_some("the role is rolled back, but if the user had two keys, one of them may be deleted")
+    }
+
     fn lease_limits<'a>(&'a self, _name: &'a str, txn: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(async move {
             let config::LeaseConfig { ttl, max_ttl } = config::load_lease(txn).await?.unwrap_or_default();

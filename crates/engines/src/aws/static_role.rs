@@ -326,6 +326,10 @@ impl StaticRole {
 }
 
 impl Attempt {
+    pub fn creates_role(&self) -> bool {
+        matches!(self.change, Change::Create { .. })
+    }
+
     /// Carries out the change of a request.
     pub async fn run(&self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
         let role = self.load_role(outside.data).await?;

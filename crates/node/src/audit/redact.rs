@@ -5,9 +5,8 @@
 
 use std::borrow::Cow;
 
-use hmac::{Hmac, KeyInit, Mac};
+use aws_lc_rs::hmac;
 use serde_json::{Map, Value};
-use sha2::Sha256;
 
 use super::options::Options;
 use holdfast_backend::logical::Error;
@@ -21,7 +20,10 @@ pub const HASH_PREFIX: &str = "hmac-sha256:";
 /// Redaction rules of a device.
 #[derive(Clone)]
 pub struct Redactor {
-    key: Hmac<Sha256>,
+    /// On a processor without instructions for SHA-256, AWS-LC hashes faster than the crate `sha2`.
+    key: hmac::Key,
+    /// The hash of the empty text, which most responses of KV contain.
+    empty_digits: [u8; 64],
     raw: bool,
     hides_accessors: bool,
     elides_lists: bool,
@@ -35,8 +37,10 @@ impl Redactor {
 
     /// Like [`Redactor::new`], for a salt of any length.
     pub(super) fn with_salt(salt: &[u8], options: &Options) -> Redactor {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, salt);
         Redactor {
-            key: Hmac::new_from_slice(salt).expect("HMAC takes any key"),
+            empty_digits: hash_digits(&key, ""),
+            key,
             raw: options.log_raw,
             hides_accessors: options.hmac_accessor,
             elides_lists: options.elide_list_responses,
@@ -45,9 +49,7 @@ impl Redactor {
 
     /// Returns the hash of a text in the device's log.
     pub fn hash(&self, text: &[u8]) -> String {
-        let mut key = self.key.clone();
-        key.update(text);
-        format!("{HASH_PREFIX}{}", hex::encode(key.finalize().into_bytes()))
+        format!("{HASH_PREFIX}{}", hex::encode(hmac::sign(&self.key, text)))
     }
 
     /// Appends a token or another secret text as JSON, hashed.
@@ -55,10 +57,7 @@ impl Redactor {
         if self.raw {
             return write_json(out, text);
         }
-        let mut key = self.key.clone();
-        key.update(text.as_bytes());
-        let mut digits = [0; 64];
-        hex::encode_to_slice(key.finalize().into_bytes(), &mut digits).expect("two digits a byte");
+        let digits = if text.is_empty() { self.empty_digits } else { hash_digits(&self.key, text) };
         out.reserve(HASH_PREFIX.len() + digits.len() + 2);
         out.push(b'"');
         out.extend_from_slice(HASH_PREFIX.as_bytes());
@@ -259,6 +258,12 @@ impl Redactor {
     }
 }
 
+fn hash_digits(key: &hmac::Key, text: &str) -> [u8; 64] {
+    let mut digits = [0; 64];
+    hex::encode_to_slice(hmac::sign(key, text.as_bytes()), &mut digits).expect("two digits a byte");
+    digits
+}
+
 /// Characters that an entry keeps of the words of an error.
 const ERROR_CHARS: usize = 512;
 
@@ -367,7 +372,8 @@ mod tests {
     const TEXT: &str = r#"[a1n"\\\né,:{}\[\]]{0,12}"#;
 
     fn redactor(raw: bool) -> Redactor {
-        Redactor { key: Hmac::new_from_slice(b"salt").unwrap(), raw, hides_accessors: true, elides_lists: false }
+        let key = hmac::Key::new(hmac::HMAC_SHA256, b"salt");
+        Redactor { empty_digits: hash_digits(&key, ""), key, raw, hides_accessors: true, elides_lists: false }
     }
 
     fn any_value() -> impl Strategy<Value = Value> {
