@@ -281,9 +281,8 @@ fn a_refused_change_of_a_static_role_says_what_may_last() {
     let mut setup = Setup::start(1);
     let role = json!({ "username": "app", "rotation_period": "1h" });
     let refusals = AtomicUsize::new(0);
-    setup.use_relay(move |body, pass_on| {
-        let refused_action = ["=CreateAccessKey", "=DeleteAccessKey"].get(refusals.load(Ordering::SeqCst));
-        if !refused_action.is_some_and(|action| body.contains(action)) {
+    setup.use_relay(move |action, pass_on| {
+        if ["CreateAccessKey", "DeleteAccessKey"].get(refusals.load(Ordering::SeqCst)) != Some(&action) {
             return pass_on();
         }
         refusals.fetch_add(1, Ordering::SeqCst);

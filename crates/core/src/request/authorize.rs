@@ -726,9 +726,16 @@ impl AclCache {
 }
 
 impl AccessControl {
-    /// Takes one use of the caller's token, in a separate commit.
-    pub(crate) async fn consume_token_use(&self, unsealed: &UnsealedKeys, caller: &Caller, seals: bool) -> Result<()> {
+    /// Takes one use of the caller's token, in a separate commit. `epoch` is that of the state which has the caller.
+    pub(crate) async fn consume_token_use(
+        &self,
+        unsealed: &UnsealedKeys,
+        caller: &Caller,
+        epoch: u64,
+        seals: bool,
+    ) -> Result<()> {
         let mut txn = self.state.begin_in(unsealed, caller.namespace());
+        txn.raw_txn().bind_to_epoch(epoch);
         if seals {
             txn.raw_txn().allow_last_disk_space();
         }

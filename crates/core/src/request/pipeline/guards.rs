@@ -182,8 +182,9 @@ impl Attempt<'_> {
         let _audited: &AuditReceipt = self.state.audit_receipt()?;
         self.ensure_linearizable().await?;
         let seals = is_allowed && self.request.path == SEAL_PATH;
-        Box::pin(self.core.access.consume_token_use(self.unsealed, caller, seals)).await?;
-        self.state.use_epoch = Some(self.txn.raw_txn().epoch());
+        let epoch = self.txn.raw_txn().epoch();
+        Box::pin(self.core.access.consume_token_use(self.unsealed, caller, epoch, seals)).await?;
+        self.state.use_epoch = Some(epoch);
         self.state.record_time(self.core, RequestStep::Raft);
         Ok(true)
     }
