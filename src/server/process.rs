@@ -155,6 +155,7 @@ async fn serve(args: ServerArgs, mut config: Config, rehearses: bool) -> Result<
         marked.map_err(|error| format!("-rehearsal: {error}"))?;
     }
     harden(&config)?;
+    raise_file_limit(&config);
     log_config_warnings(&config);
     warn_of_readable_keys(&config, &runtime).await;
     ensure_node_id(&mut config, &runtime).await?;
@@ -341,6 +342,15 @@ fn install_panic_hook() {
         let words = panic.payload_as_str().unwrap_or("no words");
         tracing::error!(target: "panic", place, "a task panicked: {words}");
     }));
+}
+
+/// The soft limit is often 1024, for the sake of old programs.
+fn raise_file_limit(config: &Config) {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    holdfast_http::listener::share_open_files(files, config.listeners.len());
 }
 
 /// Locks memory, so that no secret is swapped out, disables core dumps, and closes the data directory to other users.

@@ -69,7 +69,7 @@ pub struct MergeReport {
     /// The first mounts and keys that other systems may rely on, and that the rollback removes.
     pub lost: Vec<String>,
     pub lost_count: u64,
-    /// The latest creation among the backup's credentials. The backup's own time is rounded, and from another clock.
+    /// The latest creation among the credentials that stay. The backup's own time is rounded, and from another clock.
     pub newest_credential: UnixTime,
 }
 
@@ -88,7 +88,7 @@ impl MergeReport {
         is_kept
     }
 
-    /// Must be called for each credential of the backup whose creation [`MergeReport::keeps_denial`] may get.
+    /// Must be called for each credential that stays, and whose creation [`MergeReport::keeps_denial`] may get.
     pub fn add_credential(&mut self, created: UnixTime) {
         self.newest_credential = self.newest_credential.max(created);
     }

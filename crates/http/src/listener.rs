@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -104,6 +105,15 @@ impl ListenerOptions {
             closed: Vec::new(),
         }
     }
+}
+
+/// The connections of each listener for which this process may open files.
+static CONNECTIONS_BY_FILES: AtomicUsize = AtomicUsize::new(usize::MAX);
+
+/// Leaves half of the process's `files` to the storage, which faults if it cannot open one. Call it before the listeners start.
+pub fn share_open_files(files: u64, listeners: usize) {
+    let each = usize::try_from(files / 2).unwrap_or(usize::MAX) / listeners.max(1);
+    CONNECTIONS_BY_FILES.store(each.max(1), Ordering::Relaxed);
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -341,7 +351,9 @@ async fn bind_listener(
             head_time: options.head_time.min(options.idle_time),
             head_bytes: limits::HEAD_BYTES,
         },
-        connection_permits: Arc::new(Semaphore::new(options.max_connections)),
+        connection_permits: Arc::new(Semaphore::new(
+            options.max_connections.min(CONNECTIONS_BY_FILES.load(Ordering::Relaxed)),
+        )),
     };
     running.record_certificate_expiry();
     Ok((listener, Arc::new(running)))

@@ -209,6 +209,11 @@ async fn load_server_config(
         };
         TlsError::Content { key, path: path.clone(), reason: explain_tls_error(&error) }
     })?;
+    if certificates.client_cas.is_some() {
+        // A resumed session would skip the check of the client's certificate, which may have expired.
+        config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
     config.alpn_protocols = match http2 {
         true => vec![ALPN_HTTP2.to_vec(), b"http/1.1".to_vec()],
         false => vec![b"http/1.1".to_vec()],

@@ -152,3 +152,14 @@ async fn a_certificate_outside_its_dates_replaces_no_valid_one() {
         assert_eq!(tls.stage().await.is_ok(), is_accepted, "case {number}");
     }
 }
+
+#[tokio::test]
+async fn a_listener_that_verifies_clients_resumes_no_session() {
+    let files = TlsFiles::new();
+    files.write_cert_and_key(1).await;
+    for (client_auth, resumes) in [(ClientAuth::None, true), (ClientAuth::Required(files.path("ca.pem")), false)] {
+        let options = listener::Tls { client_auth, ..files.options() };
+        let loaded = load_server_config(&options, true, &files.runtime.disk, &files.runtime.clock).await.unwrap();
+        assert_eq!(loaded.config.session_storage.can_cache(), resumes);
+    }
+}

@@ -3,6 +3,7 @@
 mod import;
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version};
 use futures_util::future::BoxFuture;
@@ -16,8 +17,7 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_backend::rollback::RecordMerge;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
+use holdfast_backend::rollback::{Denials, RecordClass, RecordClasses, RecordMerge};
 use holdfast_backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams};
 use holdfast_backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields};
 use holdfast_base::limits;
@@ -88,24 +88,48 @@ struct User {
     /// An undo needs it to tell a deleted user from one that its rollback has discarded.
     #[serde(skip_serializing_if = "Option::is_none")]
     created: Option<UnixTime>,
+    /// After a restore, the present password may be older than that of a backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    password_set: Option<UnixTime>,
 }
+
+impl User {
+    fn set_password_hash(&mut self, hash: String, now: UnixTime) {
+        // The clock of the previous leader may have been ahead.
+        let earliest = self.password_set.map_or(now, |before| before.plus(Duration::from_nanos(1)));
+        (self.password_hash, self.password_set) = (hash, Some(now.max(earliest)));
+    }
+}
+
+/// Marks the deletion of a user without [`User::created`], for an undo.
+const DELETED_USERS: &str = "deleted-users/";
 
 /// A rollback brings neither a replaced password nor a deleted user back.
 fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let (past, present) = merge.load::<User>().await?;
-        merge.report.add_credential(past.as_ref().and_then(|past| past.created).unwrap_or_default());
-        match (past, present) {
-            (Some(past), Some(User { password_hash, .. })) => {
+        let Some(past) = past else { return Ok(()) };
+        let created = past.created;
+        match present {
+            Some(User { password_hash, password_set, .. }) => {
                 let is_same = holdfast_base::secret::Secret::from(past.password_hash.as_str())
                     .constant_time_eq(password_hash.as_bytes());
-                if !is_same && merge.keeps_denial(None) {
-                    holdfast_backend::json::put(merge.past, merge.key, &User { password_hash, ..past });
+                if !is_same && password_set >= past.password_set && merge.keeps_denial(None) {
+                    holdfast_backend::json::put(merge.past, merge.key, &User { password_hash, password_set, ..past });
                 }
             }
-            (Some(past), None) if merge.keeps_denial(past.created) => merge.past.delete(merge.key),
-            _ => {}
+            None => {
+                let mark = format!("{DELETED_USERS}{}", &merge.key[User::FOLDER.len()..]);
+                let is_discarded = created.is_none()
+                    && matches!(merge.denials, Denials::Undo { .. })
+                    && merge.present.get(&mark).await?.is_none();
+                if !is_discarded && merge.keeps_denial(created) {
+                    merge.past.delete(merge.key);
+                    return Ok(());
+                }
+            }
         }
+        merge.report.add_credential(created.unwrap_or_default());
         Ok(())
     })
 }
@@ -120,7 +144,7 @@ impl Backend for Userpass {
     }
 
     fn record_classes(&self) -> RecordClasses {
-        &[(<User as roles::Role>::FOLDER, RecordClass::Access(merge_user))]
+        &[(User::FOLDER, RecordClass::Access(merge_user)), (DELETED_USERS, RecordClass::Operations)]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {
@@ -160,13 +184,21 @@ impl Role for User {
         let is_new = found.is_none();
         let mut user = found.unwrap_or_else(|| User { created: Some(call.now), ..User::default() });
         match requested_hash(&mut call).await? {
-            Some(hash) => user.password_hash = hash,
+            Some(hash) => user.set_password_hash(hash, call.now),
             None if is_new => return Err(missing_password_error()),
             None => {}
         }
         user.token.apply_fields_with_legacy_names(request, &OLDER)?;
         roles::put(call.txn, name, &user);
         Ok(Response::empty().into())
+    }
+
+    async fn delete(call: Call<'_>, name: &str) -> Result<()> {
+        if roles::get::<User>(call.txn, name).await?.is_some_and(|user| user.created.is_none()) {
+            call.txn.put(&format!("{DELETED_USERS}{name}"), b"");
+        }
+        call.txn.delete(&roles::storage_key::<User>(name));
+        Ok(())
     }
 }
 
@@ -202,7 +234,7 @@ fn check_hash(hash: &str) -> Result<()> {
 async fn change_password(mut call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
     let mut user = require_user(call.txn, &name).await?;
-    user.password_hash = requested_hash(&mut call).await?.ok_or_else(missing_password_error)?;
+    user.set_password_hash(requested_hash(&mut call).await?.ok_or_else(missing_password_error)?, call.now);
     roles::put(call.txn, &name, &user);
     Ok(Response::empty())
 }

@@ -70,6 +70,9 @@ pub struct MemberHealth {
     pub since: UnixTime,
 }
 
+/// Minimum time without a stored entry after which a member that lacks some is unhealthy.
+const STUCK_TIME: Duration = Duration::from_secs(10);
+
 /// Earlier observations of the members by the active node.
 #[derive(Default)]
 pub(crate) struct HealthHistory(Mutex<TermObservations>);
@@ -90,6 +93,8 @@ struct MemberObservation {
     since: UnixTime,
     /// Boot time since which the member follows the log. A sealed member does so too, and may become a voter.
     follows_since: Option<Duration>,
+    /// The member's last entry, and the boot time since which it has lacked the next one.
+    position: (u64, Duration),
 }
 
 /// Returns the health of all members, observed in the term in which this node is active. If a member has never sent a
@@ -98,7 +103,7 @@ struct MemberObservation {
 pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Vec<MemberHealth> {
     let (own, now, boot) = (node.raft.identity().incarnation(), node.runtime.clock.now(), node.runtime.clock.boot());
     let peers = node.raft.transport().peers();
-    let members = node.raft.members();
+    let (members, (_, last_index, _)) = (node.raft.members(), node.raft.term_and_indexes());
     let mut watched = node.members.health_history.0.lock();
     let term = active_in.unwrap_or(0);
     if watched.term != term {
@@ -120,8 +125,16 @@ pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Ve
         let fitness =
             if id == own { Some(node.raft.transport().fitness()) } else { peer.and_then(|peer| peer.fitness) };
         let unfit = fitness.and_then(unfit_reason).or_else(|| link_fault(node, id).map(|fault| fault.summary()));
+        let index = last_index.saturating_sub(lag.unwrap_or(0));
+        let position = watched.members.get(&id).map(|seen| seen.position);
+        let position = position.filter(|(before, _)| *before == index && index < last_index).unwrap_or((index, boot));
+        // A node with a hanging disk still answers, and lacks few entries in a quiet cluster.
+        let is_stuck = follows && boot.saturating_sub(position.1) > config.last_contact_threshold.max(STUCK_TIME);
+        let unfit = unfit.or(is_stuck.then_some("it does not store new entries"));
         let healthy = follows && unfit.is_none();
-        let seen = watched.members.entry(id).or_insert(MemberObservation { healthy, since: now, follows_since: None });
+        let first = MemberObservation { healthy, since: now, follows_since: None, position };
+        let seen = watched.members.entry(id).or_insert(first);
+        seen.position = position;
         if seen.healthy != healthy {
             (seen.healthy, seen.since) = (healthy, now);
         }

@@ -161,6 +161,17 @@ impl History {
         &self.entries[self.entries.iter().rposition(saves).unwrap_or(self.entries.len())..]
     }
 
+    /// Like [`History::undone_by`] for a backup without a name, such as an uploaded undo file: it has the last state before
+    /// a rollback.
+    pub fn rollbacks_after(&self, origin: &BackupOrigin) -> &[Entry] {
+        let theirs = origin.history().last();
+        let ends_with_backup = |pair: &[Entry]| {
+            (&pair[0].id, &pair[0].cluster_id) == (&theirs.id, &origin.cluster_id)
+                && (pair[1].cause, pair[1].predecessor_end) == (Cause::Rollback, origin.index)
+        };
+        self.entries.windows(2).position(ends_with_backup).map_or(&[], |position| &self.entries[position + 1..])
+    }
+
     /// Returns the id of the cluster that had this data at a time.
     pub fn cluster_at(&self, time: UnixTime) -> Option<&str> {
         let entry = self.entries.iter().rfind(|entry| entry.time <= time).or(self.entries.first());

@@ -110,6 +110,11 @@ impl Raft {
         })
     }
 
+    /// Returns whether the leader does not apply its log, although it restores nothing.
+    pub(crate) fn is_leader_stalled(&self) -> bool {
+        self.leader_problem() == Some(LeaderProblem::NoReads) && self.inner().locks.restoring.try_lock().is_ok()
+    }
+
     pub(crate) fn has_leader_lost_quorum(&self) -> bool {
         plant!("follows-leader-without-quorum", return false);
         self.leader_problem() == Some(LeaderProblem::NoQuorum)

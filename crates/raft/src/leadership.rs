@@ -27,6 +27,9 @@ const TURNS: u64 = 12;
 /// proposals wait.
 const LAG_MAX: u64 = 1000;
 
+/// Number of election timeouts for which the disk of the state may hang. A compaction can delay it for longer than the log.
+const STATE_PATIENCE: u32 = 3;
+
 /// Interval at which the leader checks whether its successor has the whole log.
 const CATCH_UP_POLL: Duration = Duration::from_millis(5);
 
@@ -204,16 +207,22 @@ impl Raft {
     /// node stops.
     pub async fn manage_leadership(self) {
         let timing = self.inner().options.timing;
-        let mut leaderless = Duration::ZERO;
+        let (mut leaderless, mut stalled) = (Duration::ZERO, Duration::ZERO);
         let mut turn = self.election_jitter();
         let stood = LogThrottle::default();
         loop {
             tokio::time::sleep(timing.heartbeat).await;
             let fit = self.inner().fit.load(Ordering::SeqCst);
+            stalled =
+                if self.is_leader() && self.is_leader_stalled() { stalled + timing.heartbeat } else { Duration::ZERO };
             if self.is_leader() {
                 leaderless = Duration::ZERO;
-                let disk_is_well =
-                    !self.is_log_stuck() && self.inner().log.has_space() && !self.transport().has_damaged_snapshot();
+                let is_state_stuck =
+                    stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
+                let disk_is_well = !self.is_log_stuck()
+                    && !is_state_stuck
+                    && self.inner().log.has_space()
+                    && !self.transport().has_damaged_snapshot();
                 // openraft lets a leader continue after its demotion.
                 let votes = self.is_voter();
                 plant!("non-voter-keeps-leading", let votes = true);

@@ -39,12 +39,14 @@ const WITHOUT_RESERVATION: [(u32, &str); 3] = [(0x2fc1_2fc1, "ZFS"), (0x9123_683
 pub(super) fn check_limits(config: &Config, unit: Option<&SystemdUnit>, report: &mut Report) {
     let limit = |name: &str, resource| match unit.and_then(|unit| unit.limit(name)) {
         Some(limit) => ("the service", limit),
+        // The server raises its soft limit of files.
+        None if resource == Resource::Nofile => ("this process", getrlimit(resource).maximum.unwrap_or(u64::MAX)),
         None => ("this process", getrlimit(resource).current.unwrap_or(u64::MAX)),
     };
     match limit("LimitNOFILE", Resource::Nofile) {
         (who, files) if files < OPEN_FILES => report.warning(
             "limits",
-            format!("{who} may open {files} files: connections beyond that are refused"),
+            format!("{who} may open {files} files: connections get only half of them"),
             format!("LimitNOFILE={OPEN_FILES} in the unit, or ulimit -n {OPEN_FILES}"),
         ),
         (who, _) => report.success("limits", format!("{who} may open enough files")),

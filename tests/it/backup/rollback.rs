@@ -446,3 +446,33 @@ fn a_recovery_at_a_time_replaces_a_secret_only_on_request() {
     }
     assert_contains_all(&cluster.run_own_cli(0, "operator rollback -undo=../identity").1, &["no running node has"]);
 }
+
+#[test]
+fn an_undo_keeps_the_later_password() {
+    let cluster = Cluster::start_ready(1);
+    run(&cluster, 0, "auth enable userpass");
+    run(&cluster, 0, "write auth/userpass/users/ann password=leaked");
+    let restore = format!("operator raft snapshot restore {}", save_snapshot(&cluster).display());
+    run(&cluster, 0, "write auth/userpass/users/ann/password password=p");
+    run(&cluster, 0, &restore);
+    run(&cluster, 0, "write auth/userpass/users/ann/policies policies=other");
+    run(&cluster, 0, "operator rollback -undo");
+    assert!(logs_in(&cluster, "ann"));
+}
+
+#[test]
+fn an_uploaded_undo_file_returns_what_two_rollbacks_have_discarded() {
+    let cluster = Cluster::start_ready(1);
+    run(&cluster, 0, "auth enable userpass");
+    let early = cluster.folder.path().join("early.snap");
+    std::fs::rename(save_snapshot(&cluster), &early).expect("a file");
+    run(&cluster, 0, "write auth/userpass/users/ann password=p");
+    let (token, late) = (create_token(&cluster, &json!({ "policies": ["default"] })), save_snapshot(&cluster));
+    for file in [early, late] {
+        run(&cluster, 0, &format!("operator rollback -to={}", file.display()));
+    }
+    let history = cluster.active().get("sys/storage/raft/history", &cluster.root).ok();
+    let first = cluster.nodes[0].data_dir().join(history["data"]["entries"][1]["undo_file"].as_str().expect("a name"));
+    run(&cluster, 0, &format!("operator rollback -to={}", first.display()));
+    assert!(is_accepted(&cluster, &token) && logs_in(&cluster, "ann"));
+}

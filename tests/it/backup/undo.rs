@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::copies::save_snapshot;
+use super::copies::{move_data_aside, restore_at_start, save_snapshot};
 use super::log_archive::BackgroundWriter;
+use super::recovery::run;
 use crate::support::{Cluster, assert_contains_all, poll_until};
 
 /// Restores a file through a node. Returns the output of the command, and the undo file that it names.
@@ -58,4 +59,26 @@ fn the_forced_restore_of_a_foreign_snapshot_leaves_a_way_back() {
     assert_eq!(secret.json()["data"]["data"]["value"], "present");
     assert_contains_all(&node.log(), &["with the data of the cluster", "s ago)"]);
     assert!(!node.log().contains("could not save"), "an empty node has nothing to save");
+}
+
+#[test]
+fn a_forced_restore_seals_if_the_same_term_has_another_key() {
+    let mut cluster = Cluster::start_ready(1);
+    let base = cluster.folder.path().join("base.snap");
+    std::fs::rename(save_snapshot(&cluster), &base).expect("a file");
+    run(&cluster, 0, "operator rotate");
+    assert!(cluster.put(0, "app", "forked"));
+    let fork = save_snapshot(&cluster);
+    move_data_aside(&mut cluster.nodes[0]);
+    restore_at_start(&mut cluster.nodes[0], &base);
+    let unseal = |cluster: &Cluster| {
+        cluster.unseal(&cluster.nodes[0]);
+        poll_until("the node is active", 30, || (cluster.nodes[0].get("sys/health", "").status == 200).then_some(()));
+    };
+    unseal(&cluster);
+    run(&cluster, 0, "operator rotate");
+    assert_contains_all(&restore(&cluster, 0, "-force ", &fork).0, &["only the unseal keys"]);
+    assert_eq!(cluster.nodes[0].get("sys/seal-status", "").ok()["sealed"], true);
+    unseal(&cluster);
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("forked"));
 }

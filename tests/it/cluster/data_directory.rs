@@ -1,5 +1,6 @@
 //! Data directories: their permissions, and damage to their files.
 
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -351,5 +352,36 @@ fn a_second_process_does_not_change_a_directory_in_use() {
         for key in 0..50 {
             assert_eq!(cluster.read(0, &format!("app/{writer}-{key}")).as_deref(), Some("kept"));
         }
+    }
+}
+
+#[test]
+fn a_node_whose_directory_is_deleted_refuses_writes() {
+    let cluster = Cluster::start_ready(1);
+    let node = &cluster.nodes[0];
+    std::fs::remove_dir_all(node.data_dir().join("raft")).expect("a folder");
+    poll_until("the node reports it", 30, || (node.get("sys/health/write", "").status == 503).then_some(()));
+    assert!(node.log().contains("was deleted"), "{}", node.log());
+    assert_eq!(node.http("PUT", "cubbyhole/a", &cluster.root, &serde_json::json!({ "a": 1 })).status, 503);
+}
+
+#[test]
+fn idle_connections_leave_files_for_the_storage() {
+    let mut cluster = Cluster::start_ready(1);
+    cluster.nodes[0].terminate();
+    cluster.nodes[0].file_limit = Some(200);
+    cluster.nodes[0].start();
+    cluster.unseal(&cluster.nodes[0]);
+    poll_until("the node is active", 30, || (cluster.nodes[0].health() == 200).then_some(()));
+    let connect = || std::net::TcpStream::connect(("127.0.0.1", cluster.nodes[0].api)).expect("a connection");
+    let (mut writer, _idle) = (connect(), [(); 250].map(|()| connect()));
+    let body = serde_json::json!({ "value": "x".repeat(250_000) }).to_string();
+    let head = format!("Host: a\r\nX-Vault-Token: {}\r\nContent-Length: {}", cluster.root, body.len());
+    // More than the data that is kept in memory before it is written to a new file.
+    for number in 0..60 {
+        write!(writer, "PUT /v1/cubbyhole/{number} HTTP/1.1\r\n{head}\r\n\r\n{body}").expect("a request");
+        let answer: Vec<String> =
+            BufReader::new(&writer).lines().map_while(|line| line.ok().filter(|line| !line.is_empty())).collect();
+        assert!(answer[0].contains("204"), "{number}: {answer:?}");
     }
 }

@@ -260,8 +260,11 @@ async fn the_records_of_running_requests_count_for_their_owner() {
     add_to_groups(&tree, "a", &entity, 2).await;
     tree.ok(r#"[a] POST sys/policies/acl/own {"policy":"path \"db/*\" { policy = \"sudo\" }"}"#).await;
     tree.ok(r#"[a] POST sys/mounts/db {"type":"database"}"#).await;
-    tree.ok(&format!("[a] POST sys/auth/large {}", json!({ "type": "userpass", "description": "x".repeat(60_000) })))
-        .await;
+    let large =
+        json!({ "type": "userpass", "description": "x".repeat(60_000), "config": { "listing_visibility": "unauth" } });
+    tree.ok(&format!("[a] POST sys/auth/large {large}")).await;
+    let too_long = json!({ "audit_non_hmac_request_keys": names(257) });
+    tree.check(&admin, &format!("[a] POST sys/auth/large/tune {too_long} => 400 256 names")).await;
     // JSON has six bytes for each of these characters.
     let escaped = json!({ "meta": { "a": "\u{1}".repeat(50_000) } });
     let escaped = tree.node.call(Update, "a/auth/token/create", &admin, escaped).await.unwrap().auth.unwrap();
@@ -278,6 +281,7 @@ async fn the_records_of_running_requests_count_for_their_owner() {
     tree.check(&admin, "[a] GET identity/group/name/0 => 429\n[a] GET sys/mounts => 200").await;
     let of_mounts = "[a] GET sys/auth => 429\n[a] GET sys/auth/large => 429\n[a] GET sys/internal/ui/mounts => 429";
     tree.check(&admin, of_mounts).await;
+    tree.check("", "[a] GET sys/internal/ui/mounts => 429").await;
     tree.check(&escaped.client_token, "[a] GET auth/token/lookup-self => 429").await;
     tree.check(&other, "[b] GET sys/mounts => 200").await;
     let operator = administrator(&tree.node, "").await;

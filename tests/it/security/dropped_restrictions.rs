@@ -5,6 +5,7 @@ use holdfast_base::limits::Limits;
 use serde_json::json;
 
 use crate::migrate::servers::DevServer;
+use crate::namespaces::tree::Tree;
 use crate::support::{LocalNode, call};
 
 #[test]
@@ -104,4 +105,24 @@ fn rules_read_a_value_as_the_endpoint_does() {
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[tokio::test]
+async fn empty_values_fail_closed() {
+    let tree = Tree::start().await;
+    let lines = r#"POST sys/mounts/pki {"type":"pki"} => 204
+        POST pki/roles/r {"allow_any_name":true} => 200
+        PATCH pki/roles/r {"allow_any_name":null} => 200 "allow_any_name":false
+        POST sys/auth/jwt {"type":"jwt"} => 204
+        POST auth/jwt/role/r {"role_type":"jwt","user_claim":"sub","bound_audiences":"a","bound_claims":""} => 400 bound_claims
+        POST sys/auth/approle {"type":"approle"} => 204
+        POST auth/approle/role/r {"token_period":"1h"} => 204
+        POST auth/approle/role/r {"token_period":""} => 204
+        GET auth/approle/role/r => 200 "token_period":0"#;
+    tree.check(&tree.root, lines).await;
+    let policy = r#"path "pki/roles/r" { policy = "write" required_parameters = ["allow_ip_sans"]
+        denied_parameters { allow_ip_sans = [true] } }"#;
+    let lines = r#"POST pki/roles/r {"allow_ip_sans":null} => 403
+        POST pki/roles/r {"allow_ip_sans":""} => 200 "allow_ip_sans":false"#;
+    tree.check(&tree.node.token_with_policy("roles", policy).await, lines).await;
 }

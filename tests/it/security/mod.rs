@@ -6,6 +6,7 @@ mod deny_bypass;
 mod dropped_restrictions;
 mod expansion_budgets;
 mod file_modes;
+mod identity_changes;
 mod join_abuse;
 mod marked_secrets;
 mod policy_names;

@@ -24,6 +24,8 @@ pub struct Node {
     pub environment: Vec<(String, String)>,
     /// Limit of the memory for data, in KiB. It must hold from the start, when the allocator reserves its space.
     pub data_limit: Option<u64>,
+    /// Soft and hard limit of open files.
+    pub file_limit: Option<u64>,
     child: Option<Child>,
 }
 
@@ -39,6 +41,7 @@ impl Node {
             ca: None,
             environment: Vec::new(),
             data_limit: None,
+            file_limit: None,
             child: None,
         }
     }
@@ -71,6 +74,7 @@ impl Node {
         // Uses umask 0, so that files are private only if the server itself sets their permissions.
         let mut command = Command::new("sh");
         let limit = self.data_limit.map(|kib| format!("ulimit -d {kib} && ")).unwrap_or_default();
+        let limit = limit + &self.file_limit.map(|files| format!("ulimit -n {files} && ")).unwrap_or_default();
         command.arg("-c").arg(format!("umask 000; {limit}exec \"$0\" \"$@\"")).arg(super::tested_program());
         command
             .env_clear()

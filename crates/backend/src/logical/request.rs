@@ -155,7 +155,8 @@ impl Request {
         }
     }
 
-    /// Returns a boolean field of the body. Also accepts the strings and numbers that Go's `ParseBool` accepts.
+    /// Returns a boolean field of the body. Also accepts the strings and numbers that Go's `ParseBool` accepts. As in
+    /// Vault, an empty string is false.
     ///
     /// # Errors
     /// If the value is of another kind. The error names the field.
@@ -168,7 +169,7 @@ impl Request {
             Some(_) => return Err(super::Error::field(field, "expected a boolean")),
         };
         match holdfast_base::flag::parse(&text) {
-            None if text.is_empty() => Ok(None),
+            None if text.is_empty() => Ok(Some(false)),
             None => Err(super::Error::field(field, "expected a boolean")),
             flag => Ok(flag),
         }
@@ -293,6 +294,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn an_empty_flag_is_false() {
+        let data = Map::from_iter([("deletion_allowed".to_string(), json!(""))]);
+        assert_eq!(Request { data, ..Request::internal("") }.flag("deletion_allowed"), Ok(Some(false)));
+    }
 
     #[test]
     fn pairs_have_several_forms() {

@@ -527,8 +527,10 @@ pub(super) fn expand_rule_paths(
     if !rule.templated {
         return vec![(rule.path.to_string(), Pattern::parse(&rule.path))];
     }
-    let Some(filled) = template::fill(&rule.path, policy.in_templates, value) else { return Vec::new() };
-    let (path, denies) = (lowercase_policy_name(&filled.path), rule.capabilities.has(Capability::Deny));
+    let denies = rule.capabilities.has(Capability::Deny);
+    let fill = if denies { template::fill_with_empty_values } else { template::fill };
+    let Some(filled) = fill(&rule.path, policy.in_templates, value) else { return Vec::new() };
+    let path = lowercase_policy_name(&filled.path);
     let mut paths = Vec::new();
     // A caller with a name such as `*` must not get more rights, and must not escape a rule that denies.
     if (denies || !filled.reaches_further) && !path.contains("+*") {
@@ -536,7 +538,7 @@ pub(super) fn expand_rule_paths(
     }
     // As a wildcard, such a name lowers the priority of the rule. So the rule also denies the name as plain text.
     let plain = |name: &str| value(name).map(|value| value.replace(['*', '+'], "x"));
-    if denies && let Some(shape) = template::fill(&rule.path, policy.in_templates, &plain) {
+    if denies && let Some(shape) = fill(&rule.path, policy.in_templates, &plain) {
         paths.push((path.clone(), Pattern::parse_with_wildcard_mask(&path, &lowercase_policy_name(&shape.path))));
     }
     paths

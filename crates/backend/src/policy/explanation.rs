@@ -220,5 +220,5 @@ fn find_violation(limits: &Parameters, request: &AclRequest<'_>, fields: &[Field
         return Some(reason("limit".to_string()));
     }
     let refused = limits.refused_parameter(request.data, fields).cloned().map(Reason::RefusedParameter);
-    refused.or_else(|| limits.missing_parameter(request.data).cloned().map(Reason::MissingParameter))
+    refused.or_else(|| limits.missing_parameter(request.data, fields).cloned().map(Reason::MissingParameter))
 }

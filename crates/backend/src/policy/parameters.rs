@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::lists::ListRules;
 use super::parameter_values::ValueMatcher;
 use crate::logical::Operation;
-use crate::logical::route::Field;
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::snapshot::{DRY_RUN, FORCE, OVERWRITE, READ_PARAMETER, read_parameter};
 
 /// Names that set the same value, in a row that has several of them. A test of the rows finds missing ones.
@@ -77,7 +77,7 @@ impl Parameters {
         self.permits_wrapping(wrap_ttl)
             && match operation {
                 Operation::Create | Operation::Update | Operation::Patch | Operation::Read => {
-                    self.missing_parameter(data).is_none() && self.refused_parameter(data, fields).is_none()
+                    self.missing_parameter(data, fields).is_none() && self.refused_parameter(data, fields).is_none()
                 }
                 Operation::List | Operation::Scan => {
                     self.lists.permits(data, self.required.contains("limit"))
@@ -106,9 +106,18 @@ impl Parameters {
             && self.max_wrapping_ttl.is_none_or(|max| wrapped.is_some_and(|ttl| ttl <= max))
     }
 
-    pub(super) fn missing_parameter(&self, data: &Map<String, Value>) -> Option<&String> {
+    pub(super) fn missing_parameter(&self, data: &Map<String, Value>, fields: &[Field]) -> Option<&String> {
+        // The endpoint would use its default instead, which the rule on the values has not seen.
+        let is_ignored = |field: &Field, value: &Value| match field.kind {
+            FieldKind::Any => false,
+            FieldKind::Integer | FieldKind::Duration => value.is_null() || value == "",
+            _ => value.is_null(),
+        };
         // Engines compare names exactly: an engine that needs `owner` ignores `OWNER`.
-        self.required.iter().find(|wanted| !data.contains_key(*wanted))
+        self.required.iter().find(|wanted| {
+            data.get(*wanted)
+                .is_none_or(|value| fields.iter().any(|field| field.name == *wanted && is_ignored(field, value)))
+        })
     }
 
     /// Returns the first parameter that is refused, or at which the budget of the check ends.

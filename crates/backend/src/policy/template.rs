@@ -89,12 +89,21 @@ pub struct FilledPath {
 /// Replaces the templates of a path; `None` if one of them has no value. `value` must limit the result, by
 /// [`TemplateBudget::look_up`].
 pub fn fill(path: &str, allowed: AllowedChars, value: &dyn Fn(&str) -> Option<String>) -> Option<FilledPath> {
+    // An empty value would join two parts of the path.
+    fill_with_empty_values(path, allowed, &|name| value(name).filter(|value| !value.is_empty()))
+}
+
+/// Like [`fill`], but a value may be empty. This is for rules that deny, which must not vanish.
+pub(super) fn fill_with_empty_values(
+    path: &str,
+    allowed: AllowedChars,
+    value: &dyn Fn(&str) -> Option<String>,
+) -> Option<FilledPath> {
     let mut filled = FilledPath { path: String::with_capacity(path.len()), reaches_further: false };
     let mut rest = path;
     while let Some((before, behind)) = rest.split_once("{{") {
         let (name, after) = behind.split_once("}}")?;
-        // An empty value would join two parts of the path.
-        let value = value(name.trim()).filter(|value| !value.is_empty())?;
+        let value = value(name.trim())?;
         filled.reaches_further |= !allowed.slashes && value.contains('/');
         filled.reaches_further |= !allowed.wildcards && value.contains(['*', '+']);
         filled.path.push_str(before);

@@ -222,7 +222,7 @@ pub(super) fn new_login(mount: &Mount, mut data: BTreeMap<String, String>) -> Lo
     Login { mount: mount.uuid, accessor: mount.accessor.clone(), data }
 }
 
-fn last_move(mount: &Mount) -> &str {
+pub(super) fn last_move(mount: &Mount) -> &str {
     mount.moved.as_ref().map_or("", |moved| &moved.id)
 }
 

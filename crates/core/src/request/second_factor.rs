@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use crate::Core;
 use crate::request::lockout::{LockoutPolicy, scoped_accessor};
 use crate::request::login::ResolvedLogin;
+use crate::request::revocations::last_move;
 use holdfast_backend::logical::namespace::ROOT;
 use holdfast_backend::logical::{Auth, Error, Request, Response, Result};
 use holdfast_backend::{Login, MountTxn, json as record};
@@ -41,6 +42,9 @@ const SWEPT: usize = 10;
 struct PendingLogin {
     /// UUID of the auth mount.
     mount: [u8; 16],
+    /// Id of the mount's last move. Earlier releases have not stored it.
+    #[serde(default)]
+    last_move: Option<String>,
     path: String,
     entity: String,
     login: Login,
@@ -53,8 +57,13 @@ fn expiry_index_key(until: UnixTime, id: &str) -> String {
     format!("{ENDS}{:012}.{id}", until.seconds())
 }
 
+fn names_mount(enforcement: &Enforcement, mount: &Mount) -> bool {
+    enforcement.auth_method_accessors.contains(&mount.accessor) || enforcement.auth_method_types.contains(&mount.kind)
+}
+
 fn names_entity(enforcement: &Enforcement, entity: &Entity, groups: &[Group]) -> bool {
-    enforcement.identity_entity_ids.contains(&entity.id)
+    // The heir of a merge logs in with the aliases of the other entities.
+    std::iter::once(&entity.id).chain(&entity.merged).any(|id| enforcement.identity_entity_ids.contains(id))
         || groups.iter().any(|group| enforcement.identity_group_ids.contains(&group.id))
 }
 
@@ -167,11 +176,7 @@ impl Core {
             return Ok(None);
         }
         let groups = self.access.entities.groups_in_txn(txn, entity).await?;
-        let holds = |one: &Enforcement| {
-            one.auth_method_accessors.contains(&mount.accessor)
-                || one.auth_method_types.contains(&mount.kind)
-                || names_entity(one, entity, &groups)
-        };
+        let holds = |one: &Enforcement| names_mount(one, mount) || names_entity(one, entity, &groups);
         let wanted: BTreeMap<String, Vec<String>> =
             all.into_iter().filter(|(_, one)| holds(one)).map(|(name, one)| (name, one.mfa_method_ids)).collect();
         if wanted.is_empty() {
@@ -203,7 +208,15 @@ impl Core {
         }
         let (id, until) = (self.runtime.entropy.uuid(), now.plus(PATIENCE));
         let (path, login, entity) = (request.path.clone(), login.clone(), entity.id.clone());
-        let waiting = PendingLogin { mount: mount.uuid, path, entity, login, until, wanted };
+        let waiting = PendingLogin {
+            mount: mount.uuid,
+            last_move: Some(last_move(mount).into()),
+            path,
+            entity,
+            login,
+            until,
+            wanted,
+        };
         record::put(&mut data, &format!("{WAITING}{id}"), &waiting);
         data.put(&expiry_index_key(until, &id), b"");
         let mfa_requirement = Some(requirement_to_json(&id, constraints));
@@ -214,7 +227,7 @@ impl Core {
     }
 
     /// Returns whether an enforcement names the entity or one of its groups. Those of a mount hold for any entity.
-    pub(super) async fn has_own_enforcement(
+    pub(crate) async fn has_own_enforcement(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
@@ -223,6 +236,46 @@ impl Core {
         let all = self.enforcements(unsealed, txn).await?;
         let groups = self.access.entities.groups_in_txn(txn, entity).await?;
         Ok(all.values().any(|one| names_entity(one, entity, &groups)))
+    }
+
+    /// Returns whether an enforcement covers all logins at a mount of the transaction's namespace, if it were there.
+    pub(crate) async fn is_mount_enforced(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        mount: &Mount,
+    ) -> Result<bool> {
+        Ok(self.enforcements(unsealed, txn).await?.values().any(|one| names_mount(one, mount)))
+    }
+
+    /// For each method for which the heir of a merge has no secret, gives it that of the first other entity with one.
+    pub(crate) async fn inherit_mfa_secrets(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        heir: &str,
+        others: &[String],
+    ) -> Result<()> {
+        let (namespace, mut methods) = (self.mounts.namespaces.require(unsealed, txn.namespace()).await?, Vec::new());
+        for (owner, _) in levels_upward(&namespace) {
+            let identity = self.identity_mount(unsealed, owner).await?;
+            methods.extend(MountView::new(txn, identity.namespace, &identity.uuid).list_checked(METHODS).await?);
+        }
+        let identity = self.identity_mount(unsealed, txn.namespace()).await?;
+        let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
+        for method in &methods {
+            if data.get(&secret_key(method, heir)).await?.is_some() {
+                continue;
+            }
+            for other in others {
+                if let Some(secret) = data.get(&secret_key(method, other)).await? {
+                    data.put(&secret_key(method, heir), &secret);
+                    data.delete(&secret_key(method, other));
+                    break;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Serves `sys/mfa/validate`: checks the second factor and creates the token of the login.
@@ -250,8 +303,15 @@ impl Core {
         let mount = self.mounts.mount_by_uuid(unsealed, &waiting.mount).await?.filter(|mount| !mount.disabling);
         let mount =
             mount.filter(|mount| mount.namespace == identity.namespace && waiting.path.starts_with(&mount.path));
+        let mount = mount.filter(|mount| waiting.last_move.as_ref().is_none_or(|id| id == last_move(mount)));
         let mount = mount.ok_or_else(|| Error::invalid("the auth method of this login was disabled or moved"))?;
         let (entity, has_new_entity) = self.resolve_login_entity(unsealed, txn, &mount, &waiting.login).await?;
+        // The code has proved only the entity that the login had at first.
+        if entity.as_ref().is_none_or(|entity| entity.id != waiting.entity) {
+            return Err(Error::Forbidden(
+                "permission denied: the entity of this login has changed; log in again".into(),
+            ));
+        }
         let login = ResolvedLogin { login: waiting.login, path: &waiting.path, entity, has_new_entity };
         self.create_login_token(unsealed, txn, &mount, request, login).await
     }

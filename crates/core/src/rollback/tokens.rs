@@ -26,11 +26,10 @@ impl Merge<'_> {
         while let Some(page) = pages.records().await? {
             for (key, stored) in page {
                 let then = Entry::decode(&key, &self.unsealed.keyring.open(&key, &stored.value)?)?;
-                self.summary.report.add_credential(then.created);
                 let Some(hash) = keys::parse_token(&key).filter(|_| !then.orphaning) else { continue };
-                if self.merge_token(&hash, &then, kept.contains(&hash)).await?
-                    && let Some(prefix) = &cubbyholes
-                {
+                if !self.merge_token(&hash, &then, kept.contains(&hash)).await? {
+                    self.summary.report.add_credential(then.created);
+                } else if let Some(prefix) = &cubbyholes {
                     self.delete_all(&[prefix, cubbyhole::prefix(&hash).trim_end_matches('/').as_bytes()].concat())
                         .await?;
                 }

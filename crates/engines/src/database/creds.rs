@@ -1,5 +1,6 @@
 //! Creates users and changes passwords in databases, and undoes both.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use postgres_protocol::password::scram_sha_256;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use super::config::{self, Connection, RootPassword};
 use super::role::{self, Role, StaticPassword, StaticRole};
@@ -73,6 +75,12 @@ pub(super) struct LeasedUser {
     pub username: String,
     pub revocation: Vec<String>,
     pub renewal: Vec<String>,
+    /// Name of the user's role. Releases up to 0.3.0 do not store it.
+    #[serde(default)]
+    pub role: Option<String>,
+    /// The hosts of MySQL that the creation statements name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<String>,
 }
 
 pub(super) fn to_json<T: Serialize>(of: &T) -> Result<Value> {
@@ -114,6 +122,8 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
         database: role.database,
         revocation: role.revocation,
         renewal: role.renewal,
+        role: Some(name.to_string()),
+        hosts: if kind.protocol == sessions::Protocol::Mysql { mysql::named_hosts(&role.creation) } else { Vec::new() },
     };
     let policy = if role.password_policy.is_empty() { connection.password_policy } else { role.password_policy };
     let password = passwords::generate_offloaded(call.txn, &policy, call.entropy, call.offload).await?;
@@ -451,11 +461,28 @@ impl LeasedUser {
             }
         }
         self.run_statements(outside, &[], |kind| kind.drop_user, "").await?;
+        self.drop_at_other_hosts(outside).await?;
         // The user is removed already, so a failure here needs no retry.
         if let Err(failure) = self.run_statements(outside, &[], |kind| kind.close_sessions, "").await {
             tracing::debug!(?failure, "could not close the sessions of a removed database user");
         }
         Ok(())
+    }
+
+    /// The role's statements stop at their first error, and MySQL's default statement knows only the host `%`.
+    async fn drop_at_other_hosts(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
+        let mut hosts = BTreeSet::from_iter(mysql::named_hosts(&self.revocation));
+        hosts.extend(self.hosts.iter().cloned());
+        hosts.remove("%");
+        if hosts.is_empty() {
+            return Ok(());
+        }
+        let connection = config::load(outside.data, &self.database).await?.connection;
+        if sessions::find_kind(&connection.kind)?.protocol != sessions::Protocol::Mysql {
+            return Ok(());
+        }
+        let statements: Vec<String> = hosts.iter().map(|host| mysql::drop_user_at(host)).collect();
+        Ok(self.run_statements(outside, &statements, |_| "", "").await?)
     }
 
     /// Extends the time until which the user may log in.
@@ -471,7 +498,11 @@ impl LeasedUser {
         usual: fn(&DatabaseKind) -> &'static str,
         until: &str,
     ) -> Result<(), DatabaseError> {
-        let values = [("name", &*self.username), ("username", &*self.username), ("expiration", until)];
+        // The users of one role share an owner, so that a view of one may read the tables of an earlier one.
+        let origin = format!("{}/{}", self.database, self.role.as_ref().unwrap_or(&self.username));
+        let owner = format!("v-owner-{}", hex::encode(&Sha256::digest(origin)[..8]));
+        let mut values = vec![("name", &*self.username), ("username", &*self.username), ("expiration", until)];
+        values.extend(own.is_empty().then_some(("owner", &*owner)));
         sessions::run_statements(outside, &self.database, |kind| {
             statements::fill_statements_or_default(own, usual(kind), &values)
         })

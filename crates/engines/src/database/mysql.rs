@@ -1,6 +1,7 @@
 //! MariaDB and MySQL. `mysql_common` encodes the packets. The drivers cannot use a connection that this server opened,
 //! so the few packets needed are exchanged here (client/server protocol: connection phase, text protocol).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
@@ -420,12 +421,23 @@ fn parse_dsn(url: &str) -> Result<ConnectTarget, String> {
 /// Returns whether the statements create users for hosts other than `%`. The default statement does
 /// not remove these users.
 pub(super) fn has_specific_hosts(statements: &[String]) -> bool {
+    named_hosts(statements).iter().any(|host| host != "%")
+}
+
+pub(super) fn drop_user_at(host: &str) -> String {
+    format!("DROP USER IF EXISTS '{{{{name}}}}'@'{}'", quote(host))
+}
+
+/// Returns the hosts that follow a placeholder in the statements.
+pub(super) fn named_hosts(statements: &[String]) -> Vec<String> {
     let quotes = ['\'', '"', '`'];
     let ends = |c: char| quotes.contains(&c) || c.is_whitespace() || c == ';';
     let statements: Vec<String> = statements.iter().flat_map(|text| decode_statements(text)).collect();
     let behind_names = statements.iter().flat_map(|text| text.split("}}").skip(1));
-    let mut hosts = behind_names.filter_map(|rest| rest.trim_start_matches(quotes).trim_start().strip_prefix('@'));
-    hosts.any(|host| host.trim_start().trim_start_matches(quotes).split(ends).next() != Some("%"))
+    let hosts = behind_names.filter_map(|rest| rest.trim_start_matches(quotes).trim_start().strip_prefix('@'));
+    let hosts: BTreeSet<&str> =
+        hosts.filter_map(|host| host.trim_start().trim_start_matches(quotes).split(ends).next()).collect();
+    hosts.into_iter().map(String::from).collect()
 }
 
 fn serialize_packet(packet: &impl MySerialize) -> Vec<u8> {

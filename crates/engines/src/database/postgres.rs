@@ -22,8 +22,46 @@ use super::statements::fill_login;
 use holdfast_base::runtime::{Pool, Runtime, Stream};
 use holdfast_outbound::{TlsFiles, tls};
 
-/// Default statements. Removing a user also revokes its rights and closes its sessions; its tables go
-/// to the connection's user.
+/// Removes a user with its rights and sessions. Its objects go to `{{owner}}`, a role without rights: a function, view or
+/// index runs its author's code with the rights of its owner. The user may also have overloaded a function of the catalog.
+///
+/// The first transaction stops new sessions. It ends with `END`, because the statements after a `COMMIT` are sent singly.
+const DROP_USER: &str = "BEGIN;
+SET LOCAL search_path = pg_catalog, pg_temp;
+DO $holdfast$ DECLARE who text := '{{name}}'; BEGIN \
+  IF pg_is_in_recovery() THEN RAISE read_only_sql_transaction USING MESSAGE = 'this server is a replica'; END IF; \
+  IF EXISTS (SELECT 1 FROM pg_roles WHERE rolname = who) THEN EXECUTE format('ALTER ROLE %I NOLOGIN', who); END IF; \
+END $holdfast$;
+END;
+SET LOCAL search_path = pg_catalog, pg_temp;
+SET LOCAL statement_timeout = '30s';
+DO $holdfast$ DECLARE who text := '{{name}}'; heir name := '{{owner}}-' || CURRENT_USER; id oid; place name; \
+  is_super bool := (SELECT rolsuper FROM pg_roles WHERE rolname = CURRENT_USER); places name[] := '{}'; BEGIN \
+  SELECT oid INTO id FROM pg_roles WHERE rolname = who; \
+  IF id IS NULL THEN RETURN; END IF; \
+  IF NOT is_super THEN \
+    IF pg_has_role(id, CURRENT_USER, 'MEMBER') THEN EXECUTE format('REVOKE %I FROM %I', CURRENT_USER, who); END IF; \
+    EXECUTE format('GRANT %I TO CURRENT_USER', who); \
+  END IF; \
+  BEGIN PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = who; \
+  EXCEPTION WHEN insufficient_privilege THEN NULL; END; \
+  IF EXISTS (SELECT 1 FROM pg_shdepend WHERE refobjid = id AND deptype = 'o') THEN \
+    IF NOT EXISTS (SELECT 1 FROM pg_roles WHERE rolname = heir) THEN \
+      EXECUTE format('CREATE ROLE %I NOLOGIN', heir); \
+      IF NOT is_super THEN EXECUTE format('GRANT %I TO CURRENT_USER', heir); END IF; \
+    END IF; \
+    places := ARRAY(SELECT nspname FROM pg_namespace WHERE NOT is_super AND nspowner <> id AND nspname !~ '^pg_' \
+      AND has_schema_privilege(oid, 'CREATE WITH GRANT OPTION')); \
+    FOREACH place IN ARRAY places LOOP EXECUTE format('GRANT CREATE ON SCHEMA %I TO %I', place, heir); END LOOP; \
+    EXECUTE format('REASSIGN OWNED BY %I TO %I', who, heir); \
+    FOREACH place IN ARRAY places LOOP EXECUTE format('REVOKE CREATE ON SCHEMA %I FROM %I', place, heir); END LOOP; \
+  END IF; \
+  IF EXISTS (SELECT 1 FROM pg_shdepend WHERE refobjid = id AND classid <> 'pg_auth_members'::regclass) THEN \
+    EXECUTE format('DROP OWNED BY %I', who); \
+  END IF; \
+  EXECUTE format('DROP ROLE %I', who); \
+END $holdfast$";
+
 pub(super) const KIND: DatabaseKind = DatabaseKind {
     name: "postgresql-database-plugin",
     protocol: Protocol::Postgres,
@@ -32,15 +70,7 @@ pub(super) const KIND: DatabaseKind = DatabaseKind {
     username_max: 63,
     renew: r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#,
     set_password: r#"ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"#,
-    drop_user: "DO $holdfast$ DECLARE who text := '{{name}}'; BEGIN \
-                IF EXISTS (SELECT 1 FROM pg_roles WHERE rolname = who) THEN \
-                IF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = CURRENT_USER) THEN \
-                EXECUTE format('GRANT %I TO CURRENT_USER', who); END IF; \
-                BEGIN PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = who; \
-                EXCEPTION WHEN insufficient_privilege THEN NULL; END; \
-                EXECUTE format('REASSIGN OWNED BY %I TO CURRENT_USER', who); \
-                EXECUTE format('DROP OWNED BY %I', who); \
-                EXECUTE format('DROP ROLE %I', who); END IF; END $holdfast$",
+    drop_user: DROP_USER,
     close_sessions: "",
     quote: |text| text.replace('\'', "''"),
     quote_name: |name| name.replace('"', "\"\""),

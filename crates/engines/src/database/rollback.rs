@@ -80,6 +80,8 @@ fn merge_static_role(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
             {
                 Ok(())
             }
+            // The undone rollback has brought a deleted role back, which would go on changing its user's password.
+            (None, Some(_)) if merge.denials.is_from_undone_rollback(merge.revision) => Ok(()),
             (_, Some(_)) => merge.take_present().await,
             (_, None) => Ok(()),
         }

@@ -136,7 +136,8 @@ fn allows_host_or_email(role: &Role, name: &str) -> bool {
     }
     let below = |domain: &str| {
         let is_below = host.strip_suffix(domain).is_some_and(|front| front.ends_with('.') && front.len() > 1);
-        role.allow_subdomains && is_below
+        // Each name that ends with a dot would be below the empty domain.
+        role.allow_subdomains && is_below && !domain.is_empty()
     };
     let local = |domain: &str| host == domain || below(domain);
     if role.allow_localhost && (local("localhost") || local("localdomain")) {
@@ -208,9 +209,11 @@ mod tests {
 
     #[test]
     fn names_are_allowed_by_domain() {
-        let role = Role { allowed_domains: vec!["example.com".into()], allow_subdomains: true, ..Role::default() };
+        let allowed_domains = vec!["example.com".into(), String::new()];
+        let role = Role { allowed_domains, allow_subdomains: true, ..Role::default() };
         for (name, allowed) in [
             ("a.example.com", true),
+            ("bank.test.", false),
             ("A.b.Example.COM", true),
             ("*.example.com", true),
             ("*.a.example.com", true),

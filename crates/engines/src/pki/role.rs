@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::{key_pair, policy, subject};
 use holdfast_backend::Call;
-use holdfast_backend::logical::{Error, Request, Result};
+use holdfast_backend::logical::{Error, Operation, Request, Result};
 use holdfast_backend::policy::template::{self, AllowedChars, TemplateBudget};
 
 /// A role. The fields have the names of the API.
@@ -233,13 +233,23 @@ impl Role {
     }
 }
 
+fn empty_value_like(value: &Value) -> Value {
+    match value {
+        Value::Bool(_) => json!(false),
+        Value::Number(_) => json!(0),
+        Value::String(_) => json!(""),
+        Value::Array(_) => json!([]),
+        other => other.clone(),
+    }
+}
+
 /// Overwrites fields with those of the request, each converted to its existing type.
 pub(super) fn merge_request_fields(fields: &mut Map<String, Value>, request: &Request) -> Result<()> {
     for (name, value) in fields.iter_mut() {
-        if request.data.get(name).is_none_or(Value::is_null) {
-            continue;
-        }
+        let Some(sent) = request.data.get(name) else { continue };
         let given = match value {
+            // In a patch, null removes a value.
+            _ if sent.is_null() => (request.operation == Operation::Patch).then(|| empty_value_like(value)),
             _ if name == policy::FIELD => policy::parse_policies(request)?.map(|policies| json!(policies)),
             _ if TIMES.contains(&name.as_str()) => request.duration(name)?.map(|time| json!(time.as_secs())),
             Value::Bool(_) => request.flag(name)?.map(|flag| json!(flag)),

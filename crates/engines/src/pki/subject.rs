@@ -230,7 +230,11 @@ pub(super) fn requested_validity(
     let warning = (ttl > cut).then(|| {
         format!("TTL \"{}\" is longer than permitted maxTTL \"{}\", so maxTTL is being used", text(ttl), text(cut))
     });
-    Ok((ValidityPeriod { from, to: now.plus(cut).seconds() }, warning))
+    let to = now.plus(cut).seconds();
+    if to < from {
+        return Err(Error::field("not_before", "the certificate would expire before this time"));
+    }
+    Ok((ValidityPeriod { from, to }, warning))
 }
 
 /// Reads a time, in seconds since 1970.

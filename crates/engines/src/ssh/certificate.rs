@@ -228,7 +228,8 @@ fn resolve_options(
 ) -> Result<BTreeMap<String, String>> {
     let Some(asked) = asked.filter(|asked| !asked.is_empty()) else { return Ok(usual.clone()) };
     let listed: Vec<&str> = split_list(list).collect();
-    let fits = |name: &str| listed.is_empty() && empty_allows || listed.contains(&"*") || listed.contains(&name);
+    let is_open = if empty_allows { listed.is_empty() } else { super::role::allows_all(list) };
+    let fits = |name: &str| is_open || listed.contains(&name);
     let refused: Vec<&str> = asked.keys().map(String::as_str).filter(|name| !fits(name)).collect();
     match refused.is_empty() {
         true => Ok(asked),

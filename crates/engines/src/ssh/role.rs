@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::routes::PORT;
 use holdfast_backend::Call;
+use holdfast_backend::fields::check_map_not_blank;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::policy::template::{self, AllowedChars, TemplateBudget};
 use holdfast_base::cidr::Cidr;
@@ -102,7 +103,9 @@ impl Role {
             allowed_extensions: listed("allowed_extensions")?,
             allowed_user_key_lengths: parse_key_lengths(request)?,
             allowed_users_template: flag("allowed_users_template")?,
-            default_critical_options: parse_string_map(request, "default_critical_options")?.unwrap_or_default(),
+            default_critical_options: check_map_not_blank(request, "default_critical_options")
+                .and_then(|field| parse_string_map(request, field))?
+                .unwrap_or_default(),
             default_extensions: parse_string_map(request, "default_extensions")?.unwrap_or_default(),
             default_extensions_template: flag("default_extensions_template")?,
             default_user_template: flag("default_user_template")?,
@@ -162,7 +165,10 @@ impl Role {
         let fits = |value: &String| (commas || !value.contains(',')) && (wildcards || !value.contains('*'));
         let value = |name: &str| budget.look_up(|| (call.identity)(name)).filter(fits);
         let fill = |text: &str| template::fill(text, all, &value).map(|filled| filled.path);
-        let fill_list = |list: &str| list.split(',').filter_map(|text| fill(text.trim())).collect::<Vec<_>>().join(",");
+        // The commas stay, so that no `*` beside a template without a value becomes the whole list.
+        let fill_list = |list: &str| {
+            list.split(',').map(|text| fill(text.trim()).unwrap_or_default()).collect::<Vec<_>>().join(",")
+        };
         if self.allowed_users_template {
             self.allowed_users = fill_list(&self.allowed_users);
         }
@@ -195,17 +201,22 @@ impl Role {
     }
 
     fn lists_user(&self, user: &str) -> bool {
-        let mut listed = split_list(&self.allowed_users);
-        listed.any(|allowed| allowed == "*" || allowed == user)
+        allows_all(&self.allowed_users) || split_list(&self.allowed_users).any(|allowed| allowed == user)
     }
 
     /// Returns whether the role allows a host.
     pub fn allows_host(&self, host: &str) -> bool {
-        split_list(&self.allowed_domains).any(|domain| {
-            let below = host.strip_suffix(domain).is_some_and(|front| front.ends_with('.') && front.len() > 1);
-            domain == "*" || self.allow_bare_domains && host == domain || self.allow_subdomains && below
-        })
+        allows_all(&self.allowed_domains)
+            || split_list(&self.allowed_domains).any(|domain| {
+                let below = host.strip_suffix(domain).is_some_and(|front| front.ends_with('.') && front.len() > 1);
+                self.allow_bare_domains && host == domain || self.allow_subdomains && below
+            })
     }
+}
+
+/// As in Vault, `*` is a wildcard only as the whole list. Otherwise a role would allow more after a move from there.
+pub(super) fn allows_all(list: &str) -> bool {
+    list.trim() == "*"
 }
 
 /// Reads a field with an object of strings.

@@ -301,7 +301,7 @@ const ROLE: &[Field] = &[
         FieldKind::Flag,
         "Whether the value of a template may contain `*`.",
     ),
-    Field::new("allowed_critical_options", FieldKind::List, "Critical options that a client may set."),
+    Field::new("allowed_critical_options", FieldKind::List, "Critical options that a client may set; empty for all."),
     Field::new("allowed_extensions", FieldKind::List, "Extensions that a client may set; `*` for all."),
     Field::new(
         "allowed_user_key_lengths",

@@ -63,6 +63,27 @@ fn the_role_limits_the_principals_of_a_certificate() {
     assert!(error_message(mount.update("sign/open", json!({ "public_key": KEY }))).contains("empty valid principals"));
 }
 
+#[test]
+fn a_star_in_a_list_is_no_wildcard() {
+    let mut mount = TestMount::new(Ssh);
+    mount.update("config/ca", json!({ "key_type": "ed25519" })).expect("an issuer");
+    let mut role = json!({ "key_type": "ca", "allow_user_certificates": true, "allow_host_certificates": true,
+        "allowed_users": "a,*", "allowed_domains": "a,*", "allowed_extensions": "a,*", "allowed_critical_options": "*" });
+    mount.update("roles/r", role.clone()).expect("a role");
+    for mut body in [
+        json!({ "valid_principals": "root" }),
+        json!({ "valid_principals": "b", "cert_type": "host" }),
+        json!({ "valid_principals": "a", "extensions": { "b": "" } }),
+        json!({ "valid_principals": "a", "critical_options": { "force-command": "sh" } }),
+    ] {
+        body["public_key"] = json!(KEY);
+        assert!(mount.update("sign/r", body.clone()).is_err(), "{body}");
+    }
+    mount.update("sign/r", json!({ "public_key": KEY, "valid_principals": "a" })).expect("a certificate");
+    role["default_critical_options"] = json!("");
+    assert!(error_message(mount.update("roles/r", role)).contains("default_critical_options"));
+}
+
 /// Keys by `ssh-keygen -t ecdsa -b 521`, for this test only.
 const ECDSA: [&str; 2] = [
     "-----BEGIN OPENSSH PRIVATE KEY-----\n\

@@ -310,14 +310,17 @@ pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let Some((role, hash)) = merge.key[RECORDS.len()..].split_once('/') else { return Ok(()) };
         let (Some(past), present) = merge.load::<SecretId>().await? else { return Ok(()) };
-        merge.report.add_credential(UnixTime(past.created));
         let is_role_deleted = merge.present.get(&format!("{DELETED_ROLES}{role}")).await?.is_some();
         let place = SecretIdLocation { role, hash: hash.to_string() };
         match present.filter(|present| present.accessor == past.accessor && !is_role_deleted) {
             Some(present) if present.num_uses != past.num_uses => place.insert(merge.past, &present),
-            None if merge.keeps_denial(Some(UnixTime(past.created))) => place.remove(merge.past, &past),
+            None if merge.keeps_denial(Some(UnixTime(past.created))) => {
+                place.remove(merge.past, &past);
+                return Ok(());
+            }
             _ => {}
         }
+        merge.report.add_credential(UnixTime(past.created));
         Ok(())
     })
 }

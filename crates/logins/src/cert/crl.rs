@@ -111,6 +111,8 @@ pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
 pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -> Result<Option<i64>> {
     let lists = crl_store::load_all(call).await?;
     let Some(old) = lists.by_name.get(name) else { return Ok(None) };
+    // A CA may issue two lists within a second.
+    let is_newer = new.crl.begins > old.begins || new.crl.revoked.len() > old.revoked.len();
     // Whoever answers at the URL could otherwise bring back a list without the latest revocations, write one, or keep out
     // all later ones.
     let reason = if new.crl.issuer != old.issuer && !old.is_for_any_ca() {
@@ -119,7 +121,7 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -
         Some("it is older")
     } else if new.crl.begins > call.now.plus(ocsp::SKEW).seconds() {
         Some("it begins in the future")
-    } else if new.crl.begins > old.begins && !is_signed_by_role_ca(call.txn, &new).await? {
+    } else if is_newer && !is_signed_by_role_ca(call.txn, &new).await? {
         Some("no CA certificate of the roles fits its signature")
     } else {
         None
@@ -134,7 +136,7 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -
         return Ok(old.ends);
     }
     plant!("fetched-crl-dropped", return Ok(new.crl.ends));
-    if new.crl.begins > old.begins {
+    if is_newer {
         crl_store::put(call, name, new.der).await?;
     }
     Ok(new.crl.ends)

@@ -7,15 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateRevocationListDer, Der, TrustAnchor};
 use rustls::server::WebPkiClientVerifier;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use x509_parser::prelude::X509Certificate;
 
 use super::CLUSTER_VERSION;
 use super::crl_der::Crl;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{Call, MountTxn, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::TaskLock;
@@ -28,7 +31,7 @@ pub(super) const PARTS: &str = "crl-part/";
 
 /// Storage key of a value that changes with each write of a list. It shows whether the lists in memory are still
 /// current.
-const VERSION: &str = "crl-version";
+pub(super) const VERSION: &str = "crl-version";
 
 /// Maximum number of lists of one mount, since all are read together.
 pub(super) const LISTS_MAX: usize = 100;
@@ -175,6 +178,26 @@ async fn bump_version(call: &mut Call<'_>) -> Result<()> {
     call.txn.get(VERSION).await?;
     call.txn.put(VERSION, call.entropy.uuid().as_bytes());
     Ok(())
+}
+
+/// A rollback keeps the lists of both sides, so its version must be that of neither.
+pub(super) fn merge_version(merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let both = [merge.past.get(VERSION).await?, merge.present.get(VERSION).await?].map(Option::unwrap_or_default);
+        merge.past.put(VERSION, hex::encode(Sha256::digest(both.concat())).as_bytes());
+        Ok(())
+    })
+}
+
+/// Takes a record about a list from the same side as the list.
+pub(super) fn merge_with_list(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let name = merge.key.split_once('/').map_or("", |(_, name)| name);
+        match merge.present.get(&format!("{LISTS}{name}")).await? {
+            Some(_) => merge.take_present().await,
+            None => Ok(()),
+        }
+    })
 }
 
 /// Whether nodes before [`CLUSTER_VERSION`] can use the list. They give it to this verifier, and refuse all logins if the

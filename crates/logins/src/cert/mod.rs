@@ -40,15 +40,15 @@ impl Backend for Cert {
     }
 
     fn record_classes(&self) -> RecordClasses {
-        // The present CRLs have the later revocations.
+        // The present CRLs have the later revocations, and a deleted CRL returns.
         &[
             ("cert/", RecordClass::Data),
             ("config", RecordClass::Data),
-            (crl_store::LISTS, RecordClass::Operations),
-            (crl_store::PARTS, RecordClass::Operations),
-            ("crl-version", RecordClass::Operations),
-            ("crl-source/", RecordClass::Operations),
-            ("crl-fetched/", RecordClass::Operations),
+            (crl_store::LISTS, RecordClass::Outside),
+            (crl_store::PARTS, RecordClass::Outside),
+            (crl_store::VERSION, RecordClass::Mixed(crl_store::merge_version)),
+            ("crl-source/", RecordClass::Mixed(crl_store::merge_with_list)),
+            ("crl-fetched/", RecordClass::Mixed(crl_store::merge_with_list)),
         ]
     }
 

@@ -129,14 +129,27 @@ impl Settings {
 pub(super) fn build_query(role: &Role, shown: &ClientCert<'_>, chain: &[Vec<u8>]) -> Result<Value> {
     let named = shown.ocsp_servers();
     let servers = if role.ocsp.servers_override.is_empty() { &named } else { &role.ocsp.servers_override };
-    let asked = x509_ocsp::Request { req_cert: cert_id(role, chain)?.0, single_request_extensions: None };
+    let (req_cert, issuer) = cert_id(role, chain)?;
+    let asked = x509_ocsp::Request { req_cert, single_request_extensions: None };
     let tbs_request = TbsRequest { request_list: vec![asked], ..TbsRequest::default() };
     let request = OcspRequest { tbs_request, optional_signature: None }.to_der().map_err(encoding_error)?;
     let servers = &servers[..servers.len().min(SERVERS_MAX)];
-    Ok(json!({ "ocsp": servers, "request": STANDARD.encode(request), "all": role.ocsp.query_all_servers }))
+    let (request, issuer) = (STANDARD.encode(request), STANDARD.encode(issuer.to_der().map_err(encoding_error)?));
+    Ok(json!({ "ocsp": servers, "request": request, "issuer": issuer, "settings": role.ocsp }))
 }
 
-/// Asks one service after the other; only until the first answer, unless all services must agree.
+/// Returns whether an answer makes those of further services needless.
+pub(super) fn is_final(question: &Value, answer: &[u8], now: UnixTime) -> bool {
+    let bytes = |name: &str| STANDARD.decode(question[name].as_str()?).ok();
+    let status = || {
+        let settings = Settings::deserialize(&question["settings"]).ok().filter(|all| !all.query_all_servers)?;
+        let id = OcspRequest::from_der(&bytes("request")?).ok()?.tbs_request.request_list.pop()?.req_cert;
+        verify_response(answer, &id, &decode(&bytes("issuer")?).ok()?, &settings, now).ok()
+    };
+    matches!(status(), Some(CertStatus::Good(_) | CertStatus::Revoked(_)))
+}
+
+/// Asks one service after the other; only until one knows the certificate, unless all services must agree.
 pub(super) async fn query_responders(question: &Value, outside: ExternalContext<'_>) -> Result<Value> {
     let request = STANDARD.decode(question["request"].as_str().unwrap_or_default()).unwrap_or_default();
     let http = http_client::client(&outside, None);
@@ -149,7 +162,7 @@ pub(super) async fn query_responders(question: &Value, outside: ExternalContext<
         match answer.unwrap_or_else(late) {
             Ok(answer) if answer.status.is_success() && extract_basic_response(&answer.body).is_some() => {
                 answers.push(STANDARD.encode(&answer.body));
-                if question["all"] != true {
+                if is_final(question, &answer.body, outside.now) {
                     break;
                 }
             }
@@ -226,6 +239,15 @@ fn verify_response(
     let signs = |by: &Certificate| is_signed(&by.tbs_certificate.subject_public_key_info, algorithm, text, signature);
     if !signers.iter().any(signs) {
         return Err("the answer is not signed by the CA");
+    }
+    // A revocation does not end, and `ocsp_fail_open` would admit the client. A service may also use another hash.
+    let is_revocation = |one: &&SingleResponse| {
+        let has_other_hash = one.cert_id.hash_algorithm.oid != id.hash_algorithm.oid;
+        matches!(one.cert_status, CertStatus::Revoked(_))
+            && (is_same_cert_id(&one.cert_id, id) || has_other_hash && one.cert_id.serial_number == id.serial_number)
+    };
+    if let Some(one) = answer.tbs_response_data.responses.iter().find(is_revocation) {
+        return Ok(one.cert_status);
     }
     let one = answer.tbs_response_data.responses.iter().find(|one| is_same_cert_id(&one.cert_id, id));
     let one = one.ok_or("the answer is about another certificate")?;

@@ -91,6 +91,40 @@ fn certificates_of_the_ca_log_in_and_no_others() {
 }
 
 #[test]
+fn the_limits_of_the_trusted_ca_hold() {
+    let changes: [fn(&mut CertificateParams); 5] = [
+        |ca| ca.not_after = date_time_ymd(2020, 1, 1),
+        |ca| ca.not_before = date_time_ymd(2200, 1, 1),
+        |ca| ca.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
+        |ca| ca.key_usages = vec![KeyUsagePurpose::CrlSign],
+        |ca| ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)),
+    ];
+    for (number, change) in changes.into_iter().map(Some).chain([None]).enumerate() {
+        let mut params = authority_params("root");
+        change.inspect(|change| change(&mut params));
+        let root = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let (mut mount, lower) = (mount(&root, json!({})), new_intermediate_ca("lower", 2, &root));
+        let client = client_params("a").signed_by(&KeyPair::generate().unwrap(), &lower).unwrap();
+        mount.client.certificates = Arc::new([client.der().to_vec(), lower.der().to_vec()]);
+        assert_eq!(mount.login("login", json!({})).is_ok(), change.is_none(), "{number}");
+    }
+}
+
+#[test]
+fn an_outdated_ocsp_answer_does_not_hide_the_next_service() {
+    let ca = new_root_ca("ca");
+    let mut mount = mount(&ca, json!({"ocsp_enabled": true, "ocsp_servers_override": "http://a.test,http://b.test"}));
+    let signed = client_params("a").signed_by(&KeyPair::generate().unwrap(), &ca).unwrap();
+    mount.client.certificates = Arc::new([signed.der().to_vec()]);
+    let Ok(Effect::Ask(question)) = mount.run_for_effect(Operation::Update, "login", json!({})) else { panic!() };
+    for (age, is_final) in [(60, true), (7200, false)] {
+        let answer = ocsp_response(&ca, &question, CertStatus::good(), age, mount.now);
+        let answer = STANDARD.decode(answer["answers"][0].as_str().unwrap()).unwrap();
+        assert_eq!(ocsp::is_final(&question, &answer, mount.now), is_final);
+    }
+}
+
+#[test]
 fn a_role_limits_organizations_and_takes_the_oldest_name_of_the_ttl() {
     let ca = new_root_ca("ca");
     let mut mount = mount(&ca, json!({"allowed_organizations": "Shop*", "lease": 60}));
@@ -213,6 +247,7 @@ async fn a_list_with_a_url_is_fetched_again() {
         (200, build_crl(&new_root_ca("ca"), &[13], 2023, 2033), false),
         // With this list, no later one would count for years.
         (200, build_crl(&ca, &[12, 13], 2030, 2033), false),
+        (200, build_crl(&ca, &[12], 2023, 2033), false),
         (200, newer, true),
         // A list from before the revocation, which somebody on the way could bring back.
         (200, build_crl(&ca, &[12], 2022, 2023), true),
@@ -515,6 +550,7 @@ fn the_ocsp_service_is_asked_at_each_login_and_renewal() {
     for (reply, reason) in [
         (ocsp_response(&ca, &question, CertStatus::good(), 60, now), ""),
         (ocsp_response(&ca, &question, revoked(), 60, now), "is revoked"),
+        (ocsp_response(&ca, &question, revoked(), 7200, now), "is revoked"),
         (ocsp_response(&ca, &question, CertStatus::unknown(), 60, now), "does not know"),
         (ocsp_response(&ca, &question, CertStatus::good(), 7200, now), "outdated"),
         (ocsp_response(&new_root_ca("ca"), &question, CertStatus::good(), 60, now), "not signed"),

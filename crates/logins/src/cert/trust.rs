@@ -1,14 +1,13 @@
 //! Whether a role trusts a certificate: a CA of the role signed it, or the role names the certificate itself.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, UnixTime as Moment};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime as Moment};
 use sha2::{Digest, Sha256};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::client_cert::ClientCert;
@@ -23,14 +22,20 @@ use holdfast_base::x509::{accept_version1, as_version3};
 /// Maximum number of verifiers in memory.
 const KEPT_MAX: usize = 64;
 
+static ALGORITHMS: LazyLock<&[&dyn SignatureVerificationAlgorithm]> = LazyLock::new(|| {
+    accept_version1(rustls::crypto::aws_lc_rs::default_provider()).signature_verification_algorithms.all
+});
+
 /// The certificates of a role, ready to verify others. The verifier gets no revocation lists, because it would ask only
 /// one list for each CA, and none about the trusted CAs. Instead, it never gets a revoked certificate.
 struct TrustStore {
     /// Version of the revocation lists by which revoked certificates were left out.
     lists: String,
     trusted: Vec<CertificateDer<'static>>,
-    /// Verifies certificates of the trusted CAs; `None` if no trusted certificate is a CA.
-    authority: Option<Arc<dyn ClientCertVerifier>>,
+    /// The trusted CAs. An anchor has only the name, the key and the name constraints of its certificate.
+    anchors: Vec<TrustAnchor<'static>>,
+    /// For each anchor, its position in `trusted`.
+    positions: Vec<usize>,
 }
 
 /// # Errors
@@ -42,6 +47,10 @@ pub(super) fn check_pem(pem: &str) -> Result<()> {
 /// Whether a certificate belongs to a CA. Certificates of version 1 do not say it.
 fn is_ca(read: &X509Certificate<'_>) -> bool {
     read.is_ca() || read.version().0 == 0 && read.subject().as_raw() == read.issuer().as_raw()
+}
+
+fn is_valid_at(read: &X509Certificate<'_>, now: UnixTime) -> bool {
+    (read.validity().not_before.timestamp()..=read.validity().not_after.timestamp()).contains(&now.seconds())
 }
 
 /// Whether a CA in `pem` signed a list; `None` if no CA there has the name of the list's `issuer`.
@@ -117,24 +126,44 @@ impl TrustStore {
         let all: Option<Vec<X509Certificate<'_>>> =
             given.iter().map(|der| Some(X509Certificate::from_der(der).ok()?.1)).collect();
         let all = all.ok_or_else(|| unfit("failed to parse certificate".into()))?;
-        let (mut trusted, mut roots) = (Vec::new(), RootCertStore::empty());
+        let (mut trusted, mut roots, mut positions) = (Vec::new(), RootCertStore::empty(), Vec::new());
         for ((der, read), _) in
             given.iter().zip(&all).zip(revocation_flags(&all, lists)).filter(|(_, is_revoked)| !is_revoked)
         {
-            trusted.push(der.clone());
             if is_ca(read) {
                 roots.add(der.clone()).map_err(|error| unfit(error.to_string()))?;
+                positions.push(trusted.len());
+            }
+            trusted.push(der.clone());
+        }
+        Ok(TrustStore { lists: lists.version.clone(), trusted, anchors: roots.roots, positions })
+    }
+
+    /// Checks what Web PKI leaves out: the limits of the trusted CA, and the key usage of each CA.
+    fn check_path(&self, path: &VerifiedPath<'_>, now: UnixTime) -> Result<(), webpki::Error> {
+        let may_sign = |ca: &X509Certificate<'_>| {
+            ca.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+        };
+        let mut length = 0;
+        for ca in path.intermediate_certificates() {
+            match X509Certificate::from_der(&ca.der()) {
+                Ok((_, ca)) if may_sign(&ca) => length += u32::from(ca.subject().as_raw() != ca.issuer().as_raw()),
+                _ => return Err(webpki::Error::UnknownIssuer),
             }
         }
-        let authority = match roots.is_empty() {
-            true => None,
-            false => {
-                let provider = Arc::new(accept_version1(rustls::crypto::aws_lc_rs::default_provider()));
-                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-                Some(verifier.map_err(|error| unfit(error.to_string()))?)
-            }
+        let allows_path = |ca: &X509Certificate<'_>| {
+            let length_max = ca.basic_constraints().ok().flatten().and_then(|basic| basic.value.path_len_constraint);
+            let usage = ca.extended_key_usage().ok().flatten();
+            is_valid_at(ca, now)
+                && may_sign(ca)
+                && length_max.is_none_or(|most| length <= most)
+                && usage.is_none_or(|usage| usage.value.client_auth || usage.value.any)
         };
-        Ok(TrustStore { lists: lists.version.clone(), trusted, authority })
+        // A renewed CA has the same anchor as its old certificate.
+        let mut candidates = self.anchors.iter().zip(&self.positions).filter(|(anchor, _)| *anchor == path.anchor());
+        let is_allowed = candidates
+            .any(|(_, at)| X509Certificate::from_der(&self.trusted[*at]).is_ok_and(|(_, ca)| allows_path(&ca)));
+        if is_allowed { Ok(()) } else { Err(webpki::Error::UnknownIssuer) }
     }
 
     fn trusts(&self, lists: &CrlSet, shown: &ClientCert<'_>, chain: &[Vec<u8>], now: UnixTime) -> bool {
@@ -143,15 +172,24 @@ impl TrustStore {
             return false;
         }
         if self.trusted.iter().any(|trusted| **trusted == *shown.der) {
-            let validity = shown.parsed.validity();
-            let seconds = now.seconds();
-            return validity.not_before.timestamp() <= seconds && seconds <= validity.not_after.timestamp();
+            return is_valid_at(&shown.parsed, now);
         }
-        let Some(authority) = &self.authority else { return false };
         let is_usable = |der: &&Vec<u8>| X509Certificate::from_der(der).is_ok_and(|(_, read)| !lists.is_revoked(&read));
         let others: Vec<CertificateDer<'_>> =
             chain.iter().skip(1).filter(is_usable).map(|der| CertificateDer::from(&der[..])).collect();
-        let now = Moment::since_unix_epoch(Duration::from_secs(now.seconds().max(0).unsigned_abs()));
-        authority.verify_client_cert(&as_version3(shown.der), &others, now).is_ok()
+        let moment = Moment::since_unix_epoch(Duration::from_secs(now.seconds().max(0).unsigned_abs()));
+        let (own, check) = (as_version3(shown.der), |path: &VerifiedPath<'_>| self.check_path(path, now));
+        EndEntityCert::try_from(&own).is_ok_and(|own| {
+            own.verify_for_usage(
+                *ALGORITHMS,
+                &self.anchors,
+                &others,
+                moment,
+                KeyUsage::client_auth(),
+                None,
+                Some(&check),
+            )
+            .is_ok()
+        })
     }
 }

@@ -300,7 +300,8 @@ pub(crate) async fn fetch_json(http: &Http, url: &str) -> Result<Value> {
             false => Error::invalid(reason),
         });
     }
-    serde_json::from_slice(&answer.body).map_err(|_| Error::invalid(format!("{url} returned no JSON")))
+    // A proxy may answer an outage with a page and status 200.
+    serde_json::from_slice(&answer.body).map_err(|_| Error::Unavailable(format!("{url} returned no JSON")))
 }
 
 /// Whether a service with this answer is away or busy, so that a later attempt may succeed.

@@ -1,6 +1,7 @@
 //! The login of `ldap`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -13,12 +14,18 @@ use crate::cloud_api::{attach_question, current_reply};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Alias, Call, Effect, ExternalContext, Login, MountTxn, RenewalLimits, fields};
 use holdfast_base::limits;
+use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 
 /// Names of the values that a token remembers for its renewals. The password is among them only if there is no `binddn`
 /// to ask the directory with.
 pub(super) const USERNAME: &str = "username";
 pub(super) const PASSWORD: &str = "password";
+/// Time of the login, in seconds since 1970.
+const SINCE: &str = "since";
+
+/// The directory's clock may be ahead, and users log in right after a change of their password.
+const SKEW: Duration = Duration::from_secs(60);
 
 /// The attribute of Active Directory with the properties of an account, and the bit of a disabled account.
 const ACCOUNT_CONTROL: &str = "userAccountControl";
@@ -78,6 +85,8 @@ pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     let mut remembered = BTreeMap::from([(USERNAME.to_string(), name.clone())]);
     if config.binddn.is_empty() {
         remembered.insert(PASSWORD.into(), password);
+    } else {
+        remembered.insert(SINCE.into(), call.now.seconds().to_string());
     }
     let login = build_login(call.txn, config, &name, answer).await?;
     Ok(Effect::Login(Box::new(Login { tried: Some(tried), remembered, ..login })))
@@ -101,7 +110,8 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
     let name = name.ok_or_else(|| {
         Error::invalid("cannot ask the LDAP directory about the owner of this token any more: log in again")
     })?;
-    let question = build_query(&config, name, password.map(String::as_str));
+    let mut question = build_query(&config, name, password.map(String::as_str));
+    question[SINCE] = json!(remembered.get(SINCE).and_then(|seconds| seconds.parse::<u32>().ok()));
     let Some(reply) = current_reply(call.told, &question) else {
         return Ok(RenewalLimits::with_question(question));
     };
@@ -147,15 +157,18 @@ pub(super) async fn query_directory(question: &Value, outside: ExternalContext<'
         |error: serde_json::Error| Error::Internal(format!("cannot read the question to the LDAP directory: {error}"));
     let config: Config = serde_json::from_value(question["config"].clone()).map_err(unread)?;
     let name = question["username"].as_str().unwrap_or_default();
-    let answer = check_user(&config, name, question["password"].as_str(), outside).await?;
+    let since = question[SINCE].as_u64().map(|seconds| UnixTime(0).plus(Duration::from_secs(seconds)));
+    let answer = check_user(&config, name, question["password"].as_str(), since, outside).await?;
     Ok(attach_question(serde_json::to_value(answer).map_err(unread)?, question))
 }
 
-/// Without a password, which needs a `binddn`, the user only has to exist and be neither disabled nor locked.
+/// Without a password, which needs a `binddn`, the user only has to exist and be neither disabled nor locked. Account and
+/// password must also be those of the login at `since`.
 async fn check_user(
     config: &Config,
     username: &str,
     password: Option<&str>,
+    since: Option<UnixTime>,
     outside: ExternalContext<'_>,
 ) -> Result<UserLookup> {
     let mut directory = LdapConnection::connect(outside.runtime, config).await?;
@@ -185,7 +198,10 @@ async fn check_user(
     let holds = match password {
         // A directory may treat an empty name with any password as an anonymous login.
         Some(password) => !dn.is_empty() && directory.bind(&dn, password).await?,
-        None => user.is_some() && !is_account_blocked(&mut directory, &search, dereference).await?,
+        None => {
+            let ended = ended_account_filter(outside.now, since);
+            user.is_some() && !is_account_blocked(&mut directory, &search, &ended, dereference).await?
+        }
     };
     if !holds {
         return Ok(UserLookup { found, ..UserLookup::default() });
@@ -251,21 +267,45 @@ fn build_user_filter(config: &Config, username: &str, by_search: bool) -> Result
     })
 }
 
+/// Finds accounts that are locked or expired, or whose entry or password is younger than the login at `since`. It names the
+/// attributes of OpenLDAP, 389 Directory Server, FreeIPA and Active Directory; an unknown one matches nothing.
+fn ended_account_filter(now: UnixTime, since: Option<UnixTime>) -> String {
+    let generalized = |time: UnixTime| format!("{}.0Z", &time.file_stamp().replace('-', "")[..14]);
+    // Tenths of microseconds since 1601.
+    let windows = |time: UnixTime| (time.seconds() + 11_644_473_600) * 10_000_000;
+    let mut filter = format!("(|{LOCKED}(nsAccountLock=TRUE)(&(accountExpires>=1)(accountExpires<={}))", windows(now));
+    filter.extend(["pwdEndTime", "krbPrincipalExpiration"].map(|name| format!("({name}<={})", generalized(now))));
+    if let Some(later) = since.map(|since| since.plus(SKEW)) {
+        let names = ["createTimestamp", "whenCreated", "pwdChangedTime", "krbLastPwdChange"];
+        filter.extend(names.map(|name| format!("({name}>={})", generalized(later))));
+        filter.extend([format!("(pwdLastSet>={})", windows(later))]);
+    }
+    filter + ")"
+}
+
 /// Whether the account is disabled or locked. With a password this check is not needed, since the login fails.
-async fn is_account_blocked(directory: &mut LdapConnection, user: &Search<'_>, dereference: u32) -> Result<bool> {
+async fn is_account_blocked(
+    directory: &mut LdapConnection,
+    user: &Search<'_>,
+    ended: &str,
+    dereference: u32,
+) -> Result<bool> {
     let search = Search { base: user.base, filter: user.filter, attribute: ACCOUNT_CONTROL };
     let found = directory.search(&search, dereference).await?;
     let mut controls = found.iter().flat_map(|user| &user.values).filter_map(|value| value.parse::<u32>().ok());
     if controls.any(|control| control & DISABLED != 0) {
         return Ok(true);
     }
-    let filter = format!("(&{}{LOCKED})", user.filter);
-    let search = Search { base: user.base, filter: &filter, attribute: NO_ATTRIBUTES };
-    match directory.search(&search, dereference).await {
-        // Some directories refuse filters with attributes that they do not know, or that this user may not read.
-        Err(Error::Invalid(_) | Error::Forbidden(_)) => Ok(false),
-        locked => Ok(!locked?.is_empty()),
+    for condition in [ended, LOCKED] {
+        let filter = format!("(&{}{condition})", user.filter);
+        let search = Search { base: user.base, filter: &filter, attribute: NO_ATTRIBUTES };
+        match directory.search(&search, dereference).await {
+            // Some directories refuse filters with attributes that they do not know, or that this user may not read.
+            Err(Error::Invalid(_) | Error::Forbidden(_)) => {}
+            found => return Ok(!found?.is_empty()),
+        }
     }
+    Ok(false)
 }
 
 async fn search_groups(

@@ -4,6 +4,7 @@
 //! secret fields. A hash is an HMAC with the device's own salt, so that equal values have equal hashes within one log.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use aws_lc_rs::hmac;
 use serde_json::{Map, Value};
@@ -73,11 +74,11 @@ impl Redactor {
     /// Appends an object as JSON. Strings in the fields named in `plain` stay readable. With `is_secret`, all other
     /// fields are treated like [`SECRET_FIELDS`].
     pub(super) fn write_data(&self, out: &mut Vec<u8>, data: &Map<String, Value>, is_secret: bool, plain: &[String]) {
-        if self.raw { write_json(out, data) } else { self.write_object(out, data, is_secret, plain) }
+        if self.raw { write_json(out, data) } else { self.write_object(out, data, is_secret, &to_set(plain)) }
     }
 
     /// `is_secret` says whether the object is within a field of [`SECRET_FIELDS`].
-    fn write_object(&self, out: &mut Vec<u8>, data: &Map<String, Value>, is_secret: bool, plain: &[String]) {
+    fn write_object(&self, out: &mut Vec<u8>, data: &Map<String, Value>, is_secret: bool, plain: &BTreeSet<&str>) {
         out.push(b'{');
         for (index, (name, value)) in data.iter().enumerate() {
             if index > 0 {
@@ -86,12 +87,12 @@ impl Redactor {
             write_json(out, name);
             out.push(b':');
             let is_secret = is_secret || !value.is_string() && SECRET_FIELDS.contains(&name.as_str());
-            self.write_value(out, value, plain.iter().any(|known| known == name), is_secret, plain);
+            self.write_value(out, value, plain.contains(name.as_str()), is_secret, plain);
         }
         out.push(b'}');
     }
 
-    fn write_value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, is_secret: bool, plain: &[String]) {
+    fn write_value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, is_secret: bool, plain: &BTreeSet<&str>) {
         plant!("audit-in-the-clear" if value.is_string(), let is_plain = true);
         match value {
             Value::String(text) if !is_plain => self.write_secret(out, text),
@@ -117,7 +118,8 @@ impl Redactor {
             return out.extend_from_slice(data);
         }
         let (start, scope) = (out.len(), FieldScope { is_plain: false, is_secret, depth: 0 });
-        let rest = std::str::from_utf8(data).ok().and_then(|text| self.write_value_text(out, text, scope, plain));
+        let rest =
+            std::str::from_utf8(data).ok().and_then(|text| self.write_value_text(out, text, scope, &to_set(plain)));
         if rest != Some("") {
             // Text in another form must neither reveal a secret nor break the entry.
             out.truncate(start);
@@ -131,7 +133,7 @@ impl Redactor {
         out: &mut Vec<u8>,
         text: &'a str,
         scope: FieldScope,
-        plain: &[String],
+        plain: &BTreeSet<&str>,
     ) -> Option<&'a str> {
         let (literal, rest) = match text.as_bytes().first()? {
             b'{' => return self.write_items_text(out, text, *b"{}", scope, plain),
@@ -155,7 +157,7 @@ impl Redactor {
         text: &'a str,
         [open, close]: [u8; 2],
         outer: FieldScope,
-        plain: &[String],
+        plain: &BTreeSet<&str>,
     ) -> Option<&'a str> {
         let mut scope = FieldScope { depth: outer.depth.checked_add(1)?, ..outer };
         let mut rest = text.strip_prefix(char::from(open))?;
@@ -168,7 +170,7 @@ impl Redactor {
                 rest = after.strip_prefix(':')?;
                 out.extend_from_slice(literal.as_bytes());
                 out.push(b':');
-                scope.is_plain = plain.iter().any(|known| *known == name);
+                scope.is_plain = plain.contains(&*name);
                 scope.is_secret = outer.is_secret || !rest.starts_with('"') && SECRET_FIELDS.contains(&&*name);
             }
             rest = self.write_value_text(out, rest, scope, plain)?;
@@ -361,6 +363,11 @@ pub const SECRET_FIELDS: &[&str] = &[
 ];
 
 const TOKENS: [&str; 3] = ["hvs.", "hvb.", "hvr."];
+
+/// A client chooses both the fields and these names, so no field may search the whole list.
+fn to_set(names: &[String]) -> BTreeSet<&str> {
+    names.iter().map(String::as_str).collect()
+}
 
 #[cfg(test)]
 mod tests {

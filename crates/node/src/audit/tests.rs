@@ -284,6 +284,39 @@ async fn the_only_device_is_retried_often_while_it_hangs() {
     assert!(began.elapsed() < Duration::from_secs(12));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_receiver_that_closes_each_connection_accepts_no_entry() {
+    let world = make_fixture();
+    world.broker.set_devices(vec![device_spec("proxy/", "socket", &[("address", "elk:9200")])]);
+    let connected = Arc::clone(&world.connected);
+    tokio::spawn(async move {
+        loop {
+            connected.lock().clear();
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    wait_until(|| !world.broker.can_audit()).await;
+    assert!(log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.is_err());
+}
+
+#[tokio::test]
+async fn writes_that_end_too_late_are_no_recovery() {
+    let world = make_fixture();
+    world.broker.set_devices(vec![file_device("file/", &[("write_timeout", "500ms")])]);
+    let write = async || log(&world.broker, &request(json!({})), Ok(&Response::empty())).await;
+    write().await.unwrap();
+    for (lines, is_able) in [(3, true), (4, false)] {
+        let hanging = world.disk.hung.write().await;
+        world.broker.reopen();
+        write().await.unwrap_err();
+        drop(hanging);
+        wait_until(|| world.lines().len() == lines && world.broker.can_audit() == is_able).await;
+    }
+    // Nobody waits for this entry, but it is written in time.
+    write().await.unwrap_err();
+    wait_until(|| world.broker.can_audit()).await;
+}
+
 #[tokio::test]
 async fn a_device_with_a_full_queue_counts_each_lost_entry_once() {
     let world = make_fixture();

@@ -76,7 +76,7 @@ impl EntityCache {
                     direct.push(group.clone());
                 }
             }
-            let groups = self.load_groups(unsealed, &mut txn, direct, bytes_left).await?;
+            let groups = self.load_groups(unsealed, &mut txn, direct, None, bytes_left).await?;
             if !groups.is_empty() {
                 let policies = normalize_list(groups.iter().flat_map(|group| &group.record.policies));
                 levels.push(LowerGroups { namespace, path: record.path.clone(), groups, policies });

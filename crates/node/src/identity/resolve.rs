@@ -67,6 +67,30 @@ fn too_many_groups(limit: usize) -> Error {
     Error::Forbidden(format!("permission denied: the entity is in more than {limit} groups"))
 }
 
+/// Returns whether the entity's record may still name the group. Only a login at the mount of its alias ends the membership
+/// in an external group, so a membership that no login can end has ended already.
+fn keeps_member(group: &Group, entity: &Entity) -> bool {
+    !group.external || group.alias.as_ref().is_some_and(|alias| entity.alias_at(&alias.mount_accessor).is_some())
+}
+
+/// Returns these groups and all groups that contain them, as the transaction sees them.
+pub async fn groups_with_ancestors(txn: &mut BarrierTxn, direct: Vec<String>) -> Result<Vec<Group>> {
+    let (mut seen, mut next) = (BTreeSet::new(), direct);
+    let mut groups = Vec::new();
+    while let Some(id) = next.pop() {
+        if seen.insert(id.clone())
+            && let Some(group) = store::group(txn, &id).await?
+        {
+            if groups.len() == limits::GROUPS_OF_AN_ENTITY {
+                return Err(too_many_groups(limits::GROUPS_OF_AN_ENTITY));
+            }
+            next.extend(group.parents.iter().cloned());
+            groups.push(group);
+        }
+    }
+    Ok(groups)
+}
+
 impl EntityCache {
     /// Returns the entity of a login, and creates it at the first login. Its external groups become those that the auth
     /// method reports. Only a new alias gets the custom metadata, which operators may change later.
@@ -140,7 +164,7 @@ impl EntityCache {
         for id in &entity.groups {
             let group = store::group(txn, id).await?;
             let is_of_the_mount = |group: &Group| group.alias.as_ref().is_some_and(|at| at.mount_accessor == accessor);
-            if group.is_some_and(|group| !(group.external && is_of_the_mount(&group))) {
+            if group.is_some_and(|group| keeps_member(&group, entity) && !(group.external && is_of_the_mount(&group))) {
                 groups.push(id.clone());
             }
         }
@@ -163,20 +187,12 @@ impl EntityCache {
 
     /// Returns all groups of an entity that this transaction may have created or changed.
     pub async fn groups_in_txn(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<Group>> {
-        let (mut seen, mut next) = (BTreeSet::new(), entity.groups.clone());
-        let mut groups = Vec::new();
-        while let Some(id) = next.pop() {
-            if seen.insert(id.clone())
-                && let Some(group) = store::group(txn, &id).await?
-            {
-                if groups.len() == limits::GROUPS_OF_AN_ENTITY {
-                    return Err(too_many_groups(limits::GROUPS_OF_AN_ENTITY));
-                }
-                next.extend(group.parents.iter().cloned());
-                groups.push(group);
-            }
+        let mut direct = Vec::new();
+        for id in &entity.groups {
+            let group = store::group(txn, id).await?;
+            direct.extend(group.filter(|group| keeps_member(group, entity)).map(|group| group.id));
         }
-        Ok(groups)
+        groups_with_ancestors(txn, direct).await
     }
 
     /// Returns the policies of such an entity, for the response to a login.
@@ -195,29 +211,36 @@ impl EntityCache {
         entity: &str,
     ) -> Result<Option<Identity>> {
         let Some(found) = enabled_entity(self, unsealed, txn, entity).await? else { return Ok(None) };
-        let groups = self.load_groups(unsealed, txn, found.record.groups.clone(), &mut None).await?;
+        let groups =
+            self.load_groups(unsealed, txn, found.record.groups.clone(), Some(&found.record), &mut None).await?;
         let of_groups = groups.iter().flat_map(|group| &group.record.policies);
         let policies = normalize_list(found.record.policies.iter().chain(of_groups));
         Ok(Some(Identity { policies, entity: Some(found), groups }))
     }
 
-    /// Returns these groups and all groups that contain them. The records join the read set.
+    /// Returns these groups and all groups that contain them. `member` is the entity whose record names them, if one does.
+    /// The records join the read set.
     pub(super) async fn load_groups(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         direct: Vec<String>,
+        member: Option<&Entity>,
         bytes_left: &mut Option<usize>,
     ) -> Result<Vec<VersionedRecord<Group>>> {
         let (state, keyring) = (self.state.replicated(), &unsealed.keyring);
-        let (mut seen, mut next) = (BTreeSet::new(), direct);
+        let (mut seen, mut direct, mut parents) = (BTreeSet::new(), direct, Vec::new());
         let mut groups = Vec::new();
-        while let Some(id) = next.pop() {
-            if !seen.insert(id.clone()) {
+        while let Some((id, member)) = parents.pop().map(|id| (id, None)).or_else(|| Some((direct.pop()?, member))) {
+            if seen.contains(&id) {
                 continue;
             }
             let key = store::group_key(&id);
             if let Some(found) = self.groups.get_in(state, keyring, txn.namespace(), &key).await? {
+                txn.expect_revision(&key, found.revision);
+                if member.is_some_and(|entity| !keeps_member(&found.record, entity)) {
+                    continue;
+                }
                 if groups.len() == limits::GROUPS_OF_AN_ENTITY {
                     return Err(too_many_groups(limits::GROUPS_OF_AN_ENTITY));
                 }
@@ -225,10 +248,10 @@ impl EntityCache {
                     let too_large = || Error::Forbidden("the groups of the entity are too large".into());
                     *left = left.checked_sub(found.record.size_in_memory()).ok_or_else(too_large)?;
                 }
-                txn.expect_revision(&key, found.revision);
-                next.extend(found.record.parents.iter().cloned());
+                parents.extend(found.record.parents.iter().cloned());
                 groups.push(found);
             }
+            seen.insert(id);
         }
         Ok(groups)
     }

@@ -5,6 +5,7 @@
 
 pub mod commit;
 pub mod conflicts;
+mod keyring_check;
 pub mod policies;
 pub mod reader;
 pub mod settings;
@@ -13,7 +14,10 @@ pub mod testing;
 mod unsealed;
 pub mod views;
 
+use std::sync::Arc;
+
 use holdfast_base::runtime::Runtime;
+use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metrics;
 use holdfast_raft::Raft;
 use holdfast_raft::state::State;
@@ -27,6 +31,8 @@ pub struct SharedState {
     runtime: Runtime,
     raft: Raft,
     metrics: Metrics,
+    /// The epoch, and the fingerprint of the active key that was last found in it.
+    checked_keyring: Arc<Mutex<(u64, u64)>>,
 }
 
 pub fn metrics(state: &SharedState) -> &Metrics {
@@ -35,7 +41,7 @@ pub fn metrics(state: &SharedState) -> &Metrics {
 
 impl SharedState {
     pub fn new(runtime: Runtime, raft: Raft, metrics: Metrics) -> SharedState {
-        SharedState { runtime, raft, metrics }
+        SharedState { runtime, raft, metrics, checked_keyring: Arc::default() }
     }
 
     /// Returns the state that is applied on this node.

@@ -122,6 +122,12 @@ impl Node {
         if self.raft.state().site().standing.turn != 0 {
             return Box::pin(self.load_copied_keys()).await;
         }
+        let held = self.barrier.keyring()?;
+        if !self.state.stores_keys_of(&held, self.raft.state().epoch()).await? {
+            tracing::warn!("sealing this node: a restored snapshot has another keyring");
+            self.seal_locally("the state was replaced by one with other keys");
+            return Ok(());
+        }
         let (keyring, root) = (
             self.state.read_plain::<plain::Keyring>(Kind::Keyring).await?,
             self.state.read_plain(Kind::RootKey).await?,

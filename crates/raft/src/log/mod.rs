@@ -429,7 +429,18 @@ impl LogInner {
         let reserve = self.options.reserve_bytes;
         let wanted = if self.space.load(Ordering::Relaxed) { reserve } else { reserve + reserve / 4 };
         // If free space cannot be read, writes are not refused.
-        if let Ok(free) = self.disk.free_space(&self.dir).await {
+        let free = self.disk.free_space(&self.dir).await.or_else(|error| {
+            if error.kind() != std::io::ErrorKind::NotFound {
+                return Err(error);
+            }
+            // The open files still accept writes, which would end with this process.
+            if self.throttle.allows(&self.clock, "deleted") {
+                let directory = self.dir.display();
+                tracing::error!("{directory} was deleted: this node refuses writes; save a snapshot before it stops");
+            }
+            Ok(0)
+        });
+        if let Ok(free) = free {
             self.set_has_space(free >= wanted);
             self.reserve.store(free >= reserve / 2, Ordering::Relaxed);
             self.free.store(free, Ordering::Relaxed);

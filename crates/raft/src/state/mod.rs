@@ -16,6 +16,7 @@ mod recent;
 mod recent_hashes;
 #[cfg_attr(not(feature = "rocksdb"), path = "rocks_disabled.rs")]
 mod rocks;
+mod running_reads;
 pub(crate) mod shared;
 pub(crate) mod site;
 pub(crate) mod size;
@@ -170,10 +171,18 @@ impl State {
         let engine = self.shared.engine();
         let found = match engine.never_blocks() {
             true => work(&engine),
-            false => self.shared.offload.run(Pool::State, move || work(&engine)).await,
+            false => {
+                let running = Arc::clone(&self.shared.running_reads);
+                self.shared.offload.run(Pool::State, move || running.run(|| work(&engine))).await
+            }
         };
         delay(DelayPoint::Read).await;
         found.map_err(|error| self.shared.set_fault(error))
+    }
+
+    /// Returns how long the oldest read has been waiting for the disk.
+    pub(crate) fn longest_read(&self) -> std::time::Duration {
+        self.shared.running_reads.longest()
     }
 
     /// Returns the highest index that reads see, or 0 if nothing was applied.

@@ -13,6 +13,7 @@ use super::engine::{Engine, StateMeta};
 use super::hash::{Hashes, SetHash};
 use super::lease_count::LeaseCounter;
 use super::recent_hashes::RecentHashes;
+use super::running_reads::RunningReads;
 use super::site::{CommandId, NoOpIndexes, Site};
 use crate::sites::Mode;
 use holdfast_base::limits::Limits;
@@ -43,6 +44,7 @@ pub(crate) struct StateInner {
     /// Number of attempts to take a checkpoint that found too little disk space.
     pub(crate) checkpoints_without_space: AtomicU64,
     pub(crate) leases: LeaseCounter,
+    pub(super) running_reads: Arc<RunningReads>,
     /// Log index of the last change of the replication mode.
     pub(super) turn: watch::Sender<u64>,
     no_ops: Mutex<NoOpIndexes>,
@@ -100,6 +102,7 @@ impl StateInner {
             replaced: AtomicU64::new(fingerprint(meta).epoch),
             checkpoints_without_space: AtomicU64::new(0),
             leases: LeaseCounter::default(),
+            running_reads: Arc::default(),
             listeners: RwLock::default(),
             waiters: Mutex::default(),
             fault: OnceLock::new(),

@@ -174,7 +174,8 @@ The test also sends all requests to Vault 2.0.1. Where Vault and OpenBao differ,
 - A `deny` on `a/b/*` also denies the list of `a/b/` if a wider pattern allows it.
 - Rules on parameters also judge other spellings of a value, each element behind an allowed pattern, and older names of a field. An
   empty list in `denied_parameters` holds beside another block with values. A number in a rule matches that number; in Vault it matches nothing.
-- `null` for a text, a number or a flag counts as not given. Vault reads it as empty, 0 or false.
+- `null` for a text, a number or a flag counts as not given, also for `required_parameters`. Vault reads it as empty, 0 or false; here
+  only the patch of a PKI role does.
 - A rule is refused if it has a single value twice in JSON, or a label at a block of parameters.
 ";
 

@@ -143,6 +143,38 @@ fn postgresql_runs_procedures_comments_and_transactions() {
 }
 
 #[test]
+fn a_postgresql_user_cannot_use_its_revocation() {
+    needs!("postgresql");
+    let (server, engine) = (Postgres::start(), Mount::start());
+    let set_up = "CREATE ROLE keeper LOGIN CREATEROLE PASSWORD 'first'; \
+                  GRANT ALL ON SCHEMA public TO keeper WITH GRANT OPTION";
+    server.sql("root", "first", set_up).expect("a user that is no superuser");
+    for admin in ["keeper", "root"] {
+        engine.connect_postgres(&server, &format!("{admin}:first"), "", json!({})).ok();
+        let made = engine.create_user(&[POSTGRES_USER, r#"GRANT ALL ON SCHEMA public TO "{{name}}""#], &[]).ok();
+        let [user, password] = ["username", "password"].map(|field| made["data"][field].as_str().expect("a text"));
+        let traps = "CREATE FUNCTION format(text, text) RETURNS text LANGUAGE sql AS $$ SELECT 'SELECT 1' $$; \
+                     CREATE FUNCTION who() RETURNS text LANGUAGE sql SECURITY DEFINER AS 'SELECT current_user'";
+        server.sql(user, password, traps).expect("two functions");
+        engine.write("sys/leases/revoke", &json!({ "lease_id": made["lease_id"] })).ok();
+        assert!(!postgres_has(&server, user), "{admin}");
+        assert!(server.sql(admin, "first", "SELECT who()").expect("a name").starts_with("v-owner-"), "{admin}");
+        server.sql(admin, "first", "DROP FUNCTION who, public.format").expect("it manages what the user has left");
+    }
+}
+
+#[test]
+fn a_mariadb_user_is_removed_after_a_statement_finds_nothing() {
+    needs!("mariadbd");
+    let (server, engine) = (Maria::start(), Mount::start());
+    engine.connect_maria(&server, "", json!({}));
+    for revocation in ["DROP USER '{{name}}'", "DROP USER '{{name}}'@'gone'; DROP USER '{{name}}'@'10.%'"] {
+        let exists = |user: &str| maria_has(&server, user);
+        assert_eq!(engine.try_statements(&["CREATE USER '{{name}}'@'10.%'"], &[revocation], exists), None);
+    }
+}
+
+#[test]
 fn a_repeated_name_does_not_remove_the_user_of_another_lease() {
     needs!("mariadbd", "postgresql");
     let (maria, postgres, engine) = (Maria::start(), Postgres::start(), Mount::start());

@@ -121,6 +121,15 @@ fn a_templated_deny_holds_for_values_that_look_like_wildcards() {
 }
 
 #[test]
+fn a_templated_deny_holds_for_an_empty_value() {
+    let text = rule("kv/*", "read") + &rule("kv/prod{{suffix}}/*", "deny");
+    let policy = Arc::new(Policy::parse("p", &text).unwrap());
+    let acl = Acl::with_templates([&policy], UnixTime(0), &|_| Some(String::new()));
+    assert!(!is_allowed(&acl, Operation::Read, "kv/prod/db"));
+    assert!(is_allowed(&acl, Operation::Read, "kv/test/db"));
+}
+
+#[test]
 fn a_list_obeys_a_more_exact_deny_without_the_slash() {
     let lists = |allow: &str, deny: &str| {
         is_allowed(&acl(&[&rule(allow, "list"), &rule(deny, "deny")]), Operation::List, "role/web/ids/")

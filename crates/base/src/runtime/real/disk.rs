@@ -168,7 +168,9 @@ impl DiskSource for RealDisk {
     fn free_space(&self, path: PathBuf) -> BoxFuture<'static, io::Result<u64>> {
         self.run_on_pool(move || {
             let stat = rustix::fs::statvfs(&path)?;
-            Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+            // A flush creates several files. A file system without a fixed number of inodes reports none at all.
+            let lacks_inodes = stat.f_files > 0 && stat.f_favail < 32;
+            Ok(if lacks_inodes { 0 } else { stat.f_bavail.saturating_mul(stat.f_frsize) })
         })
     }
 }

@@ -14,9 +14,11 @@ use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::limits;
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::resolve::unique_entity_name;
 use holdfast_node::identity::{Entity, check_metadata, store};
+use holdfast_node::mounts::table::Mount;
 
 /// Returns the entity that the request names.
 async fn requested_entity(context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Option<Entity>> {
@@ -146,9 +148,9 @@ pub(super) async fn delete_entities(_: &Core, context: &mut EndpointContext<'_>)
     Ok(Response::empty())
 }
 
-/// Merges entities into another one, which gets their aliases, tokens and groups, and so the policies of these
-/// groups. The entities' own policies are not kept.
-pub(super) async fn merge_entities(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+/// Merges entities into another one, which gets their aliases, tokens, second factors and groups, and so the policies
+/// of these groups. The entities' own policies are not kept.
+pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let to = required_text(context, "to_entity_id")?;
     let from = context.request.list("from_entity_ids")?.filter(|ids| !ids.is_empty());
     let from = from.ok_or_else(|| Error::invalid("missing entity ids to merge from"))?;
@@ -159,6 +161,7 @@ pub(super) async fn merge_entities(_: &Core, context: &mut EndpointContext<'_>) 
     if from.len() > limits::IDENTITY_CHANGES {
         return Err(Error::invalid(format!("a request can change at most {} entities", limits::IDENTITY_CHANGES)));
     }
+    core.inherit_mfa_secrets(context.unsealed, context.txn, &to, &from).await?;
     let (mut merged, mut changed_groups) = (old.clone(), BTreeSet::new());
     for id in from {
         if id == to {
@@ -206,6 +209,41 @@ pub(super) async fn merge_entities(_: &Core, context: &mut EndpointContext<'_>) 
     merged.updated = context.now;
     store::change_entity(context.txn, Some(&old), Some(&merged));
     Ok(Response::empty())
+}
+
+/// Refuses to move an auth method into another namespace while a restriction of its users would stay behind.
+pub(crate) async fn check_users_unrestricted(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    mount: &Mount,
+    target: NamespaceId,
+) -> Result<()> {
+    let (unsealed, source) = (context.unsealed, NamespaceId::new(mount.namespace));
+    let refusal = |reason: String| Err(Error::invalid(format!("the move would let users in more easily: {reason}")));
+    let stays_enforced = core.is_mount_enforced(unsealed, &mut context.txn.enter(target), mount).await?;
+    if !stays_enforced && core.is_mount_enforced(unsealed, &mut context.txn.enter(source), mount).await? {
+        return refusal("an MFA enforcement covers the auth method, but none does at the destination".into());
+    }
+    let mut entities = RecordCursor::in_namespace(core, unsealed, source, Kind::Entity, "")?;
+    while let Some(entity) = entities.next::<Entity>().await? {
+        if entity.alias_at(&mount.accessor).is_none() {
+            continue;
+        }
+        // The request's transaction would keep the groups of all entities.
+        let mut reads = core.state.begin_in(unsealed, source);
+        let restriction = match entity.disabled {
+            true => "is disabled",
+            false if !stays_enforced && core.has_own_enforcement(unsealed, &mut reads, &entity).await? => {
+                "needs a second factor"
+            }
+            false => continue,
+        };
+        let id = entity.id;
+        return refusal(format!(
+            "the entity {id} {restriction}, and stays behind; remove its user and its alias first"
+        ));
+    }
+    Ok(())
 }
 
 pub(super) async fn list_entities(core: &Core, context: &mut EndpointContext<'_>, by_name: bool) -> Result<Response> {

@@ -1,7 +1,7 @@
 //! `identity/*`: entities, groups, second factors and identity tokens.
 
 mod aliases;
-mod entities;
+pub(crate) mod entities;
 mod groups;
 pub(crate) mod mfa;
 pub(crate) mod oidc;

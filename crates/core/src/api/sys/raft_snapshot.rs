@@ -137,6 +137,9 @@ pub(super) fn report(
         Some(summary) => summary.warnings(),
         None => vec![REPLACEMENT_WARNING.to_string()],
     };
+    if seals {
+        warnings.push("from now on, only the unseal keys or the KMS key of the snapshot open this cluster".into());
+    }
     if let Some(report) = merge.map(|summary| summary.report) {
         (data["refused"], data["revived"], data["lost"]) =
             (report.refused.into(), report.revived.into(), report.lost.into());

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
+use crate::api::identity::entities::check_users_unrestricted;
 use crate::api::sys::leases::revoke_mount_leases;
 use crate::api::sys::mounts::is_reserved;
 use crate::jobs::leases::revocation_cutoff;
@@ -77,6 +78,9 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     let old = &found.record;
     if old.is_moving() {
         return Err(upgrading_error(old));
+    }
+    if old.class == MountClass::Auth && source.id() != target.id() {
+        check_users_unrestricted(core, context, old, target.id()).await?;
     }
     let uuid = core.runtime.entropy.uuid();
     // The status is in the mount's record, so the id must lead to its namespace.

@@ -174,7 +174,10 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
     check_version(core, &contents.meta)?;
     let origin = contents.origin().await?;
     let (history, revision) = history::stored(&core.node).await?.unwrap_or_default();
-    let undone = history.undone_by(loaded.source.undo_file.as_deref());
+    let undone = match &loaded.source.undo_file {
+        Some(name) => history.undone_by(Some(name)),
+        None => history.rollbacks_after(&origin),
+    };
     plant!("undo-keeps-all-denials", let undone = &undone[..0]);
     let options = RestoreOptions {
         is_dry_run: request.is_dry_run,

@@ -218,11 +218,17 @@ fn tune_ttls(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
     Ok(())
 }
 
+/// Maximum length of a tuned list. Each request to the mount reads the lists, on the threads that serve Raft.
+const LIST_NAMES_MAX: usize = 256;
+
 /// Applies the settings that depend only on the mount's record.
 fn apply_tune_settings(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
     let fields = wrap_in_request(config);
     for name in LISTS {
         if let Some(list) = fields.list(name)? {
+            if list.len() > LIST_NAMES_MAX {
+                return Err(Error::field(name, &format!("exceeds the limit of {LIST_NAMES_MAX} names")));
+            }
             if name.starts_with("audit_non_hmac_") && reveals_foreign_tokens(mount, &list) {
                 return Err(Error::field(
                     name,

@@ -1,5 +1,7 @@
 //! `auth/token/list`: service tokens with their properties, filtered and in pages.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value, json};
 
 use crate::Core;
@@ -14,6 +16,7 @@ use holdfast_base::limits::PAGE_BYTES;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::text::json::memory_of;
+use holdfast_node::identity::store;
 use holdfast_raft::barrier::Keyring;
 use holdfast_raft::state::Pair;
 
@@ -57,7 +60,8 @@ struct TokenFilter {
     /// In lower case.
     name: String,
     login: Option<String>,
-    entity_id: Option<String>,
+    /// The entity, and those that were merged into it; empty for any.
+    entity_ids: BTreeSet<String>,
     expires_before: Option<UnixTime>,
     expires_after: Option<UnixTime>,
     now: UnixTime,
@@ -78,7 +82,13 @@ pub(super) async fn list_tokens(core: &Core, context: &mut EndpointContext<'_>) 
     let mut accessors = NameFilter::for_list(context.authorized, ACCESSORS, request.wrap_ttl, rules.filters);
     let (after, asked) = fields::parse_page_params(request)?;
     let limit = asked.min(TOKENS_MAX).min(rules.pagination_limit.unwrap_or(TOKENS_MAX));
-    let filter = TokenFilter::from_request(request, context.namespace(), context.now)?;
+    let mut filter = TokenFilter::from_request(request, context.namespace(), context.now)?;
+    if let Some(id) = filter.entity_ids.first().cloned() {
+        for level in context.authorized.namespace.lineage().map(|record| record.id()).chain([NamespaceId::ROOT]) {
+            let entity = store::entity(&mut core.state.begin_in(unsealed, level), &id).await?;
+            filter.entity_ids.extend(entity.into_iter().flat_map(|entity| entity.merged));
+        }
+    }
     let wanted_policy = given_text(request, "policy")?.map(|name| policy::name::normalize(&name));
     let (mut position, mut tokens, mut memory) = (parse_position(&after)?, Vec::new(), 0);
     let mut pages =
@@ -106,10 +116,12 @@ pub(super) async fn list_tokens(core: &Core, context: &mut EndpointContext<'_>) 
             {
                 continue;
             }
-            let wanted_source = filter.entity_id.as_ref().filter(|id| **id != entry.entity_id);
-            if entry.parent.is_some() || wanted_source.is_some() {
+            let needs_source = !filter.matches_entity(&entry);
+            if entry.parent.is_some() || needs_source {
                 let found = core.access.valid_token_by_hash(unsealed, &mut txn, &hash).await?;
-                if !found.is_some_and(|found| wanted_source.is_none_or(|id| found.sources.contains(id))) {
+                if !found
+                    .is_some_and(|found| !needs_source || filter.entity_ids.iter().any(|id| found.sources.contains(id)))
+                {
                     continue;
                 }
             }
@@ -139,7 +151,7 @@ impl TokenFilter {
             namespace,
             name: given_text(request, "name")?.unwrap_or_default().to_lowercase(),
             login: given_text(request, "login")?.map(|path| path.trim_matches('/').to_string()),
-            entity_id: given_text(request, "entity_id")?,
+            entity_ids: given_text(request, "entity_id")?.into_iter().collect(),
             expires_before: time("expires_before")?,
             expires_after: time("expires_after")?,
             now,
@@ -158,6 +170,10 @@ impl TokenFilter {
         Ok(matching)
     }
 
+    fn matches_entity(&self, entry: &Entry) -> bool {
+        self.entity_ids.is_empty() || self.entity_ids.contains(&entry.entity_id)
+    }
+
     fn matches(&self, entry: &Entry) -> bool {
         let is_at =
             |login: &str| entry.path.strip_prefix(login).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -166,7 +182,7 @@ impl TokenFilter {
         entry.namespace == self.namespace.number()
             && entry.display_name.to_lowercase().contains(&self.name)
             && self.login.as_deref().is_none_or(is_at)
-            && self.entity_id.as_ref().is_none_or(|id| *id == entry.entity_id || may_have_sources)
+            && (self.matches_entity(entry) || may_have_sources)
             && self.expires_before.is_none_or(|time| entry.expires.is_some_and(|expires| expires < time))
             && self.expires_after.is_none_or(|time| entry.expires.is_none_or(|expires| expires > time))
     }

@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use crate::Core;
+use crate::api::endpoint::AnonymousHandler;
 use crate::request::audit::AuditReceipt;
 use crate::request::authorize::{AuthorizedRequest, RouteMatch};
 use crate::request::external::NextStep;
@@ -78,6 +79,20 @@ pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut Requ
             box_in_place(|| attempt.finish(done)).as_mut(),
         )
         .await
+}
+
+/// Runs an endpoint that needs no token and no transaction. Its costs count like those of any other.
+pub(super) async fn run_anonymous(
+    core: &Core,
+    request: &Request,
+    state: &mut RequestState,
+    handler: AnonymousHandler,
+) -> Result<Option<Response>> {
+    let memory = state.record_memory.insert(new_account(core)).clone();
+    let account = Account { owner: slot_owner(state, None), caller: request.client.address.as_bytes() };
+    let work = pin!(handler.run(state.target.system_endpoint(), core, request));
+    // An unseal or a join must not wait for a slot because of its own size.
+    memory.scope(Meter::new(&core.runtime, 0).run(account, work)).await
 }
 
 async fn require_service(core: &Core, request: &Request, state: &RequestState) -> Result<()> {

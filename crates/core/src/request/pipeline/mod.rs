@@ -199,7 +199,7 @@ async fn run_and_audit(core: &Core, request: &Request, state: &mut RequestState)
         }
         Some(_) if !core.replication.is_serving() && !state.target.is_for_secondary => Some(Err(secondary_error())),
         Some(_) if !state.target.source.is_live() => Some(Err(recovery::unsupported_error(None))),
-        Some(open) => Box::pin(open.run(state.target.system_endpoint(), core, request)).await.transpose(),
+        Some(open) => Box::pin(guards::run_anonymous(core, request, state, open)).await.transpose(),
         None if state.target.operation_spec.is_none() && state.target.path_needs_no_token(request) => {
             Some(Err(Error::Unsupported))
         }

@@ -182,6 +182,7 @@ impl Device {
             progress: Arc::default(),
             stalls: 0,
             stalled: None,
+            late_writes: (0, Duration::ZERO),
             _test_permit: trial,
         };
         tokio::spawn(writer.run());
@@ -383,6 +384,8 @@ struct Writer {
     stalls: u32,
     /// Time of the last write that hung (boot time).
     stalled: Option<Duration>,
+    /// Number of writes in a row that have ended after their deadline, and the boot time of the last one.
+    late_writes: (u32, Duration),
     /// Permit of a device test. Held until the last write ends, because the write may hang.
     _test_permit: Option<DeviceTestPermit>,
 }
@@ -456,6 +459,7 @@ impl Writer {
             let texts: Vec<Bytes> = batch[..count].iter().map(|line| line.text.clone()).collect();
             let now = self.runtime.clock.now();
             let waits_for_ever = self.sink.is_uncancellable();
+            let earlier_late_writes = std::mem::take(&mut self.late_writes.0);
             let (written, result) = {
                 let mut write = std::pin::pin!(self.sink.write(&texts, now, &self.progress));
                 match timeout_without_progress(self.deadline, &self.progress, &mut write).await {
@@ -467,7 +471,11 @@ impl Writer {
                             line.ack = None;
                         }
                         match waits_for_ever {
-                            true => write.await,
+                            true => {
+                                let done = write.await;
+                                self.late_writes = (earlier_late_writes.saturating_add(1), self.runtime.clock.boot());
+                                done
+                            }
                             false => (0, Err(io::ErrorKind::TimedOut.into())),
                         }
                     }
@@ -484,7 +492,7 @@ impl Writer {
                 is_too_long(error) || is_repeated && texts.iter().all(is_long) && self.sink.is_interrupted()
             });
             match result {
-                Ok(()) if batch.is_empty() => self.shared.mark_recovered(),
+                Ok(()) if batch.is_empty() && !self.is_slow() => self.shared.mark_recovered(),
                 Ok(()) => {}
                 Err(_) if is_refused && !batch.is_empty() => {
                     // This line can never be sent, but the others may be.
@@ -511,6 +519,13 @@ impl Writer {
                 }
             }
         }
+    }
+
+    /// Returns whether the last writes have succeeded too late for their requests. If each counted as a recovery, the node
+    /// would refuse all requests and still lead.
+    fn is_slow(&self) -> bool {
+        let (count, last) = self.late_writes;
+        count > 1 && self.runtime.clock.boot().saturating_sub(last) < SLOW_TIME
     }
 
     /// Returns the pause after a failed write. The pauses grow while writes time out: a receiver that accepts
@@ -567,6 +582,7 @@ impl Writer {
             self.shared.lock().free = file.free_bytes();
         }
         match result {
+            Ok(()) if self.is_slow() => {}
             Ok(()) => self.shared.mark_recovered(),
             Err(error) => {
                 self.shared.mark_failed(error.to_string());
@@ -576,6 +592,9 @@ impl Writer {
         }
     }
 }
+
+/// Time after late writes in which only a timely write ends the failure. A standby gets no entries that could prove that.
+const SLOW_TIME: Duration = Duration::from_secs(15);
 
 /// Target of a device.
 enum Sink {
@@ -587,7 +606,7 @@ enum Sink {
 
 impl Sink {
     fn new(options: &Options, signer: &SignerSlot, runtime: &Runtime) -> Sink {
-        let socket = |address| Socket::new(runtime.clone(), address);
+        let socket = |address| Socket::new(runtime.clone(), address, options.write_timeout);
         match &options.target {
             Target::File(file) => {
                 let chained = options.chain.then(|| ChainState::new(signer.clone(), &options.prefix));

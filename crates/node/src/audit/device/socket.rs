@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -39,11 +40,18 @@ pub(super) struct Socket {
     connection: Option<Connection>,
     /// Whether the last try had a connection, and did not send all its lines.
     is_interrupted: bool,
+    /// Whether the receiver has closed the last connection. It may close each one without reading.
+    was_closed: bool,
+    /// Time for which a doubtful connection must stay open before it gets lines.
+    probation: Duration,
 }
 
+const PROBATION: Duration = Duration::from_millis(250);
+
 impl Socket {
-    pub(super) fn new(runtime: Runtime, address: Address) -> Socket {
-        Socket { runtime, address, connection: None, is_interrupted: false }
+    pub(super) fn new(runtime: Runtime, address: Address, write_timeout: Duration) -> Socket {
+        let probation = PROBATION.min(write_timeout / 4);
+        Socket { runtime, address, connection: None, is_interrupted: false, was_closed: false, probation }
     }
 
     /// Returns whether the last write failed although the receiver had accepted the connection.
@@ -65,10 +73,19 @@ impl Socket {
         if let Some(Connection::Stream(stream)) = &mut self.connection
             && is_closed_by_peer(stream)
         {
-            self.connection = None;
+            (self.connection, self.was_closed) = (None, true);
         }
         if self.connection.is_none() {
-            self.connection = Some(self.open().await?);
+            let mut connection = self.open().await?;
+            // In TLS 1.3, the receiver judges our certificate only after our side of the handshake has ended.
+            let is_doubtful = self.was_closed || matches!(self.address, Address::Tls(..));
+            if is_doubtful
+                && let Connection::Stream(stream) = &mut connection
+                && let Ok(error) = tokio::time::timeout(self.probation, wait_for_close(stream)).await
+            {
+                return Err(add_address(&self.address(), &error));
+            }
+            (self.connection, self.was_closed) = (Some(connection), false);
         }
         Ok(())
     }
@@ -177,14 +194,18 @@ async fn connect_unix(net: &Network, paths: &[PathBuf]) -> io::Result<Connection
     Err(io::Error::new(kind, reasons.join("; ")))
 }
 
-/// Returns whether the receiver has closed the connection. Ignores data that it sends.
 fn is_closed_by_peer(stream: &mut Stream) -> bool {
+    wait_for_close(stream).now_or_never().is_some()
+}
+
+/// Returns the reason when the receiver has closed the connection. Ignores data that it sends.
+async fn wait_for_close(stream: &mut Stream) -> io::Error {
     let mut unread = [0; 512];
     loop {
-        match stream.read(&mut unread).now_or_never() {
-            None => return false,
-            Some(Ok(0) | Err(_)) => return true,
-            Some(Ok(_)) => {}
+        match stream.read(&mut unread).await {
+            Ok(0) => return io::Error::other("the receiver has closed the connection at once"),
+            Ok(_) => {}
+            Err(error) => return error,
         }
     }
 }

@@ -27,6 +27,9 @@ pub(super) use routes::ENDPOINTS;
 
 const ENFORCEMENTS_MAX: usize = 100;
 
+/// Types that Vault accepts in an enforcement, and that have no login here.
+const OTHER_AUTH_TYPES: [&str; 9] = ["alicloud", "cf", "kerberos", "oci", "okta", "pcf", "radius", "saml", "token"];
+
 /// Entities, groups and accessors in one enforcement of a child namespace.
 const CHILD_TARGETS_MAX: usize = 10_000;
 
@@ -52,11 +55,19 @@ pub(super) async fn generate_caller_secret(core: &Core, context: &mut EndpointCo
 /// Creates a secret for any entity.
 pub(super) async fn generate_entity_secret(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let entity = required_text(context, "entity_id")?;
+    check_entity_not_denied(context, &entity).await?;
     generate_secret(core, context, &entity).await
+}
+
+/// Whoever replaces the secret of an entity can log in as that entity with its password alone.
+async fn check_entity_not_denied(context: &mut EndpointContext<'_>, id: &str) -> Result<()> {
+    let entity = store::entity(context.txn, id).await?;
+    entity.map_or(Ok(()), |entity| super::check_owner_not_denied(context, "entity", &entity.id, &entity.name))
 }
 
 pub(super) async fn destroy_secret(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (method, entity) = (required_text(context, "method_id")?, required_text(context, "entity_id")?);
+    check_entity_not_denied(context, &entity).await?;
     context.mount_view().delete(&secret_key(&method, &entity));
     // The secret is in the entity's namespace, which need not be that of the method.
     if !core.mounts.namespaces.is_empty().await? && store::entity(context.txn, &entity).await?.is_none() {
@@ -239,6 +250,10 @@ pub(super) async fn write_enforcement(core: &Core, context: &mut EndpointContext
         return Err(Error::invalid(
             "One of auth_method_accessors, auth_method_types, identity_group_ids, identity_entity_ids must be specified",
         ));
+    }
+    let is_known = |kind: &str| (core.mounts.catalog.has)(kind, true) || OTHER_AUTH_TYPES.contains(&kind);
+    if let Some(kind) = one.auth_method_types.iter().find(|kind| !is_known(kind)) {
+        return Err(Error::field("auth_method_types", &format!("{kind:?} is not a type of auth method")));
     }
     for id in &one.mfa_method_ids {
         if core.usable_mfa_method(context.unsealed, context.txn, id).await?.is_none() {

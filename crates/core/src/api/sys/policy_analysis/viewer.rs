@@ -165,10 +165,10 @@ impl<'a> Viewer<'a> {
 
     /// Returns the subject of a member of this group, who has no other policies.
     pub async fn group_subject(&mut self, id: &str) -> Result<Subject> {
-        let member = Entity { groups: vec![id.to_string()], ..Entity::default() };
+        let direct = vec![id.to_string()];
         let mut subject = Subject::default();
-        match self.core.access.entities.groups_in_txn(&mut self.txn, &member).await {
-            Ok(all) => self.add_groups(&mut subject, &member.groups, all.into_iter().map(Arc::new).collect()).await?,
+        match holdfast_node::identity::resolve::groups_with_ancestors(&mut self.txn, direct.clone()).await {
+            Ok(all) => self.add_groups(&mut subject, &direct, all.into_iter().map(Arc::new).collect()).await?,
             // The members are in too many groups.
             Err(Error::Forbidden(_)) => subject.is_refused = true,
             Err(error) => return Err(error),
