@@ -88,7 +88,7 @@ async fn describe_data_age(runtime: &Runtime, setup: &Setup) -> String {
         ),
         None => "The journal of this node does not show how old its data is.".into(),
     };
-    age + " If a snapshot or the log archive is newer, restore that instead."
+    age + " If a snapshot or the log archive is newer, restore that instead. A DR secondary may be newer too: promote it."
 }
 
 /// The listeners of a node that has started with `peers.json`.

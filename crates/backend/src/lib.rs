@@ -150,6 +150,11 @@ pub trait MountTxn: Send {
     fn accepts_data_text(&self) -> bool {
         false
     }
+
+    /// Returns the tenant's limit for the lifetime of a certificate. Unlike [`Call::max_lease`], no role overrides it.
+    fn tenant_ttl_max(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// Memory of a backend for one mount: connection pools, key sets and decoded records by name. It is cleared when the

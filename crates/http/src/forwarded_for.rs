@@ -27,7 +27,9 @@ pub fn resolve_client(peer: Client, headers: &HeaderMap, options: &ForwardedFor)
             false => Ok(peer),
         };
     }
-    let chain: Vec<&str> = lines.flat_map(|line| line.to_str().unwrap_or("").split(',')).map(str::trim).collect();
+    // The client's own part of a line may have any bytes.
+    let entries = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    let chain: Vec<&str> = entries.map(|entry| std::str::from_utf8(entry).unwrap_or("").trim()).collect();
     let Some(named) = chain.len().checked_sub(options.hop_skips + 1).and_then(|at| chain.get(at)) else {
         return Err(format!(
             "malformed x-forwarded-for configuration or request, hops to skip ({}) would skip before earliest chain \
@@ -38,7 +40,8 @@ pub fn resolve_client(peer: Client, headers: &HeaderMap, options: &ForwardedFor)
     };
     let address =
         parse_address(named).ok_or("malformed x-forwarded-for request: the client's entry is not an address")?;
-    Ok(Client { address: address.to_canonical().to_string().into(), ..peer })
+    // The certificate of this connection is the proxy's, with which each of its clients could log in.
+    Ok(Client { address: address.to_canonical().to_string().into(), certificates: Default::default(), ..peer })
 }
 
 /// Parses an address. Some proxies add a port to it.
@@ -65,8 +68,10 @@ mod tests {
             reject_not_present: rejects.0,
             reject_not_authorized: rejects.1,
         };
-        let peer = Client { address: peer.into(), port: 9, ..Client::default() };
-        resolve_client(peer, &headers, &options).map(|client| format!("{}:{}", client.address, client.port))
+        let own = Client { address: peer.into(), port: 9, certificates: [vec![1]].into(), ..Client::default() };
+        let client = resolve_client(own, &headers, &options)?;
+        assert_eq!(client.certificates.is_empty(), &*client.address != peer);
+        Ok(format!("{}:{}", client.address, client.port))
     }
 
     #[test]
@@ -78,6 +83,7 @@ mod tests {
             (&["192.0.2.1,192.0.2.2"], 1, "192.0.2.1:9"),
             (&["192.0.2.1", "192.0.2.2"], 1, "192.0.2.1:9"),
             (&["nonsense, 192.0.2.1"], 0, "192.0.2.1:9"),
+            (&["10.0.0.7", "é, 192.0.2.1, 192.0.2.2"], 1, "192.0.2.1:9"),
             (&["192.0.2.1:4711"], 0, "192.0.2.1:9"),
             (&["::ffff:192.0.2.1"], 0, "192.0.2.1:9"),
             (&["[2001:db8::1]:443"], 0, "2001:db8::1:9"),

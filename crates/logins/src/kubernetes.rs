@@ -584,6 +584,13 @@ enum Operator {
 impl LabelSelector {
     fn parse(text: &str) -> Result<LabelSelector, String> {
         let selector: LabelSelector = serde_yaml_ng::from_str(text).map_err(|error| error.to_string())?;
+        let takes_values = |one: &LabelExpression| matches!(one.operator, Operator::In | Operator::NotIn);
+        if let Some(one) = selector.match_expressions.iter().find(|one| takes_values(one) == one.values.is_empty()) {
+            return Err(format!(
+                "for the key {:?}: In and NotIn need values, and the other operators take none",
+                one.key
+            ));
+        }
         match selector.match_labels.is_empty() && selector.match_expressions.is_empty() {
             true => Err("it selects all namespaces: use the namespace `*` for that".into()),
             false => Ok(selector),
@@ -781,7 +788,7 @@ mod tests {
                 json!({"bound_service_account_names": "web", "bound_service_account_namespace_selector": selector});
             assert_eq!(mount(role).login("login", json!({"role": "web", "jwt": "x"})).is_ok(), fits, "{selector}");
         }
-        for unfit in ["{}", "a", "matchLabel: {a: b}"] {
+        for unfit in ["{}", "a", "matchLabel: {a: b}", "matchExpressions: [{key: a, operator: NotIn, values: []}]"] {
             let role = json!({"bound_service_account_names": "web", "bound_service_account_namespace_selector": unfit});
             let refused = TestMount::new(Kubernetes).update("role/web", role).unwrap_err().to_string();
             assert!(refused.contains("selector"), "{refused}");

@@ -94,12 +94,17 @@ struct User {
 }
 
 impl User {
-    fn set_password_hash(&mut self, hash: String, now: UnixTime) {
+    fn set_password_hash(&mut self, hash: String, call: &Call<'_>) {
+        let now = call.now;
         // The clock of the previous leader may have been ahead.
         let earliest = self.password_set.map_or(now, |before| before.plus(Duration::from_nanos(1)));
-        (self.password_hash, self.password_set) = (hash, Some(now.max(earliest)));
+        (self.password_hash, self.password_set) =
+            (hash, call.txn.has_version(PASSWORD_TIME_VERSION).then_some(now.max(earliest)));
     }
 }
+
+/// An older node would drop [`User::password_set`] when it sets a later password.
+const PASSWORD_TIME_VERSION: u32 = 6;
 
 /// Marks the deletion of a user without [`User::created`], for an undo.
 const DELETED_USERS: &str = "deleted-users/";
@@ -184,7 +189,7 @@ impl Role for User {
         let is_new = found.is_none();
         let mut user = found.unwrap_or_else(|| User { created: Some(call.now), ..User::default() });
         match requested_hash(&mut call).await? {
-            Some(hash) => user.set_password_hash(hash, call.now),
+            Some(hash) => user.set_password_hash(hash, &call),
             None if is_new => return Err(missing_password_error()),
             None => {}
         }
@@ -234,7 +239,7 @@ fn check_hash(hash: &str) -> Result<()> {
 async fn change_password(mut call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
     let mut user = require_user(call.txn, &name).await?;
-    user.set_password_hash(requested_hash(&mut call).await?.ok_or_else(missing_password_error)?, call.now);
+    user.set_password_hash(requested_hash(&mut call).await?.ok_or_else(missing_password_error)?, &call);
     roles::put(call.txn, &name, &user);
     Ok(Response::empty())
 }

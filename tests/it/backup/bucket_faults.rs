@@ -162,6 +162,17 @@ fn retention_continues_after_held_and_refused_files() {
 }
 
 #[test]
+fn a_truncated_upload_does_not_stay_as_a_backup() {
+    let (cluster, bucket) = start_with_bucket();
+    bucket.state().truncates_uploads = true;
+    post(&cluster, CONFIG, &bucket.schedule("1h", "0")).ok();
+    poll_until("the failure", 60, || {
+        status(&cluster)["last_snapshot_error"].as_str()?.contains("the store has only").then_some(())
+    });
+    poll_until("no file is left", 30, || bucket.names("vault-snapshot-", ".snap").is_empty().then_some(()));
+}
+
+#[test]
 fn the_status_names_times_in_cold_storage() {
     let (cluster, bucket) = start_with_bucket();
     start_archive(&cluster, &bucket.schedule("2s", "1s"));

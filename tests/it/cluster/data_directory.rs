@@ -1,6 +1,5 @@
 //! Data directories: their permissions, and damage to their files.
 
-use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -374,14 +373,12 @@ fn idle_connections_leave_files_for_the_storage() {
     cluster.unseal(&cluster.nodes[0]);
     poll_until("the node is active", 30, || (cluster.nodes[0].health() == 200).then_some(()));
     let connect = || std::net::TcpStream::connect(("127.0.0.1", cluster.nodes[0].api)).expect("a connection");
-    let (mut writer, _idle) = (connect(), [(); 250].map(|()| connect()));
-    let body = serde_json::json!({ "value": "x".repeat(250_000) }).to_string();
-    let head = format!("Host: a\r\nX-Vault-Token: {}\r\nContent-Length: {}", cluster.root, body.len());
+    let _idle = [(); 250].map(|()| connect());
+    // The server closes idle connections to make room.
+    poll_until("a new client is served", 30, || (cluster.nodes[0].health() == 200).then_some(()));
     // More than the data that is kept in memory before it is written to a new file.
+    let value = "x".repeat(250_000);
     for number in 0..60 {
-        write!(writer, "PUT /v1/cubbyhole/{number} HTTP/1.1\r\n{head}\r\n\r\n{body}").expect("a request");
-        let answer: Vec<String> =
-            BufReader::new(&writer).lines().map_while(|line| line.ok().filter(|line| !line.is_empty())).collect();
-        assert!(answer[0].contains("204"), "{number}: {answer:?}");
+        assert!(cluster.put(0, &format!("app/{number}"), &value), "{number}");
     }
 }

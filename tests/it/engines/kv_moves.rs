@@ -307,3 +307,12 @@ async fn a_query_of_the_audit_log_finds_copies_and_searches() {
     }
     assert!(std::fs::read_to_string(&file).expect("the log").contains(r#""path":"kv/hr""#));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_copy_is_not_the_same_secret() {
+    let node = start().await;
+    send(&node, &node.root, "copy", ["kv/app", "to/app"], json!({})).await.expect("a copy");
+    node.write("to/delete/app", json!({ "versions": [4] })).await;
+    refusal(&node, ["kv/app", "to/app"], json!({})).await;
+    assert_eq!(read(&node, "kv/data/app", json!({})).await["data"]["n"], 4);
+}

@@ -207,6 +207,10 @@ async fn the_lifetime_of_a_tenants_tokens_has_a_limit() {
     node.call(Update, "a/x/auth/token/renew-self", &token, json!({ "increment": "9999h" })).await.unwrap();
     let shown = node.call(Read, "a/x/auth/token/lookup-self", &token, json!({})).await.unwrap().data.unwrap();
     assert!(shown["creation_ttl"] == 3600 && shown["ttl"].as_u64().unwrap() <= 3600, "{shown:?}");
+    node.write("a/x/sys/mounts/pki", json!({ "type": "pki" })).await;
+    let root = json!({ "common_name": "ca", "key_type": "ec", "not_after": "2099-01-01T00:00:00Z" });
+    let end = node.write("a/x/pki/root/generate/internal", root).await["expiration"].as_i64().unwrap();
+    assert!(end <= node.core().runtime.clock.now().seconds() + 3600, "{end}");
 }
 
 #[tokio::test]

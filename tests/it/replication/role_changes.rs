@@ -235,6 +235,27 @@ async fn a_failback_lists_and_keeps_the_writes_that_it_undoes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_keeps_its_data_when_it_copies_a_rebuilt_primary() {
+    let ((a, b, token), (rebuilt, ..)) = (sites().await, sites().await);
+    a.write("only-copy").await;
+    b.until_in_step_with(&a).await;
+    b.operate("update-primary", json!({ "token": rebuilt.token_for("other").await }), &token)
+        .await
+        .expect("a new primary");
+    b.until_in_step_with(&rebuilt).await;
+    let files = std::fs::read_dir(b.data.path()).expect("a folder").map(|entry| entry.expect("a file").path());
+    let turn = |path: &std::path::Path| {
+        path.file_name()?.to_str()?.strip_prefix("before-copy-")?.split('-').next()?.parse::<u64>().ok()
+    };
+    let kept = std::fs::read(files.max_by_key(|path| turn(path)).expect("a file")).expect("a snapshot");
+    let mut rescue = Site::start().await;
+    rescue.node.restore_snapshot(kept).await.expect("a restore");
+    rescue.node.unseal_with(&a.node.share).await;
+    rescue.root.clone_from(&a.root);
+    rescue.read("only-copy").await.expect("the snapshot has the write");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_secondary_takes_the_primarys_shares_also_after_a_rekey() {
     let (a, b, token) = sites().await;
     let bare = |answer: Result<Response, Error>| -> Value {

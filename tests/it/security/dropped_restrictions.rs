@@ -126,3 +126,25 @@ async fn empty_values_fail_closed() {
         POST pki/roles/r {"allow_ip_sans":""} => 200 "allow_ip_sans":false"#;
     tree.check(&tree.node.token_with_policy("roles", policy).await, lines).await;
 }
+
+#[tokio::test]
+async fn a_dry_run_is_never_ignored() {
+    let tree = Tree::start().await;
+    let lines = r#"POST sys/storage/raft/snapshot-auto/adopt/a {"dry-run":true} => 400 expected dry_run
+        POST sys/namespaces/c {"dry_run":true} => 400 no dry run
+        POST kv/s {"dry_run":true} => 204"#;
+    tree.check(&tree.root, lines).await;
+}
+
+#[tokio::test]
+async fn a_restore_without_a_name_obeys_the_deny_of_its_key() {
+    let tree = Tree::start().await;
+    let token = tree.token("root", &[("transit/*", "update"), ("transit/restore/prod", "deny")]).await;
+    tree.ok(r#"POST sys/mounts/transit {"type":"transit"}"#).await;
+    for (name, status) in [("prod", 403), ("test", 204)] {
+        tree.ok(&format!(r#"POST transit/keys/{name} {{"exportable":true,"allow_plaintext_backup":true}}"#)).await;
+        let backup = tree.ok(&format!("GET transit/backup/{name}")).await["data"]["backup"].take();
+        tree.check(&token, &format!("POST transit/restore {} => {status}", json!({ "backup": backup, "force": true })))
+            .await;
+    }
+}

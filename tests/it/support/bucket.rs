@@ -35,6 +35,8 @@ pub struct BucketState {
     pub has_cold_snapshots: bool,
     /// Whether the last byte of each download is wrong.
     pub damages_downloads: bool,
+    /// Whether each upload loses its last byte.
+    pub truncates_uploads: bool,
     /// Requests for an object with these methods get 403.
     pub forbidden_methods: Vec<&'static str>,
 }
@@ -90,7 +92,10 @@ impl MockBucket {
         let error = |status, code: &str| (status, format!("<Error><Code>{code}</Code></Error>").into_bytes());
         match (method, state.refusals.get(name).copied()) {
             _ if state.forbidden_methods.contains(&method) => return error(403, "AccessDenied"),
-            ("PUT", _) => drop(state.objects.insert(name.to_string(), body)),
+            ("PUT", _) => {
+                let length = body.len().saturating_sub(state.truncates_uploads.into());
+                state.objects.insert(name.to_string(), body[..length].to_vec());
+            }
             ("DELETE", Some(code)) => return error(403, code),
             ("DELETE", None) => drop(state.objects.remove(name)),
             _ => {

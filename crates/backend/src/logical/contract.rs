@@ -9,7 +9,8 @@ use std::pin::pin;
 use serde_json::Value;
 
 use super::route::{Field, FieldKind, SELECTORS};
-use super::{Error, Request, Result};
+use super::snapshot::DRY_RUN;
+use super::{Error, Operation, Request, Result};
 use holdfast_base::limits::fields::{self as limits, Size};
 
 /// The path and the fields of a row.
@@ -66,7 +67,13 @@ impl EndpointContract {
                     }
                 }
                 Some(field) => check_size(field, value, field.kind.limit())?,
-                None => has_others |= !self.declares_field(name),
+                None if self.declares_field(name) => {}
+                None if is_dry_run(name) && request.operation != Operation::Read => {
+                    let reason =
+                        if self.declares_field(DRY_RUN) { "expected dry_run" } else { "this endpoint has no dry run" };
+                    return Err(Error::field(name, reason));
+                }
+                None => has_others = true,
             }
         }
         if !has_others {
@@ -106,6 +113,11 @@ impl EndpointContract {
     fn declares_field(self, name: &str) -> bool {
         self.field(name).or_else(|| self.field("*")).is_some() || SELECTORS.contains(&name)
     }
+}
+
+/// A warning about such a field would come after the damage.
+fn is_dry_run(name: &str) -> bool {
+    name.len() <= DRY_RUN.len() && name.replace(['-', '_'], "").eq_ignore_ascii_case("dryrun")
 }
 
 thread_local! {

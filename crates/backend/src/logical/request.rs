@@ -216,6 +216,10 @@ impl Request {
             Some(Value::String(text)) if text.split(',').nth(JSON_VALUES).is_some() => {
                 Err(super::Error::field(field, &format!("exceeds the limit of {JSON_VALUES} entries")))
             }
+            // A script with unset variables sends `,`. As in Vault, that is no empty list, which often lifts a limit.
+            Some(Value::String(text)) if !text.is_empty() && split_list(text).next().is_none() => {
+                Ok(Some(vec![String::new()]))
+            }
             Some(Value::String(text)) => Ok(Some(split_list(text).map(String::from).collect())),
             Some(Value::Array(values)) => values
                 .iter()

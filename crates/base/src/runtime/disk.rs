@@ -110,12 +110,21 @@ pub trait DiskSource: Send + Sync + 'static {
     fn for_logs(&self) -> Option<Disk> {
         None
     }
+    /// Like [`DiskSource::for_logs`], for folders of backups, which may be on a network.
+    fn for_backups(&self) -> Option<Disk> {
+        None
+    }
     /// Resolves all links in a path. Missing parts stay as they are.
     fn real_path(&self, path: PathBuf) -> BoxFuture<'static, io::Result<PathBuf>> {
         Box::pin(std::future::ready(Ok(path)))
     }
     /// Returns the number of bytes that this process can still write.
     fn free_space(&self, path: PathBuf) -> BoxFuture<'static, io::Result<u64>>;
+}
+
+/// Returns the disk for `path`. Outside the data directory, a folder that hangs then takes no thread from Raft.
+pub fn for_backup_path(disk: &Disk, data_dir: &Path, path: &Path) -> Disk {
+    disk.0.for_backups().filter(|_| !path.starts_with(data_dir)).unwrap_or_else(|| disk.clone())
 }
 
 /// A lock on a file, released when dropped.

@@ -116,6 +116,17 @@ struct MountState {
     failures: u32,
     sweep: Option<SweepPosition>,
     progress: Option<MountProgress>,
+    /// How often the page is halved, because its commit was too large.
+    halvings: u32,
+}
+
+/// The number of leases in a page of each index.
+#[derive(Clone, Copy)]
+struct PageSize {
+    /// 0 if even a single lease was too large: its attempt then counts as failed, so that others get their turn.
+    most: usize,
+    /// The limit while requests are being served.
+    few: usize,
 }
 
 /// A due lease.
@@ -225,7 +236,15 @@ impl ExpiryJob<'_> {
         let behind = sweep.as_ref().map(|sweep| sweep.cursors.clone()).unwrap_or_default();
         let took = state.progress.as_ref().map(|progress| progress.took).unwrap_or_default();
         let few = page_size_under_load(took, core.runtime.limits.leases_at_once);
-        let page = revoke_due_page(core, self.term, &mount, behind, few).await?;
+        let most = core.runtime.limits.leases_page.checked_shr(state.halvings).unwrap_or(0);
+        let page = match revoke_due_page(core, self.term, &mount, behind, PageSize { most, few }).await {
+            Err(Error::EntryTooLarge) if most > 0 => {
+                state.halvings += 1;
+                return Ok(Some(Duration::ZERO));
+            }
+            page => page?,
+        };
+        state.halvings = state.halvings.saturating_sub(1);
         let now = core.runtime.clock.boot();
         let began = sweep.map_or(now, |sweep| sweep.began);
         if page.ended > 0 && page.has_more() && now.saturating_sub(began) < SWEEP {
@@ -276,15 +295,15 @@ fn malformed_key_error() -> Error {
     Error::Internal("an index key of a lease is malformed".into())
 }
 
-/// Ends the next page of a mount's due leases, after the keys in `behind`. While requests are being served, the page
-/// has at most `few` leases.
+/// Ends the next page of a mount's due leases, after the keys in `behind`.
 async fn revoke_due_page(
     core: &Core,
     term: u64,
     mount: &MountId,
     behind: [Option<Bytes>; 2],
-    few: usize,
+    size: PageSize,
 ) -> Result<PageResult> {
+    let most = size.most.max(1);
     let (unsealed, limits) = (core.node.require_unsealed().await?, core.runtime.limits);
     let epoch = core.raft.state().epoch();
     let namespace = core.mounts.namespaces.of_mount(&unsealed, mount).await?;
@@ -302,10 +321,10 @@ async fn revoke_due_page(
                 .map_or_else(|| keys::mount_prefix(kind, mount).to_vec(), |last| schema::key_after(last)),
             keys::due_range_end(kind, mount, now),
         );
-        let mut at_most = if is_busy { few } else { limits.leases_page };
+        let mut at_most = if is_busy { size.few.min(most) } else { most };
         let mut found = due_keys(core, (kind, mount), (&from, &to), at_most).await?.keys;
         if is_busy && found.len() == at_most && found.first().is_some_and(|first| is_overdue(first, now)) {
-            at_most = limits.leases_page;
+            at_most = most;
             found = due_keys(core, (kind, mount), (&from, &to), at_most).await?.keys;
         }
         page.cursors[at] = found.last().filter(|_| mark_if("due-leases-second-page", found.len() == at_most)).cloned();
@@ -370,6 +389,7 @@ async fn revoke_due_page(
     for ending in endings {
         let Some(lease) = store::get(&mut txn, &ending.id).await? else { continue };
         let failure = match (ending.failure, &giver) {
+            (None, _) if size.most == 0 => Some(Error::EntryTooLarge.to_string()),
             (None, Some(giver)) => {
                 notify_engine(core, &mut txn, giver, &lease).await.err().map(|error| error.to_string())
             }
@@ -469,7 +489,7 @@ pub(crate) async fn expire_token_leases(
         let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
         txn.raw_txn().bind_to_epoch(epoch);
         mark_if("leases-of-token-second-page", found.len() == core.runtime.limits.leases_marked);
-        for key in found {
+        for key in fit_into_entry(found) {
             if let Some((mount, id)) = keys::parse_token_index_key(&key) {
                 store::request_revocation(&mut txn, &mount, id, DueTime::Now);
             }
@@ -496,7 +516,7 @@ pub(crate) async fn expire_mount_leases(
     }
     let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
     txn.raw_txn().bind_to_epoch(epoch);
-    for key in alive {
+    for key in fit_into_entry(alive) {
         if let Some((_, _, id)) = keys::parse_schedule_key(&key) {
             store::request_revocation(&mut txn, mount, id, DueTime::Now);
         }
@@ -504,6 +524,17 @@ pub(crate) async fn expire_mount_leases(
     }
     core.state.commit(txn).await?;
     Ok(true)
+}
+
+/// Returns the first index keys whose changes fit into one log entry. A key contains the path of its lease.
+fn fit_into_entry(mut keys: Vec<Bytes>) -> Vec<Bytes> {
+    const BYTES_MAX: usize = holdfast_base::limits::ENTRY_BYTES_MAX / 4;
+    let mut bytes = 0;
+    keys.retain(|key| {
+        bytes += key.len();
+        bytes <= BYTES_MAX
+    });
+    keys
 }
 
 pub(crate) async fn has_leases(core: &Core, mount: &MountId) -> Result<bool> {

@@ -309,8 +309,10 @@ async fn run_paced_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: 
     );
     round.add(run_steps(core, term, 1, |_| delete_disabled_mounts(core, unsealed, term)).await);
     round.add(
-        run_steps(core, term, limits.revoke_page, |page| core.access.remove_expired_policies(unsealed, term, page))
-            .await,
+        run_steps(core, term, limits.revoke_page, |page| {
+            core.access.remove_expired_policies(unsealed, (term, core.lease_time()), page)
+        })
+        .await,
     );
     round.add(run_steps(core, term, 1, |_| run_periodic_work(core, unsealed, term)).await);
     round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);

@@ -69,6 +69,8 @@ pub(crate) async fn fetch_journal(core: &Core, node_id: &str) -> Result<Bytes> {
 pub(super) async fn probe_members(core: Core) {
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
+        // A standby must have seen the time before a jump, or it would believe the jump when it takes over.
+        core.lease_time();
         let mut members = core.raft.member_map();
         for peer in core.raft.transport().peers() {
             if peer.connected
@@ -92,5 +94,14 @@ async fn probe(core: Core, member: Incarnation, node_id: String) {
     }
     let Some(time) = answer.ok().and_then(|bytes| <[u8; 8]>::try_from(&bytes[..]).ok()) else { return };
     let own_time = core.journal.time_ms().saturating_sub_unsigned(millis(round_trip / 2));
-    core.journal.observe_probe(node_id, round_trip, i64::from_be_bytes(time).saturating_sub(own_time));
+    let (offset_ms, skew) = (i64::from_be_bytes(time).saturating_sub(own_time), &core.leases.skew);
+    core.journal.observe_probe(node_id, round_trip, offset_ms);
+    skew.record(&Vec::from_iter(core.raft.member_map().into_keys()), member, offset_ms);
+    let seconds = skew.majority_offset_ms() / 1000;
+    if seconds != 0 && core.leases.skew_log.allows(&core.runtime.clock, "") {
+        tracing::error!(
+            seconds,
+            "most members have another time: correct this node's clock; as a standby, it forwards all reads"
+        );
+    }
 }

@@ -17,7 +17,8 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark, plant};
-use holdfast_node::lease::expiry_clock::ExpiryClock;
+use holdfast_node::lease::clock_skew::ClockSkew;
+use holdfast_node::lease::expiry_clock::{ExpiryClock, time_in_cluster};
 use holdfast_node::lease::locks::LeaseLocks;
 use holdfast_node::lease::{self, Lease, store};
 use holdfast_node::mounts::engine_memory::run_with_timeout;
@@ -32,6 +33,8 @@ pub(crate) struct LeaseState {
     pub(crate) locks: LeaseLocks,
     /// Clock by which leases and tokens expire.
     pub(crate) clock: ExpiryClock,
+    pub(crate) skew: ClockSkew,
+    pub(crate) skew_log: holdfast_base::telemetry::LogThrottle,
     /// Wakes the job that ends leases.
     pub(crate) urgent: Notify,
     /// Whether a lease that could not be revoked was written or deleted.
@@ -136,7 +139,7 @@ impl Core {
     /// Returns the time for the start and the end of leases. Jumps of the system clock do not shorten or prolong a
     /// lease.
     pub(crate) fn lease_time(&self) -> UnixTime {
-        self.leases.clock.now(&self.runtime.clock)
+        time_in_cluster(&self.leases.clock, &self.runtime.clock, &self.leases.skew)
     }
 
     /// Renews a lease for `increment`; zero means its first duration. The engine extends the secret before the new

@@ -57,10 +57,11 @@ impl AccessControl {
     pub(crate) async fn remove_expired_policies(
         &self,
         unsealed: &UnsealedKeys,
-        term: u64,
+        (term, lease_time): (u64, UnixTime),
         page: usize,
     ) -> Result<bool> {
-        let now = self.runtime.clock.now();
+        // A jump of the clock must delete nothing.
+        let now = self.runtime.clock.now().min(lease_time);
         let mut txn = self.state.begin_job(unsealed, NamespaceId::ROOT, term);
         let from = schema::key(schema::Kind::PolicyExpiry, b"");
         let until = expiry_key(UnixTime(now.0.saturating_add(1)), "");

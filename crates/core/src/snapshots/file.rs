@@ -13,7 +13,8 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::Reader;
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::disk::FileOptions;
+use holdfast_base::runtime::Disk;
+use holdfast_base::runtime::disk::{FileOptions, for_backup_path};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::state::{SetHash, State};
@@ -44,6 +45,11 @@ pub(super) struct SnapshotFile {
     pub(super) seal: SealDigest,
 }
 
+/// Returns the disk for a file or folder of backups.
+pub(super) fn backup_disk(core: &Core, path: impl AsRef<Path>) -> Disk {
+    for_backup_path(core.raft.disk(), core.raft.data_dir(), path.as_ref())
+}
+
 /// Writes and syncs the file. It leaves `keep_free` bytes on the disk, in addition to the space for the server's own
 /// data, which may be on the same disk.
 pub(super) async fn write_snapshot(
@@ -52,7 +58,7 @@ pub(super) async fn write_snapshot(
     path: &Path,
     keep_free: u64,
 ) -> Result<SnapshotFile> {
-    let (disk, directory) = (core.raft.disk(), path.parent().unwrap_or(path));
+    let (disk, directory) = (backup_disk(core, path), path.parent().unwrap_or(path));
     disk.create_dir_all(directory).await?;
     let file = disk.open(path, FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
     let contents = open_checkpoint(core).await?;
@@ -83,7 +89,7 @@ pub(super) async fn write_snapshot(
 
 /// Verifies a snapshot: receives it with all checks of a restore, and discards it.
 pub(super) async fn verify_snapshot(core: &Core, unsealed: &UnsealedKeys, path: &Path) -> Result<()> {
-    let file = core.raft.disk().open(path, FileOptions::READ).await?;
+    let file = backup_disk(core, path).open(path, FileOptions::READ).await?;
     let received = receive_archive(core, file.into_stream().map_err(Error::from)).await?;
     let has_own_keys = received.has_own_keys(unsealed);
     received.discard().await;

@@ -144,7 +144,7 @@ impl<'a> Destination<'a> {
     }
 
     async fn put_locally(&self, new: &NewSnapshot<'_>, before: Option<&Status>) -> Result<StoreReport> {
-        let (disk, schedule, size) = (self.core.raft.disk(), self.schedule, new.size);
+        let (disk, schedule, size) = (self.local_disk(), self.schedule, new.size);
         let directory = Path::new(&schedule.path_prefix);
         let max = if schedule.local_max_space == 0 { u64::MAX } else { schedule.local_max_space };
         if size > max {
@@ -182,7 +182,12 @@ impl<'a> Destination<'a> {
             // A missing right to list must not end the backups.
             Err(refusal) => Err(refusal),
         };
-        store.put(&name, &file, new.size).await.map_err(object_store_error)?;
+        if let Err(error) = store.put(&name, &file, new.size).await.map_err(object_store_error) {
+            if !matches!(error, Error::Unavailable(_)) {
+                self.delete_if_incomplete(store, &name, new).await;
+            }
+            return Err(error);
+        }
         let (url, mut warnings) = (store.url(&name), Vec::new());
         let (inventory, ledger) = match recorded {
             Ok(recorded) => recorded,
@@ -210,10 +215,24 @@ impl<'a> Destination<'a> {
         Ok(StoreReport { url, warnings, foreign: Some(foreign), is_latest_stale, unrecorded: Vec::new() })
     }
 
+    /// Retention would count an incomplete upload as a backup, and delete a whole one for it.
+    async fn delete_if_incomplete(&self, store: &Store, name: &str, new: &NewSnapshot<'_>) {
+        let is_incomplete = |stored: &StoredSnapshot| name.ends_with(&stored.name) && stored.size != new.size;
+        if self.list().await.is_ok_and(|inventory| inventory.snapshots.iter().any(is_incomplete))
+            && let Err(error) = store.delete(name).await
+        {
+            tracing::error!(%error, "could not delete the incomplete upload {}: delete it by hand", store.url(name));
+        }
+    }
+
+    fn local_disk(&self) -> holdfast_base::runtime::Disk {
+        super::file::backup_disk(self.core, &self.schedule.path_prefix)
+    }
+
     pub(crate) fn folder(&self) -> BackupFolder {
         match &self.store {
             Some(store) => BackupFolder::Bucket(Arc::clone(store), self.schedule.folder()),
-            None => BackupFolder::Directory(self.core.raft.disk().clone(), self.schedule.path_prefix.clone().into()),
+            None => BackupFolder::Directory(self.local_disk(), self.schedule.path_prefix.clone().into()),
         }
     }
 
@@ -315,7 +334,7 @@ impl<'a> Destination<'a> {
     async fn list(&self) -> Result<SnapshotInventory> {
         let schedule = self.schedule;
         let Some(store) = &self.store else {
-            let entries = self.core.raft.disk().list(Path::new(&schedule.path_prefix)).await?;
+            let entries = self.local_disk().list(Path::new(&schedule.path_prefix)).await?;
             let snapshots = schedule.stored_snapshots(entries.into_iter().map(|entry| (entry.name, entry.len)));
             return Ok(SnapshotInventory { snapshots, latest_size: None, latest_etag: None });
         };
@@ -341,7 +360,7 @@ impl<'a> Destination<'a> {
             let mut is_own = ledger.contains(&self.schedule.file_prefix, snapshot.taken_at);
             if !is_own && self.store.is_none() {
                 let path = Path::new(&self.schedule.path_prefix).join(&snapshot.name);
-                is_own = read_cluster_and_index(self.core.raft.disk(), &path).await.is_some_and(|(id, index)| {
+                is_own = read_cluster_and_index(&self.local_disk(), &path).await.is_some_and(|(id, index)| {
                     id == self.unsealed.secrets.cluster.cluster_id
                         && !self.protection.has_lost_writes(index, snapshot.taken_at)
                 });

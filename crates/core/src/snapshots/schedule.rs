@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::Core;
-use crate::snapshots::file::{SealDigest, verify_snapshot, write_snapshot};
+use crate::snapshots::file::{SealDigest, backup_disk, verify_snapshot, write_snapshot};
 use crate::snapshots::records::{LOCAL, Schedule, SnapshotFacts, Status, load_schedules, store_status};
 use crate::snapshots::retention::{Destination, NewSnapshot, StoreReport};
 use crate::snapshots::self_check::{self, SelfCheck};
@@ -167,7 +167,7 @@ impl ScheduleJob<'_> {
 async fn sees_file_of_other_node(core: &Core, status: &Status) -> bool {
     let path = status.url.strip_prefix("file://").filter(|_| status.snapshot.node != core.raft.identity().label());
     let Some(path) = path else { return false };
-    core.raft.disk().open(Path::new(path), FileOptions::READ).await.is_ok()
+    backup_disk(core, path).open(Path::new(path), FileOptions::READ).await.is_ok()
 }
 
 /// Updates the metrics of the schedules. The results are stored in the cluster, so a new active node reports them at
@@ -202,7 +202,6 @@ async fn store_snapshot(
     start: UnixTime,
     before: Option<&Status>,
 ) -> Result<(StoreReport, SnapshotFacts)> {
-    let disk = core.raft.disk();
     let directory = match schedule.storage_kind() {
         LOCAL => PathBuf::from(&schedule.path_prefix),
         _ => core.raft.data_dir().join(OUTGOING),
@@ -225,7 +224,7 @@ async fn store_snapshot(
     };
     let taken = taken.await;
     // After a success the file was renamed or uploaded; after a failure it is useless.
-    let _ = disk.remove(&unfinished).await;
+    let _ = backup_disk(core, &unfinished).remove(&unfinished).await;
     taken
 }
 
@@ -234,7 +233,7 @@ async fn store_snapshot(
 /// # Errors
 /// 400 with the reason and the remedy.
 pub(crate) async fn check_directory(core: &Core, directory: &str) -> Result<()> {
-    let (disk, path) = (core.raft.disk(), Path::new(directory));
+    let (disk, path) = (backup_disk(core, directory), Path::new(directory));
     let probe = path.join(format!(".probe-{}", core.runtime.entropy.uuid()));
     let tried = async {
         disk.create_dir_all(path).await?;

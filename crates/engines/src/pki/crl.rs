@@ -14,7 +14,7 @@ use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BaseCrlNumber, CrlNumber};
 use x509_cert::serial_number::SerialNumber;
 
-use super::authority::{Authority, Issuer, subject_key_id};
+use super::authority::{Authority, Issuer, format_serial, subject_key_id};
 use super::certificate::{encode_extension, encode_octets, encode_time, encoding_error};
 use super::encoded::{self, CRL_ISSUER, OriginalDer};
 use super::{key_pair, store};
@@ -57,6 +57,9 @@ struct CrlInfo {
     /// Hash of a CRL that is only in memory; empty for a stored one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     hash: String,
+    /// Whether CRLs were disabled, so that it has no entries.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_disabled: bool,
 }
 
 /// The last long CRL of one kind that this node has built for an issuer. Its commit may have failed.
@@ -148,6 +151,27 @@ pub(super) async fn raise_number(txn: &mut dyn MountTxn, issuer: &str, number: u
     Ok(())
 }
 
+/// Gives the CRLs of an imported issuer the revocations that were made without it: of certificates, and of issuers.
+pub(super) async fn adopt_revocations(txn: &mut dyn MountTxn, authority: &Authority, id: &str) -> Result<()> {
+    let (own, issuer) = (authority.crl_id(id)?, authority.issuer(id)?.1);
+    for (lower, revoked) in
+        authority.issuers.iter().filter_map(|(other, lower)| Some((lower, lower.revoked.filter(|_| other != id)?)))
+    {
+        let certificate = lower.encoded_certificate()?;
+        let serial = format_serial(&certificate);
+        if is_issued_by(&certificate, issuer)? && listed_since(txn, &serial).await?.is_none() {
+            let end = certificate.tbs_certificate.validity.not_after.to_unix_duration().as_secs();
+            let time = UnixTime(revoked.saturating_mul(1_000_000_000));
+            add_revocation(txn, &own, &serial, time, i64::try_from(end).unwrap_or(i64::MAX)).await?;
+        }
+    }
+    let path = format!("{LISTS}{own}");
+    if let Some(lists) = json::get::<IssuerCrls>(txn, &path).await? {
+        json::put(txn, &path, &IssuerCrls { complete: CrlInfo::default(), ..lists });
+    }
+    Ok(())
+}
+
 /// Continues the published numbers after a rollback, and makes the next request build both CRLs.
 pub(super) fn merge_counters(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
@@ -211,7 +235,8 @@ pub(super) async fn load_or_rebuild(
     let soon = call.now.plus(grace).seconds();
     let complete = &lists.complete;
     // With `auto_rebuild`, the complete CRL stays until it expires, and the delta CRL has the new revocations.
-    let has_new = complete.seen != lists.revocations && !settings.auto_rebuild;
+    let has_new =
+        complete.seen != lists.revocations && !settings.auto_rebuild || complete.is_disabled != settings.disable;
     let mut text = call.txn.get(&which.storage_key(&own)).await?.map(Vec::from);
     if text.is_none() {
         let hash = if which == CrlKind::Delta { &lists.delta.hash } else { &complete.hash };
@@ -312,7 +337,13 @@ async fn build(
         signed = sign(authority, id, issuer, CrlContent { number, base, revoked, now, next, more: Vec::new() });
     });
     let der = signed?;
-    let mut list = CrlInfo { number, next: next.seconds(), seen: lists.revocations, hash: String::new() };
+    let mut list = CrlInfo {
+        number,
+        next: next.seconds(),
+        seen: lists.revocations,
+        hash: String::new(),
+        is_disabled: settings.disable,
+    };
     if der.len() <= STORED_BYTES_MAX {
         call.txn.put(&which.storage_key(&own), &der);
     } else {

@@ -191,7 +191,7 @@ async fn build_certificate(mut call: Call<'_>, wanted: IssueParams<'_>) -> Resul
             return Err(Error::invalid(format!("the role does not permit requests to set {field}")));
         }
     }
-    let (mut life, mut warning) = requested_validity(request, &bounds, &role.not_after, call.now)?;
+    let (mut life, mut warning) = requested_validity(&call, &bounds, &role.not_after)?;
     let longest_lease = call.now.plus(call.max_lease).seconds();
     if role.generate_lease && life.to > longest_lease {
         // The certificate is revoked when its lease ends, so a later end date would be misleading.

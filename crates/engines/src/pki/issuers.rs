@@ -50,7 +50,7 @@ async fn create_root(mut call: Call<'_>, exported: &str, default_name: &str) -> 
         longest: call.max_lease,
         before: parse_not_before_duration(request)?,
     };
-    let (life, warning) = requested_validity(request, &bounds, "", call.now)?;
+    let (life, warning) = requested_validity(&call, &bounds, "")?;
     let id = call.entropy.uuid();
     let urls = authority.issuer_urls(&id, None)?;
     let has_urls = urls != Urls::default();
@@ -154,6 +154,9 @@ pub(super) async fn import(call: Call<'_>, text: &str, with_keys: bool) -> Resul
         }
         if is_new { issuers.push(id) } else { known.push(id) }
     }
+    for id in &issuers {
+        crl::adopt_revocations(call.txn, &authority, id).await?;
+    }
     authority.store(call.txn);
     Ok(Response::data(json!({
         "imported_issuers": json_array_or_null(&issuers),
@@ -191,7 +194,7 @@ pub(super) async fn sign_intermediate(mut call: Call<'_>, reference: &str) -> Re
         longest: call.max_lease,
         before: parse_not_before_duration(request)?,
     };
-    let (life, warning) = requested_validity(request, &bounds, "", call.now)?;
+    let (life, warning) = requested_validity(&call, &bounds, "")?;
     // The rule of the issuer is for certificates that do not belong to a CA, unless the request says otherwise.
     let is_strict = request.flag("enforce_leaf_not_after_behavior")?.unwrap_or(false);
     let until = life.to;

@@ -16,6 +16,7 @@ use super::certificate::{
 use super::encoded::OriginalDer;
 use super::names;
 use super::role::Role;
+use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
@@ -196,6 +197,22 @@ pub(super) struct ValidityBounds {
 
 /// Returns the requested validity, shortened to the limits, and a warning if it was shortened.
 pub(super) fn requested_validity(
+    call: &Call<'_>,
+    bounds: &ValidityBounds,
+    fixed: &str,
+) -> Result<(ValidityPeriod, Option<String>)> {
+    let (life, warning) = validity_in_mount(call.request, bounds, fixed, call.now)?;
+    match call.txn.tenant_ttl_max().map(|most| call.now.plus(most).seconds()).filter(|latest| life.to > *latest) {
+        None => Ok((life, warning)),
+        Some(to) if to < life.from => Err(Error::field("not_before", "is beyond the max_lease_ttl of the tenant")),
+        Some(to) => Ok((
+            ValidityPeriod { to, ..life },
+            Some("The certificate ends after the max_lease_ttl of the tenant.".into()),
+        )),
+    }
+}
+
+fn validity_in_mount(
     request: &Request,
     bounds: &ValidityBounds,
     fixed: &str,

@@ -713,6 +713,31 @@ fn issue_and_revoke(mount: &mut TestMount<Pki>) -> Result<Response> {
 }
 
 #[test]
+fn a_crl_follows_its_setting_disable() {
+    let mut mount = mount_with_revocations(2);
+    for (disable, entries) in [(false, 2), (true, 0), (false, 2)] {
+        response_data(mount.update("config/crl", json!({ "disable": disable })));
+        assert_eq!(crl_numbers(&mut mount).1, entries);
+    }
+}
+
+#[test]
+fn an_imported_issuer_lists_the_revoked_issuers_below_it() {
+    let (mut upper, mut lower) = (TestMount::new(Pki), TestMount::new(Pki));
+    let named = |name: &str| json!({ "common_name": name, "key_type": "ec", "ttl": "600h" });
+    let root = response_data(upper.update("root/generate/exported", named("Root CA")));
+    let csr = response_data(lower.update("intermediate/generate/internal", named("Lower CA")));
+    let signed = json!({ "csr": csr["csr"], "common_name": "Lower CA", "ttl": "100h" });
+    let signed = response_data(upper.update("root/sign-intermediate", signed));
+    response_data(lower.update("intermediate/set-signed", json!({ "certificate": signed["certificate"] })));
+    response_data(lower.update("issuer/default/revoke", json!({})));
+    let bundle = ["certificate", "private_key"].map(|part| root[part].as_str().expect("PEM")).join("\n");
+    let imported = response_data(lower.update("issuers/import/bundle", json!({ "pem_bundle": bundle })));
+    response_data(lower.update("config/issuers", json!({ "default": imported["imported_issuers"][0] })));
+    assert_eq!(crl_numbers(&mut lower).1, 1);
+}
+
+#[test]
 fn a_crl_above_max_crl_entries_loses_no_revocation() {
     let mut mount = mount();
     response_data(mount.update("config/crl", json!({ "max_crl_entries": 1 })));

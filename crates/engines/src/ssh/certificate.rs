@@ -169,6 +169,7 @@ async fn build_certificate(call: &mut Call<'_>, role: &Role, key: KeyData) -> Re
     if life > longest {
         return Err(Error::invalid(format!("ttl is larger than maximum allowed {}", longest.as_secs())));
     }
+    let life = call.txn.tenant_ttl_max().map_or(life, |most| life.min(most));
     let authority = Authority::load(call.txn).await?;
     let (id, issuer) = authority.issuer(&role.issuer_ref)?;
     let now = u64::try_from(call.now.seconds()).unwrap_or(0);
@@ -204,6 +205,11 @@ async fn build_certificate(call: &mut Call<'_>, role: &Role, key: KeyData) -> Re
 /// Returns the users or hosts for which a certificate is valid.
 fn resolve_principals(asked: Vec<String>, role: &Role, is_host: bool) -> Result<Vec<String>> {
     let asked = if asked.is_empty() && !is_host { role.default_users() } else { asked };
+    // OpenSSH's limit. Each principal is compared with the role's lists.
+    const PRINCIPALS_MAX: usize = 256;
+    if asked.len() > PRINCIPALS_MAX {
+        return Err(Error::field("valid_principals", &format!("a certificate has at most {PRINCIPALS_MAX}")));
+    }
     // A certificate without principals is valid for all users or hosts.
     if asked.is_empty() && !role.allow_empty_principals {
         return Err(Error::invalid("empty valid principals not allowed by role"));

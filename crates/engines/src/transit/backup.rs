@@ -16,7 +16,7 @@ use super::key_cache;
 use super::kind::KeyKind;
 use super::routes::TARGET;
 use super::version::{KeyVersion, encode_ecdsa_private, encode_pem, signing_curve};
-use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::tools::decode_base64;
 use holdfast_backend::{Call, rsa};
 use holdfast_base::runtime::UnixTime;
@@ -73,6 +73,15 @@ pub(super) async fn restore(call: Call<'_>, name: Option<&str>) -> Result<Respon
     Ok(Response::empty())
 }
 
+/// A field of a backup that Vault and OpenBao ignore.
+const FULL_NONCES_FROM: &str = "holdfast_full_nonces_from";
+
+/// Returns the name in the backup of a request, which a restore without a name replaces.
+pub(super) fn restored_name(request: &Request) -> Option<String> {
+    let text = zeroize::Zeroizing::new(decode_base64(&request.text("backup").ok()??).ok()?);
+    Some(holdfast_base::text::json::parse::<Value>(&text).ok()?["policy"]["name"].as_str()?.to_string())
+}
+
 fn encode_backup(key: &Key, name: &str, for_openbao: bool) -> Result<Value> {
     let versions = key.versions.iter().map(|(number, version)| Ok((*number, encode_version(key, version)?)));
     let versions = versions.collect::<Result<BTreeMap<u32, Value>>>()?;
@@ -86,7 +95,7 @@ fn encode_backup(key: &Key, name: &str, for_openbao: bool) -> Result<Value> {
     let archived: Vec<Value> = archived.collect();
     let shown: BTreeMap<u32, Value> =
         versions.into_iter().filter(|(number, _)| *number >= key.min_decryption).collect();
-    Ok(json!({
+    let mut backup = json!({
         "policy": {
             "name": name,
             "key_size": key.size,
@@ -116,7 +125,11 @@ fn encode_backup(key: &Key, name: &str, for_openbao: bool) -> Result<Value> {
             "soft_deleted": key.soft_deleted,
         },
         "archived_keys": { "keys": archived },
-    }))
+    });
+    if let Some(first) = key.full_nonces_from {
+        backup["policy"][FULL_NONCES_FROM] = first.into();
+    }
+    Ok(backup)
 }
 
 fn encode_version(key: &Key, version: &KeyVersion) -> Result<Value> {
@@ -228,6 +241,7 @@ pub(super) fn decode_backup(backup: &Value) -> Result<(String, Key)> {
         imported: flag("Imported").then(|| flag("AllowImportedKeyRotation")),
         soft_deleted: flag("soft_deleted"),
         backed_up: decode_backup_info(&policy["backup_info"]),
+        full_nonces_from: Some(version(FULL_NONCES_FROM)?).filter(|first| *first > 0),
         ..Key::new(kind, flag("derived"), flag("convergent_encryption"), first)?
     };
     Ok((name, key))

@@ -24,6 +24,9 @@ pub(super) struct CipherParams<'a> {
     pub counter_kdf: bool,
     /// Whether the nonce is derived from the text, so that equal texts give equal ciphertexts.
     pub convergent: bool,
+    /// Whether such a nonce also depends on `associated`. Otherwise two ciphertexts can share it, which lets their readers
+    /// forge others.
+    pub has_full_nonce: bool,
     /// Additional data that is authenticated, but not encrypted.
     pub associated: &'a [u8],
 }
@@ -46,7 +49,11 @@ pub(super) fn encrypt(
     let mut nonce = vec![0; nonce_len(kind)];
     match for_nonce {
         Some(secret) => {
-            let tag = Hash::Sha256.hmac(secret.danger_expose(), text)?;
+            let mut tag = Hash::Sha256.hmac(secret.danger_expose(), text)?;
+            if how.has_full_nonce && !how.associated.is_empty() {
+                // Clients see only the first bytes of this key.
+                tag = Hash::Sha256.hmac(&tag, how.associated)?;
+            }
             let length = nonce.len();
             nonce.copy_from_slice(&tag[..length]);
         }

@@ -121,7 +121,9 @@ async fn upsert_key(call: &mut Call<'_>, items: &Items) -> Result<Key> {
         let text = "convergent encryption requires derivation to be enabled, so context is required";
         return Err(Error::invalid(text));
     }
-    Key::new(kind, derived, convergent, KeyVersion::generate(kind, 0, call.entropy, call.now)?)
+    let mut key = Key::new(kind, derived, convergent, KeyVersion::generate(kind, 0, call.entropy, call.now)?)?;
+    key.begin_full_nonces(call.txn);
+    Ok(key)
 }
 
 /// Encrypts the text of an item.
@@ -133,6 +135,7 @@ fn encrypt_item(key: &Key, item: &Item, version: i64, text: &[u8], entropy: &Ent
         context: context.as_deref(),
         counter_kdf: key.counter_kdf,
         convergent: key.convergent,
+        has_full_nonce: key.full_nonces_from.is_some_and(|first| number >= first),
         associated: &associated,
     };
     let sealed = cipher::encrypt(key.kind, version, how, text, entropy)?;
@@ -154,6 +157,7 @@ fn decrypt_item(key: &Key, item: &Item) -> Result<Secret> {
         counter_kdf: key.counter_kdf,
         convergent: key.convergent,
         associated: &associated,
+        ..CipherParams::default()
     };
     cipher::decrypt(key.kind, version, how, &sealed)
 }

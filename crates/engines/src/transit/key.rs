@@ -57,7 +57,14 @@ pub(super) struct Key {
     pub backed_up: Option<BackupInfo>,
     #[serde(default)]
     pub restored: Option<BackupInfo>,
+    /// The first version whose convergent nonces depend on the associated data too. Earlier versions keep the nonces of
+    /// Vault, because clients search for their ciphertexts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub full_nonces_from: Option<u32>,
 }
+
+/// The first cluster version whose nodes all know [`Key::full_nonces_from`].
+const FULL_NONCES_VERSION: u32 = 6;
 
 /// Time of a backup or restore, and the latest version at that time.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -103,6 +110,7 @@ impl Key {
             soft_deleted: false,
             backed_up: None,
             restored: None,
+            full_nonces_from: None,
         })
     }
 
@@ -115,6 +123,9 @@ impl Key {
     }
 
     pub fn store(&self, txn: &mut dyn MountTxn, name: &str) {
+        if self.full_nonces_from.is_some() {
+            txn.need_version(FULL_NONCES_VERSION);
+        }
         if self.counter_kdf {
             txn.need_version(COUNTER_KDF_VERSION);
         }
@@ -158,6 +169,13 @@ impl Key {
     pub fn add_version(&mut self, version: KeyVersion) {
         self.latest += 1;
         self.versions.insert(self.latest, version);
+    }
+
+    /// Call this for a latest version that has encrypted nothing yet.
+    pub fn begin_full_nonces(&mut self, txn: &dyn MountTxn) {
+        if self.convergent && txn.has_version(FULL_NONCES_VERSION) {
+            self.full_nonces_from.get_or_insert(self.latest);
+        }
     }
 
     /// Returns whether an automatic rotation is due.

@@ -49,13 +49,14 @@ pub(super) async fn create(mut call: Call<'_>, name: &str) -> Result<Response> {
     }
     let rotates_after = parse_rotation_period(request)?.unwrap_or(0);
     let first = generate_version(&mut call, kind, size).await?;
-    let key = Key {
+    let mut key = Key {
         exportable: flag("exportable")?,
         plaintext_backup: flag("allow_plaintext_backup")?,
         rotates_after,
         size,
         ..Key::new(kind, derived, convergent, first)?
     };
+    key.begin_full_nonces(call.txn);
     key.store(call.txn, name);
     Ok(Response::data(key.to_json(name, None)?))
 }
@@ -154,6 +155,7 @@ pub(super) async fn rotate(mut call: Call<'_>, name: &str) -> Result<Response> {
         return Err(Error::invalid(format!("imported key {name} does not allow rotation within Vault")));
     }
     key.add_version(generate_version(&mut call, key.kind, key.size).await?);
+    key.begin_full_nonces(call.txn);
     plant!("rotation-drops-old-versions", key.versions = key.versions.split_off(&(key.latest - 1)));
     // After a rotation, the key counts as created by this server.
     key.imported = None;
@@ -194,6 +196,7 @@ pub(super) async fn rotate_if_due(mut call: Call<'_>) -> Result<bool> {
         if found.is_rotation_due(call.now) {
             let mut key = Key::clone(&found);
             key.add_version(generate_version(&mut call, key.kind, key.size).await?);
+            key.begin_full_nonces(call.txn);
             plant!("auto-rotation-drops-version", key.versions.pop_first());
             key.imported = None;
             key.store(call.txn, name);

@@ -25,11 +25,11 @@ use futures_util::future::BoxFuture;
 
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
-use holdfast_backend::logical::{Response, Result, pattern};
-use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::logical::{Request, Response, Result, pattern};
+use holdfast_backend::policy::aliases::{ObjectNames, PathAlias};
 use holdfast_backend::rollback::RecordClasses;
 use holdfast_backend::tools;
-use holdfast_backend::{Backend, Call};
+use holdfast_backend::{Backend, Call, MountTxn};
 
 pub(crate) use certificates::signing_key_pair;
 pub use export::wrap_key;
@@ -82,6 +82,16 @@ impl Backend for Transit {
 
     fn path_aliases(&self) -> &'static [PathAlias] {
         routes::PATH_ALIASES
+    }
+
+    fn object_names<'a>(
+        &'a self,
+        path: &'a str,
+        request: &'a Request,
+        _: &'a mut dyn MountTxn,
+    ) -> BoxFuture<'a, Result<Option<ObjectNames>>> {
+        let name = (path == "restore").then(|| backup::restored_name(request)).flatten();
+        Box::pin(std::future::ready(Ok(name.map(|name| ObjectNames::new("restore", vec![name], "")))))
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

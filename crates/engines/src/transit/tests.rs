@@ -33,6 +33,9 @@ fn every_cipher_decrypts_its_text_and_refuses_changed_ones() {
                 || response_data(mount.update(&format!("encrypt/{name}"), body.clone()))["ciphertext"].clone();
             let (first, second) = (encrypt(), encrypt());
             assert_eq!(first == second, convergent, "{name}");
+            let other = json!({ "plaintext": TEXT, "context": CONTEXT, "associated_data": "YWFl" });
+            let other = response_data(mount.update(&format!("encrypt/{name}"), other))["ciphertext"].take();
+            assert_ne!(first.as_str().unwrap()[..25], other.as_str().unwrap()[..25], "the nonces of {name}");
             let mut open = |ciphertext: &Value, context: &str, associated: &str| {
                 let body = json!({ "ciphertext": ciphertext, "context": context, "associated_data": associated });
                 mount.update(&format!("decrypt/{name}"), body)

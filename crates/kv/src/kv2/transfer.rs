@@ -285,10 +285,12 @@ impl Transfer<'_> {
     /// may not read them, so that it cannot test guesses.
     async fn has_same_secret(&self, txn: &mut dyn MountTxn, present: &Metadata, secret: &SourceSecret) -> Result<bool> {
         let numbers = present.versions.iter().filter(|(_, version)| !version.destroyed).map(|(number, _)| number);
+        let deleted = |of: &Metadata, number: &u64| of.versions.get(number).is_some_and(|one| one.deleted.is_some());
         if !self.allows(Operation::Read, &self.destination.api_path("metadata"), &json!({}))
             || self.require_reads(self.destination, present).is_err()
             || present.custom != secret.metadata.custom
             || !numbers.eq(secret.objects.keys())
+            || secret.objects.keys().any(|number| deleted(present, number) != deleted(&secret.metadata, number))
         {
             return Ok(false);
         }

@@ -91,6 +91,22 @@ fn certificates_of_the_ca_log_in_and_no_others() {
 }
 
 #[test]
+fn a_client_with_its_chain_admits_no_other() {
+    let (ca, mut mount) = (new_root_ca("ca"), TestMount::new(Cert));
+    let own = client_params("a").signed_by(&KeyPair::generate().unwrap(), &ca).unwrap();
+    mount.update("certs/web", json!({ "certificate": own.pem() + &ca.pem() })).unwrap();
+    assert!(log_in(&mut mount, &ca, client_params("b")).is_err());
+    mount.client.certificates = Arc::new([own.der().to_vec()]);
+    mount.login("login", json!({})).unwrap();
+}
+
+#[test]
+fn a_list_of_blanks_lifts_no_limit() {
+    let ca = new_root_ca("ca");
+    assert!(log_in(&mut mount(&ca, json!({ "allowed_common_names": " ," })), &ca, client_params("a")).is_err());
+}
+
+#[test]
 fn the_limits_of_the_trusted_ca_hold() {
     let changes: [fn(&mut CertificateParams); 5] = [
         |ca| ca.not_after = date_time_ymd(2020, 1, 1),

@@ -44,11 +44,6 @@ pub(super) fn check_pem(pem: &str) -> Result<()> {
     TrustStore::new(pem, &CrlSet::default()).map(drop)
 }
 
-/// Whether a certificate belongs to a CA. Certificates of version 1 do not say it.
-fn is_ca(read: &X509Certificate<'_>) -> bool {
-    read.is_ca() || read.version().0 == 0 && read.subject().as_raw() == read.issuer().as_raw()
-}
-
 fn is_valid_at(read: &X509Certificate<'_>, now: UnixTime) -> bool {
     (read.validity().not_before.timestamp()..=read.validity().not_after.timestamp()).contains(&now.seconds())
 }
@@ -58,7 +53,7 @@ pub(super) fn has_signed_crl(pem: &str, issuer: &[u8], list: &SignedCrl<'_>) -> 
     let mut has_signed = None;
     for der in CertificateDer::pem_slice_iter(pem.as_bytes()).flatten() {
         let Ok((_, read)) = X509Certificate::from_der(&der) else { continue };
-        if is_ca(&read) && read.subject().as_raw() == issuer {
+        if read.is_ca() && read.subject().as_raw() == issuer {
             has_signed = Some(has_signed == Some(true) || list.is_signed_by(&read));
         }
     }
@@ -126,11 +121,14 @@ impl TrustStore {
         let all: Option<Vec<X509Certificate<'_>>> =
             given.iter().map(|der| Some(X509Certificate::from_der(der).ok()?.1)).collect();
         let all = all.ok_or_else(|| unfit("failed to parse certificate".into()))?;
+        // As in Vault, a client's certificate with its chain admits only that client. So does one of version 1, which
+        // cannot say whether it belongs to a CA.
+        let trusts_cas = all.first().is_some_and(|first| first.is_ca());
         let (mut trusted, mut roots, mut positions) = (Vec::new(), RootCertStore::empty(), Vec::new());
         for ((der, read), _) in
             given.iter().zip(&all).zip(revocation_flags(&all, lists)).filter(|(_, is_revoked)| !is_revoked)
         {
-            if is_ca(read) {
+            if trusts_cas && read.is_ca() {
                 roots.add(der.clone()).map_err(|error| unfit(error.to_string()))?;
                 positions.push(trusted.len());
             }

@@ -268,6 +268,12 @@ fn add_userinfo(claims: &mut Map<String, Value>, userinfo: &Value) {
 
 /// Adds further claims. A claim of the token is never replaced.
 fn merge_claims(claims: &mut Map<String, Value>, more: &Value) {
+    // The token cannot have verified an address that it lacks.
+    for (name, is_verified) in [("email", "email_verified"), ("phone_number", "phone_number_verified")] {
+        if !claims.contains_key(name) && more.get(name).is_some() {
+            claims.remove(is_verified);
+        }
+    }
     for (name, value) in more.as_object().into_iter().flatten() {
         claims.entry(name.clone()).or_insert_with(|| value.clone());
     }
@@ -422,6 +428,13 @@ pub(super) fn encode_form(pairs: &[(&str, String)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_verifies_no_address_from_userinfo() {
+        let mut claims = Map::from_iter([("email_verified".to_string(), true.into())]);
+        merge_claims(&mut claims, &json!({ "email": "a@example.com", "email_verified": false }));
+        assert_eq!(claims["email_verified"], false);
+    }
 
     #[test]
     fn a_state_opens_only_with_its_own_key() {

@@ -284,19 +284,21 @@ async fn the_only_device_is_retried_often_while_it_hangs() {
     assert!(began.elapsed() < Duration::from_secs(12));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_receiver_that_closes_each_connection_accepts_no_entry() {
     let world = make_fixture();
     world.broker.set_devices(vec![device_spec("proxy/", "socket", &[("address", "elk:9200")])]);
+    wait_until(|| !world.connected.lock().is_empty()).await;
+    world.connected.lock().clear();
     let connected = Arc::clone(&world.connected);
     tokio::spawn(async move {
         loop {
             connected.lock().clear();
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            tokio::task::yield_now().await;
         }
     });
-    wait_until(|| !world.broker.can_audit()).await;
-    assert!(log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.is_err());
+    let refused = log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap_err().to_string();
+    assert!(refused.contains("closed the connection at once"), "{refused}");
 }
 
 #[tokio::test]

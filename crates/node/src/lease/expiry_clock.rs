@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::clock_skew::ClockSkew;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Clock, UnixTime};
 use holdfast_base::sync::Mutex;
@@ -26,6 +27,13 @@ struct ClockReading {
     boot: Duration,
     /// Boot time at which the current jump was first seen.
     jumped: Option<Duration>,
+}
+
+/// Like [`ExpiryClock::now`], but never far ahead of most members: the system clock may have been wrong from the start.
+pub fn time_in_cluster(steady: &ExpiryClock, clock: &Clock, skew: &ClockSkew) -> UnixTime {
+    let behind_ms = skew.majority_offset_ms().min(0);
+    plant!("clock-believed-at-once", let behind_ms = 0_i64);
+    steady.time_from_readings(UnixTime(clock.now().0.saturating_add(behind_ms.saturating_mul(1_000_000))), clock.boot())
 }
 
 impl ExpiryClock {

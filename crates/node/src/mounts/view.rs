@@ -1,9 +1,12 @@
 //! A mount's view of a transaction: all keys are relative to the mount's prefix.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::mounts::table::Mount;
+use crate::namespace::Namespace;
 use crate::state::SharedState;
 use holdfast_backend::Backend;
 use holdfast_backend::logical::{Error, Result};
@@ -22,12 +25,25 @@ pub struct MountView<'a> {
     prefix: Vec<u8>,
     state: Option<&'a SharedState>,
     accepts_data_text: bool,
+    tenant_ttl_max: Option<Duration>,
+}
+
+/// Sets [`MountTxn::tenant_ttl_max`].
+pub fn within_tenant<'a>(view: MountView<'a>, namespace: &Namespace) -> MountView<'a> {
+    let tenant_ttl_max = namespace.tenant().map(|tenant| tenant.top.max_lease_ttl).filter(|most| !most.is_zero());
+    MountView { tenant_ttl_max, ..view }
 }
 
 impl<'a> MountView<'a> {
     /// Returns the view for the mount with this UUID.
     pub fn new(txn: &'a mut BarrierTxn, namespace: u32, mount: &[u8; 16]) -> MountView<'a> {
-        MountView { txn, prefix: schema::mount_prefix(namespace, mount), state: None, accepts_data_text: false }
+        MountView {
+            txn,
+            prefix: schema::mount_prefix(namespace, mount),
+            state: None,
+            accepts_data_text: false,
+            tenant_ttl_max: None,
+        }
     }
 
     /// Puts `folder` in front of all keys.
@@ -152,6 +168,10 @@ impl MountTxn for MountView<'_> {
 
     fn accepts_data_text(&self) -> bool {
         self.accepts_data_text
+    }
+
+    fn tenant_ttl_max(&self) -> Option<Duration> {
+        self.tenant_ttl_max
     }
 
     fn has_version(&self, version: u32) -> bool {

@@ -239,12 +239,20 @@ impl CopyAttempt<'_> {
         file.read_at(offset, length).await.ok().filter(|records| range.matches_records(records))
     }
 
-    /// On a former primary: keeps a snapshot of the data that the copy overwrites. Only this site may have a key or a
-    /// password that it has rotated after the fork.
+    /// Keeps a snapshot of the data that the copy overwrites, unless the primary has certainly had it. A former primary
+    /// may have rotated a key after the fork, and a primary that was recovered or rebuilt may have lost anything.
     async fn save_lost_writes(&self, primary: &Primary, differing: &[KeyBounds]) -> Result<()> {
-        let undoes = self.site.standing.followed.is_none() && !differing.is_empty();
-        let Some(reign) = primary.own_reign.filter(|_| undoes) else { return Ok(()) };
-        let path = self.replication.raft.data_dir().join(format!("lost-in-reign-{reign}.snap"));
+        let (standing, at) = (&self.site.standing, self.opened.at);
+        let is_ancestor = |own: Position| (own.reign, own.term) == (at.reign, at.term) && own.index <= at.index;
+        if differing.is_empty() || standing.position().is_some_and(is_ancestor) {
+            return Ok(());
+        }
+        let reign = primary.own_reign.filter(|_| standing.followed.is_none());
+        // A repeated attempt gets the same name.
+        let path = self.replication.raft.data_dir().join(match reign {
+            Some(reign) => format!("lost-in-reign-{reign}.snap"),
+            None => format!("before-copy-{}-{}.snap", standing.turn, standing.position().map_or(0, |own| own.index)),
+        });
         (self.replication.snapshot_saver)(path.clone()).await.map_err(|error| {
             Error::Unavailable(format!(
                 "the copy waits until {} can keep the data that it undoes: {error}",
@@ -252,7 +260,7 @@ impl CopyAttempt<'_> {
             ))
         })?;
         tracing::warn!("replication: {} keeps this cluster's data from before the copy", path.display());
-        match self.opened.fork.filter(|fork| fork.reign == reign) {
+        match self.opened.fork.filter(|fork| Some(fork.reign) == reign) {
             Some(fork) => self.write_lost_keys(fork, differing).await,
             None => Ok(()),
         }

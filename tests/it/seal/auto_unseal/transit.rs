@@ -70,6 +70,32 @@ fn the_transit_engine_unseals_and_nodes_wait_during_its_outage() {
 }
 
 #[test]
+fn a_failed_renewal_of_the_token_is_repeated_in_time() {
+    needs!("bao");
+    let (mut ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));
+    let server = TransitServer::start(&mut ports, folder.path());
+    let relay = Relay::start(ports.next(), server.port);
+    server.call("POST", "transit/keys/unseal", &json!({})).ok();
+    server.create_seal_token("unseal");
+    let short = json!({ "policies": ["unseal"], "period": "50s", "no_parent": true });
+    let token = server.call("POST", "auth/token/create", &short).ok()["auth"]["client_token"].take();
+    let renewed = || server.call("POST", "auth/token/lookup", &json!({ "token": token })).ok()["data"].take();
+    let mut cluster = started(1, &stanza(&relay.address(), token.as_str().expect("a token"), "unseal"), &[]);
+    init(&mut cluster);
+    let node = &cluster.nodes[0];
+    poll_until("the first renewal", 30, || renewed()["last_renewal_time"].as_u64());
+
+    relay.cut();
+    node.signal(rustix::process::Signal::HUP);
+    poll_until("the check fails", 30, || {
+        (node.get("sys/seal-backend-status", "").json()["healthy"] == false).then_some(())
+    });
+    let before = renewed()["last_renewal_time"].take();
+    relay.reconnect();
+    poll_until("the next renewal", 45, || (renewed()["last_renewal_time"] != before).then_some(()));
+}
+
+#[test]
 fn a_mistyped_name_creates_no_key() {
     needs!("bao");
     let (mut ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));

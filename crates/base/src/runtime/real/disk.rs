@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -36,6 +36,11 @@ impl RealDisk {
 impl DiskSource for RealDisk {
     fn for_logs(&self) -> Option<Disk> {
         Some(Disk::new(RealDisk(self.0.clone(), Pool::Audit)))
+    }
+
+    fn for_backups(&self) -> Option<Disk> {
+        static POOLS: LazyLock<Offload> = LazyLock::new(super::offload::offload);
+        Some(Disk::new(RealDisk(POOLS.clone(), Pool::Disk)))
     }
 
     fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {

@@ -150,7 +150,7 @@ impl Attempt<'_> {
             self.core.metrics.observe(figure, took);
         }
         if self.state.on_standby {
-            standby::check_may_serve(access)?;
+            standby::check_may_serve(self.core, access)?;
         }
         // The audit entry names the refusal, so outdated reads must be found before it is written.
         match &access.authorized {

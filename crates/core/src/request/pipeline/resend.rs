@@ -48,7 +48,7 @@ async fn is_read_only_post(core: &Core, request: &Request) -> Result<bool> {
     }
     let unsealed = core.node.require_unsealed().await?;
     let mut trial = Attempt::begin(core, &inner, &mut state, &unsealed, ReadProof::ByReadIndex);
-    Ok(standby::check_may_serve(&trial.check_access(Some(&routed)).await?).is_ok())
+    Ok(standby::check_may_serve(core, &trial.check_access(Some(&routed)).await?).is_ok())
 }
 
 /// Returns the request within its namespace and its mount, if its row only reads.

@@ -57,7 +57,7 @@ async fn take_read_index(
         if !trial.find_rate_limits(&all, routed.as_ref()).await.map_err(|_| Error::Standby)?.is_empty() {
             // A client that is redirected after the count would count twice. This check may be outdated, so it only
             // chooses the node.
-            check_may_serve(&trial.check_access(routed.as_ref()).await.map_err(|_| Error::Standby)?)?;
+            check_may_serve(core, &trial.check_access(routed.as_ref()).await.map_err(|_| Error::Standby)?)?;
             let permit = core.limits.read_queue.count(&core.raft, request).await.ok_or(Error::Standby)?;
             trial.state.rate_counted = true;
             // The read index may have brought new options for headers and audit.
@@ -107,10 +107,11 @@ pub(super) fn keep_if_final(attempt: &Attempt<'_>, done: Result<AttemptResult>) 
 ///
 /// # Errors
 /// [`Error::Standby`] in these cases.
-pub(super) fn check_may_serve(access: &Access) -> Result<()> {
+pub(super) fn check_may_serve(core: &Core, access: &Access) -> Result<()> {
     let is_ours = access.authorized.as_ref().is_ok_and(|authorized| {
         let takes_use = authorized.caller.as_ref().is_some_and(|caller| caller.entry.num_uses > 0);
         !takes_use && authorized.operation != Operation::Create
     });
-    if is_ours { Ok(()) } else { Err(Error::Standby) }
+    // With a wrong clock, this node would accept expired tokens.
+    if is_ours && core.leases.skew.majority_offset_ms() == 0 { Ok(()) } else { Err(Error::Standby) }
 }

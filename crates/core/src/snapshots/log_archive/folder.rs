@@ -39,7 +39,8 @@ impl BackupFolder {
     /// Returns the folder with a schedule's snapshots. Sends no request yet.
     pub(crate) async fn of_schedule(core: &Core, schedule: &Schedule) -> Result<BackupFolder> {
         let Some(options) = schedule.object_store_options()? else {
-            return Ok(BackupFolder::Directory(core.raft.disk().clone(), PathBuf::from(&schedule.path_prefix)));
+            let disk = crate::snapshots::file::backup_disk(core, &schedule.path_prefix);
+            return Ok(BackupFolder::Directory(disk, PathBuf::from(&schedule.path_prefix)));
         };
         let store = Store::new(&core.runtime, options, core.mounts.environment()).await.map_err(object_store_error)?;
         Ok(BackupFolder::Bucket(Arc::new(store), schedule.folder()))

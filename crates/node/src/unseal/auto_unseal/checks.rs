@@ -117,11 +117,13 @@ async fn check_seals(node: &Node) -> Duration {
             let text = format!("the check took longer than {timeout:?}");
             SealCheckResult { failure: Some(KmsError { remedy: RetryClass::Wait, text }), ..SealCheckResult::default() }
         });
-        {
+        let again = {
             let mut health = lock(&node.seals.health);
             let known = health.entry(seal.name.clone()).or_default();
-            (known.key_id, known.is_stale) = (key_id, is_stale);
-        }
+            (known.key_id, known.is_stale, known.renew_in) = (key_id, is_stale, again.or(known.renew_in));
+            // After a failed renewal, the credential still has most of its time.
+            again.or(known.renew_in.map(|interval| interval / 2))
+        };
         pause = pause.min(again.map_or(CHECK_MAX, |again| again.max(TEND_MIN)));
         if let Some(working) = working {
             pause = pause.min(if failure.is_some() { failing } else { working });
