@@ -195,6 +195,7 @@ impl Node {
         core.node.set_challenge_fetcher(join::request_challenge);
         core.mounts.set_environment(Arc::clone(&environment.0));
         core.node.set_seals(build::build_seals(&config, &runtime, &environment).await?);
+        core.node.seals.note_stanzas(&config.seals);
         if config.storage.has_join_targets() {
             core.node.expect_to_join();
         }
@@ -335,7 +336,9 @@ impl Node {
     /// # Errors
     /// The error names the stanza. The current seals stay.
     pub(crate) async fn apply_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
-        self.core.node.set_seals(build::build_seals(config, &self.runtime, &self.environment).await?);
+        let seals = build::build_seals(config, &self.runtime, &self.environment).await?;
+        self.core.node.seals.note_stanzas(&config.seals);
+        self.core.node.set_seals(seals);
         Ok(())
     }
 

@@ -3,6 +3,8 @@
 //! A backend lists its keys in [`Backend::record_classes`](crate::Backend::record_classes). The merge begins with the
 //! backup's records, so a class describes only the difference from them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -57,7 +59,7 @@ impl Denials {
     }
 }
 
-/// Maximum number of names in [`MergeReport::lost`].
+/// Maximum number of names in a list of a [`MergeReport`].
 const LOST_NAMES_MAX: usize = 100;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +71,9 @@ pub struct MergeReport {
     /// The first mounts and keys that other systems may rely on, and that the rollback removes.
     pub lost: Vec<String>,
     pub lost_count: u64,
+    /// The first deleted issuers that return, each with its mount.
+    #[serde(default)]
+    pub returned_issuers: Vec<String>,
     /// The latest creation among the credentials that stay. The backup's own time is rounded, and from another clock.
     pub newest_credential: UnixTime,
 }
@@ -160,9 +165,33 @@ impl RecordMerge<'_> {
         Ok(self.denials.is_from_undone_rollback((self.revision_of)(key).await?))
     }
 
+    /// Like [`unite_named`], and reports the issuers that return. They may have been deleted because their keys leaked.
+    pub fn unite_issuers<T>(
+        &mut self,
+        past: BTreeMap<String, T>,
+        present: &mut BTreeMap<String, T>,
+        name: fn(&mut T) -> &mut String,
+    ) {
+        let room = LOST_NAMES_MAX.saturating_sub(self.report.returned_issuers.len());
+        let returned = past.keys().filter(|id| !present.contains_key(*id)).take(room);
+        self.report.returned_issuers.extend(returned.map(|id| format!("{}issuer/{id}", self.mount)));
+        unite_named(past, present, name);
+    }
+
     /// Reports that the backup's record displaces one that other systems may rely on.
     pub fn report_loss(&mut self) {
         self.report.add_loss(format!("{}{}", self.mount, self.key));
+    }
+}
+
+/// Adds the entries that only `past` has. Such an entry loses its name if a present one has it.
+pub fn unite_named<T>(past: BTreeMap<String, T>, present: &mut BTreeMap<String, T>, name: fn(&mut T) -> &mut String) {
+    let taken: BTreeSet<String> = present.values_mut().map(|entry| name(entry).clone()).collect();
+    for (id, mut entry) in past {
+        if taken.contains(name(&mut entry).as_str()) {
+            name(&mut entry).clear();
+        }
+        present.entry(id).or_insert(entry);
     }
 }
 

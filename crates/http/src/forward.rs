@@ -203,7 +203,7 @@ impl ForwardServer {
         match run_handler(&self.handler, &self.metrics, request, held).await {
             Ok(Ok(mut response)) => {
                 let rest = response.rest.take();
-                Some(append_rest(offloaded_reply(&self.offload, response, &id), rest, &id).await)
+                Some(append_rest(offloaded_reply(&self.offload, response, &id).await, rest, &id).await)
             }
             Ok(Err(Error::Standby)) => None,
             Ok(Err(error)) => Some(error_reply(&error, &id)),

@@ -6,7 +6,8 @@ use tokio::sync::mpsc::Receiver;
 use holdfast_backend::logical::{Error, Response, data_text, envelope};
 use holdfast_base::limits;
 use holdfast_base::runtime::Offload;
-use holdfast_base::runtime::meter::INLINE_BYTES;
+use holdfast_base::runtime::meter::{INLINE_BYTES, run_in_slot};
+use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::text::json;
 
 use crate::completeness::Completeness;
@@ -22,10 +23,10 @@ pub fn success_reply(mut response: Response, request_id: &str) -> Reply {
 }
 
 /// Like [`success_reply`], but a large answer is encoded and freed beside the threads that Raft needs.
-pub(crate) fn offloaded_reply(offload: &Offload, response: Response, request_id: &str) -> Reply {
+pub(crate) async fn offloaded_reply(offload: &Offload, response: Response, request_id: &str) -> Reply {
     let is_long = response.data.as_ref().is_some_and(|data| json::has_size(data, INLINE_BYTES));
     let mut reply = None;
-    offload.run_on_this_thread(is_long, || reply = Some(success_reply(response, request_id)));
+    run_in_slot(offload, TenantId::default(), is_long, || reply = Some(success_reply(response, request_id))).await;
     reply.unwrap_or_else(|| error::panic_reply(request_id))
 }
 

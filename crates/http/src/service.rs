@@ -251,7 +251,7 @@ impl Service {
                 Ok(Ok(Ok(mut response))) => {
                     let rest = response.rest.take();
                     return Ok(StreamingReply {
-                        reply: self.redact_reply(hides, response::offloaded_reply(&self.offload, response, id)),
+                        reply: self.redact_reply(hides, response::offloaded_reply(&self.offload, response, id).await),
                         rest,
                     });
                 }

@@ -98,7 +98,9 @@ pub(crate) async fn execute(context: &Context, snapshot: SnapshotCommand) -> Out
 async fn save(context: &Context, save: Save) -> Outcome {
     let [path] = exact_args_alt_message(save.args)?;
     let failed = |reason: String| Failure::server(format!("Error taking the snapshot: {reason}"));
-    let (disk, unfinished) = (&context.runtime.disk, format!("{path}.unfinished"));
+    let target = holdfast_base::runtime::real::rename_target(Path::new(&path));
+    let target = target.map_err(|error| failed(format!("{path}: {error}")))?;
+    let (disk, unfinished) = (&context.runtime.disk, format!("{}.unfinished", target.display()));
     let mut client = context.client().await?;
     let request = match (save.snapshot_id.as_deref(), save.keep_tokens) {
         (None, false) => ApiRequest::get("sys/storage/raft/snapshot"),
@@ -130,7 +132,7 @@ async fn save(context: &Context, save: Save) -> Outcome {
         taken.await.map_err(|error| failed(error.to_string()))?;
         reader.finish().map_err(|error| failed(error.to_string()))?;
         file.sync().await.map_err(|error| failed(error.to_string()))?;
-        disk.rename(Path::new(&unfinished), Path::new(&path)).await.map_err(|error| failed(error.to_string()))
+        disk.rename(Path::new(&unfinished), &target).await.map_err(|error| failed(error.to_string()))
     };
     let saved = progress::with_progress_bar("Saving the snapshot", &progress, saving).await;
     if saved.is_err() {

@@ -173,6 +173,21 @@ fn a_truncated_upload_does_not_stay_as_a_backup() {
 }
 
 #[test]
+fn a_truncated_upload_that_stays_displaces_no_backup() {
+    let (cluster, bucket) = start_with_bucket();
+    bucket.state().forbidden_methods = vec!["DELETE"];
+    bucket.state().truncates_uploads = true;
+    let mut schedule = bucket.schedule("1s", "0");
+    schedule["retain"] = 1000.into();
+    post(&cluster, CONFIG, &schedule).ok();
+    poll_until("the failure", 60, || cluster.nodes[0].log().contains("delete it by hand").then_some(()));
+    bucket.state().truncates_uploads = false;
+    poll_until("the file counts as foreign", 60, || {
+        status(&cluster)["last_snapshot_warning"].as_str()?.contains("has not recorded").then_some(())
+    });
+}
+
+#[test]
 fn the_status_names_times_in_cold_storage() {
     let (cluster, bucket) = start_with_bucket();
     start_archive(&cluster, &bucket.schedule("2s", "1s"));

@@ -135,3 +135,15 @@ fn returning_nodes_obey_a_successor_and_keep_their_data() {
     restart_quorum(&mut cluster);
     assert_eq!(poll_until("the old cluster serves", 30, || cluster.read(0, "newest")), "kept");
 }
+
+#[test]
+fn a_save_follows_a_link_and_replaces_no_pipe() {
+    let cluster = Cluster::start_ready(1);
+    let [link, target, pipe] = ["link.snap", "target.snap", "pipe"].map(|name| cluster.folder.path().join(name));
+    std::os::unix::fs::symlink("target.snap", &link).expect("a link");
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("a program").success());
+    let save = |path: &Path| cluster.run_own_cli(0, &format!("operator raft snapshot save {}", path.display()));
+    assert_eq!(save(&link).0, Some(0));
+    assert!(link.is_symlink() && target.is_file());
+    assert!(save(&pipe).1.contains("not a regular file"));
+}

@@ -355,13 +355,16 @@ fn a_second_process_does_not_change_a_directory_in_use() {
 }
 
 #[test]
-fn a_node_whose_directory_is_deleted_refuses_writes() {
-    let cluster = Cluster::start_ready(1);
-    let node = &cluster.nodes[0];
-    std::fs::remove_dir_all(node.data_dir().join("raft")).expect("a folder");
-    poll_until("the node reports it", 30, || (node.get("sys/health/write", "").status == 503).then_some(()));
-    assert!(node.log().contains("was deleted"), "{}", node.log());
-    assert_eq!(node.http("PUT", "cubbyhole/a", &cluster.root, &serde_json::json!({ "a": 1 })).status, 503);
+fn a_node_whose_log_is_deleted_refuses_writes() {
+    for command in ["rm -r raft", "find . -name '*.log' -delete", "cp -a raft new && mv raft old && mv new raft"] {
+        let cluster = Cluster::start_ready(1);
+        let node = &cluster.nodes[0];
+        let done = std::process::Command::new("sh").args(["-c", command]).current_dir(node.data_dir()).status();
+        assert!(done.expect("a shell").success());
+        poll_until("the node reports it", 30, || (node.get("sys/health/write", "").status == 503).then_some(()));
+        assert!(node.log().contains("was deleted"), "{}", node.log());
+        assert_eq!(node.http("PUT", "cubbyhole/a", &cluster.root, &serde_json::json!({ "a": 1 })).status, 503);
+    }
 }
 
 #[test]

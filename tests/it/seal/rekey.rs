@@ -129,6 +129,24 @@ fn the_old_shares_are_valid_until_the_new_ones_are_verified() {
 }
 
 #[test]
+fn an_emergency_seal_ends_a_rekey() {
+    let cluster = Cluster::start_ready(1);
+    let (node, wanted) =
+        (&cluster.nodes[0], json!({ "secret_shares": 1, "secret_threshold": 1, "require_verification": true }));
+    let (nonce, new) = remade(node, &cluster.root, &cluster.shares[..2], &wanted);
+    node.http("PUT", "sys/seal", &cluster.root, &Value::Null);
+    poll_until("the node is sealed", 20, || (!is_open(node)).then_some(()));
+    cluster.unseal(node);
+    let verified = cluster.active().http(
+        "POST",
+        "sys/rotate/root/verify",
+        &cluster.root,
+        &json!({ "key": new[0], "nonce": nonce }),
+    );
+    assert_eq!(verified.status, 400, "{}", verified.status_and_body());
+}
+
+#[test]
 fn a_power_cut_leaves_the_old_shares_or_the_new_ones() {
     let mut cluster = Cluster::start_ready_quick(3);
     let mut shares = cluster.shares[..2].to_vec();

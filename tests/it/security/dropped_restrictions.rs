@@ -148,3 +148,15 @@ async fn a_restore_without_a_name_obeys_the_deny_of_its_key() {
             .await;
     }
 }
+
+#[tokio::test]
+async fn quotas_follow_their_mount() {
+    let tree = Tree::start().await;
+    let lines = r#"POST a/sys/mounts/old {"type":"kv"} => 204
+        POST sys/quotas/rate-limit/r {"path":"a/old/app*","rate":5} => 204
+        POST sys/quotas/lease-count/l {"path":"a/old/","max_leases":5} => 204
+        POST a/sys/remount {"from":"old","to":"new"} => 200
+        GET sys/quotas/rate-limit/r => 200 "path":"a/new/app*"
+        GET sys/quotas/lease-count/l => 200 "path":"a/new/""#;
+    tree.check(&tree.root, lines).await;
+}

@@ -131,6 +131,21 @@ async fn an_auth_method_does_not_move_away_from_restrictions() {
 }
 
 #[tokio::test]
+async fn an_auth_method_does_not_move_away_from_an_external_group_without_members() {
+    let ann = EnrolledUser::create().await;
+    let accessor = ann.tree.ok("GET a/sys/auth/up").await["data"]["accessor"].take();
+    let group = ann.tree.ok(r#"POST a/identity/group {"type":"external"}"#).await["data"]["id"].take();
+    let alias = json!({ "name": "admins", "mount_accessor": accessor, "canonical_id": group });
+    let lines = format!(
+        r#"POST a/identity/group-alias {alias} => 200
+           {} => 204
+           POST sys/remount {{"from":"a/auth/up","to":"b/auth/up"}} => 400 external group"#,
+        ann.enforcement("identity_group_ids", group.as_str().expect("an id"))
+    );
+    ann.check(&lines).await;
+}
+
+#[tokio::test]
 async fn an_external_group_ends_with_the_alias_that_admitted_its_member() {
     let issuer = Issuer::start();
     for change in ["delete", "other group", "other mount", "delete the member's"] {

@@ -176,6 +176,11 @@ pub trait FileSource: Send + Sync + 'static {
     }
     /// Returns the file's length in bytes.
     fn len(&self) -> BoxFuture<'static, io::Result<u64>>;
+    /// Returns whether another program has deleted or replaced the file, which was at `path`.
+    fn is_gone_from(&self, path: PathBuf) -> BoxFuture<'static, io::Result<bool>> {
+        let _ = path;
+        Box::pin(async { Ok(false) })
+    }
     /// Reads a file whose length is unknown before it is read: a pipe, or a file that the kernel generates. A
     /// simulated disk has no such files.
     fn read_to_end(&self) -> BoxFuture<'static, io::Result<Bytes>> {
@@ -197,6 +202,11 @@ pub struct File(Arc<dyn FileSource>);
 impl File {
     pub fn new(source: Box<dyn FileSource>) -> File {
         File(Arc::from(source))
+    }
+
+    /// See [`FileSource::is_gone_from`].
+    pub async fn is_gone_from(&self, path: PathBuf) -> io::Result<bool> {
+        self.0.is_gone_from(path).await
     }
 
     /// Reads exactly `len` bytes at `offset`.

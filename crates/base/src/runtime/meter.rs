@@ -10,10 +10,10 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use super::Runtime;
 use super::delay::hold_point;
 use super::shares::TenantId;
 use super::slots::{Account, Owner};
+use super::{Offload, Runtime};
 
 /// Work that is linear in this number of bytes takes less than a millisecond.
 pub const INLINE_BYTES: usize = 64 * 1024;
@@ -47,6 +47,17 @@ pub fn charge(bytes: usize) -> impl Future<Output = ()> {
     let total = BYTES.get().saturating_add(bytes);
     BYTES.set(total);
     yield_if(total > INLINE_BYTES && PLACE.get() == Place::Worker)
+}
+
+/// Runs a computation for a request. A long one waits for a slot first: each takes a thread, and hundreds starve Raft.
+pub async fn run_in_slot(offload: &Offload, tenant: TenantId, is_long: bool, work: impl FnOnce()) {
+    let mut _slot = None;
+    if is_long && PLACE.get() == Place::Unmetered {
+        _slot = Some(Box::pin(offload.slots().acquire(Account { owner: Owner::Answers(tenant), caller: b"" })).await);
+    } else if is_long {
+        charge(INLINE_BYTES + 1).await;
+    }
+    offload.run_on_this_thread(is_long, work);
 }
 
 /// Runs short work that waits for or holds something that other tenants need. Its polls wait for no slot, because a
@@ -197,7 +208,6 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::runtime::Offload;
 
     const ACCOUNT: Account<'static> = Account { owner: Owner::Tenant(TenantId(1)), caller: b"a" };
 
@@ -216,6 +226,15 @@ mod tests {
         };
         Meter::new(&runtime, 1).run(ACCOUNT, pin!(work)).await;
         assert!(PLACE.get() == Place::Unmetered);
+    }
+
+    #[tokio::test]
+    async fn a_long_answer_waits_only_for_those_of_its_tenant() {
+        let offload = runtime().offload;
+        let account = Account { owner: Owner::Answers(TenantId(1)), caller: b"" };
+        let _busy = Vec::from_iter(std::iter::from_fn(|| offload.slots().acquire(account).now_or_never()));
+        let runs = |tenant, is_long| run_in_slot(&offload, TenantId(tenant), is_long, || {}).now_or_never().is_some();
+        assert_eq!([runs(1, true), runs(1, false), runs(2, true)], [false, true, true]);
     }
 
     #[tokio::test]

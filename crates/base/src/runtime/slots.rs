@@ -14,6 +14,8 @@ pub enum Owner {
     Brief(TenantId),
     /// The checks of a token that come before its request's body is read. Its tenant is not known yet.
     Unchecked,
+    /// The hashing and encoding of large answers, which follow the request's own slots.
+    Answers(TenantId),
     Root,
     Tenant(TenantId),
 }
@@ -21,7 +23,9 @@ pub enum Owner {
 impl Owner {
     pub(super) fn tenant(self) -> Option<TenantId> {
         match self {
-            Owner::Brief(tenant) | Owner::Tenant(tenant) => (tenant != TenantId::default()).then_some(tenant),
+            Owner::Brief(tenant) | Owner::Answers(tenant) | Owner::Tenant(tenant) => {
+                (tenant != TenantId::default()).then_some(tenant)
+            }
             Owner::Operators | Owner::Unchecked | Owner::Root => None,
         }
     }
@@ -41,6 +45,7 @@ enum Level {
     Owner(Owner),
     AllTenants,
     AllBrief,
+    AllAnswers,
 }
 
 /// The operators, the root, all tenants together, and all brief work each have one slot more than there are cores. One
@@ -65,6 +70,8 @@ impl Slots {
         let (size, set) = match owner {
             Owner::Operators | Owner::Root => (self.size, None),
             Owner::Brief(_) | Owner::Unchecked => (self.size / 2, Some(Level::AllBrief)),
+            Owner::Answers(_) if owner.tenant().is_none() => (self.size, None),
+            Owner::Answers(_) => (self.size / 2, Some(Level::AllAnswers)),
             Owner::Tenant(_) => (self.size / 2, Some(Level::AllTenants)),
         };
         let of_caller = self.semaphores.acquire(Level::Caller(owner, caller.to_vec()), size.div_ceil(2)).await;

@@ -64,7 +64,7 @@ impl TokenJob<'_> {
                     }
                 }
             }
-            let now = core.lease_time();
+            let now = core.deletion_time();
             let due = self.inbox.lock().work.take_due(now);
             for namespace in due {
                 // If the lookup fails, the step fails too, and reports the error.

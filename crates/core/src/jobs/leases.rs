@@ -176,7 +176,7 @@ impl ExpiryJob<'_> {
                     Err(error) => tracing::debug!(%error, "search for expired leases failed, will retry"),
                 }
             }
-            let now = core.lease_time();
+            let now = core.deletion_time();
             let due = self.inbox.lock().work.take_due(now);
             for mount in due {
                 self.scheduler.add_mount(core, mount).await;
@@ -227,7 +227,7 @@ impl ExpiryJob<'_> {
                 state.failures = 0;
                 return Ok(None);
             };
-            if at > core.lease_time() {
+            if at > core.deletion_time() {
                 self.inbox.lock().work.add(mount, at);
                 return Ok(None);
             }
@@ -309,7 +309,7 @@ async fn revoke_due_page(
     let namespace = core.mounts.namespaces.of_mount(&unsealed, mount).await?;
     plant!("child-leases-sought-in-root", let namespace = None);
     let namespace = namespace.unwrap_or(NamespaceId::ROOT);
-    let now = core.lease_time();
+    let now = core.deletion_time();
     let mut page = PageResult::default();
     let mut places = Vec::new();
     let is_pressed = core.backlogs.is_pressed(|queue| queue == Queue::Leases(*mount));
@@ -402,7 +402,7 @@ async fn revoke_due_page(
                 page.ended += 1;
             }
             Some(error) => {
-                let failed = with_failed_attempt(&lease, error, core.lease_time());
+                let failed = with_failed_attempt(&lease, error, core.deletion_time());
                 if failed.is_irrevocable() && !lease.is_irrevocable() {
                     tracing::warn!(
                         lease = ending.id,

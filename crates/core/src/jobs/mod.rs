@@ -118,6 +118,7 @@ async fn run_rehearsal_jobs(core: &Core, term: u64) {
 }
 
 async fn run_all_jobs(core: &Core, term: u64) {
+    crate::journal::peers::confirm_clock(core).await;
     // The first backups after a promotion or a recovery must name it. Each round tries again.
     if let Ok(unsealed) = core.node.require_unsealed().await {
         let _ = history::record(&core.node, &unsealed, term).await;
@@ -310,7 +311,7 @@ async fn run_paced_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: 
     round.add(run_steps(core, term, 1, |_| delete_disabled_mounts(core, unsealed, term)).await);
     round.add(
         run_steps(core, term, limits.revoke_page, |page| {
-            core.access.remove_expired_policies(unsealed, (term, core.lease_time()), page)
+            core.access.remove_expired_policies(unsealed, (term, core.deletion_time()), page)
         })
         .await,
     );

@@ -72,8 +72,8 @@ pub(crate) async fn begin_transfer(core: &Core, txn: &mut BarrierTxn, source: &M
     target.with_moving(true).store(&mut txn.enter(NamespaceId::new(target_namespace)))
 }
 
-/// Refuses a mount whose copy would never end, because `max_entry_size` was lowered after one of its writes.
-async fn check_record_sizes(core: &Core, source: &Mount) -> Result<()> {
+/// Refuses a mount whose copy or upgrade would never end, because `max_entry_size` was lowered after one of its writes.
+pub(crate) async fn check_record_sizes(core: &Core, source: &Mount) -> Result<()> {
     /// Space for the conditions of the commit.
     const OVERHEAD: usize = 128;
     let mut pages = core.raft.state().pages(&schema::mount_prefix(source.namespace, &source.uuid));
@@ -81,7 +81,7 @@ async fn check_record_sizes(core: &Core, source: &Mount) -> Result<()> {
         let largest = page.iter().map(|(key, stored)| key.len() + stored.value.len() + OVERHEAD).max().unwrap_or(0);
         if largest > core.raft.entry_bytes_max() {
             return Err(Error::invalid(format!(
-                "\"{}\" has a record that needs {largest} bytes: raise max_entry_size or delete it, and move the mount then",
+                "\"{}\" has a record that needs {largest} bytes: raise max_entry_size or delete it first",
                 source.path
             )));
         }

@@ -32,12 +32,15 @@ use holdfast_raft::barrier::BarrierTxn;
 /// Moves a page of objects in each mount of the root that is being upgraded. Returns whether there was such a mount.
 pub(crate) async fn upgrade_mounts(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     let router = core.mounts.table_of(unsealed, NamespaceId::ROOT).await?;
-    let mut busy = false;
+    let (mut busy, mut failure) = (false, None);
     for found in router.all(MountClass::Secret).filter(|found| found.record.upgrading && !found.record.is_moving()) {
-        upgrade_page(core, unsealed, term, found).await?;
-        busy = true;
+        // A failure does not stop the upgrades of other mounts.
+        match upgrade_page(core, unsealed, term, found).await {
+            Ok(()) => busy = true,
+            Err(error) => failure = Some(error),
+        }
     }
-    Ok(busy)
+    failure.map_or(Ok(busy), Err)
 }
 
 async fn upgrade_page(core: &Core, unsealed: &UnsealedKeys, term: u64, mount: &VersionedRecord<Mount>) -> Result<()> {

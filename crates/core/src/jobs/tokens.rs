@@ -36,7 +36,7 @@ pub(crate) async fn expire_tokens(
     page: usize,
 ) -> Result<bool> {
     let mut txn = core.state.begin_job(unsealed, namespace, term);
-    let now = core.leases.clock.now(&core.runtime.clock);
+    let now = core.deletion_time();
     let (size, yields) = step_size(core, Queue::Tokens(namespace), page);
     let start = core.job_signals.last_expiry.lock().remove(&namespace).filter(|start| *start <= now);
     let index = ExpiryIndex::Tokens(namespace);

@@ -1,14 +1,19 @@
 //! The journal's messages between members. They need no leader and no keys.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::task::JoinHandle;
 
 use super::event::Event;
 use super::recorder::{READ_DEADLINE, millis};
 use crate::Core;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::telemetry::LogThrottle;
+use holdfast_node::lease::expiry_clock::restart_clock;
 use holdfast_raft::transport::MessageType;
 use holdfast_raft::types::Incarnation;
 
@@ -19,6 +24,9 @@ const JOURNAL_VERSION: u32 = 5;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
+
+/// Number of probes with a wrong clock after which the active node hands over. All clocks may be corrected at once.
+const WRONG_ROUNDS: u32 = 3;
 
 /// Time for sending a whole journal, after the member has read it.
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(20);
@@ -67,20 +75,47 @@ pub(crate) async fn fetch_journal(core: &Core, node_id: &str) -> Result<Bytes> {
 
 /// Measures the round trip to each connected member and the offset of its clock, until the node stops.
 pub(super) async fn probe_members(core: Core) {
+    let (throttle, mut wrong_rounds) = (LogThrottle::default(), 0_u32);
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
         // A standby must have seen the time before a jump, or it would believe the jump when it takes over.
         core.lease_time();
-        let mut members = core.raft.member_map();
-        for peer in core.raft.transport().peers() {
-            if peer.connected
-                && peer.knows >= Some(JOURNAL_VERSION)
-                && let Some(member) = members.remove(&peer.incarnation)
-            {
-                tokio::spawn(probe(core.clone(), peer.incarnation, member.label));
-            }
+        let seconds = core.leases.skew.verdict().majority_ms / 1000;
+        wrong_rounds = if seconds == 0 { 0 } else { wrong_rounds.wrapping_add(1) };
+        plant!("clock-believed-at-once", wrong_rounds = 0);
+        if wrong_rounds >= WRONG_ROUNDS && throttle.allows(&core.runtime.clock, "") {
+            tracing::error!(seconds, "most members have another time: correct this node's clock; it avoids leading");
+        }
+        // It would accept expired tokens, or refuse valid ones. It still stands for election, since it may be the only
+        // unsealed node.
+        if wrong_rounds >= WRONG_ROUNDS && wrong_rounds % WRONG_ROUNDS == 0 && core.node.is_active() {
+            let raft = core.raft.clone();
+            tokio::spawn(async move { drop(raft.step_down().await) });
+        }
+        start_probes(&core);
+    }
+}
+
+/// Before a node that has just started deletes anything, it compares its clock with the others.
+pub(crate) async fn confirm_clock(core: &Core) {
+    if !core.leases.is_clock_confirmed.load(Ordering::Relaxed) {
+        futures_util::future::join_all(start_probes(core)).await;
+    }
+}
+
+fn start_probes(core: &Core) -> Vec<JoinHandle<()>> {
+    let (mut members, mut probes) = (core.raft.member_map(), Vec::new());
+    for peer in core.raft.transport().peers() {
+        if peer.connected
+            && peer.knows >= Some(JOURNAL_VERSION)
+            && let Some(member) = members.remove(&peer.incarnation)
+        {
+            probes.push(tokio::spawn(probe(core.clone(), peer.incarnation, member.label)));
         }
     }
+    members.remove(&core.raft.identity().incarnation());
+    members.into_keys().for_each(|silent| record_offset(core, silent, None));
+    probes
 }
 
 async fn probe(core: Core, member: Incarnation, node_id: String) {
@@ -90,18 +125,19 @@ async fn probe(core: Core, member: Incarnation, node_id: String) {
     // The sampler misses a connection that breaks and is replaced at once.
     if answer.is_err() {
         core.journal.record(Event::ProbeFailed { peer: node_id, waited_ms: millis(round_trip) });
-        return;
+        return record_offset(&core, member, None);
     }
     let Some(time) = answer.ok().and_then(|bytes| <[u8; 8]>::try_from(&bytes[..]).ok()) else { return };
     let own_time = core.journal.time_ms().saturating_sub_unsigned(millis(round_trip / 2));
-    let (offset_ms, skew) = (i64::from_be_bytes(time).saturating_sub(own_time), &core.leases.skew);
+    let offset_ms = i64::from_be_bytes(time).saturating_sub(own_time);
     core.journal.observe_probe(node_id, round_trip, offset_ms);
-    skew.record(&Vec::from_iter(core.raft.member_map().into_keys()), member, offset_ms);
-    let seconds = skew.majority_offset_ms() / 1000;
-    if seconds != 0 && core.leases.skew_log.allows(&core.runtime.clock, "") {
-        tracing::error!(
-            seconds,
-            "most members have another time: correct this node's clock; as a standby, it forwards all reads"
-        );
+    record_offset(&core, member, Some(offset_ms));
+}
+
+fn record_offset(core: &Core, member: Incarnation, offset_ms: Option<i64>) {
+    let (members, leases) = (Vec::from_iter(core.raft.member_map().into_keys()), &core.leases);
+    let verdict = leases.skew.record((&members, core.raft.leader()), member, offset_ms);
+    if verdict.is_agreed && !leases.is_clock_confirmed.swap(true, Ordering::Relaxed) {
+        restart_clock(&leases.clock);
     }
 }

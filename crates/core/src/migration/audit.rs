@@ -55,7 +55,10 @@ impl Conversion<'_> {
         let options =
             Options::parse(&device.kind, &device.options, DefinitionSource::Config).map_err(ImportError::Unusable)?;
         if let Some(file) = options.file() {
-            let reason = format!("each new node must be able to write {}, or it may serve no request", file.display());
+            let reason = format!(
+                "each new node must be able to write {}, which must be no symbolic link, or it may serve no request",
+                file.display()
+            );
             self.report.note_change(path, reason);
         }
         if matches!(device.kind.as_str(), "socket" | "syslog") {

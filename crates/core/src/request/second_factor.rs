@@ -21,6 +21,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_kv::totp::key::Key;
 use holdfast_node::identity::lower_groups::LowerGroups;
+use holdfast_node::identity::resolve::groups_with_ancestors;
 use holdfast_node::identity::{Entity, Group};
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::mounts::view::MountView;
@@ -236,6 +237,18 @@ impl Core {
         let all = self.enforcements(unsealed, txn).await?;
         let groups = self.access.entities.groups_in_txn(txn, entity).await?;
         Ok(all.values().any(|one| names_entity(one, entity, &groups)))
+    }
+
+    /// Returns whether an enforcement names the group or one that contains it.
+    pub(crate) async fn is_group_enforced(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        id: &str,
+    ) -> Result<bool> {
+        let all = self.enforcements(unsealed, txn).await?;
+        let groups = groups_with_ancestors(txn, vec![id.to_string()]).await?;
+        Ok(all.values().any(|one| groups.iter().any(|group| one.identity_group_ids.contains(&group.id))))
     }
 
     /// Returns whether an enforcement covers all logins at a mount of the transaction's namespace, if it were there.

@@ -52,9 +52,15 @@ impl MergeSummary {
         }
         if !self.returned_mounts.is_empty() {
             warnings.push(format!(
-                "disabled mounts return with the passwords, secret ids and certificates of their time, so revoke again \
-                 what was revoked since: {}",
+                "disabled or moved mounts return with the passwords, secret ids and certificates of their time, so revoke \
+                 again what was revoked since: {}",
                 self.returned_mounts.join(", ")
+            ));
+        }
+        if !self.report.returned_issuers.is_empty() {
+            warnings.push(format!(
+                "deleted issuers return, so delete again those whose keys have leaked: {}",
+                self.report.returned_issuers.join(", ")
             ));
         }
         if *lost_count > 0 {

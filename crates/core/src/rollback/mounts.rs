@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 
 use super::merge::Merge;
 use super::overlay::{UnionCursor, differs};
+use crate::api::identity::oidc::merge_client;
 use crate::jobs::leases::has_leases;
 use holdfast_backend::logical::Result;
 use holdfast_backend::rollback::{MergeFunction, RecordClass, RecordClasses, RecordMerge, find_class};
@@ -18,8 +19,12 @@ use holdfast_node::namespace::NamespaceRecord;
 /// The records of the mount `identity/` that are not data. Other systems trust the keys, and a code works only once.
 const IDENTITY_CLASSES: RecordClasses = &[
     ("oidc/key/", RecordClass::Outside),
+    ("oidc/client/", RecordClass::Mixed(merge_client)),
+    ("oidc/client-id/", RecordClass::Outside),
     ("oidc/code/", RecordClass::Operations),
     ("oidc/ends/", RecordClass::Operations),
+    // Only an operator destroys a secret, usually because its device was lost.
+    ("mfa/secret/", RecordClass::Operations),
     ("mfa/login/", RecordClass::Operations),
     ("mfa/ends/", RecordClass::Operations),
 ];

@@ -36,6 +36,21 @@ pub(super) struct Ledger {
     pub(super) latest_sizes: Vec<u64>,
     /// ETag of this cluster's `latest.snap`. It is unknown from the start of an upload until the commit after it.
     pub(super) latest_etag: Option<String>,
+    #[serde(skip)]
+    uploads: UploadSizes,
+}
+
+/// The sizes of the uploads that the store has not yet listed whole, by their times. Release 0.3.0 reads the ledger, so
+/// they have a record of their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct UploadSizes(BTreeMap<i64, u64>);
+
+impl Record for UploadSizes {
+    const NAME: &'static str = "record of unconfirmed uploads";
+}
+
+fn uploads_key(ledger: &[u8]) -> Bytes {
+    [ledger, b"/uploads"].concat().into()
 }
 
 impl Record for Ledger {
@@ -54,8 +69,28 @@ impl Ledger {
     }
 
     pub(super) async fn load(txn: &mut BarrierTxn, key: &[u8]) -> Result<Ledger> {
-        let stored = txn.get(key).await?;
-        Ok(stored.map(|bytes| codec::decode::<Ledger>(key, &bytes)).transpose()?.unwrap_or_default())
+        let uploads = load_or_default(txn, &uploads_key(key)).await?;
+        Ok(Ledger { uploads, ..load_or_default(txn, key).await? })
+    }
+
+    /// Stores the ledger with an upload that begins. `listed` has the sizes in the store, by time.
+    pub(super) fn store_with_upload(
+        &mut self,
+        txn: &mut BarrierTxn,
+        key: &Bytes,
+        (taken_at, size): (UnixTime, u64),
+        listed: &BTreeMap<i64, u64>,
+    ) {
+        let is_recorded = |time: &i64| self.snapshots.values().any(|times| times.contains(time));
+        self.uploads.0.retain(|time, size| listed.get(time) != Some(&*size) && is_recorded(time));
+        self.uploads.0.insert(taken_at.0, size);
+        txn.put_record(uploads_key(key), &self.uploads);
+        txn.put_record(key.clone(), &*self);
+    }
+
+    /// Returns whether the store has only a part of an upload.
+    pub(super) fn is_incomplete(&self, taken_at: UnixTime, listed_size: u64) -> bool {
+        self.uploads.0.get(&taken_at.0).is_some_and(|size| *size != listed_size)
     }
 
     pub(super) fn contains(&self, file_prefix: &str, taken_at: UnixTime) -> bool {
@@ -71,13 +106,18 @@ impl Ledger {
     }
 
     /// Removes the snapshots that were deleted, or whose upload failed.
-    pub(super) fn remove_unlisted(&mut self, file_prefix: &str, listed: &BTreeSet<i64>) {
+    pub(super) fn remove_unlisted(&mut self, file_prefix: &str, listed: &BTreeMap<i64, u64>) {
         let Some(times) = self.snapshots.get_mut(file_prefix) else { return };
-        let unlisted: Vec<i64> = times.difference(listed).copied().collect();
+        let unlisted: Vec<i64> = times.iter().filter(|time| !listed.contains_key(time)).copied().collect();
         for time in unlisted.iter().rev().skip(UNLISTED_MAX) {
             times.remove(time);
         }
     }
+}
+
+async fn load_or_default<T: Record + Default>(txn: &mut BarrierTxn, key: &[u8]) -> Result<T> {
+    let stored = txn.get(key).await?;
+    Ok(stored.map(|bytes| codec::decode(key, &bytes)).transpose()?.unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -96,7 +136,7 @@ mod tests {
         let mut ledger = Ledger::default();
         (0..=50_000).for_each(|time| ledger.insert("a", UnixTime(time)));
         assert_eq!([0, 1].map(|time| ledger.contains("a", UnixTime(time))), [false, true]);
-        ledger.remove_unlisted("a", &BTreeSet::from([5]));
+        ledger.remove_unlisted("a", &BTreeMap::from([(5, 1)]));
         assert!(ledger.snapshots["a"].iter().copied().eq([5].into_iter().chain(49_985..=50_000)));
     }
 }

@@ -215,7 +215,7 @@ impl<'a> Destination<'a> {
         Ok(StoreReport { url, warnings, foreign: Some(foreign), is_latest_stale, unrecorded: Vec::new() })
     }
 
-    /// Retention would count an incomplete upload as a backup, and delete a whole one for it.
+    /// An incomplete upload that stays is reported as foreign.
     async fn delete_if_incomplete(&self, store: &Store, name: &str, new: &NewSnapshot<'_>) {
         let is_incomplete = |stored: &StoredSnapshot| name.ends_with(&stored.name) && stored.size != new.size;
         if self.list().await.is_ok_and(|inventory| inventory.snapshots.iter().any(is_incomplete))
@@ -296,7 +296,7 @@ impl<'a> Destination<'a> {
         let founded = self.unsealed.secrets.cluster.created;
         let inherits_latest = before.is_some_and(|before| inventory.has_latest_from_before_upgrade(before, founded));
         let (key, prefix) = (Ledger::key(self.unsealed, self.schedule), &self.schedule.file_prefix);
-        let listed = inventory.snapshots.iter().map(|snapshot| snapshot.taken_at.0).collect();
+        let listed = inventory.snapshots.iter().map(|snapshot| (snapshot.taken_at.0, snapshot.size)).collect();
         let mut attempt = 1;
         loop {
             let mut txn = self.core.state.begin_job(self.unsealed, NamespaceId::ROOT, term);
@@ -308,7 +308,7 @@ impl<'a> Destination<'a> {
                 ledger.latest_sizes = inventory.latest_size.into_iter().chain([new.size]).collect();
                 ledger.latest_etag = None;
             }
-            txn.put_record(key.clone(), &ledger);
+            ledger.store_with_upload(&mut txn, &key, (new.taken_at, new.size), &listed);
             match self.core.state.commit(txn).await {
                 Err(Error::Conflict) if attempt < RECORD_ATTEMPTS => attempt += 1,
                 result => return result.map(|()| ledger),
@@ -365,6 +365,8 @@ impl<'a> Destination<'a> {
                         && !self.protection.has_lost_writes(index, snapshot.taken_at)
                 });
             }
+            // It is no backup, so it must not displace a whole one.
+            is_own &= !ledger.is_incomplete(snapshot.taken_at, snapshot.size);
             plant!("deletes-foreign-snapshots", is_own = true);
             match is_own {
                 true => own.push(snapshot.clone()),

@@ -102,12 +102,12 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
     if role.rsa_key_bits.is_some() {
         return Err(Error::invalid(role::RSA_KEY_UNSUPPORTED));
     }
-    if role.creation.is_empty() {
+    if statements::are_blank(&role.creation) {
         return Err(Error::invalid("the role has no creation_statements"));
     }
     let (kind, template) = (sessions::find_kind(&connection.kind)?, &connection.username_template);
     if kind.protocol == sessions::Protocol::Mysql
-        && role.revocation.is_empty()
+        && statements::are_blank(&role.revocation)
         && mysql::has_specific_hosts(&role.creation)
     {
         let text =
@@ -452,7 +452,7 @@ fn finish_rotation(changed: Result<Vec<RecordWrite>>) -> Result<ExternalResult> 
 impl LeasedUser {
     /// Removes the user. Succeeds if the user does not exist.
     pub async fn revoke(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
-        if !self.revocation.is_empty() {
+        if !statements::are_blank(&self.revocation) {
             match self.run_statements(outside, &self.revocation, |_| "", "").await {
                 // The role's statements report that the user does not exist. Perhaps an earlier attempt removed the
                 // user. The default statement ensures it.
@@ -595,6 +595,9 @@ async fn set_password(
     let values = [("name", &*name), ("username", &*name), ("password", &*literal)];
     let text = statements::fill_statements_or_default(own, kind.set_password, &values);
     let text = text.map_err(|failure| redact_error(failure, &literal))?;
+    if text.is_empty() {
+        return Err(Error::invalid("the rotation statements are empty, so the database would not get the password"));
+    }
     let done = sessions::run_fenced(outside, database, &text).await;
     done.map_err(|failure| redact_error(failure, &literal))
 }

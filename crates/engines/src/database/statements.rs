@@ -60,7 +60,7 @@ pub(super) fn safe_username(kind: &DatabaseKind, name: &str, own: &[String]) -> 
     if name.contains(char::is_control) {
         return Err(Error::field("username", "it contains a control character"));
     }
-    if own.is_empty() {
+    if are_blank(own) {
         return Ok((kind.quote_name)(name));
     }
     let marked = fill_placeholders(own, &[("name", "\0"), ("username", "\0")])?;
@@ -132,13 +132,18 @@ pub(super) fn fill_placeholders(
     Ok(filled)
 }
 
+/// Returns whether a list counts as empty. Terraform sends `[""]` for a variable without a value.
+pub(super) fn are_blank(statements: &[String]) -> bool {
+    statements.iter().flat_map(|text| decode_statements(text)).all(|text| text.trim().is_empty())
+}
+
 /// Does the same as [`fill_placeholders`], but uses the statement `usual` if the list is empty.
 pub(super) fn fill_statements_or_default(
     statements: &[String],
     usual: &str,
     values: &[(&str, &str)],
 ) -> std::result::Result<String, DatabaseError> {
-    if statements.is_empty() {
+    if are_blank(statements) {
         fill_placeholders(&[usual.to_string()], values)
     } else {
         fill_placeholders(statements, values)
@@ -245,6 +250,14 @@ fn parameter_value_range(url: &str, end: usize) -> Option<Range<usize>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn blank_statements_select_the_default() {
+        for (own, expected) in [("", "DROP a;\n"), (" \n", "DROP a;\n"), (r#"[""]"#, "DROP a;\n"), ("OWN", "OWN;\n")] {
+            let text = fill_statements_or_default(&[own.into()], "DROP {{name}}", &[("name", "a")]);
+            assert_eq!(text.ok().as_deref(), Some(expected), "{own:?}");
+        }
+    }
 
     #[test]
     fn passwords_are_hidden() {

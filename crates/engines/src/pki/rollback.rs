@@ -6,7 +6,7 @@ use super::authority::{AUTHORITY, Authority};
 use super::store::{self, CERTS, StoredCertificate};
 use super::{ROLES, crl};
 use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::{Denials, RecordClass, RecordClasses, RecordMerge};
+use holdfast_backend::rollback::{Denials, RecordClass, RecordClasses, RecordMerge, unite_named};
 
 pub(super) const CLASSES: RecordClasses = &[
     (AUTHORITY, RecordClass::Mixed(merge_authority)),
@@ -24,36 +24,21 @@ pub(super) const CLASSES: RecordClasses = &[
 
 fn merge_authority(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        let (mut merged, present) = match merge.load::<Authority>().await? {
+        let (past, mut present) = match merge.load::<Authority>().await? {
             (Some(past), Some(present)) => (past, present),
             (None, _) => return merge.take_present().await,
             (Some(_), None) => return Ok(()),
         };
-        for (id, mut key) in present.keys {
-            if merged.keys.values().any(|earlier| earlier.name == key.name) {
-                key.name.clear();
-            }
-            merged.keys.entry(id).or_insert(key);
-        }
-        for (id, mut issuer) in present.issuers {
-            if let Some(earlier) = merged.issuers.get_mut(&id) {
-                // A revocation also ends the permission to issue.
-                if issuer.revoked.is_some() {
-                    (earlier.revoked, earlier.usage) = (issuer.revoked, issuer.usage);
-                }
-                if earlier.key.is_empty() {
-                    earlier.key = issuer.key;
-                }
-                continue;
-            }
-            if merged.issuers.values().any(|earlier| earlier.name == issuer.name) {
-                issuer.name.clear();
-            }
-            merged.issuers.insert(id, issuer);
-        }
-        let defaults =
-            [(&mut merged.default_issuer, present.default_issuer), (&mut merged.default_key, present.default_key)];
-        defaults.into_iter().filter(|(past, _)| past.is_empty()).for_each(|(past, present)| *past = present);
+        unite_named(past.keys, &mut present.keys, |key| &mut key.name);
+        merge.unite_issuers(past.issuers, &mut present.issuers, |issuer| &mut issuer.name);
+        let newest = |present: String, past: String| if present.is_empty() { past } else { present };
+        let merged = Authority {
+            issuers: present.issuers,
+            keys: present.keys,
+            default_issuer: newest(present.default_issuer, past.default_issuer),
+            default_key: newest(present.default_key, past.default_key),
+            ..past
+        };
         merged.store(merge.past);
         Ok(())
     })

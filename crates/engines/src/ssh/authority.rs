@@ -67,19 +67,14 @@ impl Authority {
     }
 }
 
-/// Keeps the issuers that were added after a backup, because hosts may trust only them.
+/// Keeps the present issuers and their default, because hosts may trust only them.
 pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        let (past, Some(present)) = merge.load::<Authority>().await? else { return Ok(()) };
-        let mut merged = past.unwrap_or_default();
-        for (id, mut issuer) in present.issuers {
-            if merged.issuers.values().any(|earlier| earlier.name == issuer.name) {
-                issuer.name.clear();
-            }
-            merged.issuers.entry(id).or_insert(issuer);
-        }
+        let (past, Some(mut merged)) = merge.load::<Authority>().await? else { return Ok(()) };
+        let past = past.unwrap_or_default();
+        merge.unite_issuers(past.issuers, &mut merged.issuers, |issuer| &mut issuer.name);
         if merged.default.is_empty() {
-            merged.default = present.default;
+            merged.default = past.default;
         }
         merged.store(merge.past);
         Ok(())

@@ -18,6 +18,7 @@ use holdfast_backend::logical::data_text;
 use holdfast_base::limits;
 use holdfast_base::runtime::delay::{DelayPoint, delay};
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::runtime::meter::run_in_slot;
 use holdfast_base::runtime::{Offload, Runtime};
 use holdfast_base::sync::RwLock;
 use holdfast_base::telemetry::{Metric, Metrics};
@@ -176,17 +177,23 @@ impl Broker {
         let began = self.runtime.clock.boot();
         let (vote, accepted) = WriteAck::new();
         let mut logged = LoggedRequest { common_fields: Vec::with_capacity(devices.len()), details };
-        self.runtime.offload.run_on_this_thread(json::has_size(&event.request.data, LONG_BYTES), || {
-            for device in select_devices(&devices, event, &logged.details.related) {
-                let common = entry::format_common_fields(event, &logged.details, &device.redactor);
-                device.enqueue(
-                    entry::request_line(event, &common, &device.redactor),
-                    logged.details.tenant,
-                    Some(&vote),
-                );
-                logged.common_fields.push((device.number, common));
-            }
-        });
+        run_in_slot(
+            &self.runtime.offload,
+            logged.details.tenant.unwrap_or_default(),
+            json::has_size(&event.request.data, LONG_BYTES),
+            || {
+                for device in select_devices(&devices, event, &logged.details.related) {
+                    let common = entry::format_common_fields(event, &logged.details, &device.redactor);
+                    device.enqueue(
+                        entry::request_line(event, &common, &device.redactor),
+                        logged.details.tenant,
+                        Some(&vote),
+                    );
+                    logged.common_fields.push((device.number, common));
+                }
+            },
+        )
+        .await;
         drop(vote);
         let result = self.wait_for_acceptance(&devices, accepted).await;
         self.record_metrics(
@@ -231,7 +238,7 @@ impl Broker {
                 || answer
                     .and_then(|answer| answer.raw.as_ref())
                     .is_some_and(|raw| !Offload::is_small_input(raw.body.len()));
-        self.runtime.offload.run_on_this_thread(is_long, || {
+        run_in_slot(&self.runtime.offload, logged.details.tenant.unwrap_or_default(), is_long, || {
             for device in select_devices(&devices, event, &logged.details.related) {
                 let shown = logged.common_fields.iter().find(|(number, _)| *number == device.number);
                 let line = match shown {
@@ -246,7 +253,8 @@ impl Broker {
                 };
                 device.enqueue(line, logged.details.tenant, Some(&vote));
             }
-        });
+        })
+        .await;
         drop(vote);
         let result = self.wait_for_acceptance(&devices, accepted).await;
         self.record_metrics(

@@ -1,7 +1,6 @@
 //! How far this node's clock is from those of the other members.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, Ordering};
 
 use holdfast_base::sync::Mutex;
 use holdfast_raft::types::Incarnation;
@@ -9,29 +8,59 @@ use holdfast_raft::types::Incarnation;
 /// Smaller differences are ordinary.
 const SKEW_MIN_MS: i64 = 60_000;
 
+/// A standby accepts tokens for at most this time after the active node has begun to refuse them.
+const BEHIND_LEADER_MS: i64 = 5000;
+
 #[derive(Default)]
 pub struct ClockSkew {
-    /// The last measured time of each other member, minus this node's.
+    /// The time of each other member that answers, minus this node's.
     offsets_ms: Mutex<BTreeMap<Incarnation, i64>>,
-    majority_ms: AtomicI64,
+    verdict: Mutex<SkewVerdict>,
+}
+
+/// The offsets are 0 unless they are large.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SkewVerdict {
+    /// By how much a majority of the members is ahead of this node, or behind it if negative.
+    pub majority_ms: i64,
+    /// The offset of the latest time that a quorum has reached, if that is behind. A silent member confirms no time.
+    pub confirmed_ms: i64,
+    /// Whether a quorum has the time of `majority_ms`.
+    pub is_agreed: bool,
+    pub is_behind_leader: bool,
 }
 
 impl ClockSkew {
-    /// Returns by how much a majority of the members is ahead of this node, or behind it if negative; 0 unless that is much.
-    pub fn majority_offset_ms(&self) -> i64 {
-        self.majority_ms.load(Ordering::Relaxed)
+    pub fn verdict(&self) -> SkewVerdict {
+        *self.verdict.lock()
     }
 
-    /// `members` includes this node. A member without a measurement counts as having the same time.
-    pub fn record(&self, members: &[Incarnation], member: Incarnation, offset_ms: i64) {
+    /// `members` includes this node. `offset_ms` is `None` if the member does not answer.
+    pub fn record(
+        &self,
+        (members, leader): (&[Incarnation], Option<Incarnation>),
+        member: Incarnation,
+        offset_ms: Option<i64>,
+    ) -> SkewVerdict {
         let mut offsets = self.offsets_ms.lock();
-        offsets.insert(member, offset_ms);
-        offsets.retain(|known, _| members.contains(known));
-        let mut all: Vec<i64> = members.iter().map(|member| offsets.get(member).copied().unwrap_or(0)).collect();
-        all.sort_unstable();
-        let (lower, upper) = (all.get(all.len().saturating_sub(1) / 2), all.get(all.len() / 2));
-        let offset = lower.filter(|ms| **ms >= SKEW_MIN_MS).or(upper.filter(|ms| **ms <= -SKEW_MIN_MS));
-        self.majority_ms.store(offset.copied().unwrap_or(0), Ordering::Relaxed);
+        offsets.retain(|known, _| *known != member && members.contains(known));
+        offsets.extend(offset_ms.map(|offset| (member, offset)));
+        let mut known = Vec::from_iter(offsets.values().copied().chain([0]));
+        known.sort_unstable_by_key(|offset| std::cmp::Reverse(*offset));
+        let quorum = members.len() / 2 + 1;
+        let ahead = known.get(quorum - 1).filter(|ms| **ms >= SKEW_MIN_MS);
+        let behind = known.iter().rev().nth(quorum - 1).filter(|ms| **ms <= -SKEW_MIN_MS);
+        let majority_ms = ahead.or(behind).copied().unwrap_or(0);
+        let confirmed = known.get(quorum - 1).or(known.last()).filter(|ms| **ms <= -SKEW_MIN_MS);
+        let verdict = SkewVerdict {
+            majority_ms,
+            confirmed_ms: confirmed.copied().unwrap_or(0),
+            is_agreed: known.iter().filter(|ms| ms.saturating_sub(majority_ms).saturating_abs() < SKEW_MIN_MS).count()
+                >= quorum,
+            is_behind_leader: leader.and_then(|leader| offsets.get(&leader)).is_some_and(|ms| *ms >= BEHIND_LEADER_MS),
+        };
+        *self.verdict.lock() = verdict;
+        verdict
     }
 }
 
@@ -40,14 +69,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_majority_corrects_a_clock() {
+    fn only_a_majority_corrects_a_clock_but_one_member_delays_deletions() {
         const HOUR: i64 = 3_600_000;
-        for (offsets, expected) in
-            [(&[-HOUR][..], 0), (&[-HOUR, 0], 0), (&[-HOUR, -2 * HOUR], -HOUR), (&[HOUR, HOUR], HOUR), (&[900, 900], 0)]
-        {
-            let (skew, members) = (ClockSkew::default(), Vec::from_iter(0..=offsets.len() as u64));
-            (1..).zip(offsets).for_each(|(member, offset)| skew.record(&members, member, *offset));
-            assert_eq!(skew.majority_offset_ms(), expected, "{offsets:?}");
+        for (offsets, expected) in [
+            ([Some(-HOUR), None], (0, -HOUR, false, false)),
+            ([Some(HOUR), None], (0, 0, false, true)),
+            ([Some(-HOUR), Some(0)], (0, 0, true, false)),
+            ([Some(-HOUR), Some(-2 * HOUR)], (-HOUR, -HOUR, false, false)),
+            ([Some(HOUR), Some(HOUR)], (HOUR, 0, true, true)),
+            ([Some(900), Some(900)], (0, 0, true, false)),
+        ] {
+            let skew = ClockSkew::default();
+            skew.record((&[0, 1, 2], Some(1)), 2, Some(9 * HOUR));
+            for (member, offset) in (1..).zip(offsets) {
+                skew.record((&[0, 1, 2], Some(1)), member, offset);
+            }
+            let SkewVerdict { majority_ms, confirmed_ms, is_agreed, is_behind_leader } = skew.verdict();
+            assert_eq!((majority_ms, confirmed_ms, is_agreed, is_behind_leader), expected, "{offsets:?}");
         }
     }
 }

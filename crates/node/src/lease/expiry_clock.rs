@@ -29,11 +29,27 @@ struct ClockReading {
     jumped: Option<Duration>,
 }
 
-/// Like [`ExpiryClock::now`], but never far ahead of most members: the system clock may have been wrong from the start.
+/// Like [`ExpiryClock::now`], but never far from most members: the system clock may have been wrong from the start.
 pub fn time_in_cluster(steady: &ExpiryClock, clock: &Clock, skew: &ClockSkew) -> UnixTime {
-    let behind_ms = skew.majority_offset_ms().min(0);
-    plant!("clock-believed-at-once", let behind_ms = 0_i64);
-    steady.time_from_readings(UnixTime(clock.now().0.saturating_add(behind_ms.saturating_mul(1_000_000))), clock.boot())
+    steady.time_from_readings(shifted(clock, skew.verdict().majority_ms), clock.boot())
+}
+
+/// Returns the time up to which jobs delete what has expired. That cannot be undone, so a quorum must have reached it.
+pub fn deletion_time(steady: &ExpiryClock, clock: &Clock, skew: &ClockSkew) -> UnixTime {
+    match skew.verdict().confirmed_ms {
+        0 => time_in_cluster(steady, clock, skew),
+        behind_ms => time_in_cluster(steady, clock, skew).min(shifted(clock, behind_ms)),
+    }
+}
+
+/// Forgets the earlier readings, which may be from a clock that was wrong at the start.
+pub fn restart_clock(steady: &ExpiryClock) {
+    *steady.0.lock() = None;
+}
+
+fn shifted(clock: &Clock, offset_ms: i64) -> UnixTime {
+    plant!("clock-believed-at-once", let offset_ms = 0_i64);
+    UnixTime(clock.now().0.saturating_add(offset_ms.saturating_mul(1_000_000)))
 }
 
 impl ExpiryClock {

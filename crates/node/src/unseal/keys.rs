@@ -192,6 +192,7 @@ impl Node {
         self.seals.clear_share_keys();
         self.keys.clear();
         let _ = self.role.clear_active();
+        self.attempts.clear();
         self.hooks.clear_decrypted_caches();
         self.mounts.on_write(None);
     }

@@ -429,22 +429,39 @@ impl LogInner {
         let reserve = self.options.reserve_bytes;
         let wanted = if self.space.load(Ordering::Relaxed) { reserve } else { reserve + reserve / 4 };
         // If free space cannot be read, writes are not refused.
-        let free = self.disk.free_space(&self.dir).await.or_else(|error| {
-            if error.kind() != std::io::ErrorKind::NotFound {
-                return Err(error);
-            }
+        let mut free = self.disk.free_space(&self.dir).await;
+        if free.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) || self.has_lost_segment().await {
             // The open files still accept writes, which would end with this process.
             if self.throttle.allows(&self.clock, "deleted") {
-                let directory = self.dir.display();
-                tracing::error!("{directory} was deleted: this node refuses writes; save a snapshot before it stops");
+                tracing::error!(
+                    "{} was deleted or replaced, or a file in it: this node refuses writes; save a snapshot before it stops",
+                    self.dir.display()
+                );
             }
-            Ok(0)
-        });
+            free = Ok(0);
+        }
         if let Ok(free) = free {
             self.set_has_space(free >= wanted);
             self.reserve.store(free >= reserve / 2, Ordering::Relaxed);
             self.free.store(free, Ordering::Relaxed);
         }
+    }
+
+    /// A cleaner of `*.log` files takes the oldest segment first, or all.
+    async fn has_lost_segment(&self) -> bool {
+        let ends = {
+            let segments = &self.memory().segments;
+            [segments.first_key_value(), segments.last_key_value()]
+                .map(|end| end.map(|(base, one)| (*base, one.clone())))
+        };
+        for (base, one) in ends.into_iter().flatten() {
+            let is_gone = one.file.is_gone_from(segment::path(&self.dir, one.sequence)).await.unwrap_or(false);
+            // The writer may have purged it meanwhile.
+            if is_gone && self.memory().segments.contains_key(&base) {
+                return true;
+            }
+        }
+        false
     }
 
     fn set_has_space(&self, has_space: bool) {

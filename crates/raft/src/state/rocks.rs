@@ -292,7 +292,9 @@ fn options(cache: &Cache, compaction: bool) -> Result<Options, rocksdb::Error> {
 }
 
 fn column_families(cache: &Cache, compaction: bool) -> Result<[ColumnFamilyDescriptor; 2], rocksdb::Error> {
-    let family = |name| Ok(ColumnFamilyDescriptor::new(name, family_options(cache, NO_SCAN_FLUSH, compaction)?));
+    let family = |name| {
+        Ok(ColumnFamilyDescriptor::new(name, family_options(cache, &[NO_SCAN_FLUSH, UNCACHE].join(";"), compaction)?))
+    };
     Ok([family(DATA)?, family(META)?])
 }
 
@@ -370,6 +372,9 @@ const MEMTABLES: i32 = 8;
 const HELD_BACK_FILES: i32 = 400;
 
 const NO_SCAN_FLUSH: &str = "memtable_op_scan_flush_trigger=0;memtable_avg_op_scan_flush_trigger=0";
+
+/// Removes the blocks of deleted files from the cache. Otherwise even a tiny state fills it within hours.
+const UNCACHE: &str = "uncache_aggressiveness=300";
 
 #[cfg(test)]
 mod tests {

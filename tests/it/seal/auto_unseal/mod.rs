@@ -6,6 +6,7 @@ mod bad_input;
 mod google;
 mod pkcs11;
 mod recovery;
+mod stale_stanzas;
 mod transit;
 
 use serde_json::{Value, json};

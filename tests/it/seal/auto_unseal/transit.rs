@@ -9,7 +9,7 @@ use crate::support::cloud::{Relay, TransitServer};
 use crate::support::ports::Ports;
 use crate::support::{assert_contains_all, bao, call, poll_until};
 
-fn stanza(address: &str, token: &str, key: &str) -> String {
+pub(super) fn stanza(address: &str, token: &str, key: &str) -> String {
     format!(
         "seal \"transit\" {{\n  address = \"{address}\"\n  token = \"{token}\"\n  mount_path = \"transit/\"\n  key_name = \"{key}\"\n}}"
     )

@@ -262,6 +262,13 @@ impl FileSource for RealFile {
         self.run_on_pool(Pool::Disk, |file| Ok(file.metadata()?.len()))
     }
 
+    fn is_gone_from(&self, path: PathBuf) -> BoxFuture<'static, io::Result<bool>> {
+        self.run_on_pool(Pool::Disk, move |file| match fs::metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+            found => Ok(found?.ino() != file.metadata()?.ino()),
+        })
+    }
+
     fn read_to_end(&self) -> BoxFuture<'static, io::Result<Bytes>> {
         self.run_on_pool(Pool::Disk, |mut file| {
             let mut bytes = Vec::new();

@@ -9,6 +9,8 @@ mod host;
 mod net;
 mod offload;
 mod process;
+#[cfg(not(madsim))]
+mod resolver;
 mod users;
 
 use super::{Clock, Entropy, Runtime, Trace};
@@ -23,8 +25,8 @@ pub use process::{
     run_in_terminal, run_shell,
 };
 pub use users::{
-    file_mode, foreign_owner, inherit_directory_owner, is_pipe, owner_locked_out, owner_to_keep, restrict_to_owner,
-    set_owner_and_mode,
+    file_mode, foreign_owner, inherit_directory_owner, is_pipe, owner_locked_out, owner_to_keep, rename_target,
+    restrict_to_owner, set_owner_and_mode,
 };
 
 /// Builds the production runtime.

@@ -11,9 +11,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use nix::sys::socket::SockaddrStorage;
 
+#[cfg(not(madsim))]
+use super::resolver::resolve;
 use super::users::{resolve_group, resolve_user};
 #[cfg(not(madsim))]
-use crate::runtime::net::{DatagramSocket, DatagramSource, mark_lookup_error};
+use crate::runtime::net::{DatagramSocket, DatagramSource};
 use crate::runtime::net::{Interface, Listener, ListenerSource, Network, NetworkSource, Peer, SocketFile, Stream};
 
 /// Returns the real sockets, or, if compiled for madsim, simulated ones.
@@ -36,7 +38,7 @@ impl NetworkSource for RealNetwork {
         Box::pin(async move {
             #[cfg(not(madsim))]
             let stream = {
-                let addresses = tokio::net::lookup_host(address).await.map_err(mark_lookup_error)?.collect();
+                let addresses = resolve(address).await?;
                 crate::runtime::dial::connect_to_any(addresses, tokio::net::TcpStream::connect).await?
             };
             #[cfg(madsim)]
@@ -47,7 +49,7 @@ impl NetworkSource for RealNetwork {
 
     #[cfg(not(madsim))]
     fn lookup(&self, address: String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
-        Box::pin(async move { Ok(tokio::net::lookup_host(address).await.map_err(mark_lookup_error)?.collect()) })
+        Box::pin(resolve(address))
     }
 
     fn listen(&self, address: String) -> BoxFuture<'static, io::Result<Listener>> {
@@ -96,7 +98,7 @@ impl NetworkSource for RealNetwork {
         Box::pin(async move {
             // The socket must have the address family of its target.
             let mut refused = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-            for to in tokio::net::lookup_host(&address).await? {
+            for to in resolve(address).await? {
                 let own = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
                 let socket = tokio::net::UdpSocket::bind(own).await?;
                 match socket.connect(to).await {

@@ -25,6 +25,23 @@ pub fn is_pipe(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo())
 }
 
+/// Returns the path to which a finished file can be renamed, so that it appears at `path` and no link is replaced.
+///
+/// # Errors
+/// If that would replace a device or a pipe, such as `/dev/null`.
+pub fn rename_target(path: &Path) -> io::Result<std::path::PathBuf> {
+    const LINKS_MAX: usize = 40;
+    if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir()) {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut target = path.to_path_buf();
+    for _ in 0..LINKS_MAX {
+        let Ok(next) = fs::read_link(&target) else { return Ok(target) };
+        target = target.parent().unwrap_or(Path::new("")).join(next);
+    }
+    Err(io::Error::other("it leads through too many symbolic links"))
+}
+
 /// Gives a file to the user and group that its directory belongs to.
 ///
 /// # Errors

@@ -17,7 +17,7 @@ use holdfast_base::limits;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::resolve::unique_entity_name;
-use holdfast_node::identity::{Entity, check_metadata, store};
+use holdfast_node::identity::{Entity, Group, check_metadata, store};
 use holdfast_node::mounts::table::Mount;
 
 /// Returns the entity that the request names.
@@ -242,6 +242,15 @@ pub(crate) async fn check_users_unrestricted(
         return refusal(format!(
             "the entity {id} {restriction}, and stays behind; remove its user and its alias first"
         ));
+    }
+    // An external group gets a member only at its login.
+    let mut groups = RecordCursor::in_namespace(core, unsealed, source, Kind::Group, "")?;
+    while let Some(group) = groups.next::<Group>().await?.filter(|_| !stays_enforced) {
+        if group.alias.is_some_and(|alias| alias.mount_accessor == mount.accessor)
+            && core.is_group_enforced(unsealed, &mut core.state.begin_in(unsealed, source), &group.id).await?
+        {
+            return refusal(format!("the external group {} needs a second factor, and stays behind", group.id));
+        }
     }
     Ok(())
 }

@@ -207,6 +207,29 @@ pub(super) async fn delete_of_namespace(_: &Core, context: &mut EndpointContext<
     Ok(())
 }
 
+/// Lets the rules for a mount follow it. The paths begin at the root namespace.
+pub(super) async fn move_with_mount(txn: &mut BarrierTxn, from: &str, to: &str) -> Result<()> {
+    let moved = |path: &str| match path.strip_prefix(from) {
+        Some(rest) => Some(format!("{to}{rest}")),
+        None => (Some(path) == from.strip_suffix('/')).then(|| to.to_string()),
+    };
+    for folder in [RULES, lease_counts::RULES] {
+        let first = settings::key(folder);
+        for (key, _, stored) in txn.scan(&first, &schema::prefix_end(&first), RULES_MAX).await? {
+            if folder == RULES {
+                let rule = codec::decode::<RateLimit>(&key, &stored)?;
+                let Some(path) = moved(&rule.path) else { continue };
+                txn.put_record(key, &RateLimit { path, ..rule });
+            } else {
+                let rule = codec::decode::<LeaseCountQuota>(&key, &stored)?;
+                let Some(path) = moved(&rule.path) else { continue };
+                txn.put_record(key, &LeaseCountQuota { path, ..rule });
+            }
+        }
+    }
+    Ok(())
+}
+
 async fn read_rate_limit(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let rule: Option<RateLimit> = settings::get(context.txn, &requested_name(context)).await?;
     let rule = rule.ok_or(Error::Absent)?;

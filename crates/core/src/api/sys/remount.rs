@@ -96,6 +96,7 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
         check_no_namespace(&mut txn, &mount.path).await?;
         txn.expect_revision(&mount.key(), found.revision);
         mount.store(&mut txn)?;
+        super::quotas::move_with_mount(&mut txn, &moved.from, &moved.to).await?;
     } else {
         check_room(core, &mut txn, &mount.path).await?;
         if !context.authorized.caller()?.entry.is_root() {

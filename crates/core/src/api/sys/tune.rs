@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, read, serve, update};
 use crate::api::sys::mounts::full_path;
+use crate::jobs::mount_transfer::check_record_sizes;
 use crate::request::audit::reveals_foreign_tokens;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
@@ -143,6 +144,7 @@ async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Mount
         mount.options.retain(|_, value| !value.is_empty());
         holdfast_backend::catalog::check_options(&mount.kind, &mount.options)?;
         if before == "1" && version(&mount) == "2" {
+            check_record_sizes(core, &mount).await?;
             mount.upgrading = true;
             response = Response { upgrades: true, ..response.warn(UPGRADING) };
         }

@@ -112,6 +112,6 @@ pub(super) fn check_may_serve(core: &Core, access: &Access) -> Result<()> {
         let takes_use = authorized.caller.as_ref().is_some_and(|caller| caller.entry.num_uses > 0);
         !takes_use && authorized.operation != Operation::Create
     });
-    // With a wrong clock, this node would accept expired tokens.
-    if is_ours && core.leases.skew.majority_offset_ms() == 0 { Ok(()) } else { Err(Error::Standby) }
+    // With a clock that is behind, this node would accept expired tokens.
+    if is_ours && !core.leases.skew.verdict().is_behind_leader { Ok(()) } else { Err(Error::Standby) }
 }

@@ -85,7 +85,8 @@ impl LogFile {
             opened => opened?,
         };
         let head = read_first_line(&file).await?;
-        if self.target.careful && !is_log(&head) {
+        // Once the device has served, any tool may have rotated the file.
+        if self.target.careful && !self.is_tail_checked && !is_log(&head) {
             return Err(io::Error::other("the file exists and is not an audit log"));
         }
         if self.target.mode.is_some() {
@@ -293,9 +294,9 @@ async fn read_first_line(file: &File) -> io::Result<Bytes> {
 
 /// Returns whether a file with this first line is empty or an audit log. Entries may have a prefix.
 fn is_log(first_line: &[u8]) -> bool {
-    first_line.is_empty()
-        || bytes_after(first_line, TIME).is_some()
-        || bytes_after(first_line, b"<json:object").is_some()
+    // Vault 2 sorts the keys of an entry. The last mark is the note of `newsyslog`.
+    const MARKS: [&[u8]; 5] = [TIME, b"<json:object", b"{\"auth\":{\"", b"{\"request\":{\"", b": logfile turned over"];
+    first_line.is_empty() || MARKS.iter().any(|mark| bytes_after(first_line, mark).is_some())
 }
 
 /// Returns the time of the first entry.
@@ -333,6 +334,12 @@ mod tests {
     use crate::audit::options::Rotation;
     use holdfast_base::runtime::Runtime;
     use holdfast_base::runtime::disk::FileOptions;
+
+    #[test]
+    fn a_log_of_vault_is_continued() {
+        assert!(is_log(br#"{"request":{"id":"1"},"time":"2026-01-01T00:00:00Z"}"#) && is_log(br#"{"auth":{"a":1}}"#));
+        assert!(!is_log(br#"{"auths":{"registry":{"auth":"c2VjcmV0"}}}"#));
+    }
 
     #[test]
     fn a_disk_that_fills_up_causes_several_warnings() {

@@ -70,6 +70,11 @@ pub trait Kms: Send + Sync + 'static {
         self.key_id()
     }
 
+    /// Returns the id of the service's cluster, if it speaks the Vault API.
+    fn cluster_id(&self) -> BoxFuture<'_, Result<Option<String>, KmsError>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// Renews credentials that would expire. Returns the time until the next call; `None` if there is nothing to renew.
     fn tend(&self) -> BoxFuture<'_, Result<Option<Duration>, KmsError>> {
         Box::pin(std::future::ready(Ok(None)))

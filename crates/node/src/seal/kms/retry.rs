@@ -56,6 +56,10 @@ impl<K: Kms> Kms for Retrying<K> {
         Box::pin(with_retries(move || self.0.unwrap_foreign(key_id, blob)))
     }
 
+    fn cluster_id(&self) -> BoxFuture<'_, Result<Option<String>, KmsError>> {
+        Box::pin(with_retries(|| self.0.cluster_id()))
+    }
+
     fn tend(&self) -> BoxFuture<'_, Result<Option<Duration>, KmsError>> {
         self.0.tend()
     }

@@ -187,6 +187,21 @@ impl Kms for Transit {
         })
     }
 
+    /// A proxy may refuse this path, so only an outage is an error.
+    fn cluster_id(&self) -> BoxFuture<'_, Result<Option<String>, KmsError>> {
+        Box::pin(async move {
+            let answer = self.http.send(Request::get(format!("{}/v1/sys/seal-status", self.options.address))).await?;
+            let status: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+            if answer.status.is_server_error() || answer.status.as_u16() == 429 {
+                return Err(classify_error(&answer));
+            }
+            match status["sealed"] == true {
+                true => Err(KmsError::transient(format!("{} is sealed", self.options.address))),
+                false => Ok(status["cluster_id"].as_str().map(String::from)),
+            }
+        })
+    }
+
     /// Renews the token, and tries again after a failure. Otherwise an expired token would be noticed only at the
     /// next restart.
     fn tend(&self) -> BoxFuture<'_, Result<Option<Duration>, KmsError>> {

@@ -36,6 +36,15 @@ impl Default for Attempts {
     }
 }
 
+impl Attempts {
+    /// A seal is the answer to a breach, so no share that was entered before it counts afterwards.
+    pub(crate) fn clear(&self) {
+        let Attempts { root, operation, shares } = self;
+        [&root.open, &root.token, operation].iter().for_each(|slot| slot.state.lock().attempt = None);
+        [&shares.open, &shares.token].iter().for_each(|slot| slot.state.lock().attempt = None);
+    }
+}
+
 /// Place for one attempt without a token, and for one with a token.
 pub struct AttemptSlots<T> {
     open: AttemptSlot<T>,

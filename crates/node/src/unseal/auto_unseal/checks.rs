@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::Node;
 use crate::seal::auto::AutoSeal;
 use crate::seal::kms::{self, KmsError, RetryClass};
-use crate::unseal::auto_unseal::key_copies::update_key_copies;
+use crate::unseal::auto_unseal::agreement::{SealParts, check_agreement, parts_of};
+use crate::unseal::auto_unseal::key_copies::{check_independent, update_key_copies};
 use crate::unseal::auto_unseal::{CheckSchedule, Seal, lock};
 use crate::unseal::local_access::lacks_recovery_keys;
-use holdfast_base::records::plain::SealConfig;
-use holdfast_base::records::schema::Kind;
+use holdfast_backend::logical::Result;
 use holdfast_base::telemetry::{LogThrottle, Metric, MetricId};
 
 /// Time between two tests whether a check is due, because there is no notification when the node becomes active.
@@ -35,6 +35,8 @@ struct CheckTimer {
     next: Duration,
     /// Term in which this node was active at the last check.
     term: Option<u64>,
+    /// The cluster's seal at the last check.
+    parts: SealParts,
     /// Limits the log lines about copies of the seal key.
     throttle: LogThrottle,
 }
@@ -57,8 +59,9 @@ pub async fn watch_seals(node: Node) {
     loop {
         // Most clusters have no KMS, so they are checked less often.
         let has_none = node.seals.all_seals().is_empty() && !node.has_auto_seal().await.unwrap_or(false);
-        let pause = if has_none { IDLE } else { LOOK };
-        if !has_none && node.cached_secrets().is_some() {
+        let is_idle = has_none && node.seals.mismatch_since().is_none();
+        let pause = if is_idle { IDLE } else { LOOK };
+        if !is_idle && node.cached_secrets().is_some() {
             report_missing_recovery_keys(&node).await;
             check_when_due(&node, &mut checks).await;
         } else {
@@ -79,16 +82,18 @@ async fn report_missing_recovery_keys(node: &Node) {
 
 async fn check_when_due(node: &Node, checks: &mut CheckTimer) {
     let (now, term) = (node.runtime.clock.boot(), node.active_term());
-    if now < checks.next && (term.is_none() || term == checks.term) {
+    let Ok(auto) = load_auto_seal(node).await else { return };
+    let parts = parts_of(auto.as_ref());
+    if now < checks.next && (term.is_none() || term == checks.term) && parts == checks.parts {
         return;
     }
-    checks.term = term;
+    (checks.term, checks.parts) = (term, parts);
     // The migration is complete, so the recovery key for it is no longer needed on any node.
     if matches!(node.migration().await, Ok(None)) {
         *lock(&node.seals.to_shares) = None;
     }
-    checks.next = now + check_seals(node).await;
-    let Some(term) = term else { return };
+    checks.next = now + check_seals(node, auto.as_ref()).await;
+    let Some(term) = term.filter(|_| !node.seals.is_superseded()) else { return };
     let again = match update_key_copies(node, term).await {
         Ok(has_changed) => has_changed,
         Err(error) => {
@@ -104,15 +109,17 @@ async fn check_when_due(node: &Node, checks: &mut CheckTimer) {
     }
 }
 
+async fn load_auto_seal(node: &Node) -> Result<Option<AutoSeal>> {
+    Ok(node.seal_config().await?.as_ref().map(AutoSeal::from_config).transpose()?.flatten())
+}
+
 /// Checks whether each seal could unseal this cluster now, so that a fault is known before the next restart. Returns
 /// the time until the next check.
-async fn check_seals(node: &Node) -> Duration {
-    let config = node.state.read_plain::<SealConfig>(Kind::SealConfig).await.ok().flatten();
-    let auto = config.and_then(|config| AutoSeal::from_config(&config).ok().flatten());
+async fn check_seals(node: &Node, auto: Option<&AutoSeal>) -> Duration {
     let mut pause = CHECK_MAX;
     for seal in node.seals.all_seals().iter().filter(|seal| seal.kms.is_some()) {
         let CheckSchedule { working, failing, timeout } = seal.checks;
-        let checked = tokio::time::timeout(timeout, check_seal(node, seal, auto.as_ref())).await;
+        let checked = tokio::time::timeout(timeout, check_seal(node, seal, auto)).await;
         let SealCheckResult { key_id, is_stale, renew_in: again, failure } = checked.unwrap_or_else(|_| {
             let text = format!("the check took longer than {timeout:?}");
             SealCheckResult { failure: Some(KmsError { remedy: RetryClass::Wait, text }), ..SealCheckResult::default() }
@@ -137,6 +144,7 @@ async fn check_seals(node: &Node) -> Duration {
             (false, _) => {}
         }
     }
+    check_agreement(node, auto).await;
     node.metrics.set_flag(Metric::SealsHealthy, node.seals.are_healthy());
     pause
 }
@@ -150,7 +158,11 @@ async fn check_seal(node: &Node, seal: &Seal, auto: Option<&AutoSeal>) -> SealCh
     }
     // A disabled seal need not encrypt any more.
     if !seal.disabled {
-        match kms::probe(&**service, &node.runtime.entropy).await {
+        let probe = async {
+            check_independent(node, seal).await?;
+            kms::probe(&**service, &node.runtime.entropy).await
+        };
+        match probe.await {
             Ok(key_id) => checked.key_id = key_id,
             Err(error) => return SealCheckResult { failure: Some(error), ..checked },
         }

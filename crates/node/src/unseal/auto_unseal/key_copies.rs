@@ -183,8 +183,23 @@ async fn shares_key(node: &Node, present: &SealConfig) -> Result<Option<SharesKe
 }
 
 async fn create_key_copy(node: &Node, seal: &Seal, key: &SealKey) -> Result<SealKeyCopy, KmsError> {
-    let cluster = node.cached_secrets().map(|secrets| secrets.cluster.cluster_id.clone()).unwrap_or_default();
-    seal.wrap_seal_key(key, &cluster).await
+    check_independent(node, seal).await?;
+    seal.wrap_seal_key(key, &cluster_id(node)).await
+}
+
+fn cluster_id(node: &Node) -> String {
+    node.cached_secrets().map(|secrets| secrets.cluster.cluster_id.clone()).unwrap_or_default()
+}
+
+/// Refuses a KMS that is this cluster. It passes every other test until all nodes are sealed at once.
+pub(super) async fn check_independent(node: &Node, seal: &Seal) -> Result<(), KmsError> {
+    let Some(service) = &seal.kms else { return Ok(()) };
+    match service.cluster_id().await? {
+        Some(id) if id == cluster_id(node) => {
+            Err(KmsError::configuration("its address leads to this cluster, which cannot unseal itself"))
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn root_key(node: &Node) -> Result<RootKey> {
@@ -216,6 +231,8 @@ async fn commit_change(node: &Node, term: u64, present: &SealConfig, change: Sea
         txn.put(secret(schema::CHALLENGE_KEY), &seal::init::encode(new.challenge_key().danger_expose()));
         txn.put(secret(schema::COOKIE_KEY), &seal::init::encode(&node.runtime.entropy.bytes()));
     }
+    // Also if the outcome stays unknown, the next seal is this node's own.
+    node.seals.accept_present_seal();
     node.state.commit(txn).await?;
     *lock(&node.seals.to_shares) = None;
     tracing::warn!(kind = change.config.kind, "seal: {}", change.what);

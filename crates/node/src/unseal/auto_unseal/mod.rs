@@ -1,6 +1,7 @@
 //! Auto-unseal: the seals in this node's configuration, and their state (protocol.md, section 5). If a KMS does not
 //! answer, the node keeps running, reports why it is sealed, and asks again.
 
+mod agreement;
 pub mod checks;
 pub(crate) mod fetch_key;
 pub mod key_copies;
@@ -109,6 +110,7 @@ pub struct ConfiguredSeals {
     /// Seals in the configuration, in the order in which they are asked.
     configured: RwLock<Arc<Vec<Seal>>>,
     health: Mutex<BTreeMap<String, SealHealth>>,
+    agreement: Mutex<agreement::Agreement>,
     /// Reason why the node is still sealed, in a cluster with a KMS.
     sealed_reason: Mutex<Option<SealedReason>>,
     /// Whether an operator has sealed only this node. It then waits for recovery shares or a restart.
@@ -196,6 +198,7 @@ impl ConfiguredSeals {
     /// Sets that the next shares are for a migration of the seal.
     pub(crate) fn expect_migration(&self) {
         self.migrates.store(true, Ordering::SeqCst);
+        self.accept_present_seal();
     }
 
     /// Stores the key from valid recovery shares.
@@ -257,7 +260,7 @@ impl ConfiguredSeals {
     }
 
     fn are_healthy(&self) -> bool {
-        lock(&self.health).values().all(|health| health.failure.is_none())
+        self.mismatch_since().is_none() && lock(&self.health).values().all(|health| health.failure.is_none())
     }
 
     /// Starts the next check or request at once, after a change of the configuration, the seal or the shares.
@@ -392,10 +395,10 @@ impl Node {
             })
             .collect();
         let is_wrapped = |seal: &Seal| seal.disabled || copies.iter().any(|copy| seal.has_encrypted(copy));
-        let first_failure = configured.iter().filter_map(since).min();
+        let first_failure = configured.iter().filter_map(since).chain(self.seals.mismatch_since()).min();
         let mut status = json!({
             "healthy": first_failure.is_none(),
-            "fully_wrapped": configured.iter().all(is_wrapped),
+            "fully_wrapped": configured.iter().all(is_wrapped) && (copies.is_empty() || !configured.is_empty()),
             "backends": backends,
         });
         if let Some(since) = first_failure {

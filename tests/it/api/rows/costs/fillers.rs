@@ -144,7 +144,9 @@ impl Filling {
                 body.as_object_mut().expect("an object").extend(pairs(&mut { texts }));
                 continue;
             }
-            let sample = body.get(field.name).and_then(Value::as_str).map(String::from);
+            // In a longer list of SSH users, `*` is no wildcard.
+            let source = if field.name == "allowed_users" { "default_user" } else { field.name };
+            let sample = body.get(source).and_then(Value::as_str).map(String::from);
             let last = if form == Form::Block { Some("0.0.0.0/0".to_string()) } else { sample };
             body[field.name] = match (form, field.kind) {
                 (Form::BatchItem, _) => texts.map(|text| json!({ "plaintext": text, "input": text })).collect(),

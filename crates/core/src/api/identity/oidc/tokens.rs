@@ -81,6 +81,9 @@ pub(super) async fn verified_claims(
     }))
 }
 
+/// Seconds by which the clock of the node that has signed a token may be ahead.
+const NBF_LEEWAY: i64 = 60;
+
 async fn check_token_active(
     core: &Core,
     context: &mut EndpointContext<'_>,
@@ -96,6 +99,9 @@ async fn check_token_active(
     let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
     if claims.get("exp").and_then(Value::as_i64).is_none_or(|end| end <= context.now.seconds()) {
         return Ok(Err("token is expired"));
+    }
+    if claims.get("nbf").and_then(Value::as_i64).is_some_and(|start| start > context.now.seconds() + NBF_LEEWAY) {
+        return Ok(Err("token not valid yet"));
     }
     if text("iss") != issuer_url(core, context).await? {
         return Ok(Err("the issuer is another one"));
