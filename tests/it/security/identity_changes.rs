@@ -148,7 +148,7 @@ async fn an_auth_method_does_not_move_away_from_an_external_group_without_member
 #[tokio::test]
 async fn an_external_group_ends_with_the_alias_that_admitted_its_member() {
     let issuer = Issuer::start();
-    for change in ["delete", "other group", "other mount", "delete the member's"] {
+    for change in ["delete", "other group", "other mount", "disable", "delete the member's"] {
         let tree = Tree::start().await;
         tree.token("root", &[("kv/*", "read")]).await;
         tree.ok(r#"POST sys/auth/jwt {"type":"jwt"}"#).await;
@@ -173,9 +173,14 @@ async fn an_external_group_ends_with_the_alias_that_admitted_its_member() {
             "delete" => format!("DELETE {alias}"),
             "other group" => format!("POST {alias} {}", json!({ "canonical_id": other["id"] })),
             "other mount" => format!("POST {alias} {}", json!({ "mount_accessor": mounts["token/"]["accessor"] })),
+            "disable" => "DELETE sys/auth/jwt".into(),
             _ => format!("DELETE identity/entity-alias/id/{own_alias}"),
         };
         tree.ok(&request).await;
+        if change == "disable" {
+            let has_left = async || !tree.ok(&entity).await.to_string().contains(&text(&group["id"]));
+            crate::support::wait_until("the membership ends", has_left).await;
+        }
         tree.check(&token, "GET kv/s => 403").await;
         if request.contains("group-alias") {
             tree.check(&text(&tree.ok(&login).await["auth"]["client_token"]), "GET kv/s => 403").await;

@@ -11,6 +11,7 @@ mod expiry_index;
 pub mod gauges;
 pub(crate) mod key_rotation;
 pub(crate) mod leases;
+mod memberships;
 pub(crate) mod mount_recovery;
 pub(crate) mod mount_transfer;
 pub(crate) mod mounts;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use crate::Core;
 use crate::jobs::backlog::{Queue, Step};
 use crate::jobs::leases::{expire_mount_leases, has_leases};
+use crate::jobs::memberships::end_memberships;
 use crate::jobs::mount_transfer;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::{Backend, MountCache};
@@ -235,7 +236,9 @@ async fn delete_mount_page(core: &Core, unsealed: &UnsealedKeys, term: u64, epoc
     holdfast_base::runtime::failpoint::panic_at("data of a disabled mount");
     let more = core.state.delete_page(epoch, &schema::mount_prefix(mount.namespace, &mount.uuid)).await?;
     plant!("deletes-one-page", let more = false);
-    if mark_if("mount-data-second-page", more) {
+    if mark_if("mount-data-second-page", more)
+        || mount.class == MountClass::Auth && Box::pin(end_memberships(core, unsealed, (term, epoch), mount)).await?
+    {
         return Ok(true);
     }
     let mut txn = core.state.begin_job(unsealed, NamespaceId::new(mount.namespace), term);
