@@ -295,10 +295,10 @@ fn speak(mut stream: TcpStream) {
             return;
         }
         let length = match head[1] {
-            0x81 => {
-                let mut more = [0];
-                stream.read_exact(&mut more).expect("a length");
-                usize::from(more[0])
+            long @ (0x81 | 0x82) => {
+                let mut more = [0; 2];
+                stream.read_exact(&mut more[usize::from(0x82 - long)..]).expect("a length");
+                usize::from(u16::from_be_bytes(more))
             }
             short => usize::from(short),
         };

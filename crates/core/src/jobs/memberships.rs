@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use crate::Core;
-use crate::api::identity::records::RecordCursor;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
@@ -24,10 +23,13 @@ pub(super) async fn end_memberships(
     mount: &Mount,
 ) -> Result<bool> {
     let (namespace, mut ended) = (NamespaceId::new(mount.namespace), BTreeSet::new());
-    let mut groups = RecordCursor::in_namespace(core, unsealed, namespace, Kind::Group, "")?;
-    while let Some(group) = groups.next::<Group>().await? {
-        if group.external && group.alias.is_some_and(|alias| alias.mount_accessor == mount.accessor) {
-            ended.insert(group.id);
+    let mut pages = core.state.reader(namespace).pages(&[Kind::Group as u8])?;
+    while let Some(page) = pages.records().await? {
+        for (key, stored) in page {
+            let group: Group = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
+            if group.external && group.alias.is_some_and(|alias| alias.mount_accessor == mount.accessor) {
+                ended.insert(group.id);
+            }
         }
     }
     let (mut txn, mut bytes) = (core.state.begin_job(unsealed, namespace, term), 0);

@@ -6,10 +6,9 @@ use futures_util::future::BoxFuture;
 
 use super::merge::Merge;
 use super::overlay::{UnionCursor, differs};
-use crate::api::identity::oidc::merge_client;
 use crate::jobs::leases::has_leases;
 use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::{MergeFunction, RecordClass, RecordClasses, RecordMerge, find_class};
+use holdfast_backend::rollback::{Denials, MergeFunction, RecordClass, RecordClasses, RecordMerge, find_class};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_node::mounts::table::{Mount, MountClass};
@@ -31,6 +30,23 @@ const IDENTITY_CLASSES: RecordClasses = &[
 
 /// Maximum number of returned mounts that the summary names.
 const RETURNED_MOUNTS_MAX: usize = 20;
+
+/// A rollback brings no secret of an OIDC client back. Operators replace one by creating its client again, with a new id.
+fn merge_client(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    #[derive(serde::Deserialize)]
+    struct Client {
+        id: String,
+    }
+    Box::pin(async move {
+        let is_withdrawn = match merge.load::<Client>().await? {
+            (Some(past), Some(present)) => past.id != present.id,
+            // The rollback that is being undone may have discarded it.
+            (Some(_), None) => !matches!(merge.denials, Denials::Undo { .. }),
+            (None, _) => false,
+        };
+        if is_withdrawn && merge.keeps_denial(None) { merge.take_present().await } else { Ok(()) }
+    })
+}
 
 impl Merge<'_> {
     pub(super) async fn merge_mounts(&mut self) -> Result<()> {

@@ -268,9 +268,9 @@ fn add_userinfo(claims: &mut Map<String, Value>, userinfo: &Value) {
 
 /// Adds further claims. A claim of the token is never replaced.
 fn merge_claims(claims: &mut Map<String, Value>, more: &Value) {
-    // The token cannot have verified an address that it lacks.
+    // Whether an address is verified is best known to the source of that address.
     for (name, is_verified) in [("email", "email_verified"), ("phone_number", "phone_number_verified")] {
-        if !claims.contains_key(name) && more.get(name).is_some() {
+        if !claims.contains_key(name) && more.get(name).is_some() && more.get(is_verified).is_some() {
             claims.remove(is_verified);
         }
     }

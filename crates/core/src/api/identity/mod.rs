@@ -5,7 +5,7 @@ pub(crate) mod entities;
 mod groups;
 pub(crate) mod mfa;
 pub(crate) mod oidc;
-pub(crate) mod records;
+mod records;
 mod routes;
 mod upper_members;
 

@@ -9,7 +9,7 @@ use holdfast_base::records::schema::Kind;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::state::{PageCursor, Pair};
 
-pub(crate) struct RecordCursor<'a> {
+pub(super) struct RecordCursor<'a> {
     pages: PageCursor<'a>,
     page: std::vec::IntoIter<Pair>,
     unsealed: &'a UnsealedKeys,

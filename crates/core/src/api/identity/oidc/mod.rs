@@ -28,8 +28,6 @@ use holdfast_node::unseal::response_without_envelope;
 use holdfast_outbound::percent_encode;
 use holdfast_raft::barrier::BarrierTxn;
 
-pub(crate) use provider::merge_client;
-
 pub(super) use provider::ENDPOINTS as PROVIDER_ENDPOINTS;
 pub(super) use routes::ENDPOINTS;
 

@@ -10,7 +10,6 @@ mod routes;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -22,7 +21,6 @@ use crate::api::identity::oidc::{DAY, list_in_read_set, parse_issuer, template, 
 use crate::api::identity::optional_text;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::rollback::{Denials, RecordMerge};
 use holdfast_backend::{MountTxn, json as record};
 use holdfast_node::identity::resolve::Identity;
 use holdfast_node::unseal::response_without_envelope;
@@ -232,19 +230,6 @@ async fn client_by_id(context: &mut EndpointContext<'_>, id: &str) -> Result<Opt
         Some(name) => Ok(read_record::<Client>(context, CLIENTS, &name).await?.filter(|client| client.id == id)),
         None => Ok(None),
     }
-}
-
-/// A rollback brings no secret back. Operators replace one by deleting its client, and creating it again.
-pub(crate) fn merge_client(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let is_withdrawn = match merge.load::<Client>().await? {
-            (Some(past), Some(present)) => past.id != present.id,
-            // The rollback that is being undone may have discarded it.
-            (Some(_), None) => !matches!(merge.denials, Denials::Undo { .. }),
-            (None, _) => false,
-        };
-        if is_withdrawn && merge.keeps_denial(None) { merge.take_present().await } else { Ok(()) }
-    })
 }
 
 /// Refuses to delete a key that signs the tokens of a client.
