@@ -25,7 +25,7 @@ const KEEP: Duration = Duration::from_secs(5);
 /// Time between two tests whether the cluster has a KMS, on a node without one in its configuration.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// Shortest time between two renewals of a KMS credential.
+/// Shortest time between two renewals of a KMS credential, and the time after one that has failed.
 const TEND_MIN: Duration = Duration::from_secs(5);
 
 /// Schedule of the checks.
@@ -48,8 +48,6 @@ struct SealCheckResult {
     key_id: String,
     /// Whether the copy of the seal key can no longer be decrypted; see [`SealHealth`].
     is_stale: bool,
-    /// Time until its credential must be renewed.
-    renew_in: Option<Duration>,
     failure: Option<KmsError>,
 }
 
@@ -119,19 +117,19 @@ async fn check_seals(node: &Node, auto: Option<&AutoSeal>) -> Duration {
     let mut pause = CHECK_MAX;
     for seal in node.seals.all_seals().iter().filter(|seal| seal.kms.is_some()) {
         let CheckSchedule { working, failing, timeout } = seal.checks;
-        let checked = tokio::time::timeout(timeout, check_seal(node, seal, auto)).await;
-        let SealCheckResult { key_id, is_stale, renew_in: again, failure } = checked.unwrap_or_else(|_| {
+        // Only a renewal that succeeds tells how long the credential lasts.
+        let mut renew_in = Some(TEND_MIN);
+        let checked = tokio::time::timeout(timeout, check_seal(node, seal, auto, &mut renew_in)).await;
+        let SealCheckResult { key_id, is_stale, failure } = checked.unwrap_or_else(|_| {
             let text = format!("the check took longer than {timeout:?}");
             SealCheckResult { failure: Some(KmsError { remedy: RetryClass::Wait, text }), ..SealCheckResult::default() }
         });
-        let again = {
+        {
             let mut health = lock(&node.seals.health);
             let known = health.entry(seal.name.clone()).or_default();
-            (known.key_id, known.is_stale, known.renew_in) = (key_id, is_stale, again.or(known.renew_in));
-            // After a failed renewal, the credential still has most of its time.
-            again.or(known.renew_in.map(|interval| interval / 2))
-        };
-        pause = pause.min(again.map_or(CHECK_MAX, |again| again.max(TEND_MIN)));
+            (known.key_id, known.is_stale) = (key_id, is_stale);
+        }
+        pause = pause.min(renew_in.map_or(CHECK_MAX, |again| again.max(TEND_MIN)));
         if let Some(working) = working {
             pause = pause.min(if failure.is_some() { failing } else { working });
         }
@@ -149,11 +147,16 @@ async fn check_seals(node: &Node, auto: Option<&AutoSeal>) -> Duration {
     pause
 }
 
-async fn check_seal(node: &Node, seal: &Seal, auto: Option<&AutoSeal>) -> SealCheckResult {
+async fn check_seal(
+    node: &Node,
+    seal: &Seal,
+    auto: Option<&AutoSeal>,
+    renew_in: &mut Option<Duration>,
+) -> SealCheckResult {
     let mut checked = SealCheckResult::default();
     let Some(service) = &seal.kms else { return checked };
     match service.tend().await {
-        Ok(again) => checked.renew_in = again,
+        Ok(again) => *renew_in = again,
         Err(error) => checked.failure = Some(error),
     }
     // A disabled seal need not encrypt any more.

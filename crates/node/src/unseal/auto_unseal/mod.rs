@@ -141,8 +141,6 @@ struct SealHealth {
     is_stale: bool,
     /// Time of the first failure, and the error.
     failure: Option<(UnixTime, KmsError)>,
-    /// Interval at which its credential must be renewed, according to the last renewal that succeeded.
-    renew_in: Option<Duration>,
 }
 
 /// Reason why a node with a KMS is still sealed.
