@@ -373,8 +373,9 @@ const HELD_BACK_FILES: i32 = 400;
 
 const NO_SCAN_FLUSH: &str = "memtable_op_scan_flush_trigger=0;memtable_avg_op_scan_flush_trigger=0";
 
-/// Removes the blocks of deleted files from the cache. Otherwise even a tiny state fills it within hours.
-const UNCACHE: &str = "uncache_aggressiveness=300";
+/// Removes the blocks of deleted files from the cache. Otherwise even a tiny state fills it within hours. With a low
+/// number, RocksDB gives up on a file whose first blocks were never read.
+const UNCACHE: &str = "uncache_aggressiveness=10000";
 
 #[cfg(test)]
 mod tests {
@@ -397,6 +398,27 @@ mod tests {
             assert_eq!(rocks.get_uncached(&key(number)).unwrap().is_some(), number % 2 == 0);
         }
         assert!(counters.metric(PerfMetric::BloomMemtableMissCount) > 990);
+    }
+
+    #[test]
+    fn a_deleted_file_leaves_the_cache_even_if_only_its_end_was_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let key = |number: u32| Bytes::from(format!("key {number:08}"));
+        let value = VersionedValue { revision: 1, value: Bytes::from_static(&[7; 1000]) };
+        let changes: Changes = (0..4000).map(|number| (key(number), Some(value.clone()))).collect();
+        let rocks = RocksEngine::create(folder.path(), false).unwrap();
+        let cached_bytes = || rocks.db.property_int_value("rocksdb.block-cache-usage").unwrap().unwrap();
+        // A single file would be moved, not rewritten.
+        for _ in 0..2 {
+            rocks.commit(&changes, &StateMeta::default(), Blocking::Yes).unwrap();
+            rocks.flush(true).unwrap();
+        }
+        assert!((3000..4000).all(|number| rocks.get(&key(number)).unwrap().is_some()));
+        assert!(cached_bytes() > 1_000_000);
+        rocks.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+        // The files are deleted after the compaction has reported its end.
+        rocks.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
+        assert!(cached_bytes() < 100_000, "{} bytes are still cached", cached_bytes());
     }
 
     #[test]
