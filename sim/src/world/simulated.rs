@@ -705,7 +705,8 @@ async fn run_process(hands: SimCluster, node: Arc<Node>) {
         seals: node.seals.clone(),
         sigterm: Arc::clone(&node.sigterm),
         gate: node.gate.clone(),
-        self_init: hands.0.settings.self_init,
+        // The server refuses a configuration that expects other nodes and names none.
+        self_init: hands.0.settings.self_init.map(|expected| if has_targets { expected } else { 1 }),
         restore: node.disk.paths().into_iter().find(|path| path.as_os_str() == RESTORE_FILE),
         rocks: uses_rocksdb(seed).then(|| node.real_dir()),
         segment_bytes,
