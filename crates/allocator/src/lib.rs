@@ -3,10 +3,12 @@
 
 pub mod counting;
 mod exit;
+mod pages;
 
 pub use exit::skip_destructors;
 /// Rust's allocator.
 pub use mimalloc::MiMalloc as Allocator;
+pub use pages::release_thread_pages;
 
 /// Keeps the C library from making an arena for each thread, as it does by default. RocksDB allocates on one thread and frees
 /// on another, and what is free in one arena serves no other: a busy node held 10 to 20 MB that way. To be called before

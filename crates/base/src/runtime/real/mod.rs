@@ -5,6 +5,7 @@
 
 mod clock;
 mod disk;
+mod handover;
 mod host;
 mod net;
 mod offload;
@@ -17,6 +18,7 @@ use super::{Clock, Entropy, Runtime, Trace};
 use crate::limits::Limits;
 
 pub use disk::disk;
+pub use handover::set_handover_hook;
 pub use host::{RawHostInfo, host_name, read_host_info};
 pub use net::{network, resolve_host};
 pub use offload::offload;

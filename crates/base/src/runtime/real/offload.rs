@@ -65,7 +65,8 @@ impl OffloadSource for RealOffload {
     fn run_in_place(&self, job: &mut dyn FnMut()) {
         #[cfg(not(madsim))]
         if tokio::runtime::Handle::current().runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread {
-            return tokio::task::block_in_place(job);
+            tokio::task::block_in_place(job);
+            return super::handover::run_hook();
         }
         job();
     }
