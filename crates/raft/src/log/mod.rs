@@ -25,7 +25,7 @@ mod recover;
 mod segment;
 mod storage;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod writer;
 
 use std::fmt;

@@ -3,7 +3,7 @@
 mod conformance;
 mod damage;
 mod model;
-mod test_disk;
+pub(crate) mod test_disk;
 
 use std::io;
 use std::path::Path;

@@ -112,7 +112,9 @@ impl IncomingSnapshot {
         for entry in self.disk.list(earlier).await? {
             let is_wanted = self.manifest.files.iter().any(|file| file.name == entry.name && entry.len <= file.len);
             if is_wanted && entry.name.ends_with(".sst") {
-                self.disk.rename(&earlier.join(&entry.name), &self.directory.join(&entry.name)).await?;
+                let path = earlier.join(&entry.name);
+                self.sync_or_empty(&path).await?;
+                self.disk.rename(&path, &self.directory.join(&entry.name)).await?;
             }
         }
         Ok(())
@@ -202,13 +204,24 @@ impl IncomingSnapshot {
 
     /// Syncs a file and compares its hash. A damaged file is emptied.
     async fn verify(&self, path: &Path, len: u64, hash: &[u8; 32]) -> io::Result<bool> {
-        let file = self.disk.open(path, FileOptions::WRITE).await?;
-        file.sync().await?;
+        let file = self.sync_or_empty(path).await?;
         let intact = hash_file(&self.disk, path, len).await? == *hash;
         if !intact {
             file.set_len(0).await?;
         }
         Ok(intact)
+    }
+
+    /// Syncs a file, and empties it if that fails. The kernel reports such a failure once: a second sync would succeed,
+    /// and the hash would match cached bytes that the disk lacks.
+    async fn sync_or_empty(&self, path: &Path) -> io::Result<File> {
+        let file = self.disk.open(path, FileOptions::WRITE).await?;
+        if let Err(error) = file.sync().await {
+            // The first error says more than one of this call.
+            let _ = file.set_len(0).await;
+            return Err(error);
+        }
+        Ok(file)
     }
 
     async fn sync_directories(&self) -> io::Result<()> {

@@ -24,8 +24,8 @@ use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::runtime::{Entropy, Offload, Runtime};
 use holdfast_base::sync::Mutex;
 
-pub(super) struct TestDisk {
-    pub(super) memory: MemDisk,
+pub(crate) struct TestDisk {
+    pub(crate) memory: MemDisk,
     entropy: Entropy,
     faults: Arc<Mutex<Faults>>,
     /// Whether the current process was killed.
@@ -33,8 +33,8 @@ pub(super) struct TestDisk {
 }
 
 #[derive(Default)]
-pub(super) struct Faults {
-    pub(super) sync: Option<io::ErrorKind>,
+pub(crate) struct Faults {
+    pub(crate) sync: Option<io::ErrorKind>,
     pub(super) create: Option<io::ErrorKind>,
     pub(super) free: Option<u64>,
     /// Writes that begin at this offset of any file fail.
@@ -47,7 +47,7 @@ pub(super) struct Faults {
 pub(super) type AckReceiver = openraft::type_config::alias::OneshotReceiverOf<TypeConfig, io::Result<()>>;
 
 impl TestDisk {
-    pub(super) fn new(seed: u64) -> TestDisk {
+    pub(crate) fn new(seed: u64) -> TestDisk {
         let memory = MemDisk::new();
         let disk = memory.disk();
         // In production the data directory exists before the log is opened.
@@ -56,12 +56,12 @@ impl TestDisk {
         TestDisk { memory, entropy: Entropy::seeded_u64(seed), faults: Arc::default(), dead: Mutex::default() }
     }
 
-    pub(super) fn faults(&self) -> MutexGuard<'_, Faults> {
+    pub(crate) fn faults(&self) -> MutexGuard<'_, Faults> {
         self.faults.lock()
     }
 
-    /// Opens the log as a new process.
-    pub(super) async fn open(&self) -> Result<Log, OpenError> {
+    /// Returns the runtime of a new process.
+    pub(crate) fn start_process(&self) -> Runtime {
         let dead = Arc::new(AtomicBool::new(false));
         self.dead.lock().store(true, Ordering::Relaxed);
         *self.dead.lock() = Arc::clone(&dead);
@@ -71,13 +71,17 @@ impl TestDisk {
             faults: Arc::clone(&self.faults),
             dead,
         });
-        let runtime = Runtime {
+        Runtime {
             disk: Disk::new(slow),
             entropy: Entropy::seeded_u64(1),
             offload: Offload::inline(),
             ..Runtime::real()
-        };
-        Log::open(&runtime, Path::new("/data/raft/log"), options()).await
+        }
+    }
+
+    /// Opens the log as a new process.
+    pub(super) async fn open(&self) -> Result<Log, OpenError> {
+        Log::open(&self.start_process(), Path::new("/data/raft/log"), options()).await
     }
 
     /// Opens the log as a new process, and returns the ranges that were written before the log was open.

@@ -1,6 +1,7 @@
 //! Tests snapshots that one node sends to another: chunks, interruptions, damage, installation.
 
 use super::*;
+use crate::log::tests::test_disk::TestDisk;
 use crate::snapshot::{CheckpointReader, IncomingSnapshot, StagingError};
 use crate::state::StateSize;
 use holdfast_base::runtime::disk::FileOptions;
@@ -103,6 +104,50 @@ async fn an_interrupted_transfer_resumes_and_installs() {
         let staged = follower.runtime.disk.list(&follower.path().join("staging")).await.unwrap();
         assert!(staged.is_empty(), "{staged:?}");
     }
+}
+
+async fn begin_staging_on(disk: &TestDisk, from: &Checkpoint) -> IncomingSnapshot {
+    IncomingSnapshot::begin(&disk.start_process(), Path::new("/data"), from.manifest().clone()).await.unwrap()
+}
+
+#[tokio::test]
+async fn files_of_an_earlier_transfer_survive_a_power_cut_under_their_new_names() {
+    let (mut leader, disk) = (node_with_data(EngineKind::Rocks).await, TestDisk::new(1));
+    let earlier = leader.snapshot().await;
+    assert!(send_chunks(&earlier, &mut begin_staging_on(&disk, &earlier).await, 100_000, usize::MAX).await);
+    leader.put(b"\x80later", b"1").await;
+    let later = leader.snapshot().await;
+    let left = begin_staging_on(&disk, &later).await.incomplete_files();
+    assert!(left.len() < later.manifest().files.len(), "no file was reused: {left:?}");
+
+    // The new names reach the disk, and no other write without a sync does.
+    for path in disk.memory.paths().iter().filter(|path| disk.memory.bytes(path).is_some()) {
+        for directory in path.ancestors().skip(1) {
+            disk.memory.disk().sync_dir(directory).await.unwrap();
+        }
+    }
+    disk.memory.power_cut(&mut |_| 0);
+    let mut staging = begin_staging_on(&disk, &later).await;
+    assert_eq!(staging.incomplete_files(), left);
+    assert!(send_chunks(&later, &mut staging, 100_000, usize::MAX).await);
+    staging.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_file_whose_sync_failed_is_sent_again() {
+    let (mut leader, disk) = (node_with_data(EngineKind::Rocks).await, TestDisk::new(1));
+    let checkpoint = leader.snapshot().await;
+    let mut staging = begin_staging_on(&disk, &checkpoint).await;
+    let first = staging.incomplete_files()[0].clone();
+    assert!(send_chunks(&checkpoint, &mut staging, 100_000, usize::MAX).await);
+    disk.faults().sync = Some(std::io::ErrorKind::Other);
+    assert!(matches!(staging.finish().await, Err(StagingError::Io { .. })));
+
+    disk.faults().sync = None;
+    let mut staging = begin_staging_on(&disk, &checkpoint).await;
+    assert_eq!(staging.incomplete_files(), [first]);
+    assert!(send_chunks(&checkpoint, &mut staging, 100_000, usize::MAX).await);
+    staging.finish().await.unwrap();
 }
 
 #[tokio::test]
