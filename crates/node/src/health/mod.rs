@@ -45,7 +45,7 @@ impl Node {
         let is_proven = proof == Some(Ok(()));
         HealthStatus {
             fault: fault.clone(),
-            unwritable: self.raft.write_obstacle(),
+            unwritable: self.raft.write_obstacle().or_else(|| probe::write_obstacle(self)),
             initialized: self.is_initialized_now() && !self.self_init.is_unfinished(),
             sealed: secrets.is_none() || fault.is_some(),
             standby: !active,

@@ -22,6 +22,7 @@ use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::settings::Timing;
 use holdfast_raft::transport::{CallError, MessageType};
+use holdfast_raft::types::Incarnation;
 
 /// Longest time until a new leader is probed. It is also the pause between the probes of a node without proof.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -65,6 +66,8 @@ struct ProbeResults {
     succeeded_at: Option<Duration>,
     /// The last error since that success.
     error: Option<ProbeError>,
+    /// The leader that gave the last answer, and the reason why it could not write then.
+    write_obstacle: Option<(Incarnation, String)>,
 }
 
 /// Checks that a probe has succeeded recently.
@@ -81,6 +84,14 @@ pub(super) fn require_proof(node: &Node) -> Result<(), ProbeError> {
     Err(results.error.clone().unwrap_or_else(|| hanging(NO_ANSWER.into())))
 }
 
+/// Returns the reason why the leader could not write when it last answered a probe. Its reports say the same sooner,
+/// but they do not reach a standby whose cluster port is blocked.
+pub(super) fn write_obstacle(node: &Node) -> Option<String> {
+    plant!("probe-ignores-writes", return None);
+    let (leader, reason) = node.proof.0.lock().write_obstacle.clone()?;
+    (node.raft.leader() == Some(leader)).then_some(reason)
+}
+
 pub(crate) fn record_result(node: &Node, result: Result<(), ProbeError>) {
     let mut results = node.proof.0.lock();
     if result.is_ok() {
@@ -90,7 +101,7 @@ pub(crate) fn record_result(node: &Node, result: Result<(), ProbeError>) {
 }
 
 pub(super) fn discard_proof(node: &Node) {
-    *node.proof.0.lock() = ProbeResults { succeeded_at: None, error: Some(ProbeError::NoLeader) };
+    *node.proof.0.lock() = ProbeResults { error: Some(ProbeError::NoLeader), ..ProbeResults::default() };
 }
 
 /// Counts an unseal as the first probe, so that a node is ready as soon as it is unsealed: it has just taken a read index
@@ -180,7 +191,11 @@ async fn ask_leader(node: &Node) -> Result<(), ProbeError> {
     let kind = if has_probes { MessageType::Probe } else { MessageType::Status };
     let call = node.raft.transport().call_by_type(leader.incarnation, kind, Bytes::new(), deadline(node.raft.timing()));
     match call.await {
-        Ok(_) if has_probes => Ok(()),
+        Ok(reason) if has_probes => {
+            let obstacle = (!reason.is_empty()).then(|| (leader.incarnation, String::from_utf8_lossy(&reason).into()));
+            node.proof.0.lock().write_obstacle = obstacle;
+            Ok(())
+        }
         // The answer of an older leader proves only the connection. Its reports stand in for the other steps.
         Ok(_) if !node.raft.has_leader() => Err(ProbeError::NoLeader),
         Ok(_) => node.leader_obstacle().map_or(Ok(()), |reason| Err(ProbeError::Refused(reason))),
@@ -189,7 +204,7 @@ async fn ask_leader(node: &Node) -> Result<(), ProbeError> {
     }
 }
 
-/// Answers the probes of standbys.
+/// Answers the probes of standbys. An answer is empty, or says why this node cannot write.
 pub(crate) fn serve_probes(node: &Node) {
     if node.raft.supported_version() < PROBE_VERSION {
         return;
@@ -202,7 +217,7 @@ pub(crate) fn serve_probes(node: &Node) {
             super::reachability::record_probe(&node, peer.incarnation);
             Box::pin(async move {
                 check_active_node(&node).await.map_err(|error| error.to_string())?;
-                Ok(Bytes::new())
+                Ok(node.raft.write_obstacle().map(Bytes::from).unwrap_or_default())
             })
         }),
     );

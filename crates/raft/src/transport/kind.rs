@@ -99,7 +99,7 @@ messages! {
     Seal = 80,
     /// The leader reports why it cannot commit, or that it can again.
     LeaderHealth = 81,
-    /// Asks the active node whether it would serve a forwarded request now. Request and answer are empty.
+    /// Asks whether the active node would serve a forwarded request. The answer is empty, or says why it cannot write.
     Probe = 82,
     /// Asks for the receiver's wall clock.
     Clock = 90,
