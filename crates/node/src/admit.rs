@@ -99,6 +99,7 @@ pub async fn create_challenge(node: &Node) -> Result<Challenge> {
 /// # Errors
 /// [`Error::Standby`] if this node is not the active one; 400 if the answer is wrong.
 pub async fn admit_learner(node: &Node, answer: &ChallengeResponse) -> Result<GrantReply> {
+    hold_point("join-answer").await;
     let unsealed = node.require_unsealed_active().await?;
     node.require_no_running_original()?;
     let granted = check_challenge_response(node, &unsealed.secrets, answer)?;

@@ -17,6 +17,7 @@ use crate::seal::key::SHAMIR;
 use crate::unseal::response_without_envelope;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::records::plain;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_config::storage::{Pem, RetryJoin};
 use holdfast_config::{SealKind, Url};
@@ -278,11 +279,18 @@ impl Node {
         joining.opened = None;
     }
 
-    /// Returns the answer to the challenge, or `None` without a challenge or a key.
+    /// Returns the answer to the challenge, or `None` without a challenge or its key.
     pub fn join_answer(&self) -> Option<Result<ChallengeResponse>> {
         let key = self.unsealing.held_key()?;
         let mut joining = self.joining.state();
         let challenge = joining.challenge.as_ref()?;
+        // The cluster has replaced its seal key since the last challenge. The driver of the seal needs this challenge to
+        // ask the KMS for the new key, and a failed answer would delete it.
+        let auto = AutoSeal::from_config(&challenge.seal_config).ok().flatten();
+        plant!("join-keeps-replaced-key", let auto = None);
+        if auto.is_some_and(|auto| auto.check_key != key.check_key()) {
+            return None;
+        }
         let identity = self.raft.identity();
         let me = joiner::JoiningNode {
             incarnation: identity.incarnation(),
