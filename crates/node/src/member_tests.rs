@@ -10,6 +10,8 @@ use crate::Node;
 use crate::admit::{admit_learner, create_challenge, promote_learners, serve_cluster_port};
 use crate::autopilot::{Config, is_stable, remove_dead_member};
 use crate::non_voters::restore_non_voters;
+use crate::relatives::founder::{FoundingGuard, Target};
+use crate::relatives::serve_questions;
 use crate::state::UnsealedKeys;
 use crate::testing::{self, request};
 use crate::unseal::driver::run_seal_driver;
@@ -310,4 +312,24 @@ async fn health_names_a_refusal_only_on_a_node_without_a_leader() {
     let reason = stranger.health().reason;
     assert!(reason.starts_with(&format!("{} does not admit this node: ", address(active))), "{reason}");
     assert_eq!(active.health().reason, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_member_that_has_not_applied_a_restore_keeps_and_reports_the_key_of_the_backup() {
+    let cluster = Cluster::with_one_node().await;
+    let (member, backup_key) = (cluster.join("b", false).await, [9; 32]);
+    // The grant has named a key that the state lacks.
+    let mut granted = member.raft.identity().cluster().expect("a member");
+    granted.keys.insert(0, backup_key);
+    member.raft.identity().join_cluster(granted).await.unwrap();
+    serve_questions(&member);
+
+    let empty = start(&cluster.runtime, &MemDisk::new(), "c").await;
+    let address = member.raft.transport().advertised_address();
+    let targets = || Some(vec![Target { name: "b".into(), addresses: vec![address.clone()] }]);
+    let running = FoundingGuard::new(&empty).choose_founder(&targets).await.expect("a running cluster");
+    assert!(running.keys.contains(&backup_key));
+
+    member.load_cluster_state().await.unwrap();
+    assert!(member.raft.identity().cluster().expect("a member").keys.contains(&backup_key));
 }

@@ -18,6 +18,7 @@ use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
+use holdfast_raft::grant::PublicKey;
 use holdfast_raft::identity::Cluster;
 use holdfast_raft::lineage::{self, ReplacedCluster};
 use holdfast_raft::types::Incarnation;
@@ -275,7 +276,7 @@ impl Node {
         if let Some(init) = self.state.read_plain::<plain::Init>(Kind::Init).await? {
             self.members.set_initialized();
             self.metrics.set_cluster(&init.cluster_name);
-            self.set_trusted_keys(&init.cluster_keys).await?;
+            self.store_trusted_keys().await?;
         }
         self.load_lineage().await?;
         let from = schema::key(Kind::Removed, b"");
@@ -291,11 +292,24 @@ impl Node {
         Ok(())
     }
 
-    /// Sets the keys whose grants this node accepts. A restored snapshot may add one.
-    async fn set_trusted_keys(&self, keys: &[[u8; 32]]) -> Result<()> {
+    /// Returns the keys whose grants this node accepts. A restore adds one, and nothing removes one. The state learns it
+    /// first on an old member, and the identity on a new member that has not applied the restore yet.
+    pub(crate) async fn trusted_keys(&self) -> Result<Vec<PublicKey>> {
+        let init = self.state.read_plain::<plain::Init>(Kind::Init).await?;
+        let mut keys = init.map(|init| init.cluster_keys).unwrap_or_default();
+        for key in self.raft.identity().cluster().into_iter().flat_map(|cluster| cluster.keys) {
+            if !keys.contains(&key) {
+                keys.push(key);
+            }
+        }
+        Ok(keys)
+    }
+
+    async fn store_trusted_keys(&self) -> Result<()> {
+        let keys = self.trusted_keys().await?;
         match self.raft.identity().cluster() {
             Some(cluster) if cluster.keys != keys => {
-                let cluster = Cluster { keys: keys.to_vec(), ..cluster };
+                let cluster = Cluster { keys, ..cluster };
                 self.raft.identity().join_cluster(cluster).await.map_err(|error| Error::Internal(error.to_string()))
             }
             _ => Ok(()),

@@ -25,8 +25,6 @@ use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::records::plain::Init;
-use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::grant::{PublicKey, SignatureBytes};
@@ -140,8 +138,7 @@ async fn answer(node: &Node, nonce: &Nonce) -> Result<Answer> {
         claim = Some((Box::new(own), signature));
     }
     let leader = leader.map(|leader| leader.address);
-    // After a restore, the identity learns the backup's keys a moment later than the state.
-    let keys = node.state.read_plain::<Init>(Kind::Init).await?.map_or(cluster.keys, |init| init.cluster_keys);
+    let keys = node.trusted_keys().await?;
     Ok(Answer::Member(MemberAnswer { cluster_id: cluster.id, keys, leader, is_retired, claim }))
 }
 
