@@ -26,6 +26,7 @@
 
 pub mod catalog;
 mod compat;
+pub mod creation_times;
 pub mod der;
 pub mod endpoint;
 pub mod fields;

@@ -4,11 +4,13 @@
 //! backup's records, so a class describes only the difference from them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::creation_times::{CreationTimes, DiscardedPeriods};
 use crate::logical::Result;
 use crate::{MountTxn, json};
 use holdfast_base::runtime::UnixTime;
@@ -40,22 +42,22 @@ pub fn find_class(classes: RecordClasses, key: &str) -> Option<usize> {
 }
 
 /// What a rollback does with the access that was taken away since the backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Denials {
     Keep,
     Lift,
-    /// Lifts only what an earlier rollback has caused. That one has discarded the credentials that were created after
-    /// `newest`, and has written all records with the revision `index`.
+    /// Lifts only what earlier rollbacks have caused. Each has its entry in `discarded`. A single one has written all
+    /// records with the revision `index`.
     Undo {
         index: Option<u64>,
-        newest: UnixTime,
+        discarded: Arc<[DiscardedPeriods]>,
     },
 }
 
 impl Denials {
     /// Returns whether nobody has written the present record since the rollback that is being undone.
-    pub fn is_from_undone_rollback(self, revision: Option<u64>) -> bool {
-        matches!(self, Denials::Undo { index, .. } if index.is_some() && index == revision)
+    pub fn is_from_undone_rollback(&self, revision: Option<u64>) -> bool {
+        matches!(self, Denials::Undo { index, .. } if index.is_some() && *index == revision)
     }
 }
 
@@ -74,28 +76,25 @@ pub struct MergeReport {
     /// The first deleted issuers that return, each with its mount.
     #[serde(default)]
     pub returned_issuers: Vec<String>,
-    /// The latest creation among the credentials that stay. The backup's own time is rounded, and from another clock.
-    pub newest_credential: UnixTime,
 }
 
 impl MergeReport {
     /// Decides about a credential that the backup accepts and the present state refuses. Returns whether it stays refused.
     /// `revision` is that of its present record, and `created` the time of its creation.
-    pub fn keeps_denial(&mut self, denials: Denials, revision: Option<u64>, created: Option<UnixTime>) -> bool {
+    pub fn keeps_denial(&mut self, denials: &Denials, revision: Option<u64>, created: Option<UnixTime>) -> bool {
         let is_kept = match (denials, revision, created) {
             (Denials::Keep, ..) => true,
             (Denials::Lift, ..) => false,
             _ if denials.is_from_undone_rollback(revision) => return false,
-            (Denials::Undo { newest, .. }, None, Some(created)) if created > newest => return false,
+            (Denials::Undo { discarded, .. }, None, Some(created))
+                if discarded.iter().all(|periods| periods.contains(created)) =>
+            {
+                return false;
+            }
             (Denials::Undo { .. }, ..) => true,
         };
         *(if is_kept { &mut self.refused } else { &mut self.revived }) += 1;
         is_kept
-    }
-
-    /// Must be called for each credential that stays, and whose creation [`MergeReport::keeps_denial`] may get.
-    pub fn add_credential(&mut self, created: UnixTime) {
-        self.newest_credential = self.newest_credential.max(created);
     }
 
     pub fn add_loss(&mut self, name: String) {
@@ -119,8 +118,12 @@ pub struct RecordMerge<'a> {
     pub revision: Option<u64>,
     /// Returns the revision of any present record of the mount.
     pub revision_of: &'a (dyn Fn(&str) -> BoxFuture<'static, Result<Option<u64>>> + Send + Sync),
+    /// Whether a restore since the backup may have brought older records back.
+    pub may_present_be_older: bool,
     pub denials: Denials,
     pub report: &'a mut MergeReport,
+    /// Must get each credential whose creation [`RecordMerge::keeps_denial`] may get.
+    pub creation_times: &'a mut CreationTimes,
 }
 
 impl RecordMerge<'_> {
@@ -154,7 +157,7 @@ impl RecordMerge<'_> {
 
     /// See [`MergeReport::keeps_denial`].
     pub fn keeps_denial(&mut self, created: Option<UnixTime>) -> bool {
-        self.report.keeps_denial(self.denials, self.revision, created)
+        self.report.keeps_denial(&self.denials, self.revision, created)
     }
 
     /// Like [`Denials::is_from_undone_rollback`], for any key of the mount.
@@ -201,7 +204,10 @@ mod tests {
 
     #[test]
     fn an_undo_lifts_only_the_denials_of_its_rollback() {
-        let undo = Denials::Undo { index: Some(7), newest: UnixTime(100) };
+        let mut times = CreationTimes::default();
+        times.add(Some(UnixTime(100)), Some(UnixTime(100)), true);
+        let undo =
+            &Denials::Undo { index: Some(7), discarded: [times.into_periods(&DiscardedPeriods::default())].into() };
         let mut report = MergeReport::default();
         assert!(!report.keeps_denial(undo, None, Some(UnixTime(101))), "the rollback has discarded it");
         assert!(!report.keeps_denial(undo, Some(7), None), "the rollback has written the denial");

@@ -113,28 +113,34 @@ const DELETED_USERS: &str = "deleted-users/";
 fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let (past, present) = merge.load::<User>().await?;
-        let Some(past) = past else { return Ok(()) };
-        let created = past.created;
-        match present {
+        let [then, now] = [&past, &present].map(|user| user.as_ref().and_then(|user| user.created));
+        let Some(past) = past else {
+            merge.creation_times.add(None, now, false);
+            return Ok(());
+        };
+        let stays = match present {
             Some(User { password_hash, password_set, .. }) => {
                 let is_same = holdfast_base::secret::Secret::from(past.password_hash.as_str())
                     .constant_time_eq(password_hash.as_bytes());
-                if !is_same && password_set >= past.password_set && merge.keeps_denial(None) {
+                // A user who was created again may have got its time from a slower clock.
+                let is_newer = !merge.may_present_be_older || password_set >= past.password_set;
+                if !is_same && is_newer && merge.keeps_denial(None) {
                     holdfast_backend::json::put(merge.past, merge.key, &User { password_hash, password_set, ..past });
                 }
+                true
             }
             None => {
                 let mark = format!("{DELETED_USERS}{}", &merge.key[User::FOLDER.len()..]);
-                let is_discarded = created.is_none()
+                let is_discarded = then.is_none()
                     && matches!(merge.denials, Denials::Undo { .. })
                     && merge.present.get(&mark).await?.is_none();
-                if !is_discarded && merge.keeps_denial(created) {
-                    merge.past.delete(merge.key);
-                    return Ok(());
-                }
+                is_discarded || !merge.keeps_denial(then)
             }
+        };
+        if !stays {
+            merge.past.delete(merge.key);
         }
-        merge.report.add_credential(created.unwrap_or_default());
+        merge.creation_times.add(then, now, stays);
         Ok(())
     })
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::Node;
 use crate::relatives::service_record;
 use crate::state::UnsealedKeys;
+use holdfast_backend::creation_times::DiscardedPeriods;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::Hash;
 use holdfast_base::records::codec::{self, Record};
@@ -67,8 +68,8 @@ pub struct Entry {
     pub source: Option<(String, String)>,
     /// The later tokens that a rollback has kept for its caller.
     pub kept_tokens: Vec<Hash>,
-    /// A rollback has discarded the other credentials that were created after this time.
-    pub newest_credential: UnixTime,
+    /// A rollback has discarded the other credentials that were created in these periods.
+    pub discarded: DiscardedPeriods,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

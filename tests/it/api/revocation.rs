@@ -1,17 +1,16 @@
 //! A request that takes access away has its effect before its answer. The nodes of these tests run no jobs.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use holdfast_backend::logical::Operation::{self, Delete, List, Read, Update};
 use holdfast_backend::logical::{Auth, Error};
 use holdfast_base::limits::Limits;
-use holdfast_base::runtime::clock::ClockSource;
-use holdfast_base::runtime::{Clock, Runtime, UnixTime};
+use holdfast_base::runtime::Runtime;
 use serde_json::{Value, json};
 
 use crate::support::LocalNode;
+use crate::support::clock::skewed_runtime;
 
 const LOGIN: &str = "auth/apps/login";
 
@@ -203,24 +202,11 @@ async fn a_one_time_password_ends_with_its_lease() {
     }
 }
 
-/// A clock that is ahead by a number of seconds.
-struct SkewedClock(Clock, Arc<AtomicU64>);
-
-impl ClockSource for SkewedClock {
-    fn now(&self) -> UnixTime {
-        self.0.now().plus(Duration::from_secs(self.1.load(Ordering::SeqCst)))
-    }
-
-    fn boot(&self) -> Duration {
-        self.0.boot()
-    }
-}
-
 #[tokio::test]
 async fn a_prefix_ends_tokens_and_leases_of_a_clock_that_was_ahead() {
     for sync in [false, true] {
-        let (real, skew) = (Runtime::real(), Arc::new(AtomicU64::new(0)));
-        let node = start_on(Runtime { clock: Clock::new(SkewedClock(real.clock.clone(), skew.clone())), ..real }).await;
+        let (runtime, skew) = skewed_runtime();
+        let node = start_on(runtime).await;
         // The clock of leases follows a step of less than ten seconds at once.
         skew.store(9, Ordering::SeqCst);
         let password = issue_password(&node, &node.root).await;

@@ -10,6 +10,7 @@ mod recovery_rules;
 mod rehearsal;
 mod relatives;
 mod rollback;
+mod rollback_clocks;
 mod rollback_trust;
 mod schedules;
 mod self_check;

@@ -71,7 +71,7 @@ async fn start() -> Arc<LocalNode> {
     node
 }
 
-async fn upload(node: &LocalNode, token: &str, archive: Vec<u8>) -> Result<Value, Error> {
+pub(super) async fn upload(node: &LocalNode, token: &str, archive: Vec<u8>) -> Result<Value, Error> {
     let upload = Some(Upload::new(futures_util::stream::iter([Ok(archive.into())])));
     node.send(&Request { upload, token: Some(token.into()), ..Request::internal(LOAD) }).await.map(data)
 }

@@ -9,6 +9,7 @@ pub mod agent;
 pub mod audit;
 pub mod bao;
 pub mod bucket;
+pub mod clock;
 pub mod cloud;
 pub mod cluster;
 pub mod discovery;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::overlay::{MergedState, UnionCursor, differs};
 use crate::Core;
 use crate::request::batch_key;
+use holdfast_backend::creation_times::CreationTimes;
 use holdfast_backend::logical::Result;
 use holdfast_backend::rollback::{Denials, MergeReport, RecordClass};
 use holdfast_backend::token::Hash;
@@ -16,6 +17,7 @@ use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_node::history;
 use holdfast_node::lease::MountId;
 use holdfast_node::namespace::{NamespaceRecord, keys};
 use holdfast_node::state::{UnsealedKeys, settings};
@@ -23,7 +25,6 @@ use holdfast_node::token_store::imported;
 use holdfast_raft::barrier::{BarrierTxn, NameHashing, Txn};
 use holdfast_raft::state::{State, VersionedValue};
 
-#[derive(Clone, Copy)]
 pub(crate) struct MergeOptions {
     pub(crate) denials: Denials,
     /// Whether the present state descends from the backup. Otherwise it may be older, and only its denials count.
@@ -39,6 +40,8 @@ pub(crate) struct MergeSummary {
     pub(super) returned_mounts: Vec<String>,
     pub(super) kept_tokens: Vec<Hash>,
     pub(super) ends_caller: bool,
+    #[serde(skip)]
+    pub(super) creation_times: CreationTimes,
 }
 
 impl MergeSummary {
@@ -86,6 +89,7 @@ pub(super) struct Merge<'a> {
     pub(super) past: State,
     pub(super) present: State,
     pub(super) options: MergeOptions,
+    pub(super) may_present_be_older: bool,
     pub(super) merged: MergedState,
     pub(super) summary: MergeSummary,
     /// The namespaces that both states have, with their paths.
@@ -102,12 +106,16 @@ pub(crate) fn merge(
     options: MergeOptions,
 ) -> BoxFuture<'_, Result<(MergedState, MergeSummary)>> {
     Box::pin(async move {
+        let present = core.raft.state().clone();
+        let has_other_history =
+            differs(past.get(history::KEY).await?.as_ref(), present.get(history::KEY).await?.as_ref());
         let mut merge = Merge {
             core,
             unsealed: core.node.require_unsealed().await?,
             merged: MergedState::new(core, past.clone()).await?,
             past,
-            present: core.raft.state().clone(),
+            present,
+            may_present_be_older: has_other_history || !options.is_descendant,
             options,
             summary: MergeSummary::default(),
             shared_namespaces: BTreeMap::from([(NamespaceId::ROOT, String::new())]),
@@ -236,7 +244,7 @@ impl Merge<'_> {
 
     /// See [`MergeReport::keeps_denial`].
     pub(super) fn keeps_denial(&mut self, revision: Option<u64>) -> bool {
-        self.summary.report.keeps_denial(self.options.denials, revision, None)
+        self.summary.report.keeps_denial(&self.options.denials, revision, None)
     }
 
     pub(super) fn decode<T: Record>(&self, key: &[u8], stored: &VersionedValue) -> Result<T> {

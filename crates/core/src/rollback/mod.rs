@@ -163,14 +163,15 @@ async fn prepare_rollback(
     if merged.is_err() {
         undo::discard_unfinished(core).await;
     }
-    let ((mut merged, summary), entry) = (merged?, new_entry(core, Cause::Rollback, options));
+    let ((mut merged, mut summary), entry) = (merged?, new_entry(core, Cause::Rollback, options));
     let name =
         if summary.report.lost_count > 0 { undo::kept_file_name(entry.time) } else { undo::file_name(entry.time) };
     let undo = publish_undo_file(core, saved, &name, options).await?;
     let (predecessor_end, undo_file) = (core.raft.state().applied(), undo.file.is_ok().then_some(name));
-    let (kept_tokens, newest_credential) = (summary.kept_tokens.clone(), summary.report.newest_credential);
-    let entry = Entry { data_time: origin.time, kept_tokens, newest_credential, ..entry };
-    let history = history::load(&core.node).await?.with(Entry { predecessor_end, undo_file, ..entry });
+    let history = history::load(&core.node).await?;
+    let discarded = std::mem::take(&mut summary.creation_times).into_periods(&history.last().discarded);
+    let entry = Entry { data_time: origin.time, kept_tokens: summary.kept_tokens.clone(), discarded, ..entry };
+    let history = history.with(Entry { predecessor_end, undo_file, ..entry });
     merged.set(Bytes::from_static(history::KEY), Some(codec::encode(&history))).await?;
     Ok((merged.write_file(core, size).await?, RestoreResult { undo: Some(undo), merge: Some(summary), changes: None }))
 }

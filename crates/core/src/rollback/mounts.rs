@@ -133,8 +133,10 @@ impl Merge<'_> {
             mount: path,
             revision,
             revision_of: &revision_of,
-            denials: self.options.denials,
+            may_present_be_older: self.may_present_be_older,
+            denials: self.options.denials.clone(),
             report: &mut self.summary.report,
+            creation_times: &mut self.summary.creation_times,
         })
         .await?;
         self.merged.apply(past).await

@@ -1,5 +1,5 @@
 //! A backup with the differences of a merge. They are in a second scratch state, the *overlay*, in which an empty value
-//! deletes a record. So a merge needs constant memory, and leaves a loaded snapshot as it is.
+//! deletes a record. So a merge holds few records in memory, and leaves a loaded snapshot as it is.
 
 use std::collections::VecDeque;
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::entities::find_entity;
 use super::merge::Merge;
+use super::overlay::{UnionCursor, differs};
 use holdfast_backend::logical::Result;
 use holdfast_backend::rollback::Denials;
 use holdfast_backend::token::{Entry, Hash, keys};
@@ -13,40 +14,48 @@ use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_kv::cubbyhole;
 use holdfast_node::{history, token_store};
+use holdfast_raft::state::VersionedValue;
 
 impl Merge<'_> {
     pub(super) async fn merge_tokens(&mut self) -> Result<()> {
-        let past = self.past.clone();
+        let (past, present) = (self.past.clone(), self.present.clone());
         let router = self.core.mounts.table_of(&self.unsealed, NamespaceId::ROOT).await?;
         let cubbyholes =
             router.by_path("cubbyhole/").map(|found| schema::mount_prefix(found.record.namespace, &found.record.uuid));
         let entries = history::load(&self.core.node).await?.entries;
         let kept: BTreeSet<Hash> = entries.into_iter().flat_map(|entry| entry.kept_tokens).collect();
-        let mut pages = past.pages(&schema::key(Kind::Token, b""));
-        while let Some(page) = pages.records().await? {
-            for (key, stored) in page {
-                let then = Entry::decode(&key, &self.unsealed.keyring.open(&key, &stored.value)?)?;
-                let Some(hash) = keys::parse_token(&key).filter(|_| !then.orphaning) else { continue };
-                if !self.merge_token(&hash, &then, kept.contains(&hash)).await? {
-                    self.summary.report.add_credential(then.created);
-                } else if let Some(prefix) = &cubbyholes {
-                    self.delete_all(&[prefix, cubbyhole::prefix(&hash).trim_end_matches('/').as_bytes()].concat())
-                        .await?;
-                }
+        let mut cursor = UnionCursor::new(&past, &present, &schema::key(Kind::Token, b""));
+        while let Some((key, then, now)) = cursor.next().await? {
+            let changed = now.as_ref().filter(|now| differs(then.as_ref(), Some(now)));
+            let created = self.decode_token(&key, changed)?.map(|now| now.created);
+            plant!("undo-trusts-the-clock", let created = created.filter(|_| false));
+            let then = self.decode_token(&key, then.as_ref())?.filter(|then| !then.orphaning);
+            let (Some(hash), Some(then)) = (keys::parse_token(&key), then) else {
+                self.summary.creation_times.add(None, created, false);
+                continue;
+            };
+            let ends = self.merge_token(&hash, &then, kept.contains(&hash)).await?;
+            self.summary.creation_times.add(Some(then.created), created, !ends);
+            if let Some(prefix) = cubbyholes.as_ref().filter(|_| ends) {
+                self.delete_all(&[prefix, cubbyhole::prefix(&hash).trim_end_matches('/').as_bytes()].concat()).await?;
             }
-            tokio::task::yield_now().await;
         }
         self.keep_caller().await
     }
 
+    fn decode_token(&self, key: &[u8], stored: Option<&VersionedValue>) -> Result<Option<Entry>> {
+        let Some(stored) = stored else { return Ok(None) };
+        Ok(Some(Entry::decode(key, &self.unsealed.keyring.open(key, &stored.value)?)?))
+    }
+
     /// Returns whether the token ends. If a rollback has kept it, its age does not show that a rollback has discarded it.
     async fn merge_token(&mut self, hash: &Hash, then: &Entry, was_kept: bool) -> Result<bool> {
-        let (mut txn, denials) = (self.begin_past(NamespaceId::ROOT), self.options.denials);
+        let (mut txn, denials) = (self.begin_past(NamespaceId::ROOT), self.options.denials.clone());
         let now = self.valid_token(hash).await?.filter(|now| now.accessor == then.accessor);
         let ends = match &now {
             Some(_) => false,
             None if then.is_expired(self.core.runtime.clock.now()) || then.is_used_up() => denials == Denials::Keep,
-            None => self.summary.report.keeps_denial(denials, None, (!was_kept).then_some(then.created)),
+            None => self.summary.report.keeps_denial(&denials, None, (!was_kept).then_some(then.created)),
         };
         plant!("rollback-revives-tokens", let ends = false);
         if let Some(now) = now.filter(|now| now != then) {

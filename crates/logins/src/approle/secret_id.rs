@@ -309,18 +309,22 @@ fn secret_id_to_json(secret: &SecretId) -> Value {
 pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let Some((role, hash)) = merge.key[RECORDS.len()..].split_once('/') else { return Ok(()) };
-        let (Some(past), present) = merge.load::<SecretId>().await? else { return Ok(()) };
+        let (past, present) = merge.load::<SecretId>().await?;
+        let [then, now] = [&past, &present].map(|found| found.as_ref().map(|found| UnixTime(found.created)));
+        let Some(past) = past else {
+            merge.creation_times.add(None, now, false);
+            return Ok(());
+        };
         let is_role_deleted = merge.present.get(&format!("{DELETED_ROLES}{role}")).await?.is_some();
         let place = SecretIdLocation { role, hash: hash.to_string() };
-        match present.filter(|present| present.accessor == past.accessor && !is_role_deleted) {
+        let present = present.filter(|present| present.accessor == past.accessor && !is_role_deleted);
+        let stays = present.is_some() || !merge.keeps_denial(then);
+        match present {
             Some(present) if present.num_uses != past.num_uses => place.insert(merge.past, &present),
-            None if merge.keeps_denial(Some(UnixTime(past.created))) => {
-                place.remove(merge.past, &past);
-                return Ok(());
-            }
+            None if !stays => place.remove(merge.past, &past),
             _ => {}
         }
-        merge.report.add_credential(UnixTime(past.created));
+        merge.creation_times.add(then, now, stays);
         Ok(())
     })
 }

@@ -208,9 +208,10 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
 
 /// `revision` is that of the records that the last entry has written.
 fn denials_of_undo(undone: &[Entry], revision: u64) -> Denials {
-    let times: Option<Vec<UnixTime>> =
-        undone.iter().map(|entry| (entry.cause == Cause::Rollback).then_some(entry.newest_credential)).collect();
-    // An older credential was valid between two of these rollbacks, and a later rollback has rewritten the denials of that time.
-    let (latest, index) = (times.and_then(|times| times.into_iter().max()), (undone.len() == 1).then_some(revision));
-    latest.map_or(Denials::Keep, |newest| Denials::Undo { index, newest })
+    if undone.is_empty() || undone.iter().any(|entry| entry.cause != Cause::Rollback) {
+        return Denials::Keep;
+    }
+    // A later rollback has rewritten the denials of the time between two of them.
+    let index = (undone.len() == 1).then_some(revision);
+    Denials::Undo { index, discarded: undone.iter().map(|entry| entry.discarded.clone()).collect() }
 }

@@ -1,0 +1,132 @@
+//! Rollbacks and undos of credentials whose times do not show their order.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use holdfast_backend::logical::Operation::{Delete, Read, Update};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::recovery_rules::upload;
+use crate::support::clock::skewed_runtime;
+use crate::support::{LocalNode, wait_until};
+
+const RAFT: &str = "sys/storage/raft";
+
+/// Starts a node whose clock is an hour ahead.
+async fn start() -> (TempDir, Arc<LocalNode>, Arc<AtomicU64>) {
+    let (data, (runtime, skew)) = (tempfile::tempdir().expect("a folder"), skewed_runtime());
+    let node = LocalNode::start_on(runtime, Some(data.path()), &[], |_, _| {}).await;
+    for kind in ["userpass", "approle"] {
+        node.write(&format!("sys/auth/{kind}"), json!({ "type": kind })).await;
+    }
+    node.write("auth/approle/role/app", json!({ "role_id": "app" })).await;
+    skew.store(3600, Ordering::SeqCst);
+    (data, node, skew)
+}
+
+async fn read(node: &LocalNode, path: &str) -> Value {
+    json!(node.call(Read, path, &node.root, json!({})).await.expect(path).data)
+}
+
+async fn delete(node: &LocalNode, path: &str) {
+    node.call(Delete, path, &node.root, json!({})).await.expect(path);
+}
+
+async fn roll_back_to_loaded(node: &LocalNode, status: Value) {
+    let id = status["snapshot_id"].as_str().expect("an id");
+    let path = format!("{RAFT}/snapshot-load/{id}");
+    wait_until("the backup is loaded", async || read(node, &path).await["status"] == "ready").await;
+    node.write(&format!("{RAFT}/rollback"), json!({ "snapshot_id": id })).await;
+}
+
+async fn roll_back(node: &LocalNode, snapshot: Vec<u8>) {
+    roll_back_to_loaded(node, upload(node, &node.root, snapshot).await.expect("a load")).await;
+}
+
+async fn undo(node: &LocalNode) {
+    let history = read(node, &format!("{RAFT}/history")).await;
+    let last = history["entries"].as_array().and_then(|entries| entries.last()).expect("an entry");
+    let status = node.write(&format!("{RAFT}/history/load"), json!({ "undo_file": last["undo_file"] })).await;
+    roll_back_to_loaded(node, status).await;
+}
+
+async fn logs_in(node: &LocalNode, user: &str, password: &str) -> bool {
+    node.call(Update, &format!("auth/userpass/login/{user}"), "", json!({ "password": password })).await.is_ok()
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Credential {
+    User,
+    SecretId,
+    Token,
+}
+
+impl Credential {
+    async fn create(self, node: &LocalNode, name: &str) {
+        match self {
+            Credential::User => node.write(&format!("auth/userpass/users/{name}"), json!({ "password": "p" })).await,
+            Credential::SecretId => {
+                node.write("auth/approle/role/app/custom-secret-id", json!({ "secret_id": name })).await
+            }
+            Credential::Token => node.write("auth/token/create", json!({ "id": name, "policies": ["default"] })).await,
+        };
+    }
+
+    async fn revoke(self, node: &LocalNode, name: &str) {
+        match self {
+            Credential::User => delete(node, &format!("auth/userpass/users/{name}")).await,
+            Credential::SecretId => {
+                drop(node.write("auth/approle/role/app/secret-id/destroy", json!({ "secret_id": name })).await)
+            }
+            Credential::Token => drop(node.write("auth/token/revoke", json!({ "token": name })).await),
+        }
+    }
+
+    async fn is_accepted(self, node: &LocalNode, name: &str) -> bool {
+        let login = json!({ "role_id": "app", "secret_id": name });
+        match self {
+            Credential::User => logs_in(node, name, "p").await,
+            Credential::SecretId => node.call(Update, "auth/approle/login", "", login).await.is_ok(),
+            Credential::Token => node.call(Read, "auth/token/lookup-self", name, json!({})).await.is_ok(),
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_undo_returns_the_credentials_of_a_clock_that_was_set_back() {
+    // Each kind has its own node, because the period of one would also cover the others.
+    for kind in [Credential::User, Credential::SecretId, Credential::Token] {
+        let (_data, node, skew) = start().await;
+        let accepted = async || [kind.is_accepted(&node, "earlier").await, kind.is_accepted(&node, "later").await];
+        kind.create(&node, "earlier").await;
+        let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
+        skew.store(0, Ordering::SeqCst);
+        kind.create(&node, "later").await;
+        roll_back(&node, snapshot).await;
+        assert_eq!(accepted().await, [true, false], "{kind:?}");
+
+        kind.revoke(&node, "earlier").await;
+        undo(&node).await;
+        assert_eq!(accepted().await, [false, true], "{kind:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_user_who_was_created_again_keeps_the_new_password_and_stays_deleted() {
+    const USER: &str = "auth/userpass/users/ann";
+    for later_skew in [0, 3600] {
+        let (_data, node, skew) = start().await;
+        node.write(USER, json!({ "password": "leaked" })).await;
+        let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
+        skew.store(later_skew, Ordering::SeqCst);
+        delete(&node, USER).await;
+        node.write(USER, json!({ "password": "p" })).await;
+        roll_back(&node, snapshot).await;
+        assert!(!logs_in(&node, "ann", "leaked").await && logs_in(&node, "ann", "p").await, "{later_skew}");
+
+        delete(&node, USER).await;
+        undo(&node).await;
+        assert!(!logs_in(&node, "ann", "p").await, "{later_skew}");
+    }
+}
