@@ -55,6 +55,8 @@ pub struct ServiceRecord {
     pub stopped_by: Option<String>,
     /// The last log index before a recovery, and its time, until the history has them.
     pub recovery: Option<(u64, UnixTime)>,
+    /// The members that recoveries have removed. They may still be a quorum of the earlier cluster.
+    pub lost_members: Vec<Incarnation>,
 }
 
 impl Record for ServiceRecord {

@@ -253,15 +253,17 @@ async fn recover_data_dir(
     let before = Member { label: setup.label.clone(), public_key: stored.identity.public_key(), ..Member::default() };
     // The identity is reset first: if the node stops here it has no grant, and the next attempt continues from there.
     stored.identity.reset().await?;
-    let gone = gone.into_iter().chain([(own, before)]).collect();
+    let gone: BTreeMap<_, _> = gone.into_iter().chain([(own, before)]).collect();
+    let lost: Vec<Incarnation> = gone.keys().copied().collect();
     let mut writes = removal_writes(gone);
     if stored.identity.required_cluster_version() >= HISTORY_VERSION {
         let recovery = Some((end.map_or(0, |id| id.index), runtime.clock.now()));
         // Otherwise a clone that still runs would count as the successor of this cluster.
         let (key, founding) = (lineage::key(SERVICE), runtime.entropy.uuid());
         let before = latest.service.as_ref().and_then(|value| codec::decode::<ServiceRecord>(&key, value).ok());
-        let mistakes = before.map(|record| record.mistakes).unwrap_or_default();
-        let service = ServiceRecord { founding, recovery, mistakes, ..ServiceRecord::default() };
+        let ServiceRecord { mistakes, mut lost_members, .. } = before.unwrap_or_default();
+        lost_members.extend(lost);
+        let service = ServiceRecord { founding, recovery, mistakes, lost_members, ..ServiceRecord::default() };
         writes.push(Write::Put { key, value: codec::encode(&service) });
     }
     let epochs = latest.or_epoch.into_iter().chain([latest.epoch]).collect();

@@ -199,7 +199,8 @@ async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<S
             ServiceRecord { first_served, serves_since, mistakes: node.recorded_copies(), ..new }
         }
         Some(stored) if stored.key.is_none() => {
-            ServiceRecord { founding: stored.founding, recovery: stored.recovery, mistakes: stored.mistakes, ..new }
+            let ServiceRecord { founding, recovery, mistakes, lost_members, .. } = stored;
+            ServiceRecord { founding, recovery, mistakes, lost_members, ..new }
         }
         // The cluster has restored the snapshot of another one.
         Some(stored) if stored.key != key => new,
@@ -230,8 +231,12 @@ pub(crate) async fn check_before_service(node: &Node, unsealed: &UnsealedKeys, t
 pub(crate) async fn run(node: &Node) {
     loop {
         let _ = tokio::time::timeout(ASK_INTERVAL, node.relatives.1.notified()).await;
-        let Some(term) = node.active_term() else { continue };
-        let round = async { update_record(node, &node.require_unsealed().await?, term, true).await };
+        let round = async {
+            match node.active_term() {
+                Some(term) => update_record(node, &node.require_unsealed().await?, term, true).await,
+                None => removed::release_notices(node).await,
+            }
+        };
         if let Err(error) = round.await {
             tracing::debug!(%error, "could not compare this cluster with its relatives, will retry");
         }

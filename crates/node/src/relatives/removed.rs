@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::RELATIVES_MAX;
+use super::{RELATIVES_MAX, service_record};
 use crate::Node;
+use holdfast_backend::logical::Result;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::lineage::ServiceRecord;
 use holdfast_raft::transport::postpone_removals;
 use holdfast_raft::types::Incarnation;
@@ -38,6 +40,23 @@ pub(crate) fn load_record(node: &Node, record: Option<&ServiceRecord>) {
 pub(crate) fn postpone_notices(node: &Node) {
     let this = node.clone();
     postpone_removals(node.raft.transport(), Arc::new(move |id, address| postpones(&this, id, address)));
+}
+
+/// A cluster without an active node asks nobody. The members that no recovery has removed still get their notices, because
+/// they would otherwise keep their keys while the cluster is sealed.
+pub(super) async fn release_notices(node: &Node) -> Result<()> {
+    plant!("sealed-cluster-hides-removal", return Ok(()));
+    let mut waiting = node.relatives.0.lock().removed.unasked();
+    // A recovery writes the record with its removals, so the record must be read after them.
+    waiting.retain(|(id, _)| node.removal_index(*id).is_some_and(|index| index <= node.raft.state().applied()));
+    if waiting.is_empty() || node.is_cluster_serving() {
+        return Ok(());
+    }
+    let lost = service_record(node).await?.unwrap_or_default().lost_members;
+    for (id, _) in waiting.into_iter().filter(|(id, _)| !lost.contains(id)) {
+        node.relatives.0.lock().removed.set_asked(id);
+    }
+    Ok(())
 }
 
 fn postpones(node: &Node, id: Incarnation, address: Option<&str>) -> bool {
