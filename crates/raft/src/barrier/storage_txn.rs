@@ -11,6 +11,9 @@ use crate::node::DiskAllowance;
 use crate::state::{Pair, State, VersionedValue};
 use holdfast_base::records::schema;
 
+/// No record has this revision, so a check for it always fails.
+const IMPOSSIBLE_REVISION: u64 = u64::MAX;
+
 /// Bytes that the barrier has encrypted for one key. Only `barrier/` creates them, so the storage never gets a plain
 /// value of an encrypted kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,10 +143,13 @@ impl Txn {
         Ok(found)
     }
 
-    /// Adds a key that was read elsewhere (in a view) to the read set. If the key is already in the read set, its
-    /// first revision stays.
+    /// Adds a key that was read elsewhere (in a view) to the read set. If two reads of a key disagree, the commit fails:
+    /// a view may lag behind the state, so the outdated read can be either one.
     pub fn expect_revision(&mut self, key: &[u8], revision: u64) {
-        self.checks.entry(Bytes::copy_from_slice(key)).or_insert(revision);
+        let expected = self.checks.entry(Bytes::copy_from_slice(key)).or_insert(revision);
+        if *expected != revision {
+            *expected = IMPOSSIBLE_REVISION;
+        }
     }
 
     /// Adds the keys that another transaction has read to the read set.

@@ -419,6 +419,26 @@ mod tests {
     use holdfast_base::records::schema::{Kind, key, prefix_end};
 
     #[tokio::test]
+    async fn a_commit_fails_if_a_view_disagrees_with_an_earlier_read() {
+        let (mut store, name) = (Store::new().await, key(Kind::Policy, b"a"));
+        let mut viewed = 0;
+        for value in [Some(b"created"), Some(b"changed"), None] {
+            let mut change = store.begin();
+            match value {
+                Some(value) => change.put(name.clone(), value),
+                None => change.delete(name.clone()),
+            }
+            assert!(matches!(store.commit(change).await, Outcome::Done { .. }));
+
+            let mut txn = store.begin();
+            let present = txn.raw_txn().get(&name).await.unwrap().map_or(0, |found| found.revision);
+            txn.expect_revision(&name, std::mem::replace(&mut viewed, present));
+            txn.put(name.clone(), b"from the view");
+            assert_eq!(store.commit(txn).await, Outcome::Conflict { key: name.clone() }, "{value:?}");
+        }
+    }
+
+    #[tokio::test]
     async fn each_namespace_has_its_own_records() {
         let mut store = Store::new().await;
         for prefix in [key(Kind::Policy, b""), key(Kind::TokenRole, &[0; 4])] {
