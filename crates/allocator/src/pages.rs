@@ -8,12 +8,15 @@ pub fn release_thread_pages() {
     {
         unsafe extern "C" {
             fn mi_thread_done();
+            fn mi_thread_init();
         }
         // SAFETY: gettid(2) has no arguments. mimalloc lets a thread allocate and free after `mi_thread_done`, because
         // destructors of thread-local variables do so, and we hold no handle of a heap.
         unsafe {
             if libc::syscall(libc::SYS_gettid) != libc::c_long::from(libc::getpid()) {
                 mi_thread_done();
+                // mimalloc still has the freed heap registered for the end of the thread. A new, empty one replaces it.
+                mi_thread_init();
             }
         }
     }
@@ -73,6 +76,29 @@ mod tests {
         // No other test allocates blocks of these sizes.
         assert!(!is_page_shared_after(1500, || {}));
         assert!(is_page_shared_after(3000, release_thread_pages));
+    }
+
+    /// Returns the heap that mimalloc frees when this thread ends.
+    fn heap_at_exit() -> usize {
+        unsafe extern "C" {
+            static _mi_heap_default_key: libc::pthread_key_t;
+        }
+        unsafe { libc::pthread_getspecific(_mi_heap_default_key) as usize }
+    }
+
+    #[test]
+    fn a_thread_that_ends_after_a_release_frees_only_its_own_heap() {
+        let allocate = || Block::new(8, 0).check_and_free(0);
+        let owner = thread::spawn(move || {
+            allocate();
+            release_thread_pages();
+            let other = thread::spawn(move || {
+                allocate();
+                heap_at_exit()
+            });
+            assert_ne!(other.join().unwrap(), heap_at_exit());
+        });
+        owner.join().unwrap();
     }
 
     /// An update of mimalloc may no longer let a thread go on.
