@@ -122,7 +122,7 @@ fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
             Some(User { password_hash, password_set, .. }) => {
                 let is_same = holdfast_base::secret::Secret::from(past.password_hash.as_str())
                     .constant_time_eq(password_hash.as_bytes());
-                // A user who was created again may have got its time from a slower clock.
+                // A recreated user has a smaller `password_set` if the clock was set back.
                 let is_newer = !merge.may_present_be_older || password_set >= past.password_set;
                 if !is_same && is_newer && merge.keeps_denial(None) {
                     holdfast_backend::json::put(merge.past, merge.key, &User { password_hash, password_set, ..past });
