@@ -118,8 +118,6 @@ pub struct RecordMerge<'a> {
     pub revision: Option<u64>,
     /// Returns the revision of any present record of the mount.
     pub revision_of: &'a (dyn Fn(&str) -> BoxFuture<'static, Result<Option<u64>>> + Send + Sync),
-    /// Whether a restore since the backup may have brought older records back.
-    pub may_present_be_older: bool,
     pub denials: Denials,
     pub report: &'a mut MergeReport,
     /// Must get each credential whose creation [`RecordMerge::keeps_denial`] may get.

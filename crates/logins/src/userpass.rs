@@ -9,6 +9,7 @@ use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVe
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 use crate::roles::{self, Role};
@@ -19,7 +20,7 @@ use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::rollback::{Denials, RecordClass, RecordClasses, RecordMerge};
 use holdfast_backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams};
-use holdfast_backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields};
+use holdfast_backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields, json};
 use holdfast_base::limits;
 use holdfast_base::runtime::{Entropy, Offload, Pool, UnixTime};
 
@@ -94,14 +95,22 @@ struct User {
 }
 
 impl User {
-    fn set_password_hash(&mut self, hash: String, call: &Call<'_>) {
-        let now = call.now;
-        // The clock of the previous leader may have been ahead.
-        let earliest = self.password_set.map_or(now, |before| before.plus(Duration::from_nanos(1)));
-        (self.password_hash, self.password_set) =
-            (hash, call.txn.has_version(PASSWORD_TIME_VERSION).then_some(now.max(earliest)));
+    async fn set_password_hash(&mut self, name: &str, hash: String, call: &mut Call<'_>) -> Result<()> {
+        (self.password_hash, self.password_set) = (hash, None);
+        if call.txn.has_version(PASSWORD_TIME_VERSION) {
+            let key = format!("{PASSWORD_TIMES}{:02x}", Sha256::digest(name)[0]);
+            let latest: Option<UnixTime> = json::get(call.txn, &key).await?;
+            let time = latest.map_or(call.now, |latest| call.now.max(latest.plus(Duration::from_nanos(1))));
+            json::put(call.txn, &key, &time);
+            self.password_set = Some(time);
+        }
+        Ok(())
     }
 }
+
+/// The latest [`User::password_set`] for each first byte of a name's hash. It outlasts deletions and rollbacks, so a user's
+/// next password is later whatever the clock says. One record per name would pile up, and a single one would cause conflicts.
+const PASSWORD_TIMES: &str = "password-times/";
 
 /// An older node would drop [`User::password_set`] when it sets a later password.
 const PASSWORD_TIME_VERSION: u32 = 6;
@@ -122,10 +131,8 @@ fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
             Some(User { password_hash, password_set, .. }) => {
                 let is_same = holdfast_base::secret::Secret::from(past.password_hash.as_str())
                     .constant_time_eq(password_hash.as_bytes());
-                // A recreated user has a smaller `password_set` if the clock was set back.
-                let is_newer = !merge.may_present_be_older || password_set >= past.password_set;
-                if !is_same && is_newer && merge.keeps_denial(None) {
-                    holdfast_backend::json::put(merge.past, merge.key, &User { password_hash, password_set, ..past });
+                if !is_same && password_set >= past.password_set && merge.keeps_denial(None) {
+                    json::put(merge.past, merge.key, &User { password_hash, password_set, ..past });
                 }
                 true
             }
@@ -145,6 +152,13 @@ fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     })
 }
 
+fn merge_password_time(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let (past, present) = merge.load::<UnixTime>().await?;
+        if present > past { merge.take_present().await } else { Ok(()) }
+    })
+}
+
 impl Backend for Userpass {
     fn about(&self) -> &'static str {
         "Logs people and programs in by a name and a password."
@@ -155,7 +169,11 @@ impl Backend for Userpass {
     }
 
     fn record_classes(&self) -> RecordClasses {
-        &[(User::FOLDER, RecordClass::Access(merge_user)), (DELETED_USERS, RecordClass::Operations)]
+        &[
+            (User::FOLDER, RecordClass::Access(merge_user)),
+            (DELETED_USERS, RecordClass::Operations),
+            (PASSWORD_TIMES, RecordClass::Mixed(merge_password_time)),
+        ]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {
@@ -195,7 +213,7 @@ impl Role for User {
         let is_new = found.is_none();
         let mut user = found.unwrap_or_else(|| User { created: Some(call.now), ..User::default() });
         match requested_hash(&mut call).await? {
-            Some(hash) => user.set_password_hash(hash, &call),
+            Some(hash) => user.set_password_hash(name, hash, &mut call).await?,
             None if is_new => return Err(missing_password_error()),
             None => {}
         }
@@ -245,7 +263,8 @@ fn check_hash(hash: &str) -> Result<()> {
 async fn change_password(mut call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
     let mut user = require_user(call.txn, &name).await?;
-    user.set_password_hash(requested_hash(&mut call).await?.ok_or_else(missing_password_error)?, &call);
+    let hash = requested_hash(&mut call).await?.ok_or_else(missing_password_error)?;
+    user.set_password_hash(&name, hash, &mut call).await?;
     roles::put(call.txn, &name, &user);
     Ok(Response::empty())
 }
@@ -404,7 +423,7 @@ mod tests {
     }
 
     fn stored_hash(mount: &TestMount<Userpass>) -> String {
-        holdfast_backend::json::decode::<User>("", &mount.stored_value("users/ann").unwrap()).unwrap().password_hash
+        json::decode::<User>("", &mount.stored_value("users/ann").unwrap()).unwrap().password_hash
     }
 
     #[test]
@@ -443,7 +462,7 @@ mod tests {
             assert_eq!(mount.update("users/ann", json!({ "password_hash": hash(front) })).is_ok(), is_taken, "{front}");
         }
         let user = User { password_hash: hash("$2b$31$"), ..User::default() };
-        mount.store("users/ann", &holdfast_backend::json::encode(&user));
+        mount.store("users/ann", &json::encode(&user));
         assert!(mount.login("login/ann", json!({"password": "sesame"})).is_err());
     }
 
@@ -467,7 +486,7 @@ mod tests {
     fn a_stored_costly_hash_is_not_computed() {
         let mut mount = TestMount::new(Userpass);
         let user = User { password_hash: hash_with_costs("m=4294967295,t=1,p=1"), ..User::default() };
-        mount.store("users/me", &holdfast_backend::json::encode(&user));
+        mount.store("users/me", &json::encode(&user));
         let refused = mount.login("login/me", json!({"password": "any"})).map(|login| login.display_name);
         assert_eq!(refused, Err(Error::invalid("invalid username or password")));
         assert!(is_within_cost_limits(&hash_with_costs("m=262144,t=3,p=1"), STORED_HASH_FACTOR));

@@ -76,11 +76,11 @@ pub(super) async fn upload(node: &LocalNode, token: &str, archive: Vec<u8>) -> R
     node.send(&Request { upload, token: Some(token.into()), ..Request::internal(LOAD) }).await.map(data)
 }
 
-async fn live(node: &LocalNode, path: &str) -> Result<Value, Error> {
+pub(super) async fn live(node: &LocalNode, path: &str) -> Result<Value, Error> {
     node.call(Read, path, &node.root, json!({})).await.map(data)
 }
 
-async fn delete(node: &LocalNode, path: &str) {
+pub(super) async fn delete(node: &LocalNode, path: &str) {
     node.call(Delete, path, &node.root, json!({})).await.expect(path);
 }
 

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use holdfast_backend::logical::Operation::{Delete, Read, Update};
+use holdfast_backend::logical::Operation::{Read, Update};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::recovery_rules::upload;
+use super::recovery_rules::{delete, live, upload};
 use crate::support::clock::skewed_runtime;
 use crate::support::{LocalNode, wait_until};
 
 const RAFT: &str = "sys/storage/raft";
+const USER: &str = "auth/userpass/users/ann";
 
 /// Starts a node whose clock is an hour ahead.
 async fn start() -> (TempDir, Arc<LocalNode>, Arc<AtomicU64>) {
@@ -25,18 +26,10 @@ async fn start() -> (TempDir, Arc<LocalNode>, Arc<AtomicU64>) {
     (data, node, skew)
 }
 
-async fn read(node: &LocalNode, path: &str) -> Value {
-    json!(node.call(Read, path, &node.root, json!({})).await.expect(path).data)
-}
-
-async fn delete(node: &LocalNode, path: &str) {
-    node.call(Delete, path, &node.root, json!({})).await.expect(path);
-}
-
 async fn roll_back_to_loaded(node: &LocalNode, status: Value) {
     let id = status["snapshot_id"].as_str().expect("an id");
     let path = format!("{RAFT}/snapshot-load/{id}");
-    wait_until("the backup is loaded", async || read(node, &path).await["status"] == "ready").await;
+    wait_until("the backup is loaded", async || live(node, &path).await.expect("a status")["status"] == "ready").await;
     node.write(&format!("{RAFT}/rollback"), json!({ "snapshot_id": id })).await;
 }
 
@@ -45,7 +38,7 @@ async fn roll_back(node: &LocalNode, snapshot: Vec<u8>) {
 }
 
 async fn undo(node: &LocalNode) {
-    let history = read(node, &format!("{RAFT}/history")).await;
+    let history = live(node, &format!("{RAFT}/history")).await.expect("a history");
     let last = history["entries"].as_array().and_then(|entries| entries.last()).expect("an entry");
     let status = node.write(&format!("{RAFT}/history/load"), json!({ "undo_file": last["undo_file"] })).await;
     roll_back_to_loaded(node, status).await;
@@ -114,11 +107,13 @@ async fn an_undo_returns_the_credentials_of_a_clock_that_was_set_back() {
 
 #[tokio::test]
 async fn a_user_who_was_created_again_keeps_the_new_password_and_stays_deleted() {
-    const USER: &str = "auth/userpass/users/ann";
-    for later_skew in [0, 3600] {
+    for (later_skew, restores_between) in [(0, false), (0, true), (3600, false)] {
         let (_data, node, skew) = start().await;
         node.write(USER, json!({ "password": "leaked" })).await;
         let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
+        if restores_between {
+            roll_back(&node, snapshot.clone()).await;
+        }
         skew.store(later_skew, Ordering::SeqCst);
         delete(&node, USER).await;
         node.write(USER, json!({ "password": "p" })).await;
@@ -129,4 +124,16 @@ async fn a_user_who_was_created_again_keeps_the_new_password_and_stays_deleted()
         undo(&node).await;
         assert!(!logs_in(&node, "ann", "p").await, "{later_skew}");
     }
+}
+
+#[tokio::test]
+async fn an_undo_keeps_the_password_of_a_discarded_user_who_was_created_again() {
+    let (_data, node, skew) = start().await;
+    let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
+    node.write(USER, json!({ "password": "leaked" })).await;
+    roll_back(&node, snapshot).await;
+    skew.store(0, Ordering::SeqCst);
+    node.write(USER, json!({ "password": "p" })).await;
+    undo(&node).await;
+    assert!(!logs_in(&node, "ann", "leaked").await && logs_in(&node, "ann", "p").await);
 }

@@ -17,7 +17,6 @@ use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_node::history;
 use holdfast_node::lease::MountId;
 use holdfast_node::namespace::{NamespaceRecord, keys};
 use holdfast_node::state::{UnsealedKeys, settings};
@@ -89,7 +88,6 @@ pub(super) struct Merge<'a> {
     pub(super) past: State,
     pub(super) present: State,
     pub(super) options: MergeOptions,
-    pub(super) may_present_be_older: bool,
     pub(super) merged: MergedState,
     pub(super) summary: MergeSummary,
     /// The namespaces that both states have, with their paths.
@@ -106,16 +104,12 @@ pub(crate) fn merge(
     options: MergeOptions,
 ) -> BoxFuture<'_, Result<(MergedState, MergeSummary)>> {
     Box::pin(async move {
-        let present = core.raft.state().clone();
-        let has_other_history =
-            differs(past.get(history::KEY).await?.as_ref(), present.get(history::KEY).await?.as_ref());
         let mut merge = Merge {
             core,
             unsealed: core.node.require_unsealed().await?,
             merged: MergedState::new(core, past.clone()).await?,
             past,
-            present,
-            may_present_be_older: has_other_history || !options.is_descendant,
+            present: core.raft.state().clone(),
             options,
             summary: MergeSummary::default(),
             shared_namespaces: BTreeMap::from([(NamespaceId::ROOT, String::new())]),

@@ -133,7 +133,6 @@ impl Merge<'_> {
             mount: path,
             revision,
             revision_of: &revision_of,
-            may_present_be_older: self.may_present_be_older,
             denials: self.options.denials.clone(),
             report: &mut self.summary.report,
             creation_times: &mut self.summary.creation_times,
