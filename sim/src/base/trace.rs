@@ -263,6 +263,7 @@ const KEPT: &[&str] = &[
     "seal",
     "wait",
     "founding",
+    "restore",
     "bucket",
     "keyring",
     "health",

@@ -1,5 +1,6 @@
 //! Saves and restores snapshots, also while nodes die.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -280,23 +281,28 @@ impl Driver {
                 tokio::time::sleep(self.draw.duration(&(Duration::ZERO..Duration::from_secs(6)))).await;
             }
         }
-        let founders = || {
-            self.cluster.trace().with_events(|events| {
-                let recent = events.iter().rev().take_while(|event| u128::from(event.ns) >= began.as_nanos());
-                recent.filter(|event| event.kind == "restore" && event.text == "founding").count()
-            })
-        };
         let end = tokio::time::Instant::now() + WITHIN;
-        while founders() == 0 && tokio::time::Instant::now() < self.extended_deadline(end) {
+        while self.count_founders(began) == 0 {
+            if tokio::time::Instant::now() > self.extended_deadline(end) {
+                return Err(liveness_violation(format!("no node began to restore the snapshot within {WITHIN:?}")));
+            }
             tokio::time::sleep(PAUSE).await;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        if founders() > 1 {
-            return Err(Violation::safety("one-cluster", format!("{} nodes have restored the snapshot", founders())));
         }
         let result = self.follow_advice(nodes, WITHIN).await;
         self.note_snapshot(RESTORED, name, began);
-        result
+        match self.count_founders(began) {
+            1 => result,
+            count => Err(Violation::safety("one-cluster", format!("{count} nodes have restored the snapshot"))),
+        }
+    }
+
+    /// Returns the number of nodes that have begun to restore at their start.
+    fn count_founders(&self, since: Duration) -> usize {
+        self.cluster.trace().with_events(|events| {
+            let recent = events.iter().rev().take_while(|event| u128::from(event.ns) >= since.as_nanos());
+            let founders = recent.filter(|event| event.kind == "restore" && event.text == "founding");
+            founders.map(|event| &event.node).collect::<BTreeSet<_>>().len()
+        })
     }
 
     /// Replaces the cluster by Vault's procedure. Clients avoid the node while it has an empty cluster.
@@ -390,7 +396,7 @@ impl Driver {
 
     pub(super) async fn expect_snapshots(&mut self, count: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = BTreeSet::new();
         loop {
             let mut said = None;
             if let Ok(active) = self.wait_active(within).await {
