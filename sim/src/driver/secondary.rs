@@ -127,14 +127,14 @@ impl Driver {
         Ok(())
     }
 
-    /// Checks that the other site gets no entry that the primary applies from now on.
+    /// Checks that the other site gets neither the primary's last entry, which is its revocation or later, nor any after it.
     pub(super) async fn expect_replication_stopped(&self) -> StepResult {
         let (primary, head) = (self.cluster.primary(), self.primary_position().await?);
         self.expect_write_accepted(self.leader_at(primary).await?, WRITE_WITHIN).await?;
         tokio::time::sleep(WATCHED).await;
         let copied = self.site_position(primary.other());
-        if copied > Some(head) {
-            let what = format!("the secondary was revoked before {head:?}, but it copied up to {copied:?}");
+        if copied >= Some(head) {
+            let what = format!("the secondary was revoked by {head:?}, but it copied up to {copied:?}");
             return Err(Violation::safety("revoked-gets-nothing", what));
         }
         Ok(())

@@ -70,9 +70,9 @@ impl Replication {
         }
         // The former primary may send a claim too, but it gets no data.
         let is_claim = matches!(ask, SiteRequest::Claim(_));
-        let peer =
-            if is_claim { records::admitted_peer(&site, cluster_id) } else { records::secondary(&site, cluster_id) };
-        let peer = peer.ok_or("the primary has revoked this secondary")?;
+        let find_peer = if is_claim { records::admitted_peer } else { records::secondary };
+        let require_peer = |site: &Site| find_peer(site, cluster_id).ok_or("the primary has revoked this secondary");
+        let peer = require_peer(&site)?;
         if !is_claim {
             self.serving.with_session(cluster_id, |served| served.last_request = self.runtime.clock.boot());
         }
@@ -93,6 +93,9 @@ impl Replication {
             }
             SiteRequest::Siblings => Ok(encode(&self.has_silent_sibling(cluster_id).await)),
         };
+        plant!("revoked-while-waiting", return answer.map_err(|error| error.to_string()));
+        // The request may have waited, so its answer may have entries from after a revocation.
+        require_peer(&self.site())?;
         answer.map_err(|error| error.to_string())
     }
 
