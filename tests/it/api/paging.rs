@@ -162,6 +162,18 @@ async fn a_prefix_revokes_the_tokens_of_all_pages() {
 }
 
 #[tokio::test]
+async fn the_tokens_outside_a_prefix_cost_no_commits() {
+    let local = LocalNode::start_with_env(&[], Limits { revoke_page: 1, ..Limits::PRODUCTION }).await;
+    for _ in 0..20 {
+        local.create_token(&local.root, json!({})).await;
+    }
+    let before = local.applied_index();
+    local.write("sys/leases/revoke-prefix/auth/other", json!({ "sync": true })).await;
+    let commits = local.applied_index() - before;
+    assert!(commits < 10, "{commits}");
+}
+
+#[tokio::test]
 async fn a_list_continues_after_its_first_read() {
     let local = LocalNode::start_with_env(&[], Limits { list_keys_min: 2, ..Limits::PRODUCTION }).await;
     local.write("sys/mounts/kv", json!({ "type": "kv" })).await;

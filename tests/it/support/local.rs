@@ -156,6 +156,10 @@ impl LocalNode {
         self.node.raft().state().epoch()
     }
 
+    pub fn applied_index(&self) -> u64 {
+        self.node.raft().state().applied()
+    }
+
     pub fn cluster_version(&self) -> u32 {
         self.node.raft().cluster_version()
     }

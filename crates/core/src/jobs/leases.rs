@@ -635,22 +635,23 @@ pub(crate) async fn revoke_tokens_by_prefix(
     page: usize,
 ) -> Result<Option<Vec<u8>>> {
     let (mut own, mut last) = (Vec::new(), Some(mark.behind.clone()));
-    // The tokens of children cost the root a read, but they do not fill its page, which costs a commit.
+    // The tokens of other paths and namespaces cost a read, but they do not fill the page, which costs a commit.
     for _ in 0..core.runtime.limits.job_steps.max(1) {
         let Some(behind) = last.as_deref().filter(|_| own.len() < page) else { break };
         let (found, next) = read_token_page(core, txn.namespace(), behind, page).await?;
         for (key, stored) in &found {
             let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
-            if let Some(hash) = token::keys::parse_token(key).filter(|_| entry.namespace == mark.namespace) {
+            if let Some(hash) = token::keys::parse_token(key)
+                && entry.namespace == mark.namespace
+                && !entry.orphaning
+                && token_lease_id(&entry.path, &hash).starts_with(&mark.prefix)
+            {
                 own.push((hash, entry));
             }
         }
         last = next;
     }
     for (hash, entry) in own {
-        if entry.orphaning || !token_lease_id(&entry.path, &hash).starts_with(&mark.prefix) {
-            continue;
-        }
         if !mark.covers(txn, entry.created, entry.login.as_ref().map(|login| &login.mount), &entry.path).await? {
             continue;
         }
