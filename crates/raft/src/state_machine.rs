@@ -236,27 +236,28 @@ impl StateMachine {
     /// index.
     ///
     /// # Errors
-    /// An I/O error; the state is then faulted.
+    /// `StorageFull` if the flush must wait for space. After any other error the state is faulted.
     pub async fn flush(&mut self) -> io::Result<()> {
         self.flush_now(true).await
     }
 
     async fn flush_now(&mut self, wait: bool) -> io::Result<()> {
         self.shared.check_fault()?;
-        let flushed = self.sync_log_and_flush(wait).await;
-        flushed.map_err(|error| self.shared.set_fault(error))?;
+        let index = self.meta.index();
+        plant!("flush-ahead-of-log", let index = 0);
+        (self.log_sync)(index).await.map_err(|error| self.shared.set_fault(error))?;
+        // The disk may have filled up during the wait for the log.
+        self.require_space().await?;
+        if let Err(error) = self.engine.flush(&self.home, &self.home.generation_dir(self.generation), wait).await {
+            // The in-memory engine still has its previous image. RocksDB refuses writes after a failed flush.
+            let can_wait = error.kind() == io::ErrorKind::StorageFull && self.options.engine == EngineKind::Memory;
+            return Err(if can_wait { error } else { self.shared.set_fault(error) });
+        }
         self.unflushed = 0;
         if wait {
             self.trace.event("raft", format_args!("mark flushed={}", self.meta.index()));
         }
         Ok(())
-    }
-
-    async fn sync_log_and_flush(&self, wait: bool) -> io::Result<()> {
-        let index = self.meta.index();
-        plant!("flush-ahead-of-log", let index = 0);
-        (self.log_sync)(index).await?;
-        self.engine.flush(&self.home, &self.home.generation_dir(self.generation), wait).await
     }
 
     /// Flushes if enough was written since the last flush. The in-memory engine writes the whole state each time, so
@@ -266,17 +267,21 @@ impl StateMachine {
             EngineKind::Rocks => self.options.flush_bytes.min(MAX_FLUSH_BYTES),
             EngineKind::Memory => self.options.flush_bytes.max(self.image_bytes()),
         };
-        match self.unflushed >= due && self.has_space().await {
-            true => self.flush_now(!self.options.background_flush).await,
-            false => Ok(()),
+        if self.unflushed < due || self.require_space().await.is_err() {
+            return Ok(());
+        }
+        match self.flush_now(!self.options.background_flush).await {
+            Err(_) if self.shared.fault().is_none() => Ok(()),
+            flushed => flushed,
         }
     }
 
-    /// Returns whether a flush certainly fits on the disk. A full disk is not a fault: unflushed data is in the log
+    /// Fails unless a flush certainly fits on the disk. A full disk is not a fault: unflushed data is in the log
     /// and in memory, and the log accepts little more until there is space.
-    async fn has_space(&self) -> bool {
+    async fn require_space(&self) -> io::Result<()> {
         let image = if self.options.engine == EngineKind::Memory { self.image_bytes() } else { 0 };
-        self.home.free_space().await >= SPARE_BYTES + 2 * (self.unflushed + image)
+        let fits = self.home.free_space().await >= SPARE_BYTES + 2 * (self.unflushed + image);
+        if fits { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
     fn image_bytes(&self) -> u64 {
@@ -287,9 +292,7 @@ impl StateMachine {
     /// state.
     async fn take_checkpoint(&mut self) -> io::Result<Option<PendingCheckpoint>> {
         self.remove_old_generations().await;
-        if !self.has_space().await {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
+        self.require_space().await?;
         self.flush_now(true).await?;
         if self.current_checkpoint().is_some() {
             return Ok(None);

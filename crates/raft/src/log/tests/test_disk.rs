@@ -35,8 +35,8 @@ pub(crate) struct TestDisk {
 #[derive(Default)]
 pub(crate) struct Faults {
     pub(crate) sync: Option<io::ErrorKind>,
-    pub(super) create: Option<io::ErrorKind>,
-    pub(super) free: Option<u64>,
+    pub(crate) create: Option<io::ErrorKind>,
+    pub(crate) free: Option<u64>,
     /// Writes that begin at this offset of any file fail.
     pub(super) bad_offset: Option<u64>,
     /// If set, receives the range of each write to any file.

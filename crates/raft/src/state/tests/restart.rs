@@ -1,6 +1,7 @@
 //! Tests restarts: flushed state, faults, damaged directories.
 
 use super::*;
+use crate::log::tests::test_disk::{Faults, TestDisk};
 use holdfast_base::runtime::disk::{DirEntry as Name, FileOptions};
 
 #[tokio::test]
@@ -66,6 +67,31 @@ async fn enough_bytes_cause_a_flush_after_a_sync_of_the_log() {
         node.close();
         node.open().await.unwrap();
         assert_eq!(node.state().applied(), synced);
+    }
+}
+
+#[tokio::test]
+async fn a_disk_that_fills_up_during_a_flush_is_no_fault() {
+    let fillings: [fn(&mut Faults); 2] =
+        [|faults| faults.free = Some(0), |faults| faults.create = Some(std::io::ErrorKind::StorageFull)];
+    for fill in fillings {
+        let (disk, fills) = (Arc::new(TestDisk::new(1)), Arc::new(AtomicBool::new(false)));
+        let (filled_disk, is_filling) = (Arc::clone(&disk), Arc::clone(&fills));
+        let log_sync: LogSync = Arc::new(move |_| {
+            if is_filling.swap(false, Ordering::Relaxed) {
+                fill(&mut filled_disk.faults());
+            }
+            Box::pin(std::future::ready(Ok(())))
+        });
+        let (runtime, options) = (disk.start_process(), Options::new(EngineKind::Memory, 1));
+        let (mut machine, state) = StateMachine::open(&runtime, Path::new("/data"), options, log_sync).await.unwrap();
+        machine.apply_entries(vec![Entry { log_id: log_id(0), payload: EntryPayload::Blank }]).await.unwrap();
+
+        fills.store(true, Ordering::Relaxed);
+        assert!(machine.try_create_snapshot_builder(false).await.is_none());
+        assert_eq!(state.fault(), None);
+        *disk.faults() = Faults::default();
+        machine.try_create_snapshot_builder(false).await.unwrap().build_snapshot().await.unwrap();
     }
 }
 
