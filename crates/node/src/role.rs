@@ -130,6 +130,7 @@ impl Node {
     async fn activate(&self, term: u64) {
         let steps = async {
             self.state.linearize().await?;
+            self.raft.load_cluster_version().await?;
             hold_point("activation").await;
             let unsealed = self.require_unsealed().await?;
             relatives::check_before_service(self, &unsealed, term).await?;

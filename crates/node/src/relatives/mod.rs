@@ -25,6 +25,7 @@ use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::grant::{PublicKey, SignatureBytes};
@@ -57,8 +58,8 @@ struct RelativesState {
     strangers: BTreeSet<String>,
     /// Boot time of the last probe that has shown the cluster serving.
     last_service: Option<Duration>,
-    /// Whether the record does not show the last break yet.
-    has_unrecorded_break: bool,
+    /// The end of the last break, while the record does not show it. A full disk or an older member delays the record.
+    unrecorded_break: Option<UnixTime>,
     founding: FoundingState,
     removed: RemovedMembers,
 }
@@ -190,12 +191,13 @@ async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<S
     let (init, now) = (&unsealed.secrets.cluster, node.runtime.clock.now());
     let (founding, key) = (init.cluster_id.clone(), Some(unsealed.secrets.cluster_key.public()));
     let new = ServiceRecord { founding, key, first_served: now, serves_since: now, ..ServiceRecord::default() };
-    let has_break = node.relatives.0.lock().has_unrecorded_break;
+    let break_end = node.relatives.0.lock().unrecorded_break;
+    plant!("break-ends-with-its-record", let break_end = break_end.and(Some(now)));
     Ok(Some(match service_record(node).await? {
         // The cluster is new, or was upgraded. An earlier release has served beside its recorded copies.
         None => {
             let first_served = init.created.min(now);
-            let serves_since = if has_break { now } else { first_served };
+            let serves_since = break_end.unwrap_or(first_served);
             ServiceRecord { first_served, serves_since, mistakes: node.recorded_copies(), ..new }
         }
         Some(stored) if stored.key.is_none() => {
@@ -204,8 +206,7 @@ async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<S
         }
         // The cluster has restored the snapshot of another one.
         Some(stored) if stored.key != key => new,
-        Some(stored) if has_break => ServiceRecord { serves_since: now, ..stored },
-        Some(stored) => stored,
+        Some(stored) => ServiceRecord { serves_since: break_end.unwrap_or(stored.serves_since), ..stored },
     }))
 }
 
@@ -213,8 +214,9 @@ async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<S
 pub(crate) async fn check_before_service(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
     let has_break = {
         let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
-        state.has_unrecorded_break = state.last_service.is_none_or(|at| now.saturating_sub(at) >= BREAK);
-        state.has_unrecorded_break
+        let has_break = state.last_service.is_none_or(|at| now.saturating_sub(at) >= BREAK);
+        state.unrecorded_break = has_break.then(|| node.runtime.clock.now());
+        has_break
     };
     // The previous active node may have stopped the cluster.
     node.load_lineage().await?;
@@ -275,6 +277,6 @@ async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_str
         node.load_lineage().await?;
     }
     set_asked();
-    node.relatives.0.lock().has_unrecorded_break = false;
+    node.relatives.0.lock().unrecorded_break = None;
     Ok(())
 }
