@@ -17,6 +17,7 @@ use holdfast_backend::logical::namespace::ROOT;
 use holdfast_backend::logical::{Auth, Error, Request, Response, Result};
 use holdfast_backend::{Login, MountTxn, json as record};
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_kv::totp::key::Key;
@@ -313,9 +314,10 @@ impl Core {
         // The commit that creates the token also deletes the login, so that a login gives only one token.
         data.delete(&place);
         data.delete(&expiry_index_key(waiting.until, &id));
-        let mount = self.mounts.mount_by_uuid(unsealed, &waiting.mount).await?.filter(|mount| !mount.disabling);
-        let mount =
-            mount.filter(|mount| mount.namespace == identity.namespace && waiting.path.starts_with(&mount.path));
+        // The request's path is not below the auth method, so no guard has added that mount to the read set.
+        let key = schema::key(Kind::Mount, &waiting.mount);
+        let mount = txn.get(&key).await?.map(|stored| Mount::decode(&key, &stored)).transpose()?;
+        let mount = mount.filter(|mount| !mount.disabling && waiting.path.starts_with(&mount.path));
         let mount = mount.filter(|mount| waiting.last_move.as_ref().is_none_or(|id| id == last_move(mount)));
         let mount = mount.ok_or_else(|| Error::invalid("the auth method of this login was disabled or moved"))?;
         let (entity, has_new_entity) = self.resolve_login_entity(unsealed, txn, &mount, &waiting.login).await?;
