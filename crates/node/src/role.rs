@@ -18,6 +18,7 @@ use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::types::Incarnation;
+use holdfast_raft::version::load_cluster_version;
 
 /// Time limit for becoming active. After it, the node starts again.
 const ACTIVATION_DEADLINE: Duration = Duration::from_secs(10);
@@ -130,7 +131,7 @@ impl Node {
     async fn activate(&self, term: u64) {
         let steps = async {
             self.state.linearize().await?;
-            self.raft.load_cluster_version().await?;
+            load_cluster_version(&self.raft).await?;
             hold_point("activation").await;
             let unsealed = self.require_unsealed().await?;
             relatives::check_before_service(self, &unsealed, term).await?;

@@ -71,22 +71,13 @@ impl Raft {
         known.load(Ordering::SeqCst)
     }
 
-    /// Reads the version from the disk. Otherwise [`Raft::cluster_version`] may lag while the record is not in memory.
-    ///
-    /// # Errors
-    /// If the record cannot be read.
-    pub async fn load_cluster_version(&self) -> io::Result<()> {
-        self.inner().version.fetch_max(read_cluster_version(self.state()).await?, Ordering::SeqCst);
-        Ok(())
-    }
-
     /// Raises the version when all members support the next one. Runs until the node stops.
     pub(crate) async fn raise_version_loop(self) {
         let mut last_logged = None;
         let mut obstacle = String::new();
         loop {
             // The next round reads it again.
-            let _ = self.load_cluster_version().await;
+            let _ = load_cluster_version(&self).await;
             let version = self.cluster_version();
             if last_logged != Some(version) {
                 self.transport().set_cluster_version(version);
@@ -211,6 +202,15 @@ pub(crate) async fn read_cluster_version(state: &State) -> io::Result<u32> {
     let ClusterVersion(version) = codec::decode(&key(), &found.value)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
     Ok(version)
+}
+
+/// Reads the version from the disk. Otherwise [`Raft::cluster_version`] may lag while the record is not in memory.
+///
+/// # Errors
+/// If the record cannot be read.
+pub async fn load_cluster_version(raft: &Raft) -> io::Result<()> {
+    raft.inner().version.fetch_max(read_cluster_version(raft.state()).await?, Ordering::SeqCst);
+    Ok(())
 }
 
 fn key() -> bytes::Bytes {
