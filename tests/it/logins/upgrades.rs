@@ -54,7 +54,7 @@ async fn aliases_keep_their_entities_and_leave_the_storage_keys() {
     until("the plain key is gone", async || !node.has_key_with("old-role-id").await).await;
     assert_eq!(entity_of(&node, "old-role-id").await, program);
     assert_ne!(entity_of(&node, "new-role-id").await, program);
-    assert!(!node.has_key_with("-role-id").await);
+    assert!(!node.has_key_with("old-role-id").await && !node.has_key_with("new-role-id").await);
     assert_ne!(alias(&node, "admin").await, admin);
     assert_eq!(alias(&node, "Admin").await, admin);
 }
