@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::Core;
 use crate::jobs::leases::has_leases;
-use crate::jobs::mounts::read_mount;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::{CLUSTER_VERSION, NamespaceId};
@@ -20,7 +19,7 @@ use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_node::identity::twins;
 use holdfast_node::lease::{self, MountId};
-use holdfast_node::mounts::table::{Mount, MountClass};
+use holdfast_node::mounts::table::{Mount, MountClass, read_mount};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 

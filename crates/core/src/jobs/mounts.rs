@@ -17,13 +17,13 @@ use crate::jobs::mount_transfer;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::{Backend, MountCache};
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_kv::{kv1, kv2};
 use holdfast_node::lease::MountId;
 use holdfast_node::mounts::intents::{StoredIntent, encode};
-use holdfast_node::mounts::table::{Mount, MountClass};
+use holdfast_node::mounts::table::{Mount, MountClass, read_mount};
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::namespace;
 use holdfast_node::state::UnsealedKeys;
@@ -163,12 +163,6 @@ async fn tick(
     }
     core.state.commit(txn).await?;
     Ok(more)
-}
-
-/// Reads one mount, without loading the table of the transaction's namespace.
-pub(super) async fn read_mount(txn: &mut BarrierTxn, uuid: &MountId) -> Result<Option<Mount>> {
-    let key = schema::key(Kind::Mount, uuid);
-    Ok(txn.get(&key).await?.map(|stored| Mount::decode(&key, &stored)).transpose()?)
 }
 
 /// Takes one step for a child's mount that is disabled or being upgraded. Returns the pause before the next step.

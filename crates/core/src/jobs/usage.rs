@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crate::Core;
 use crate::jobs::bounded_counts::BoundedCounts;
-use crate::jobs::mounts::read_mount;
 use crate::request::metrics::{NAMED_NAMESPACES_MAX, OTHERS_LABEL, ttl_label};
 use holdfast_backend::logical::Result;
 use holdfast_backend::token::Entry;
@@ -17,7 +16,7 @@ use holdfast_base::runtime::{UnixTime, meter};
 use holdfast_base::telemetry::{Metric, MetricId};
 use holdfast_kv::kv2;
 use holdfast_node::lease::{self, MountId};
-use holdfast_node::mounts::table::{Mount, MountClass};
+use holdfast_node::mounts::table::{Mount, MountClass, read_mount};
 use holdfast_node::namespace::{self, IndexedMount};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::Keyring;

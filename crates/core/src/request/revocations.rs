@@ -16,12 +16,12 @@ use holdfast_backend::token::entry::Login;
 use holdfast_backend::token::{Entry, keys};
 use holdfast_base::records::codec::{self, AddedFields, Record};
 use holdfast_base::records::namespace::{self, NamespaceId};
-use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_node::lease::{self, Lease, MountId};
-use holdfast_node::mounts::table::Mount;
+use holdfast_node::mounts::table::{Mount, read_mount};
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::views::{Table, TableView};
 use holdfast_node::state::{UnsealedKeys, settings};
@@ -95,8 +95,7 @@ impl PrefixRevocation {
         let Some(mount) = mount.filter(|_| created > self.until) else {
             return Ok(created <= self.until);
         };
-        let key = schema::key(Kind::Mount, mount);
-        let mount = txn.get(&key).await?.map(|stored| Mount::decode(&key, &stored)).transpose()?;
+        let mount = read_mount(txn, mount).await?;
         Ok(mount.is_none_or(|mount| mount.disabling || !path.starts_with(&mount.path)))
     }
 }

@@ -17,14 +17,13 @@ use holdfast_backend::logical::namespace::ROOT;
 use holdfast_backend::logical::{Auth, Error, Request, Response, Result};
 use holdfast_backend::{Login, MountTxn, json as record};
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_kv::totp::key::Key;
 use holdfast_node::identity::lower_groups::LowerGroups;
 use holdfast_node::identity::resolve::groups_with_ancestors;
 use holdfast_node::identity::{Entity, Group};
-use holdfast_node::mounts::table::Mount;
+use holdfast_node::mounts::table::{Mount, read_mount};
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::state::UnsealedKeys;
@@ -315,8 +314,7 @@ impl Core {
         data.delete(&place);
         data.delete(&expiry_index_key(waiting.until, &id));
         // The request's path is not below the auth method, so no guard has added that mount to the read set.
-        let key = schema::key(Kind::Mount, &waiting.mount);
-        let mount = txn.get(&key).await?.map(|stored| Mount::decode(&key, &stored)).transpose()?;
+        let mount = read_mount(txn, &waiting.mount).await?;
         let mount = mount.filter(|mount| !mount.disabling && waiting.path.starts_with(&mount.path));
         let mount = mount.filter(|mount| waiting.last_move.as_ref().is_none_or(|id| id == last_move(mount)));
         let mount = mount.ok_or_else(|| Error::invalid("the auth method of this login was disabled or moved"))?;

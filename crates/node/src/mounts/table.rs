@@ -246,6 +246,12 @@ impl Mount {
     }
 }
 
+/// Reads one mount of the transaction's namespace into the read set, without loading the table.
+pub async fn read_mount(txn: &mut BarrierTxn, uuid: &[u8; 16]) -> Result<Option<Mount>> {
+    let key = key(Kind::Mount, uuid);
+    Ok(txn.get(&key).await?.map(|stored| Mount::decode(&key, &stored)).transpose()?)
+}
+
 /// Returns the text form of a UUID.
 pub fn uuid_text(uuid: &[u8; 16]) -> String {
     let hex = hex::encode(uuid);

@@ -19,7 +19,7 @@ use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{AclRequest, EndpointTerms};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_node::mounts::table::Mount;
+use holdfast_node::mounts::table::{Mount, read_mount};
 use holdfast_node::namespace::{Namespace, descend_in_txn};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
@@ -187,9 +187,9 @@ async fn begin_in_mount(
     authorized: &AuthorizedRequest,
     loaded: &LoadedSnapshot,
 ) -> Result<BarrierTxn> {
-    let (mount, key) = (&authorized.mount, authorized.mount.key());
+    let mount = &authorized.mount;
     let mut txn = loaded.begin(core, unsealed, authorized.namespace.id())?;
-    let old = txn.get(&key).await?.map(|stored| Mount::decode(&key, &stored)).transpose()?;
+    let old = read_mount(&mut txn, &mount.uuid).await?;
     let problem = match old.filter(|old| !old.disabling && !old.is_moving()) {
         None => Some("did not exist at the time of the snapshot"),
         Some(old) if old.upgrading || old.is_versioned_kv() != mount.is_versioned_kv() => {
