@@ -180,8 +180,12 @@ mod simulated {
     fn read(state: &State, keys: ReadKeys) {
         // A loaded snapshot never changes.
         if state.inner().scratch_guard.is_none() {
-            report(Event::Read { number: READS.replace(READS.get() + 1), keys });
+            report_read(keys);
         }
+    }
+
+    fn report_read(keys: ReadKeys) {
+        report(Event::Read { number: READS.replace(READS.get() + 1), keys });
     }
 
     pub(crate) fn read_key(state: &State, key: &[u8]) {
@@ -198,6 +202,13 @@ mod simulated {
 
     pub fn read_table(state: &State, prefixes: &[Vec<u8>]) {
         prefixes.iter().for_each(|prefix| read(state, ReadKeys::Table(prefix.clone())));
+    }
+
+    /// Reports the record that a lookup has found in a cached table; `None` if the record needs no check.
+    pub fn read_table_record(key: Option<Vec<u8>>) {
+        if let Some(key) = key {
+            report_read(ReadKeys::Key(key));
+        }
     }
 
     pub fn record_hit(state: &State, key: &[u8], revision: u64) {

@@ -36,7 +36,7 @@ pub fn matches_pattern(pattern: &str, text: &str) -> bool {
 }
 
 /// Returns whether the batch fails if the result of the read changes. Of a cached table, such as the mounts, a request
-/// uses single records, so it must check one.
+/// uses single records, so it must check one. Each mount that a lookup finds is also a read of its own.
 pub fn is_checked(read: &ReadKeys, batch: &Batch) -> bool {
     let has_range = |from: &[u8], to: &[u8]| batch.ranges.iter().any(|range| *range.from <= *from && *to <= *range.to);
     match read {

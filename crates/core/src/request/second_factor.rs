@@ -313,8 +313,12 @@ impl Core {
         // The commit that creates the token also deletes the login, so that a login gives only one token.
         data.delete(&place);
         data.delete(&expiry_index_key(waiting.until, &id));
+        let uuid = waiting.mount;
+        plant!("mfa-mount-from-view", let uuid = identity.uuid);
         // The request's path is not below the auth method, so no guard has added that mount to the read set.
-        let mount = read_mount(txn, &waiting.mount).await?;
+        let mount = read_mount(txn, &uuid).await?;
+        plant!("mfa-mount-from-view", let mount =
+            self.mounts.mount_by_uuid(unsealed, &waiting.mount).await?.as_deref().cloned());
         let mount = mount.filter(|mount| !mount.disabling && waiting.path.starts_with(&mount.path));
         let mount = mount.filter(|mount| waiting.last_move.as_ref().is_none_or(|id| id == last_move(mount)));
         let mount = mount.ok_or_else(|| Error::invalid("the auth method of this login was disabled or moved"))?;

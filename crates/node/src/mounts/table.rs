@@ -19,6 +19,7 @@ use holdfast_base::records::codec::{self, Record, UnreadableRecord};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{Kind, key};
 use holdfast_raft::barrier::BarrierTxn;
+use holdfast_raft::observe;
 
 /// The key in a mount's `config` that distinguishes a move from an upgrade.
 const MOVING: &str = "move_in_progress";
@@ -278,12 +279,12 @@ impl Router {
     /// Returns the mount whose path is the longest prefix of `path`, and the rest of `path`. The path of a mount
     /// without its slash also finds the mount.
     pub fn route<'p>(&self, path: &'p str) -> Option<(&VersionedRecord<Mount>, &'p str)> {
-        if let Some(found) = self.by_path.get(&[path, "/"].concat()) {
+        if let Some(found) = self.by_path(&[path, "/"].concat()) {
             return Some((found, ""));
         }
         let mut end = path.len();
         while let Some(slash) = path[..end].rfind('/') {
-            if let Some(found) = self.by_path.get(&path[..=slash]) {
+            if let Some(found) = self.by_path(&path[..=slash]) {
                 return Some((found, &path[slash + 1..]));
             }
             end = slash;
@@ -300,17 +301,17 @@ impl Router {
 
     /// Returns the mount with this accessor.
     pub fn by_accessor(&self, accessor: &str) -> Option<&VersionedRecord<Mount>> {
-        self.by_path.values().find(|found| found.record.accessor == accessor)
+        self.by_path.values().find(|found| found.record.accessor == accessor).map(observe_lookup)
     }
 
     /// Returns the mount with this UUID, even if it is disabled but its data is not deleted yet.
     pub fn by_uuid(&self, uuid: &[u8; 16]) -> Option<&VersionedRecord<Mount>> {
-        self.by_path.values().chain(&self.disabling).find(|found| found.record.uuid == *uuid)
+        self.by_path.values().chain(&self.disabling).find(|found| found.record.uuid == *uuid).map(observe_lookup)
     }
 
     /// Returns the mount at exactly this path (with its slash).
     pub fn by_path(&self, path: &str) -> Option<&VersionedRecord<Mount>> {
-        self.by_path.get(path)
+        self.by_path.get(path).map(observe_lookup)
     }
 
     /// Returns all mounts of one table, sorted by path.
@@ -334,6 +335,16 @@ impl Router {
         let mut paths = self.by_path.keys().map(String::as_str);
         paths.find(|existing| path.starts_with(existing) || existing.starts_with(path))
     }
+}
+
+/// Lets a simulation require that the commit checks this mount, and not only the mount of the request's own path. A
+/// built-in mount needs no check, because it is never disabled or moved.
+fn observe_lookup(found: &VersionedRecord<Mount>) -> &VersionedRecord<Mount> {
+    observe!(read_table_record(
+        (!found.record.is_built_in())
+            .then(|| NamespaceId::new(found.record.namespace).stored_key(&found.record.key()).into_owned())
+    ));
+    found
 }
 
 /// The mount that serves a request.
