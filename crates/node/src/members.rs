@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::time::error::Elapsed;
 
 use crate::state::UnsealedKeys;
 use crate::{Node, autopilot};
@@ -94,8 +95,8 @@ impl Node {
     /// Removes the member with this name.
     ///
     /// # Errors
-    /// 400 for an unknown name or the last voter. [`Error::Unknown`] for a failure after the mark: then the active node
-    /// finishes the removal.
+    /// 400 for an unknown name, or if the other members could not serve. [`Error::Unknown`] for a failure after the
+    /// mark: then the active node finishes the removal.
     pub async fn remove_member(&self, unsealed: &UnsealedKeys, label: &str) -> Result<()> {
         let _one_at_a_time = self.members.lock().await;
         let members = self.raft.members();
@@ -131,8 +132,11 @@ impl Node {
             return Err(Error::invalid("the last voter cannot be removed"));
         }
         self.check_quorum_without(member).await?;
-        if member.incarnation == self.raft.identity().incarnation() && self.try_step_down().await {
-            return Err(Error::Standby);
+        if member.incarnation == self.raft.identity().incarnation() {
+            self.check_other_voter_is_fit(member).await?;
+            if self.try_step_down().await {
+                return Err(Error::Standby);
+            }
         }
         self.mark_removal(unsealed, member, false).await?;
         let removed = async {
@@ -157,16 +161,27 @@ impl Node {
     /// # Errors
     /// 400 if the cluster would lose its quorum. Probably a node is down, and the request names another one.
     pub(crate) async fn check_quorum_without(&self, member: &MemberStatus) -> Result<()> {
-        let enough = async {
-            // A new leader may not be connected to all voters yet.
-            while !self.raft.has_quorum_without(member.incarnation) {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        tokio::time::timeout(MEET_WAIT, enough).await.map_err(|_| {
+        wait_for_voters(|| self.raft.has_quorum_without(member.incarnation)).await.map_err(|_| {
             Error::invalid(format!(
                 "without {:?} there would be no quorum: too few of the other voters answer. Remove dead nodes first",
                 member.label
+            ))
+        })
+    }
+
+    /// A removed node drops its keys. During an outage of the KMS, no other node could get them.
+    async fn check_other_voter_is_fit(&self, own: &MemberStatus) -> Result<()> {
+        plant!("last-unsealed-voter-removed", return Ok(()));
+        let has_fit_voter = || {
+            let members = self.raft.members();
+            let is_voter = |id| members.iter().any(|member| member.voter && member.incarnation == id);
+            self.raft.transport().peers().iter().any(|peer| peer.connected && peer.fit && is_voter(peer.incarnation))
+        };
+        wait_for_voters(has_fit_voter).await.map_err(|_| {
+            Error::invalid(format!(
+                "without {:?} there would be no active node: the other voters are sealed, down or cannot audit. Unseal \
+                 or repair one first",
+                own.label
             ))
         })
     }
@@ -399,6 +414,16 @@ impl Node {
             self.members.removed_is_stale.store(true, Ordering::SeqCst);
         }
     }
+}
+
+/// A new leader may not be connected to all voters yet.
+async fn wait_for_voters(are_enough: impl Fn() -> bool) -> Result<(), Elapsed> {
+    let enough = async {
+        while !are_enough() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(MEET_WAIT, enough).await
 }
 
 /// Returns the storage key of a mark.
