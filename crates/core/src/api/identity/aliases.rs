@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
-use crate::api::identity::{alias_response, alias_to_json, mount_of_accessor, optional_text, required_text};
+use crate::api::identity::{alias_response, alias_to_json, optional_text, require_mount, required_text};
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::records::schema::Kind;
@@ -30,7 +30,7 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
     let accessor =
         optional_text(context, "mount_accessor")?.or_else(|| known.map(|alias| alias.mount_accessor.clone()));
     let accessor = accessor.ok_or_else(|| Error::invalid("'mount_accessor' must be provided"))?;
-    mount_of_accessor(core, context, &accessor).await?;
+    require_mount(core, context, &accessor).await?;
 
     // The entity that has the alias now, found by the alias's id or else by its name.
     let before = match by_id {
@@ -128,7 +128,7 @@ pub(super) async fn list_aliases(core: &Core, context: &mut EndpointContext<'_>)
 
 pub(super) async fn read_matching(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let accessor = required_text(context, "mount_accessor")?;
-    mount_of_accessor(core, context, &accessor).await?;
+    require_mount(core, context, &accessor).await?;
     let ignores_case = !alias::can_have_twins(&accessor) || twins::ignores_case(context.txn, &accessor).await?;
     let entities = twins::owners_of_twins(context.txn, Kind::EntityAlias, &accessor).await?;
     let groups = twins::owners_of_twins(context.txn, Kind::GroupAlias, &accessor).await?;
@@ -137,7 +137,7 @@ pub(super) async fn read_matching(core: &Core, context: &mut EndpointContext<'_>
 
 pub(super) async fn write_matching(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let accessor = required_text(context, "mount_accessor")?;
-    mount_of_accessor(core, context, &accessor).await?;
+    require_mount(core, context, &accessor).await?;
     let ignores_case = context.request.flag("ignore_case")?.ok_or_else(|| Error::invalid("missing ignore_case"))?;
     if !ignores_case && !alias::can_have_twins(&accessor) {
         return Err(Error::field("ignore_case", "this auth method always ignores the case of aliases"));

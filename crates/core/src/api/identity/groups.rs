@@ -9,8 +9,8 @@ use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
 use crate::api::identity::upper_members::{self, MemberKind};
 use crate::api::identity::{
-    LookupBy, alias_response, alias_to_json, check_name_not_denied, check_not_denied, mount_of_accessor, optional_text,
-    policies_to_store, required_text,
+    LookupBy, alias_response, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store,
+    require_mount, required_text,
 };
 use crate::jobs::usage::count_keys_with_prefix;
 use holdfast_backend::fields::check_write_path;
@@ -290,7 +290,7 @@ pub(super) async fn write_group_alias(core: &Core, context: &mut EndpointContext
     let accessor =
         optional_text(context, "mount_accessor")?.or_else(|| before.as_ref().map(|alias| alias.mount_accessor.clone()));
     let accessor = accessor.ok_or_else(|| Error::invalid("missing mount_accessor"))?;
-    mount_of_accessor(core, context, &accessor).await?;
+    require_mount(core, context, &accessor).await?;
     let canonical = optional_text(context, "canonical_id")?.or_else(|| known.as_ref().map(|group| group.id.clone()));
     let stored = match canonical {
         Some(id) => {

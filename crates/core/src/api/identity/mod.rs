@@ -9,8 +9,6 @@ mod records;
 mod routes;
 mod upper_members;
 
-use std::sync::Arc;
-
 use serde_json::{Value, json};
 
 use crate::Core;
@@ -20,7 +18,6 @@ use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::policy::aliases::find_denial;
 use holdfast_backend::policy::name;
 use holdfast_node::identity::Alias;
-use holdfast_node::mounts::table::Mount;
 
 /// The part of a request that names its entity or group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,10 +85,14 @@ fn optional_text(context: &EndpointContext<'_>, field: &str) -> Result<Option<St
     Ok(context.request.text(field)?.filter(|text| !text.is_empty()))
 }
 
-/// Returns the mount with this accessor.
-async fn mount_of_accessor(core: &Core, context: &EndpointContext<'_>, accessor: &str) -> Result<Arc<Mount>> {
-    let mount = core.mounts.mount_by_accessor_in(context.unsealed, context.namespace(), accessor).await?;
-    mount.ok_or_else(|| Error::invalid(format!("invalid mount accessor {accessor:?}")))
+/// Adds the mount with this accessor to the read set. The disabling of an auth method ends the memberships in its external
+/// groups, and would miss a group that gets its alias later.
+async fn require_mount(core: &Core, context: &mut EndpointContext<'_>, accessor: &str) -> Result<()> {
+    let router = core.mounts.table_of(context.unsealed, context.namespace()).await?;
+    let found = router.by_accessor(accessor);
+    let found = found.ok_or_else(|| Error::invalid(format!("invalid mount accessor {accessor:?}")))?;
+    context.txn.expect_revision(&found.record.key(), found.revision);
+    Ok(())
 }
 
 /// Returns an alias as JSON.

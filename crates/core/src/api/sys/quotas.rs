@@ -281,7 +281,12 @@ async fn check_scope(
     namespace.expect_unchanged(context.txn);
     let inner = path.strip_prefix(namespace.path()).unwrap_or_default();
     let router = core.mounts.table_of(context.unsealed, namespace.id()).await?;
-    let mount = router.route(inner).map(|(found, rest)| (&found.record, rest));
+    let routed = router.route(inner);
+    // A move of the mount takes its rules along, and must not miss this one either.
+    if let Some((found, _)) = routed {
+        context.txn.enter(namespace.id()).expect_revision(&found.record.key(), found.revision);
+    }
+    let mount = routed.map(|(found, rest)| (&found.record, rest));
     if !inner.is_empty() && mount.is_none() {
         return Err(Error::invalid(format!("invalid mount path {path:?}")));
     }
