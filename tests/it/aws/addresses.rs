@@ -38,13 +38,13 @@ fn a_key_in_the_default_region_still_unseals_on_a_machine_in_another_one() {
     machine.aws.state().signed.clear();
     crate::support::poll_until("two checks of the seal", 60, || (machine.aws.state().signed.len() > 4).then_some(()));
     assert_eq!(machine.aws.state().signed.last().expect("a call").region, "us-east-1");
-    assert_contains_all(&machine.node().log(), &["add the region to the stanza"]);
+    machine.node().wait_for_log(&["add the region to the stanza"]);
 }
 
 #[test]
 fn a_key_that_only_the_default_region_has_still_encrypts() {
     let machine = Machine::open("kms_key_id = \"alias/virginia\"", &[KEYS, MACHINE].concat(), &[]);
-    assert_contains_all(&machine.node().log(), &["add the region to the stanza"]);
+    machine.node().wait_for_log(&["add the region to the stanza"]);
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn fips_applies_only_to_kms_in_a_region_without_other_fips_hosts() {
     assert_eq!(machine.snapshot("eu-west-1", &json!({})), "");
     let hosts = ["backups.s3", "kms-fips", "sts"].map(|name| format!("{name}.eu-west-1.amazonaws.com"));
     assert_eq!(Vec::from_iter(machine.aws.state().hosts.clone()), hosts);
-    assert_contains_all(&machine.node().log(), &["AWS S3 has no FIPS address", "AWS STS has no FIPS address"]);
+    machine.node().wait_for_log(&["AWS S3 has no FIPS address", "AWS STS has no FIPS address"]);
 }
 
 /// The releases did not read it, and it may be meant for a backup script.

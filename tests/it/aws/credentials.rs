@@ -43,6 +43,8 @@ fn all_work_as(key: &str, variables: &[(&str, &str)], files: &[(&str, &str)]) {
     for service in ["kms", "s3", "iam"] {
         assert_eq!(machine.aws.seen(service, |signed| &signed.key), [key], "{service}");
     }
+    // The search for secrets needs the whole log.
+    machine.cluster.nodes[0].terminate();
     let log = machine.node().log();
     // Debug lines of libraries appear only at the level trace.
     assert_contains_all(&log, &["[DEBUG] openraft", "using these AWS credentials", key]);
@@ -132,7 +134,8 @@ fn the_role_of_the_stanza_is_assumed() {
         let machine = Machine::open(&format!("{KEY}\nrole_arn = \"{}\"", arn(role)), variables, &[WEB_TOKEN]);
         assert_eq!(machine.aws.seen("kms", |signed| &signed.key), [key], "{role}");
         assert_eq!(machine.aws.state().roles, assumed.map(arn).into_iter().collect(), "{role} {key}");
-        assert_eq!(machine.node().log().contains("role_arn is not used"), assumed != Some(role), "{role} {key}");
+        let log = machine.node().wait_for_log(&["vault is unsealed"]);
+        assert_eq!(log.contains("role_arn is not used"), assumed != Some(role), "{role} {key}");
     }
 }
 
@@ -143,7 +146,7 @@ fn the_ca_bundle_of_the_environment_or_the_profile_is_trusted() {
     all_work_as("ASIA-web", &variables, &[WEB_TOKEN, (".aws/config", "[default]\nca_bundle = aws-ca.pem\n")]);
     // The releases ignored the variable.
     let machine = Machine::open(KEY, &[KEYS[0], KEYS[1], ("AWS_CA_BUNDLE", "missing.pem")], &[]);
-    assert_contains_all(&machine.node().log(), &["could not read the CA bundle", "missing.pem"]);
+    machine.node().wait_for_log(&["could not read the CA bundle", "missing.pem"]);
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn retention_continues_after_held_and_refused_files() {
 
     refuse("RetentionPolicyNotMet");
     poll_until("no failure", 60, || reports().iter().all(|text| !text.contains("403")).then_some(()));
-    assert!(cluster.nodes[0].log().contains("held by the bucket"));
+    cluster.nodes[0].wait_for_log(&["held by the bucket"]);
     assert_eq!(are_stored(1), [true; 3]);
 
     bucket.state().refusals.clear();

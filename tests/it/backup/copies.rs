@@ -81,7 +81,7 @@ fn original_survives(restore: fn(&mut Node, &Path)) {
     );
     assert_contains_all(&request_join(&cluster.nodes[2]), &["503", "its original still runs"]);
     let copy = cluster.nodes[2].get("sys/seal-status", "").json();
-    assert_contains_all(&cluster.nodes[0].log(), &[copy["cluster_id"].as_str().expect("an id")]);
+    cluster.nodes[0].wait_for_log(&[copy["cluster_id"].as_str().expect("an id")]);
     for (issuer, statuses) in [(0, [200, 200]), (2, [403, 200])] {
         let body = json!({ "type": "batch", "policies": ["default"] });
         let created = cluster.nodes[issuer].http("POST", "auth/token/create-orphan", &cluster.root, &body).ok();

@@ -183,8 +183,10 @@ fn a_new_cluster_keeps_the_snapshots_of_the_lost_one_until_it_adopts_them() {
             &format!("vault_core_cluster_info{{cluster_id={id}}} 1"),
         ],
     );
-    let logs: String = site.cluster.nodes.iter().map(|node| node.log()).collect();
-    assert!(logs.lines().any(|line| line.contains("[WARN]") && line.contains("new and empty")), "{logs}");
+    poll_until("the warning is in a log", 60, || {
+        let logs: String = site.cluster.nodes.iter().map(|node| node.log()).collect();
+        logs.lines().any(|line| line.contains("[WARN]") && line.contains("new and empty")).then_some(())
+    });
 
     // The restored state has the records of the lost cluster, which give this cluster no right to delete.
     site.restore("-force ", &latest);

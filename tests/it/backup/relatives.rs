@@ -52,12 +52,12 @@ fn one_command_on_all_nodes_brings_one_cluster_back_from_the_bucket() {
         spawn_with_restore(node, "s3://backups/raft@latest");
     }
     cluster.nodes.iter_mut().for_each(Node::wait_for_api);
-    let founders: Vec<&Node> =
-        cluster.nodes.iter().filter(|node| node.log().contains("the new cluster starts from")).collect();
-    assert_eq!(founders.len(), 1);
-    cluster.unseal(founders[0]);
+    let has_founded = |node: &&Node| node.log().contains("the new cluster starts from");
+    let founder = poll_until("a founder", 60, || cluster.nodes.iter().find(has_founded));
+    cluster.unseal(founder);
     cluster.unseal_all();
     cluster.wait_for_voters(3);
+    assert_eq!(cluster.nodes.iter().filter(has_founded).count(), 1);
     assert_eq!(cluster.read(0, "app").as_deref(), Some("last"));
 
     // The new cluster reads the archive of the lost one.

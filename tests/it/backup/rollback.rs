@@ -288,7 +288,8 @@ fn an_export_keeps_an_entity_disabled_and_a_plain_restore_warns() {
     assert!(!is_accepted(&cluster, &token));
     let said = run(&cluster, 0, &format!("operator raft snapshot restore {}", snapshot.display()));
     assert!(is_accepted(&cluster, &token));
-    [said, cluster.nodes[0].log()].iter().for_each(|text| assert_contains_all(text, &["work again (1)"]));
+    assert_contains_all(&said, &["work again (1)"]);
+    cluster.nodes[0].wait_for_log(&["work again (1)"]);
 }
 
 #[test]

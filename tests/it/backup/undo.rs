@@ -57,7 +57,7 @@ fn the_forced_restore_of_a_foreign_snapshot_leaves_a_way_back() {
     let secret =
         poll_until("a read", 30, || Some(node.get("secret/data/app", &cluster.root)).filter(|it| it.status == 200));
     assert_eq!(secret.json()["data"]["data"]["value"], "present");
-    assert_contains_all(&node.log(), &["with the data of the cluster", "s ago)"]);
+    node.wait_for_log(&["with the data of the cluster", "s ago)"]);
     assert!(!node.log().contains("could not save"), "an empty node has nothing to save");
 }
 

@@ -24,8 +24,7 @@ fn development_servers_are_ready_to_use() {
     let address = format!("-dev-listen-address=127.0.0.1:{}", dev.api);
     dev.spawn(&["-dev", "-dev-root-token-id=root", &address]);
     dev.wait_for_api();
-    poll_until("it is ready", 20, || dev.log().contains("Root Token").then_some(()));
-    assert_contains_all(&dev.log(), &["root", &dev.address(), "Unseal Key"]);
+    dev.wait_for_log(&["Root Token", "root", &dev.address(), "Unseal Key"]);
     // The client finds the development server's token without configuration.
     assert_eq!(std::fs::read_to_string(dev.folder.join(".vault-token")).expect("a token file"), "root");
     let bao = dev.bao();
@@ -97,8 +96,7 @@ fn a_development_server_accepts_a_configuration() {
     // Vault's container passes a directory that may be empty, and a root token that may be empty.
     std::fs::create_dir(dev.folder.join("empty")).expect("a folder");
     dev.spawn(&["-dev", "-config=empty", "-config=vault.hcl", "-dev-root-token-id=", &address]);
-    poll_until("it is ready", 20, || dev.log().contains("Root Token").then_some(()));
-    assert_contains_all(&dev.log(), &["server started!", "vault.hcl:1: \"storage\" is left out"]);
+    dev.wait_for_log(&["Root Token", "server started!", "vault.hcl:1: \"storage\" is left out"]);
     let token = std::fs::read_to_string(dev.folder.join(".vault-token")).expect("a token file");
     let made = Bao::new(&format!("http://127.0.0.1:{second}"), &dev.folder).run("token create -format=json").json();
     assert!(token.starts_with("hvs.") && made["auth"]["client_token"].is_string(), "{token} {made}");

@@ -6,12 +6,7 @@ use serde_json::json;
 
 use crate::support::cluster::STATIC_SEAL;
 use crate::support::discovery::{Directory, Provider};
-use crate::support::{Cluster, ExtraConfig, NO_METADATA, Node, assert_contains_all, poll_until, tested_program};
-
-#[track_caller]
-fn wait_for_line(node: &Node, part: &str) {
-    poll_until(&format!("{} logs {part:?}", node.name), 60, || node.log().contains(part).then_some(()));
-}
+use crate::support::{Cluster, ExtraConfig, NO_METADATA, Node, assert_contains_all, tested_program};
 
 /// Starts three nodes before the provider lists them, and checks that they form one cluster.
 fn form_cluster(provider: Provider) -> Option<(Cluster, Directory)> {
@@ -20,10 +15,12 @@ fn form_cluster(provider: Provider) -> Option<(Cluster, Directory)> {
     cluster.nodes.iter_mut().rev().for_each(Node::start);
     // The system's resolver reports an unknown name as an error.
     let empty = if provider == Provider::SystemDns { "the search failed" } else { "found 0 addresses" };
-    wait_for_line(&cluster.nodes[2], &format!("auto_join: {empty}"));
+    cluster.nodes[2].wait_for_log(&[&format!("auto_join: {empty}")]);
     cluster.init(3, 2);
     directory.publish_all();
-    cluster.nodes.iter().for_each(|node| wait_for_line(node, "auto_join: found 3 addresses"));
+    for node in &cluster.nodes {
+        node.wait_for_log(&["auto_join: found 3 addresses"]);
+    }
     cluster.unseal_all();
     cluster.wait_for_voters(3);
     let log = cluster.nodes[2].log();
@@ -104,7 +101,7 @@ fn a_discovered_cluster_needs_its_shares_like_a_written_one() {
     found.init(3, 2);
     found.unseal(&found.nodes[0]);
     directory.publish(0);
-    wait_for_line(&found.nodes[1], "joining: unseal this node");
+    found.nodes[1].wait_for_log(&["joining: unseal this node"]);
 
     let mut other = Cluster::start(1, &ExtraConfig::default());
     other.init(3, 2);
@@ -135,9 +132,9 @@ fn a_node_with_a_kms_does_not_stay_with_foreign_clusters() {
     cluster.nodes[3].start();
     let (own, new) = (&cluster.nodes[2], &cluster.nodes[3]);
     directory.publish(0);
-    wait_for_line(new, "joining: unseal this node");
+    new.wait_for_log(&["joining: unseal this node"]);
     directory.publish(1);
-    wait_for_line(new, "unseal failed, the KMS will be asked again");
+    new.wait_for_log(&["unseal failed, the KMS will be asked again"]);
     directory.publish(2);
     cluster.wait_unsealed(new);
     let cluster_id = |node: &Node| node.get("sys/seal-status", "").json()["cluster_id"].as_str().map(String::from);

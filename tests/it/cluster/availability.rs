@@ -219,7 +219,7 @@ fn a_leader_with_a_blocked_cluster_port_hands_over() {
     in_own_network!();
     let (cluster, blocked, block) = block_leader_port(3, |is_blocked| !is_blocked);
     let address = format!("127.0.0.1:{}", cluster.nodes[blocked].cluster);
-    let log = cluster.nodes[blocked].log();
+    let log = cluster.nodes[blocked].wait_for_log(&["no voter reaches"]);
     assert!(log.lines().any(|line| line.contains("no voter reaches") && line.contains(&address)), "{log}");
     assert_eq!(wait_for_autopilot_reason(&cluster, blocked), format!("the active node cannot reach it at {address}"));
     drop(block);

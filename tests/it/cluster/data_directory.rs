@@ -322,6 +322,7 @@ fn a_second_process_does_not_change_a_directory_in_use() {
     let top = "pid_file = \"../vault.pid\"\n".to_string();
     let mut cluster = Cluster::start_ready_with(1, &ExtraConfig { top, ..ExtraConfig::default() });
     let pid_file = cluster.nodes[0].folder.join("../vault.pid");
+    cluster.nodes[0].wait_for_log(&["server started!"]);
     let pid = std::fs::read_to_string(&pid_file).expect("a pid file");
     let config = format!("-config={}", cluster.nodes[0].config_path().display());
     std::thread::scope(|scope| {
@@ -362,7 +363,7 @@ fn a_node_whose_log_is_deleted_refuses_writes() {
         let done = std::process::Command::new("sh").args(["-c", command]).current_dir(node.data_dir()).status();
         assert!(done.expect("a shell").success());
         poll_until("the node reports it", 30, || (node.get("sys/health/write", "").status == 503).then_some(()));
-        assert!(node.log().contains("was deleted"), "{}", node.log());
+        node.wait_for_log(&["was deleted"]);
         assert_eq!(node.http("PUT", "cubbyhole/a", &cluster.root, &serde_json::json!({ "a": 1 })).status, 503);
     }
 }

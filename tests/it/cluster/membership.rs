@@ -78,7 +78,7 @@ fn tells_that_it_was_removed(cluster: &Cluster, gone: usize) {
         assert_eq!(answer.status, status, "{}", answer.text());
         assert_contains_all(&answer.text(), &[text]);
     }
-    assert_contains_all(&node.log(), &[text]);
+    node.wait_for_log(&[text]);
 }
 
 #[test]

@@ -277,7 +277,7 @@ fn an_operator_can_remove_the_claim_of_a_lost_node() {
     cluster.nodes[0].signal(Signal::HUP);
     cluster.nodes[1].start();
     cluster.nodes.iter().for_each(|node| wait_for_reason(node, "the node \"lost\" may have founded the cluster"));
-    assert_contains_all(&cluster.nodes[0].log(), &["another node claims the founding"]);
+    cluster.nodes[0].wait_for_log(&["another node claims the founding"]);
     std::fs::remove_file(cluster.nodes[0].data_dir().join("founding")).expect("a file");
     assert_one_cluster(&mut cluster);
 }
@@ -289,7 +289,7 @@ fn no_root_token_stays_and_recovery_shares_need_sudo() {
     let (node, admin) = (&cluster.nodes[0], log_in(&cluster.nodes[0], "admin"));
     let accessors = node.get("auth/token/accessors?list=true", &admin).ok();
     assert_eq!(accessors["data"]["keys"].as_array().map(Vec::len), Some(1), "only the operator has a token");
-    assert_contains_all(&node.log(), &["auth/approle/role/app/custom-secret-id", "the root token is revoked"]);
+    node.wait_for_log(&["auth/approle/role/app/custom-secret-id", "the root token is revoked"]);
     assert!(!node.log().contains(SECRET_ID));
 
     let shares = json!({ "secret_shares": 3, "secret_threshold": 2 });
@@ -429,7 +429,7 @@ fn a_claim_outlives_a_restart_and_has_limits() {
 fn unusable_stanzas_must_be_removed_before_a_manual_init() {
     let mut cluster = Cluster::start(1, &ExtraConfig { top: STANZAS.into(), ..ExtraConfig::default() });
     wait_for_reason(&cluster.nodes[0], "the initialize stanzas are not usable");
-    assert_contains_all(&cluster.nodes[0].log(), &["needs a seal stanza"]);
+    cluster.nodes[0].wait_for_log(&["needs a seal stanza"]);
     let node = &mut cluster.nodes[0];
     let refused = node.http("PUT", "sys/init", "", &json!({ "secret_shares": 1, "secret_threshold": 1 }));
     assert_contains_all(&refused.status_and_body(), &["400", "remove the initialize stanzas"]);

@@ -297,9 +297,7 @@ fn a_panic_ends_only_its_own_request() {
     assert!(metrics.contains("vault_http_panics 5\n"), "{metrics}");
     let one = metrics.lines().any(|line| line.starts_with("vault_core_in_flight_requests") && line.ends_with(" 1"));
     assert!(one, "only this request is counted: {metrics}");
-    let log = node.log();
-    assert!(log.contains("a request panicked") && log.contains("request_id="), "{log}");
-    assert!(log.contains("a test requested this panic"), "{log}");
+    node.wait_for_log(&["a request panicked", "request_id=", "a test requested this panic"]);
 }
 
 #[test]
@@ -312,7 +310,7 @@ fn addresses_may_be_templates() {
     let quoted = local.replace('"', "\\\"");
     std::fs::write(node.config_path(), text.replace("127.0.0.1:", &format!("{quoted}:"))).expect("a file");
     node.start();
-    assert!(node.log().contains(&format!("Listener 1: 127.0.0.1:{}", node.api)), "{}", node.log());
+    node.wait_for_log(&[&format!("Listener 1: 127.0.0.1:{}", node.api)]);
     node.terminate();
     let text = std::fs::read_to_string(node.config_path()).expect("a file").replace("\"loopback\\", "\"sideways\\");
     std::fs::write(node.config_path(), text.replace("loopback", "sideways")).expect("a file");

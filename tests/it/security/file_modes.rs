@@ -47,6 +47,7 @@ fn all_files_of_the_server_are_private() {
     }
     poll_until("the log is there", 10, || log.exists().then_some(()));
     assert_eq!(mode(&log) & 0o137, 0, "{:o}", mode(&log));
+    node.wait_for_log(&["server started!"]);
     assert_eq!(mode(&pid) & 0o133, 0, "{:o}", mode(&pid));
     assert_eq!(mode(&socket) & 0o077, 0, "{:o}", mode(&socket));
 }

@@ -61,6 +61,15 @@ impl Node {
         String::from_utf8_lossy(&std::fs::read(self.folder.join("output")).unwrap_or_default()).into_owned()
     }
 
+    /// Waits until the output contains all `parts`, and returns it. The server writes its log in the background, so a
+    /// line can appear after the response that it belongs to.
+    #[track_caller]
+    pub fn wait_for_log(&self, parts: &[&str]) -> String {
+        poll_until(&format!("{} logs {parts:?}", self.name), 60, || {
+            Some(self.log()).filter(|log| parts.iter().all(|part| log.contains(part)))
+        })
+    }
+
     /// Starts `holdfast server -config=...` and waits until it answers.
     #[track_caller]
     pub fn start(&mut self) {
