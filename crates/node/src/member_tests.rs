@@ -21,6 +21,7 @@ use holdfast_backend::logical::Error;
 use holdfast_base::records::plain;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::mem_disk::MemDisk;
+use holdfast_raft::ProposeError;
 use holdfast_raft::command::CommandBody;
 use holdfast_raft::testing::{PATIENCE, paused_runtime, setup_at, wait_until};
 use holdfast_raft::transport::testing::TestNet;
@@ -67,6 +68,24 @@ impl Cluster {
         node.accept_grant(&admit_learner(&self.active, &answer).await.expect("a grant")).await.expect("a valid grant");
         wait_until("the new node is unsealed", || node.cached_secrets().is_some()).await;
         node
+    }
+
+    /// Joins a new node, and waits until it votes and is fit.
+    async fn join_as_voter(&self, label: &str) -> Node {
+        let node = self.join(label, false).await;
+        self.run_jobs_until("the node is a fit voter", || self.is_voter(id(&node)) == Some(true) && self.is_fit(&node))
+            .await;
+        node
+    }
+
+    /// Returns whether the active node counts another node as fit.
+    fn is_fit(&self, node: &Node) -> bool {
+        self.active.raft.transport().peer(id(node)).is_some_and(|peer| peer.fit)
+    }
+
+    async fn seal(&self, node: &Node) {
+        node.seal_locally("a test");
+        wait_until("the active node knows of the seal", || !self.is_fit(node)).await;
     }
 
     /// Adds a learner that never answers.
@@ -245,6 +264,43 @@ async fn an_interrupted_removal_of_a_non_voter_ends() {
     active.mark_removal(&cluster.unsealed, &member, false).await.unwrap();
     cluster.run_jobs_until("the node is removed", || active.removal_index(node).is_some()).await;
     assert_eq!(cluster.is_voter(node), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_removal_of_the_last_unsealed_voter_waits_for_another_one() {
+    let cluster = Cluster::with_one_node().await;
+    let (active, unsealed, other) = (&cluster.active, &cluster.unsealed, cluster.join_as_voter("b").await);
+    let member = active.raft.members().into_iter().find(|member| member.incarnation == id(active)).unwrap();
+    active.mark_removal(unsealed, &member, false).await.unwrap();
+
+    cluster.seal(&other).await;
+    assert_eq!(active.finish_removals(unsealed).await, Ok(false));
+    assert_eq!(cluster.is_voter(id(active)), Some(true));
+
+    unseal(&other, &request(&cluster.share)).await.expect("a valid share");
+    wait_until("the other node is fit again", || cluster.is_fit(&other)).await;
+    assert_eq!(active.finish_removals(unsealed).await, Ok(true));
+    wait_until("the other node is active", || other.is_active()).await;
+    assert_eq!(other.finish_removals(&other.require_unsealed().await.unwrap()).await, Ok(true));
+    assert!(other.removal_index(id(active)).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_removals_at_once_leave_an_unsealed_voter() {
+    let cluster = Cluster::with_one_node().await;
+    let (active, other) = (&cluster.active, cluster.join_as_voter("b").await);
+    cluster.seal(&cluster.join_as_voter("c").await).await;
+    let removed = tokio::join!(active.remove_from_membership(id(&other)), active.remove_from_membership(id(active)));
+    assert!(matches!(removed, (Ok(()), Err(ProposeError::Refused(_)))), "{removed:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_cannot_audit_keeps_the_last_fit_voter() {
+    let cluster = Cluster::with_one_node().await;
+    let other = cluster.join_as_voter("b").await;
+    cluster.active.raft.set_leader_eligibility(true, false);
+    let removed = cluster.active.remove_from_membership(id(&other)).await;
+    assert!(matches!(removed, Err(ProposeError::Refused(_))), "{removed:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,6 +54,8 @@ pub(crate) struct MemberTracker {
     pub(crate) health_history: autopilot::HealthHistory,
     /// Lock for removals: whether a member may be removed depends on earlier removals.
     removing: TaskLock,
+    /// Lock from a removal's last check to its change of the membership. The background job takes only this one.
+    leaving: TaskLock,
 }
 
 impl MemberTracker {
@@ -132,19 +134,26 @@ impl Node {
             return Err(Error::invalid("the last voter cannot be removed"));
         }
         self.check_quorum_without(member).await?;
-        if member.incarnation == self.raft.identity().incarnation() {
-            self.check_other_voter_is_fit(member).await?;
-            if self.try_step_down().await {
-                return Err(Error::Standby);
-            }
+        self.check_fit_voter_without(member).await?;
+        if member.incarnation == self.raft.identity().incarnation() && self.try_step_down().await {
+            return Err(Error::Standby);
         }
         self.mark_removal(unsealed, member, false).await?;
         let removed = async {
-            self.raft.remove(member.incarnation).await?;
+            self.remove_from_membership(member.incarnation).await?;
             holdfast_base::runtime::failpoint::die_at("a removal's commits");
             self.finish_removals(unsealed).await.map(drop)
         };
         removed.await.map_err(|error| Error::Unknown(format!("the removal started and continues by itself: {error}")))
+    }
+
+    /// Changes the membership for a removal that has a mark. The other voters may have been sealed since its request.
+    pub(crate) async fn remove_from_membership(&self, incarnation: Incarnation) -> Result<(), ProposeError> {
+        let _one_at_a_time = self.members.leaving.lock().await;
+        if self.is_last_fit_member(incarnation) {
+            return Err(ProposeError::Refused("the other voters are sealed, down or cannot audit".into()));
+        }
+        self.raft.remove(incarnation).await
     }
 
     /// Hands leadership over before this node is removed, so that the new leader removes it. A leader that removes
@@ -169,19 +178,30 @@ impl Node {
         })
     }
 
-    /// A removed node drops its keys. During an outage of the KMS, no other node could get them.
-    async fn check_other_voter_is_fit(&self, own: &MemberStatus) -> Result<()> {
-        plant!("last-unsealed-voter-removed", return Ok(()));
-        let has_fit_voter = || {
-            let members = self.raft.members();
-            let is_voter = |id| members.iter().any(|member| member.voter && member.incarnation == id);
-            self.raft.transport().peers().iter().any(|peer| peer.connected && peer.fit && is_voter(peer.incarnation))
+    /// Returns whether no voter could serve without this member. A removed node drops its keys, and during an outage of
+    /// the KMS no other node could get them.
+    fn is_last_fit_member(&self, incarnation: Incarnation) -> bool {
+        plant!("last-unsealed-voter-removed", return false);
+        let (own, peers) = (self.raft.identity().incarnation(), self.raft.transport().peers());
+        let is_fit = |id| match id == own {
+            true => self.raft.transport().fitness().is_fit(),
+            false => peers.iter().any(|peer| peer.incarnation == id && peer.connected && peer.fit),
         };
-        wait_for_voters(has_fit_voter).await.map_err(|_| {
+        let voters = self.raft.members().into_iter().filter(|member| member.voter).map(|member| member.incarnation);
+        match voters.filter(|id| is_fit(*id)).collect::<Vec<_>>()[..] {
+            // A demoted or unfit leader may have the last keys.
+            [] => incarnation == own,
+            [only] => incarnation == only,
+            _ => false,
+        }
+    }
+
+    async fn check_fit_voter_without(&self, member: &MemberStatus) -> Result<()> {
+        wait_for_voters(|| !self.is_last_fit_member(member.incarnation)).await.map_err(|_| {
             Error::invalid(format!(
                 "without {:?} there would be no active node: the other voters are sealed, down or cannot audit. Unseal \
                  or repair one first",
-                own.label
+                member.label
             ))
         })
     }
@@ -219,7 +239,7 @@ impl Node {
             let begun: PendingRemoval = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
             if members.contains_key(&id) {
                 if !begun.replaced {
-                    match self.raft.remove(id).await {
+                    match self.remove_from_membership(id).await {
                         // The removal waits until other members return. Other jobs continue.
                         Err(ProposeError::Refused(reason)) => tracing::debug!(reason, "removal refused, will retry"),
                         removed => {
