@@ -83,7 +83,7 @@ fn main() {
         CliCommand::Link { delays, seed } => slow_link::serve(&delays, seed),
         CliCommand::Simulate(what) => simulate(&what),
     };
-    std::process::exit(code.unwrap_or_else(|error| {
+    holdfast_allocator::exit(code.unwrap_or_else(|error| {
         eprintln!("error: {error}");
         ViolationClass::Harness as i32
     }));

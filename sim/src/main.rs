@@ -285,7 +285,7 @@ impl Command {
 fn main() {
     let command = Cli::parse().command;
     if let Err(error) = program::check_mutant(command.mutant()) {
-        std::process::exit(report_harness_error(&error));
+        holdfast_allocator::exit(report_harness_error(&error));
     }
     let code = match command {
         Command::List => list_scenarios(),
@@ -318,7 +318,7 @@ fn main() {
             0
         }
     };
-    std::process::exit(code);
+    holdfast_allocator::exit(code);
 }
 
 fn default_jobs() -> usize {

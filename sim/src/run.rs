@@ -169,7 +169,7 @@ fn start_watchdog(scenario: String, seed: u64, trace: TraceLog) {
                 trace.finish(&violations);
                 let (sim_seconds, (events, digest)) = (now.as_secs_f64(), trace.digest());
                 println!("{}", RunOutcome { scenario, seed, sim_seconds, events, digest, violations });
-                std::process::exit(crate::base::outcome::ViolationClass::Liveness as i32);
+                holdfast_allocator::exit(crate::base::outcome::ViolationClass::Liveness as i32);
             }
         }
     });

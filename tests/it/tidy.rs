@@ -124,6 +124,14 @@ fn absolute_and_relative_paths_are_found() {
     assert_eq!(used_paths("check::leases", text), ["run::A", "base", "check::sample", "world::B"]);
 }
 
+/// `crates/allocator/src/exit.rs` has the reason.
+#[test]
+fn no_exit_runs_the_destructors_of_libraries() {
+    let all = sources().into_iter().chain(sources_in(&["sim/src", "chaos/src"]));
+    let callers: Vec<_> = all.filter(|(_, text)| text.contains("process::exit")).map(|(path, _)| path).collect();
+    assert_eq!(callers, ["crates/allocator/src/exit.rs"], "other files use holdfast_allocator::exit");
+}
+
 /// A path shows in which crate and file an item is.
 #[test]
 fn paths_name_their_crate_once() {

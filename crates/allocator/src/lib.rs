@@ -5,7 +5,7 @@ pub mod counting;
 mod exit;
 mod pages;
 
-pub use exit::skip_destructors;
+pub use exit::{exit, skip_destructors};
 /// Rust's allocator.
 pub use mimalloc::MiMalloc as Allocator;
 pub use pages::release_thread_pages;

@@ -29,10 +29,10 @@ pub fn write_stdout(text: fmt::Arguments<'_>) {
     let mut stdout = io::stdout().lock();
     match stdout.write_fmt(text).and_then(|()| stdout.flush()) {
         Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(EXIT_CLOSED_OUTPUT),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => holdfast_allocator::exit(EXIT_CLOSED_OUTPUT),
         Err(error) => {
             write_stderr(format_args!("error: standard output: {error}\n"));
-            std::process::exit(ViolationClass::Harness as i32);
+            holdfast_allocator::exit(ViolationClass::Harness as i32);
         }
     }
 }

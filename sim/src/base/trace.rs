@@ -164,7 +164,7 @@ impl TraceLog {
         if let Some(output) = &mut state.output {
             // If the reader is gone, the run ends: `verify` stops at the first difference.
             if output.write_all(line.as_bytes()).is_err() {
-                std::process::exit(super::output::EXIT_CLOSED_OUTPUT);
+                holdfast_allocator::exit(super::output::EXIT_CLOSED_OUTPUT);
             }
         }
         if KEPT.contains(&kind) {

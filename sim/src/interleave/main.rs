@@ -80,7 +80,7 @@ fn main() {
         Command::Sweep { mutant, .. } => mutant,
     };
     if let Err(error) = program::check_mutant(planted.as_deref()) {
-        std::process::exit(report_harness_error(&error));
+        holdfast_allocator::exit(report_harness_error(&error));
     }
     let code = match command {
         Command::Run { what, trace, log } => {
@@ -121,7 +121,7 @@ fn main() {
             }
         }
     };
-    std::process::exit(code);
+    holdfast_allocator::exit(code);
 }
 
 fn mutant_args(name: Option<String>) -> Vec<String> {

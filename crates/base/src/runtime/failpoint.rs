@@ -193,7 +193,7 @@ pub fn die_at(place: &str) {
     static ASKED: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();
     let asked = ASKED.get_or_init(|| std::env::var("HOLDFAST_TEST_DIE_AT").ok());
     if asked.as_deref() == Some(place) {
-        std::process::exit(99);
+        holdfast_allocator::exit(99);
     }
 }
 
