@@ -32,6 +32,21 @@ fn the_toy_server_passes_and_its_runs_are_equal() {
 }
 
 #[test]
+fn a_rotation_of_the_batch_key_explains_refusals_in_other_rounds() {
+    let folder = tempfile::tempdir().unwrap();
+    let scenario = r#"
+        name = "rotation"
+        about = "One round rotates the key of batch tokens while other rounds use theirs"
+        load = { clients = 0 }
+        objects = { clients = 4, pause_max = "30ms", kinds = ["batch-token", "upper-member"] }
+        step = [{ do = "wait", for = "2s" }]
+    "#;
+    std::fs::write(folder.path().join("rotation.toml"), scenario).unwrap();
+    let (code, out, err) = run_sim_in(folder.path(), &["sweep", "rotation.toml", "--seeds", "1..4"]);
+    assert_eq!(code, 0, "{out}{err}");
+}
+
+#[test]
 fn seeds_differ() {
     let digest = |seed| run_sim(&["run", "power-loss", "--seed", seed, "--stand-in"]).1;
     assert_ne!(digest("1").split("digest=").nth(1), digest("2").split("digest=").nth(1));

@@ -75,6 +75,11 @@ pub struct Cells<'a> {
 }
 
 impl Cells<'_> {
+    /// Returns [`ObjectCall::order`] of this call.
+    pub fn call_order(&self) -> (u64, u64) {
+        self.call.order
+    }
+
     /// Lets the server choose: the model runs with both results.
     pub fn branch_both_ways(&mut self) -> bool {
         self.chosen += 1;

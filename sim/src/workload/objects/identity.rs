@@ -105,6 +105,8 @@ pub(super) fn plan_upper_member(scene: &PlanParams) -> RequestPlan {
     const ENTITY_IN_STAFF: usize = 1;
     const STAFF_IN_TEAM: usize = 2;
     const DISABLED: usize = 3;
+    /// Start of the batch token's creation, in the order of all calls.
+    const BATCH_CREATED: usize = 4;
     let (name, is_on) = (&scene.name, scene.part.is_multiple_of(2));
     let guarded = format!("sys/policies/acl/{name}");
     let creation = r#"path "auth/token/create" { capabilities = ["update", "sudo"] }"#;
@@ -127,7 +129,7 @@ pub(super) fn plan_upper_member(scene: &PlanParams) -> RequestPlan {
         post(&team, json!({ "policies": [name], "member_entity_ids": ["<entity>"] })).sets_cell(ENTITY_IN_TEAM, 1),
         derive("child", "service", false),
         derive("orphan", "service", true),
-        derive("batch", "batch", true),
+        derive("batch", "batch", true).with_effect(|cells| cells.set(BATCH_CREATED, cells.call_order().0)),
     ];
     let set_member = |group: &str, field: &str, member: &str, cell: usize| {
         let members = if is_on { json!([member]) } else { json!([]) };
@@ -143,9 +145,13 @@ pub(super) fn plan_upper_member(scene: &PlanParams) -> RequestPlan {
         let by_staff = cells.has_value(ENTITY_IN_STAFF) && cells.has_value(STAFF_IN_TEAM);
         require((by_staff || cells.has_value(ENTITY_IN_TEAM)) && !cells.has_value(DISABLED), 403)
     });
-    let derived = get(format!("{name}/{guarded}"))
-        .with_token(["<child>", "<orphan>", "<batch>"][scene.part % 3])
-        .with_model(|cells| require(!cells.has_value(DISABLED), 403));
+    let (token, rotations) = (["<child>", "<orphan>", "<batch>"][scene.part % 3], scene.batch_key_rotations.clone());
+    let derived = get(format!("{name}/{guarded}")).with_token(token).with_model(move |cells| {
+        if token == "<batch>" && rotations.may_be_between(cells.get(BATCH_CREATED), cells.call_order().1) {
+            require(cells.branch_both_ways(), 403)?;
+        }
+        require(!cells.has_value(DISABLED), 403)
+    });
     let above = get(&guarded).with_token("<token>").with_model(|_| require(false, 403));
     RequestPlan { set_up, actions, probes: vec![access.clone(), access, above, derived], ..RequestPlan::default() }
 }

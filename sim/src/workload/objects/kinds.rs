@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::batch_key::BatchKeyRotations;
 use super::request::{Request, post};
 use super::{
     acme, authorities, connections, credentials, engines, expiry, identity, imported_keys, issuers, jobs, leases,
@@ -197,6 +198,7 @@ pub(super) struct PlanParams {
     pub part: usize,
     /// Whether a KMS unseals the cluster; `None` if that may change during the run.
     pub has_kms: Option<bool>,
+    pub batch_key_rotations: BatchKeyRotations,
     /// Wall clock of the clients, in seconds.
     pub now: i64,
 }

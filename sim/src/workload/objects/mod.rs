@@ -7,6 +7,7 @@
 mod acme;
 mod acme_client;
 mod authorities;
+mod batch_key;
 mod connections;
 mod credentials;
 mod engines;
@@ -50,6 +51,7 @@ use holdfast_base::runtime::Clock;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::batch_key::{BatchKeyRotations, ROTATION_PATH};
 use self::kinds::{LONG, ObjectKind, PlanParams, RequestPlan, namespace_name};
 use self::request::{CapturedValues, Protocol, Request};
 use super::throttle;
@@ -90,6 +92,7 @@ struct WorkloadInner {
     taken: Mutex<BTreeSet<(&'static str, usize)>>,
     /// Connections that no call uses now. Each new one costs a handshake.
     idle: Mutex<Vec<HttpClient>>,
+    batch_key_rotations: BatchKeyRotations,
     clock: Clock,
     /// Counts the starts and ends of calls, and gives the serial numbers.
     counter: AtomicU64,
@@ -134,6 +137,7 @@ impl ObjectWorkload {
             objects,
             taken,
             idle,
+            batch_key_rotations: BatchKeyRotations::default(),
             counter,
             stop,
         }))
@@ -213,6 +217,7 @@ impl WorkloadInner {
                 serial: 0,
                 part: 0,
                 has_kms: self.has_kms,
+                batch_key_rotations: self.batch_key_rotations.clone(),
                 now: 0,
             },
             captured_values: Mutex::default(),
@@ -349,6 +354,25 @@ impl WorkloadInner {
 
     /// Makes a call. Returns it with its completion, if it has one, or `None` if it can have had no effect.
     async fn call(&self, object: &Object, request: &Request, node: usize, within: Duration) -> Option<Vec<ObjectCall>> {
+        // The call takes this number as its start, before it first waits.
+        let rotation = (request.path == ROTATION_PATH).then(|| self.counter.load(Ordering::Relaxed));
+        if let Some(start) = rotation {
+            self.batch_key_rotations.begin(start);
+        }
+        let calls = self.call_node(object, request, node, within).await;
+        if let Some(start) = rotation {
+            self.batch_key_rotations.finish(start, calls.as_ref().map(|calls| calls[0].order.1));
+        }
+        calls
+    }
+
+    async fn call_node(
+        &self,
+        object: &Object,
+        request: &Request,
+        node: usize,
+        within: Duration,
+    ) -> Option<Vec<ObjectCall>> {
         let mut filled = request.fill_placeholders(&lock(&object.captured_values))?;
         let http = lock(&self.idle).pop().unwrap_or_else(|| self.cluster.new_client());
         // An ACME client signs the path.
@@ -460,6 +484,7 @@ pub(crate) fn planned_requests(names: &[&str]) -> BTreeSet<(String, String, Stri
                 serial: 2,
                 part,
                 has_kms: None,
+                batch_key_rotations: BatchKeyRotations::default(),
                 now: 0,
             });
             let requests = [plan.set_up, plan.actions, plan.probes, plan.clean_up].concat();

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::batch_key::ROTATION_PATH;
 use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{Request, delete, get, post};
 use crate::history::model::{Cells, require};
@@ -134,7 +135,7 @@ pub(super) fn plan_token_tree(scene: &PlanParams) -> RequestPlan {
 }
 
 /// Three batch tokens. One ends with its parent, even if the parent's id is used again, and one with its auth method.
-/// All batch tokens of the cluster end with their key, so no other kind of object can have any.
+/// All batch tokens of the cluster end with their key, so other kinds must ask [`PlanParams::batch_key_rotations`].
 pub(super) fn plan_batch_tokens(scene: &PlanParams) -> RequestPlan {
     const PARENT: usize = 0;
     const CHILD: usize = 1;
@@ -173,7 +174,7 @@ pub(super) fn plan_batch_tokens(scene: &PlanParams) -> RequestPlan {
         create_parent.clone(),
         create_parent,
         post("auth/token/revoke", json!({ "token": parent })).with_effect(end(&[PARENT, CHILD])),
-        post("sys/rotate/batch-token-key", json!({})).with_effect(end(&[CHILD, ORPHAN, LOGIN])),
+        post(ROTATION_PATH, json!({})).with_effect(end(&[CHILD, ORPHAN, LOGIN])),
         delete(format!("sys/{method}")).sets_cell(LOGIN, 0),
     ];
     let probe = |(token, cell)| {
