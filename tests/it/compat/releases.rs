@@ -41,8 +41,24 @@ fn data_of_all_engines_of_c26d4490_is_served_whole() {
 }
 
 #[test]
+fn data_of_all_engines_of_52cc872c_is_served_whole() {
+    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "52cc872c-all.tar.xz"]);
+}
+
+#[test]
+fn the_log_archive_of_52cc872c_is_restored() {
+    run("log-archive", &[env!("CARGO_BIN_EXE_holdfast"), "52cc872c-log-archive.txz"]);
+}
+
+#[test]
 fn the_log_archive_of_c26d4490_is_restored() {
     run("log-archive", &[env!("CARGO_BIN_EXE_holdfast"), "c26d4490-log-archive.txz"]);
+}
+
+#[test]
+fn two_sites_of_52cc872c_follow_and_switch() {
+    let _ports = Ports::reserve_fixed();
+    run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "52cc872c-sites.txz"]);
 }
 
 #[test]
@@ -82,6 +98,12 @@ fn nodes_of_c26d4490_and_a_primary_of_this_version_replicate() {
     replicate_to_old_secondary("c26d4490-sites.txz");
 }
 
+#[test]
+#[ignore = "needs the program of release 52cc872c: `ci/upgrade 52cc872c` builds it"]
+fn nodes_of_52cc872c_and_a_primary_of_this_version_replicate() {
+    replicate_to_old_secondary("52cc872c-sites.txz");
+}
+
 fn replicate_to_old_secondary(archive: &str) {
     needs!("curl", "jq", "xz");
     let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of the release");
@@ -99,8 +121,8 @@ fn a_snapshot_of_d7c4f37_is_restored_whole() {
 }
 
 #[test]
-fn every_path_field_command_and_flag_of_c26d4490_is_there() {
-    run("surface", &["check", env!("CARGO_BIN_EXE_holdfast"), "c26d4490-surface.json"]);
+fn every_path_field_command_and_flag_of_52cc872c_is_there() {
+    run("surface", &["check", env!("CARGO_BIN_EXE_holdfast"), "52cc872c-surface.json"]);
 }
 
 fn run(program: &str, arguments: &[&str]) {

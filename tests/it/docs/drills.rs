@@ -234,31 +234,35 @@ fn a_new_version_is_installed() {
 #[test]
 #[ignore = "needs the program of release 9ed32c6: `ci/upgrade` builds it"]
 fn nodes_of_9ed32c6_and_of_this_version_are_one_cluster() {
-    needs!("bao", "curl", "jq");
-    let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release 9ed32c6");
-    Staging::of_release(&old).drill("mixed-versions", "");
+    upgrade_old_program("");
 }
 
 #[test]
 #[ignore = "needs the program of release aafa7ad4: `ci/upgrade aafa7ad4` builds it"]
 fn nodes_of_aafa7ad4_and_of_this_version_are_one_cluster() {
-    needs!("bao", "curl", "jq");
-    let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release aafa7ad4");
-    Staging::of_release(&old).drill("mixed-versions", "3");
+    upgrade_old_program("3");
 }
 
 #[test]
 #[ignore = "needs the program of release 0b31eeeb: `ci/upgrade 0b31eeeb` builds it"]
 fn nodes_of_0b31eeeb_and_of_this_version_are_one_cluster() {
-    needs!("bao", "curl", "jq");
-    let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release 0b31eeeb");
-    Staging::of_release(&old).drill("mixed-versions", "4");
+    upgrade_old_program("4");
 }
 
 #[test]
 #[ignore = "needs the program of release c26d4490: `ci/upgrade c26d4490` builds it"]
 fn nodes_of_c26d4490_and_of_this_version_are_one_cluster() {
+    upgrade_old_program("5");
+}
+
+#[test]
+#[ignore = "needs the program of release 52cc872c: `ci/upgrade 52cc872c` builds it"]
+fn nodes_of_52cc872c_and_of_this_version_are_one_cluster() {
+    upgrade_old_program("6");
+}
+
+fn upgrade_old_program(cluster_version: &str) {
     needs!("bao", "curl", "jq");
-    let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release c26d4490");
-    Staging::of_release(&old).drill("mixed-versions", "5");
+    let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of the release");
+    Staging::of_release(&old).drill("mixed-versions", cluster_version);
 }
