@@ -32,7 +32,8 @@ pub const FIRST: u32 = 1;
 /// | 4 | the kinds and fields of records that release aafa7ad4 does not know; groups of batches |
 /// | 5 | the records, fields and messages that release 0b31eeeb does not know |
 /// | 6 | the records, fields and messages that release c26d4490 does not know |
-pub const KNOWN: u32 = 6;
+/// | 7 | the records, fields and messages that release 52cc872c does not know |
+pub const KNOWN: u32 = 7;
 
 /// The first version in which several batches can share a log entry.
 pub(crate) const GROUPS: u32 = 4;

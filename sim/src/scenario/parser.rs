@@ -129,9 +129,9 @@ impl Parser<'_> {
             return Err(self.error(factor, "performance_multiplier", "expected 1 to 10"));
         }
         if let Some(version) =
-            raw.old_version.as_ref().filter(|it| !raw.old_release || ![1, 3, 4, 5].contains(it.get_ref()))
+            raw.old_version.as_ref().filter(|it| !raw.old_release || ![1, 3, 4, 5, 6].contains(it.get_ref()))
         {
-            return Err(self.error(version, "old_version", "expected 1, 3, 4 or 5, and `old_release = true`"));
+            return Err(self.error(version, "old_version", "expected 1, 3, 4, 5 or 6, and `old_release = true`"));
         }
         if let Some(expected) = &raw.self_init {
             let can_found = raw.bare && !raw.old_release && kms.is_some_and(SealConfig::is_auto);

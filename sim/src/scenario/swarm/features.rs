@@ -61,7 +61,7 @@ impl Features {
             sites,
             seal: if has_kms { draw.choose(&["first", "first", "both"]) } else { "shares" },
             self_init,
-            old_version: (!self_init && draw.one_in(6)).then(|| draw.choose(&[3, 4, 5, 5])),
+            old_version: (!self_init && draw.one_in(6)).then(|| draw.choose(&[3, 4, 5, 6])),
             audit: if !is_free && draw.one_in(3) { draw.choose(AUDIT_DEVICES) } else { &[] },
             schedule: draw.chance_percent(40).then(|| draw.choose(&["schedule-snapshots", "schedule-uploads"])),
             snapshot: matches!(data_loss, Some(DataLoss::Restore | DataLoss::Rebuild))
