@@ -1,4 +1,4 @@
-"""`assemble.py PROGRAM FOLDER` writes the book's source: the repository's pages, the references and the contents.
+"""`assemble.py PROGRAM FOLDER` writes the book's source: the repository's pages, the generated pages and the contents.
 
 The script with the index terms goes beside FOLDER, where book.toml is.
 """
@@ -12,9 +12,13 @@ from pathlib import Path
 import api_reference
 import command_reference
 import index_terms
+import known_faults
 
 ROOT = Path(__file__).resolve().parents[2]
 SUMMARY = ROOT / "docs/SUMMARY.md"
+# Pages link to this file, so that their links also work in the repository. In the book they lead to its generated page.
+FAULTS = ROOT / "docs/security/known-faults.toml"
+FAULTS_PAGE = FAULTS.with_suffix(".md")
 IMAGES = (".png", ".svg")
 LINK = re.compile(r"\[([^\[\]]*)\]\(([^()\s:#]+)(#[^()\s]*)?\)")
 # Code blocks and links match too, so that nothing inside them is taken for a mention.
@@ -28,6 +32,8 @@ def adapt_links(page: Path, pages: set[Path]) -> str:
         target = (page.parent / link[2]).resolve()
         if target == SUMMARY:
             return f"[{link[1]}]({os.path.relpath(ROOT / 'toc.html', page.parent)})"
+        if target == FAULTS:
+            return f"[{link[1]}]({os.path.relpath(FAULTS_PAGE, page.parent)}{link[3] or ''})"
         is_source = target.exists() and target not in pages and target.suffix not in IMAGES
         return link[1] if is_source else link[0]
 
@@ -73,7 +79,8 @@ def main(program: str, source: Path) -> None:
     if problems:
         sys.exit("\n".join(sorted(problems)))
 
-    for page in listed:
+    write(source / FAULTS_PAGE.relative_to(ROOT), known_faults.page(FAULTS))
+    for page in listed - {FAULTS}:
         write(source / page.relative_to(ROOT), adapt_links(page, pages))
     api = write_chapter(source, "reference/api", api_reference.INTRODUCTION, api_reference.pages(program))
     commands = write_chapter(source, "reference/commands", command_reference.introduction(program), command_reference.pages(program))
@@ -81,7 +88,7 @@ def main(program: str, source: Path) -> None:
     for image in (image for suffix in IMAGES for image in ROOT.glob(f"docs/**/*{suffix}")):
         shutil.copy(image, source / image.relative_to(ROOT))
     summary = summary.replace("<!-- ci/book: references -->", f"{commands}\n{api}").replace("<!-- ci/book: decisions -->", adr)
-    write(source / "SUMMARY.md", summary)
+    write(source / "SUMMARY.md", summary.replace(FAULTS.name, FAULTS_PAGE.name))
     write(source.parent / "index-terms.js", index_terms.script(source))
 
 

@@ -1,7 +1,7 @@
 // Ranks the sections of mdBook's search index by BM25. mdBook's own search splits words only at spaces and hyphens, so it misses
 // the parts of paths, field names and pasted errors. It also ignores word order.
 (() => {
-    const BACKGROUND = /^(reference\/|docs\/(architecture|library|performance|protocol|simulation(-reference)?)\.)/;
+    const BACKGROUND = /^(reference\/|docs\/(architecture|library|performance|protocol|security\/known-faults|simulation(-reference)?)\.)/;
     const RELEASE_NOTES = /upgrade\.html#(to-cluster-version|.*-in-\d+$)/;
     // What clients print around every error, and what people add to every question.
     const BOILERPLATE = /error making api request|url: \w+ \S+|code:( [45]00)?|errors:|\d+ errors? occurred|(not|n't) work(ing)?\b/gi;

@@ -1,0 +1,74 @@
+"""The page of known faults, from their list in a TOML file."""
+
+import re
+import sys
+import tomllib
+from pathlib import Path
+
+from markup import table
+
+KEYS = ("feature", "input", "effect", "gravity", "workaround")
+GRAVITIES = {
+    "grave": "The fault loses acknowledged data or a backup, lets a caller in, stops the cluster for everybody, "
+    "or calls such a state healthy.",
+    "serious": "The fault breaks a feature or an application until an operator repairs it.",
+    "medium": "The fault gives a wrong result or refuses a valid request, and the harm is limited.",
+    "small": "The fault costs a retry, an extra step or some resources, or a message misleads.",
+}
+INTRODUCTION = """# Known faults
+<!-- index: known issues, known bugs, open defects, errata, workarounds -->
+
+This page lists faults that remain in this version. Its source is `docs/security/known-faults.toml`.
+A gravity rates the harm of a fault, not its likelihood. The gravities are model-labelled. Most workarounds have no test."""
+
+
+def entry_problems(entry: dict[str, object]) -> list[str]:
+    problems = [f"missing key {key!r}" for key in KEYS if key not in entry]
+    for key, value in entry.items():
+        if key not in KEYS:
+            problems.append(f"unknown key {key!r}; use {', '.join(KEYS)}")
+        elif not isinstance(value, str) or not value.strip():
+            problems.append(f"{key!r} must be a text that is not blank")
+        elif key == "gravity" and value not in GRAVITIES:
+            problems.append(f"unknown gravity {value!r}; use one of {', '.join(GRAVITIES)}")
+    return problems
+
+
+def read_faults(path: Path) -> list[dict[str, str]]:
+    """Returns the entries, or exits with all their problems."""
+    try:
+        document = tomllib.loads(path.read_text(encoding="utf-8"))
+    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+        sys.exit(f"{path}: {error}")
+    faults = document.pop("fault", [])
+    if not isinstance(faults, list) or not all(isinstance(entry, dict) for entry in faults):
+        sys.exit(f"{path}: each entry must begin with [[fault]]")
+    problems = [f"{path}: unknown key {key!r}; each entry must begin with [[fault]]" for key in document]
+    for number, entry in enumerate(faults, start=1):
+        problems += [f"{path}: fault {number} ({entry.get('feature', 'no feature')}): {problem}" for problem in entry_problems(entry)]
+    if problems:
+        sys.exit("\n".join(problems))
+    return faults
+
+
+def literal(text: str) -> str:
+    """Returns one line of Markdown in which pairs of backticks mark code.
+
+    Unlike `markup.escape`, it also keeps entities, tildes, a heading's braces and the text after a stray backtick.
+    """
+    encoded = re.sub(r"[^A-Za-z0-9 ,.`]", lambda character: f"&#{ord(character[0])};", " ".join(text.split()))
+    return re.sub(r"`([^`]+)`", r"<code>\1</code>", encoded).replace("`", "&#96;")
+
+
+def page(path: Path) -> str:
+    faults = read_faults(path)
+    groups = {gravity: [fault for fault in faults if fault["gravity"] == gravity] for gravity in GRAVITIES}
+    rows = [[gravity, GRAVITIES[gravity], str(len(group))] for gravity, group in groups.items()]
+    blocks = [INTRODUCTION, table(["gravity", "meaning", "faults"], rows)]
+    for gravity, group in groups.items():
+        if group:
+            blocks.append(f"## {gravity.capitalize()} faults")
+        for fault in group:
+            blocks.append(f"### {literal(fault['feature'])}")
+            blocks.append("\n".join(f"- **{key.capitalize()}:** {literal(fault[key])}" for key in KEYS if key != "feature"))
+    return "\n\n".join(blocks) + "\n"
