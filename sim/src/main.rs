@@ -23,7 +23,7 @@ use holdfast_sim::scenario::steps::{StepKind, all_kinds};
 use holdfast_sim::scenario::swarm::SWARM;
 use holdfast_sim::scenario::{self, ScenarioError};
 use holdfast_sim::script::{self, Case};
-use holdfast_sim::search::{self, SearchConfig};
+use holdfast_sim::search::{self, Budget, SearchConfig};
 use holdfast_sim::soak::{self, SoakConfig};
 use holdfast_sim::sweep::{MarkCoverage, Shard, SweepConfig, determinism};
 use holdfast_sim::{draft, eprintln, print, println, program, run, sweep};
@@ -224,6 +224,9 @@ struct SearchArguments {
     /// Start no further case after this processor time: 30s, 10m, 8h
     #[arg(long = "for", value_name = "TIME", default_value = "5m")]
     budget: String,
+    /// Run each script once, and then this number of cases. Unlike a time, it chooses the same cases on each machine
+    #[arg(long, value_name = "N", conflicts_with_all = ["budget", "all"])]
+    cases: Option<u32>,
     /// Run all cases, however long they take
     #[arg(long, conflicts_with = "budget")]
     all: bool,
@@ -384,10 +387,15 @@ fn run_script_case(what: &RunArgs, trace: Option<&str>, log: Option<LevelFilter>
 }
 
 fn run_search(arguments: SearchArguments) -> Result<i32, String> {
-    let SearchArguments { prefixes, budget, all, list, seed, keep_going, jobs, into, mutant } = arguments;
+    let SearchArguments { prefixes, budget, cases, all, list, seed, keep_going, jobs, into, mutant } = arguments;
+    let budget = match cases {
+        _ if all || list => None,
+        Some(count) => Some(Budget::Cases(count)),
+        None => Some(Budget::ProcessorTime(parse_search_time(&budget)?)),
+    };
     search::search(&SearchConfig {
         prefixes,
-        budget: (!all && !list).then(|| parse_search_time(&budget)).transpose()?,
+        budget,
         seed,
         jobs,
         keeps_going: keep_going,

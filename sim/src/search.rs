@@ -1,5 +1,5 @@
 //! The search for bugs that no scenario was written for: the cases of all scripts, and all combinations of lag, procedure
-//! and setting. With a budget, each group of cases gets a share of the processor time.
+//! and setting. With a budget, each group of cases gets a share of it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,8 +17,8 @@ use crate::script::{self, Note, Priority};
 pub struct SearchConfig {
     /// Beginnings of the names of the cases to run; empty for all.
     pub prefixes: Vec<String>,
-    /// Processor time after which no further case begins; `None` runs all cases.
-    pub budget: Option<Duration>,
+    /// `None` runs all cases.
+    pub budget: Option<Budget>,
     /// Decides the order of the cases, and is the seed of each.
     pub seed: u64,
     pub jobs: usize,
@@ -31,6 +31,36 @@ pub struct SearchConfig {
     /// The place for the folders of failures.
     pub failures: PathBuf,
 }
+
+/// The limit after which no further case begins.
+#[derive(Clone, Copy)]
+pub enum Budget {
+    ProcessorTime(Duration),
+    /// The number of cases after the plain runs of the scripts. They are the same on each machine.
+    Cases(u32),
+}
+
+impl Budget {
+    fn total(self) -> f64 {
+        match self {
+            Budget::ProcessorTime(time) => time.as_secs_f64(),
+            Budget::Cases(count) => count.into(),
+        }
+    }
+
+    fn used_by(self, group: &Group) -> f64 {
+        match self {
+            Budget::ProcessorTime(_) => group.cost.as_secs_f64(),
+            Budget::Cases(_) if group.name == PLAIN_RUNS => 0.0,
+            Budget::Cases(_) => group.runs as f64,
+        }
+    }
+}
+
+const UNLIMITED: Budget = Budget::ProcessorTime(Duration::MAX);
+
+/// The name of the group with the plain run of each script.
+const PLAIN_RUNS: &str = "scripts";
 
 /// A search that goes on keeps the folders of this number of failures.
 const FOLDERS_MAX: usize = 5;
@@ -45,6 +75,7 @@ struct Group {
     share: u32,
     /// The cases that have not begun, the next one last.
     waiting: Vec<String>,
+    /// The number of cases that have begun.
     runs: usize,
     cost: Duration,
 }
@@ -68,8 +99,8 @@ pub fn search(config: &SearchConfig) -> Result<i32, String> {
     };
     let needed: Vec<String> = plain_cases.iter().filter(is_needed).cloned().collect();
     let has_all_scripts = needed.len() == plain_cases.len();
-    search.add_group("scripts", 100, needed);
-    search.run_groups(None);
+    search.add_group(PLAIN_RUNS, 100, needed);
+    search.run_groups(UNLIMITED);
     let notes = std::mem::take(&mut search.progress().notes);
     let is_failure_free = search.progress().failures.is_empty();
     if has_all_scripts && is_failure_free && config.extra_args.is_empty() {
@@ -90,7 +121,7 @@ pub fn search(config: &SearchConfig) -> Result<i32, String> {
         names.sort();
         names.iter().for_each(|name| println!("{name}"));
     } else {
-        search.run_groups(config.budget);
+        search.run_groups(config.budget.unwrap_or(UNLIMITED));
     }
     Ok(search.summarise())
 }
@@ -152,7 +183,7 @@ impl Search<'_> {
         self.progress().groups.push(Group { name, share, waiting, runs: 0, cost: Duration::ZERO });
     }
 
-    fn run_groups(&self, budget: Option<Duration>) {
+    fn run_groups(&self, budget: Budget) {
         std::thread::scope(|scope| {
             for _ in 0..self.config.jobs {
                 scope.spawn(|| {
@@ -166,20 +197,21 @@ impl Search<'_> {
     }
 
     /// Returns the next case of the group that has used the least of its share.
-    fn next_case(&self, budget: Option<Duration>) -> Option<(usize, String)> {
+    fn next_case(&self, budget: Budget) -> Option<(usize, String)> {
         let mut progress = self.progress();
-        let cost: Duration = progress.groups.iter().map(|group| group.cost).sum();
-        if budget.is_some_and(|budget| cost >= budget) || !progress.failures.is_empty() && !self.config.keeps_going {
+        let used: f64 = progress.groups.iter().map(|group| budget.used_by(group)).sum();
+        if used >= budget.total() || !progress.failures.is_empty() && !self.config.keeps_going {
             return None;
         }
         let open = progress.groups.iter_mut().enumerate().filter(|(_, group)| !group.waiting.is_empty());
-        let (index, group) = open.min_by_key(|(_, group)| group.cost / group.share)?;
+        let used_share = |group: &Group| budget.used_by(group) / f64::from(group.share);
+        let (index, group) = open.min_by(|(_, a), (_, b)| used_share(a).total_cmp(&used_share(b)))?;
+        group.runs += 1;
         Some((index, group.waiting.pop()?))
     }
 
     fn add_result(&self, group: usize, case: &FailureCase, result: &RunResult) {
         let mut progress = self.progress();
-        progress.groups[group].runs += 1;
         progress.groups[group].cost += result.cost;
         progress.notes.extend(result.notes.iter().filter_map(|note| serde_json::from_str(note).ok()));
         if result.code == 0 {
