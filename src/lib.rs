@@ -9,7 +9,7 @@
 //! `docs/library.md` is the guide.
 //!
 //! <!-- For contributors:
-//! A module may use the modules in its own row and in the rows below, but none above. `tests/it/tidy.rs` checks this
+//! A module may use the modules in its own row and in the rows below, but none above. `tests/tidy/` checks this
 //! table against the code. `docs/architecture.md` shows the crates below this one.
 //!
 //! | module | what it is |

@@ -21,7 +21,6 @@
 //! | `replication` | disaster recovery with a second site |
 //! | `seal` | unseal shares, rekeys and auto-unseal |
 //! | `security` | classes of vulnerabilities that similar servers had |
-//! | `tidy` | house rules that the compiler does not check |
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the test runner captures the output")]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -45,7 +44,6 @@ mod namespaces;
 mod replication;
 mod seal;
 mod security;
-mod tidy;
 
 /// `api::rows::costs` reads the counts.
 #[global_allocator]

@@ -1,6 +1,6 @@
 //! The runtime, formats of records, metrics, the log, limits and the error of requests.
 //!
-//! A module may use the modules in its own row and in the rows below, but none above. `tests/it/tidy.rs` checks this
+//! A module may use the modules in its own row and in the rows below, but none above. `tests/tidy/` checks this
 //! table against the code.
 //!
 //! | module | what it is |

@@ -1,6 +1,6 @@
 //! A node with its seal and its role, mounts, leases, identity, audit devices and replication between sites.
 //!
-//! A module may use the modules in its own row and in the rows below, but none above. `tests/it/tidy.rs` checks this
+//! A module may use the modules in its own row and in the rows below, but none above. `tests/tidy/` checks this
 //! table against the code.
 //!
 //! | module | what it is |

@@ -201,7 +201,9 @@ impl Drop for Moto {
 
 #[test]
 fn a_real_bucket_keeps_the_contract() {
-    let mut command = Command::new("moto_server");
+    let usual = || std::env::home_dir().unwrap_or_default().join(".cache/holdfast/venv");
+    let venv = std::env::var_os("HOLDFAST_VENV").map_or_else(usual, Into::into);
+    let mut command = Command::new(venv.join("bin/moto_server"));
     command.args(["-H", "127.0.0.1", "-p", "0"]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("AWS_EC2_METADATA_DISABLED", "true");
     let Ok(mut moto) = command.spawn().map(Moto) else {

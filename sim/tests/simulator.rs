@@ -366,21 +366,15 @@ fn the_timeline_shows_sealed_nodes_and_the_time_of_an_exit() {
 }
 
 #[test]
-fn only_sources_and_scenarios_change_the_turn_of_ci() {
+fn a_number_of_cases_does_not_depend_on_the_number_of_processes() {
     let folder = tempfile::tempdir().unwrap();
-    let script = r#"git init -q; mkdir -p "$(dirname "$1")"; touch "$1"; git add .
-        git -c user.name=test -c user.email=test@localhost commit -qm change; . "$0"; echo "$turn""#;
-    let turn_after = |file: &str| {
-        let mut bash = Command::new("bash");
-        // Variables such as GIT_DIR would lead git to another repository.
-        bash.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).current_dir(folder.path());
-        let steps = concat!(env!("CARGO_MANIFEST_DIR"), "/../ci/lib/steps");
-        let output = bash.args(["-euc", script, steps, file]).output().unwrap();
-        String::from_utf8(output.stdout).unwrap().trim().parse::<u32>().unwrap()
-    };
-    let turns = ["src/a.rs", "docs/a.md", "crates/README.md", "crates/a.rs", "scenarios/a.toml"].map(turn_after);
-    let changes: Vec<bool> = turns.windows(2).map(|pair| pair[0] != pair[1]).collect();
-    assert_eq!(changes, [false, false, true, true]);
+    let counts = ["--jobs=1", "--jobs=3"].map(|jobs| {
+        let (code, out, err) = run_sim_in(folder.path(), &["search", "script+recovery+", "--cases=7", jobs]);
+        // The plain run of the script comes on top.
+        assert!(code == 0 && err.contains("summary: 0 of 8 cases failed"), "{out}{err}");
+        Vec::from_iter(err.lines().filter_map(|line| Some(line.split_once(" cases")?.0.to_string())))
+    });
+    assert_eq!(counts[0], counts[1]);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! House rules that the compiler does not check.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "it reads the sources")]
 
 mod border;
+mod scripts;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -186,7 +188,7 @@ fn rules_name_paths_that_exist() {
     assert!(lost.is_empty(), "{lost:?} do not exist");
 }
 
-/// Otherwise `cargo test -p CRATE` would give a dependency other features than the workspace does, and compile it again.
+/// Otherwise `cargo unit -p CRATE` would give a dependency other features than the workspace does, and compile it again.
 #[test]
 fn test_dependencies_have_all_features_of_the_workspace() {
     let read = |folder: &Path| -> toml::Value {
@@ -432,5 +434,5 @@ fn crate_folders() -> Vec<PathBuf> {
 }
 
 fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the repository").into()
 }
