@@ -218,10 +218,11 @@ async fn check_user(
             found => found?,
         };
         user = found.pop().filter(|_| found.is_empty());
-        if user.is_none() && config.has_restrictive_filter() {
+        // A bind by principal name succeeds in the whole domain, so only the search shows that the user is below `userdn`.
+        if user.is_none() && (config.has_restrictive_filter() || !config.upndomain.is_empty()) {
             tracing::warn!(
                 "login refused: the LDAP directory accepts the password, but a search by this user with userfilter does \
-                 not find the user. If users may not search, configure a binddn"
+                 not find exactly one entry below userdn. If users may not search, configure a binddn"
             );
             return Ok(UserLookup::default());
         }

@@ -190,6 +190,28 @@ async fn the_user_filter_keeps_people_out_in_each_configuration() {
     }
 }
 
+/// The directory accepts the password of each user of the domain, also outside of `userdn`.
+#[tokio::test]
+async fn a_principal_needs_exactly_one_entry_below_userdn() {
+    let (success, no_such_object, insufficient_rights, busy) = (0, 32, 50, 51);
+    let searches = [(1, success), (0, success), (2, success), (0, no_such_object), (0, insufficient_rights), (0, busy)];
+    for (entries, code) in searches {
+        let runtime = runtime_with_directory(move |asked| match asked.tag {
+            BIND => vec![encode_result(asked, success)],
+            _ => [vec![encode_entry("cn=ann,ou=people", "cn", "ann"); entries], vec![encode_result(asked, code)]]
+                .concat(),
+        });
+        for settings in [json!({}), json!({"discoverdn": true}), json!({"binddn": "cn=vault", "bindpass": "own"})] {
+            let mut mount = TestMount::new(Ldap);
+            let config = json!({"url": "ldap://directory.test", "userdn": "ou=people", "upndomain": "shop.test"});
+            mount.update("config", config).unwrap();
+            mount.update("config", settings.clone()).unwrap();
+            let is_admitted = log_in(&mut mount, &runtime).await.is_ok();
+            assert_eq!(is_admitted, entries == 1, "{entries} entries, code {code}, {settings}");
+        }
+    }
+}
+
 /// A directory may have two people with the same name in different folders.
 #[tokio::test]
 async fn a_login_without_binddn_belongs_to_the_entry_with_the_password() {
