@@ -65,7 +65,11 @@ impl StaffMount<'_> {
     }
 
     fn log_in(&self, name: &str) -> HttpResponse {
-        let claims = json!({ "sub": name, "aud": "a", "groups": ["contractors"], "iat": 1, "exp": 4_000_000_000_u64 });
+        self.log_in_with_groups(name, &["contractors"])
+    }
+
+    fn log_in_with_groups(&self, name: &str, groups: &[&str]) -> HttpResponse {
+        let claims = json!({ "sub": name, "aud": "a", "groups": groups, "iat": 1, "exp": 4_000_000_000_u64 });
         self.send("POST", "auth/staff/login", &json!({ "role": "r", "jwt": self.issuer.sign(&claims) }).to_string())
     }
 
@@ -89,6 +93,36 @@ fn a_restricted_alias_gets_no_twin() {
 }
 
 #[test]
+fn a_new_mount_matches_groups_as_vault_does() {
+    for server in [DevServer::vault(), Some(DevServer::holdfast())].into_iter().flatten() {
+        let staff = StaffMount { port: server.port, root: "root", issuer: &Issuer::start() };
+        staff.create();
+        assert_eq!(staff.log_in("Ann").ok()["auth"]["identity_policies"], json!(["outsider"]));
+        let group = server.get("identity/group/name/Contractors").ok()["data"]["id"].take();
+        let methods = server.get("identity/mfa/login-enforcement/staff").ok()["data"]["mfa_method_ids"].take();
+        let enforcement = json!({ "mfa_method_ids": methods, "identity_group_ids": [group] });
+        staff.write("identity/mfa/login-enforcement/contractors", enforcement);
+        assert!(staff.log_in("Ann").ok()["auth"]["mfa_requirement"].is_object());
+    }
+}
+
+/// The mounts of earlier releases have this setting.
+#[test]
+fn an_exact_mount_refuses_a_group_that_has_only_a_twin() {
+    let server = DevServer::holdfast();
+    let staff = StaffMount { port: server.port, root: "root", issuer: &Issuer::start() };
+    staff.create();
+    staff.write(MATCHING, json!({ "mount_accessor": staff.accessor(), "ignore_case": false }));
+    let refused = staff.log_in("Ann");
+    assert!(refused.status == 403 && refused.text().contains("only in case"), "{}", refused.status_and_body());
+    for groups in [&["Contractors", "unknown"], &["contractors", "Contractors"]] {
+        assert_eq!(staff.log_in_with_groups("Ann", groups).ok()["auth"]["identity_policies"], json!(["outsider"]));
+    }
+    staff.write("identity/group-alias", json!({ "name": "contractors", "mount_accessor": staff.accessor() }));
+    assert!(!staff.log_in("Ann").ok().to_string().contains("outsider"));
+}
+
+#[test]
 fn twins_keep_their_owners_and_are_reported() {
     let server = DevServer::holdfast();
     let staff = StaffMount { port: server.port, root: "root", issuer: &Issuer::start() };
@@ -101,7 +135,9 @@ fn twins_keep_their_owners_and_are_reported() {
     assert_eq!(staff.log_in("ANN").status, 403);
     owners.sort();
     let report = server.get(&format!("{MATCHING}?mount_accessor={accessor}")).ok();
-    assert_eq!(report["data"], json!({ "ignore_case": true, "entity_twins": [owners], "group_twins": [] }));
+    let expected =
+        json!({ "ignore_case": true, "ignore_group_case": true, "entity_twins": [owners], "group_twins": [] });
+    assert_eq!(report["data"], expected);
 
     set(false);
     staff.write("identity/group-alias", json!({ "name": "CONTRACTORS", "mount_accessor": accessor }));

@@ -63,9 +63,9 @@ pub(crate) async fn begin_transfer(core: &Core, txn: &mut BarrierTxn, source: &M
     txn.put_record(mark_key(&source.uuid), &mark);
     if source.class == MountClass::Auth {
         // This setting of the mount is stored with the identities of its namespace.
-        let ignores_case =
-            twins::ignores_case(&mut txn.enter(NamespaceId::new(source_namespace)), &source.accessor).await?;
-        twins::set_ignores_case(&mut *txn.enter(NamespaceId::new(target_namespace)), &target.accessor, ignores_case);
+        let rule = twins::case_rule(&mut txn.enter(NamespaceId::new(source_namespace)), &source.accessor).await?;
+        twins::delete_case_rule(&mut txn.enter(NamespaceId::new(source_namespace)), &source.accessor);
+        twins::set_case_rule(&mut *txn.enter(NamespaceId::new(target_namespace)), &target.accessor, rule);
     }
     Mount { disabling: true, ..source.clone() }.store(&mut txn.enter(NamespaceId::new(source_namespace)))?;
     target.with_moving(true).store(&mut txn.enter(NamespaceId::new(target_namespace)))

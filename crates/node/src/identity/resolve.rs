@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::identity::cache::EntityCache;
+use crate::identity::twins::{self, CaseRule};
 use crate::identity::{Alias, Entity, Group, store, template};
 use crate::mounts::table::Mount;
 use crate::state::UnsealedKeys;
@@ -171,15 +172,7 @@ impl EntityCache {
         if named.len() > limits::GROUPS_OF_A_LOGIN {
             return Err(too_many_groups(limits::GROUPS_OF_A_LOGIN));
         }
-        for name in named {
-            let found = store::groups_by_alias(txn, accessor, name).await?;
-            // All of them could grant too much, and none could lift a `deny`.
-            if found.len() > 1 {
-                let reason = format!("permission denied: several group aliases differ from {name:?} only in case");
-                return Err(Error::Forbidden(reason));
-            }
-            groups.extend(found.into_iter().filter(|group| group.external).map(|group| group.id));
-        }
+        groups.extend(external_groups(txn, accessor, named).await?);
         groups.sort();
         groups.dedup();
         Ok(groups)
@@ -255,4 +248,31 @@ impl EntityCache {
         }
         Ok(groups)
     }
+}
+
+/// Returns the ids of the groups that a login names. A doubtful name refuses the login: with its group, the login could get
+/// too much, and without it, the login could escape a `deny` or a second factor.
+async fn external_groups(txn: &mut BarrierTxn, accessor: &str, names: &[String]) -> Result<BTreeSet<String>> {
+    let refusal = |reason: String| Err(Error::Forbidden(format!("permission denied: {reason}")));
+    let (mut ids, mut unmatched) = (BTreeSet::new(), Vec::new());
+    for name in names {
+        match store::group_by_exact_alias(txn, accessor, name).await? {
+            Some(group) => ids.extend(group.external.then_some(group.id)),
+            None => unmatched.push(name),
+        }
+    }
+    for name in unmatched {
+        let mut owners = twins::groups(txn, accessor, name).await?;
+        if owners.len() > 1 {
+            return refusal(format!("several group aliases differ from {name:?} only in case"));
+        }
+        let Some(group) = owners.pop().filter(|group| group.external && !ids.contains(&group.id)) else { continue };
+        if twins::case_rule(txn, accessor).await? == CaseRule::Exact {
+            return refusal(format!(
+                "a group alias differs from {name:?} only in case: an operator must rename it, or create this alias too"
+            ));
+        }
+        ids.insert(group.id);
+    }
+    Ok(ids)
 }

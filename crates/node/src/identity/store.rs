@@ -190,21 +190,20 @@ pub async fn group_by_name(txn: &mut BarrierTxn, name: &str) -> Result<Option<Gr
 
 /// Does the same as [`entity_by_alias`], for a group.
 pub async fn group_by_alias(txn: &mut BarrierTxn, accessor: &str, name: &str) -> Result<Option<Group>, BarrierError> {
-    let mut groups = groups_by_alias(txn, accessor, name).await?;
+    let exact = group_by_exact_alias(txn, accessor, name).await?;
+    if exact.is_some() || !twins::ignores_case(txn, accessor).await? {
+        return Ok(exact);
+    }
+    let mut groups = twins::groups(txn, accessor, name).await?;
     Ok(groups.pop().filter(|_| groups.is_empty()))
 }
 
-/// Returns the group with this alias. At a mount that ignores case, returns otherwise the owners of all its twins.
-pub(super) async fn groups_by_alias(
+pub(super) async fn group_by_exact_alias(
     txn: &mut BarrierTxn,
     accessor: &str,
     name: &str,
-) -> Result<Vec<Group>, BarrierError> {
-    let exact: Option<Group> = read_via_index(txn, alias_key(Kind::GroupAlias, accessor, name), group_key).await?;
-    match exact.is_none() && twins::ignores_case(txn, accessor).await? {
-        true => twins::groups(txn, accessor, name).await,
-        false => Ok(exact.into_iter().collect()),
-    }
+) -> Result<Option<Group>, BarrierError> {
+    read_via_index(txn, alias_key(Kind::GroupAlias, accessor, name), group_key).await
 }
 
 /// Returns the group that has the alias with this id.

@@ -1,5 +1,5 @@
 //! Twins: aliases of one mount whose names differ only in case. Vault and OpenBao treat them as one name, so a mount
-//! that was moved from there ignores case unless an alias matches exactly.
+//! that was moved from there ignores case unless an alias matches exactly. A new mount does so for groups.
 //!
 //! The index has one key for each alias: `~`, a hash of the accessor, a hash of the name in lower case, and the id of the
 //! owner. Nodes before cluster version 5 do not maintain it, so readers check each entry against its owner.
@@ -7,6 +7,7 @@
 use bytes::Bytes;
 
 use super::{Alias, Entity, Group, alias, store};
+use crate::mounts::table::Mount;
 use crate::record_writer::RecordWriter;
 use holdfast_backend::token::id::Salt;
 use holdfast_base::records::codec;
@@ -25,19 +26,58 @@ const REPORT_PAGE: usize = 1000;
 /// Under `Kind::EntityAlias`: the key at which [`index_old_aliases`] continues; empty when it has finished.
 const CURSOR: &[u8] = b"!twin-cursor";
 
-/// Returns whether a mount that can have twins was set to ignore case.
+/// The first cluster version whose nodes all know [`CaseRule::IgnoredForGroups`].
+const GROUP_RULE_SINCE: u32 = 7;
+
+/// Decides whether a name without an exact alias finds a twin. The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CaseRule {
+    Exact = 0,
+    Ignored = 1,
+    /// Two subjects that differ only in case may be two people, so they keep two entities.
+    IgnoredForGroups = 2,
+}
+
+/// Returns the rule of a mount. A mount that cannot have twins has the rule `Exact`, for its normalized names.
 ///
 /// # Errors
 /// If the store or the barrier fails, or a record is invalid. This applies to all functions below.
+pub async fn case_rule(txn: &mut BarrierTxn, accessor: &str) -> Result<CaseRule, BarrierError> {
+    if !alias::can_have_twins(accessor) {
+        return Ok(CaseRule::Exact);
+    }
+    let stored = txn.get(&setting_key(accessor)).await?;
+    let is_stored = |rule: &CaseRule| stored.as_ref().is_some_and(|stored| stored[..] == [*rule as u8]);
+    Ok([CaseRule::Ignored, CaseRule::IgnoredForGroups].into_iter().find(is_stored).unwrap_or(CaseRule::Exact))
+}
+
+pub fn set_case_rule(txn: &mut impl RecordWriter, accessor: &str, rule: CaseRule) {
+    if alias::can_have_twins(accessor) {
+        txn.require_cluster_version(INDEX_SINCE);
+        txn.put(setting_key(accessor), &[rule as u8]);
+    }
+}
+
+/// Lets a new mount match the groups of its logins as Vault does.
+pub fn set_initial_case_rule(txn: &mut BarrierTxn, mount: &Mount, cluster_version: u32) {
+    if matches!(mount.kind.as_str(), "jwt" | "oidc") && cluster_version >= GROUP_RULE_SINCE {
+        set_case_rule(txn, &mount.accessor, CaseRule::IgnoredForGroups);
+    }
+}
+
+pub fn delete_case_rule(txn: &mut BarrierTxn, accessor: &str) {
+    if alias::can_have_twins(accessor) {
+        txn.delete(setting_key(accessor));
+    }
+}
+
+/// Returns whether a mount that can have twins ignores case for entities and groups.
 pub async fn ignores_case(txn: &mut BarrierTxn, accessor: &str) -> Result<bool, BarrierError> {
-    Ok(alias::can_have_twins(accessor) && txn.get(&setting_key(accessor)).await?.is_some_and(|set| set[..] == [1]))
+    Ok(case_rule(txn, accessor).await? == CaseRule::Ignored)
 }
 
 pub fn set_ignores_case(txn: &mut impl RecordWriter, accessor: &str, ignores_case: bool) {
-    if alias::can_have_twins(accessor) {
-        txn.require_cluster_version(INDEX_SINCE);
-        txn.put(setting_key(accessor), &[u8::from(ignores_case)]);
-    }
+    set_case_rule(txn, accessor, if ignores_case { CaseRule::Ignored } else { CaseRule::Exact });
 }
 
 /// Returns the entities that have this alias in any case; `None` if there are [`TWINS_MAX`] or more. The commit fails

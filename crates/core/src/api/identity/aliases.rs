@@ -10,7 +10,8 @@ use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::resolve::unique_entity_name;
-use holdfast_node::identity::{Alias, Entity, alias, check_metadata, store, twins};
+use holdfast_node::identity::twins::{self, CaseRule};
+use holdfast_node::identity::{Alias, Entity, alias, check_metadata, store};
 
 pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let id = if context.param().is_empty() { optional_text(context, "id")? } else { Some(context.param().to_string()) };
@@ -129,10 +130,18 @@ pub(super) async fn list_aliases(core: &Core, context: &mut EndpointContext<'_>)
 pub(super) async fn read_matching(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let accessor = required_text(context, "mount_accessor")?;
     require_mount(core, context, &accessor).await?;
-    let ignores_case = !alias::can_have_twins(&accessor) || twins::ignores_case(context.txn, &accessor).await?;
+    let rule = match alias::can_have_twins(&accessor) {
+        true => twins::case_rule(context.txn, &accessor).await?,
+        false => CaseRule::Ignored,
+    };
     let entities = twins::owners_of_twins(context.txn, Kind::EntityAlias, &accessor).await?;
     let groups = twins::owners_of_twins(context.txn, Kind::GroupAlias, &accessor).await?;
-    Ok(Response::data(json!({ "ignore_case": ignores_case, "entity_twins": entities, "group_twins": groups })))
+    Ok(Response::data(json!({
+        "ignore_case": rule == CaseRule::Ignored,
+        "ignore_group_case": rule != CaseRule::Exact,
+        "entity_twins": entities,
+        "group_twins": groups,
+    })))
 }
 
 pub(super) async fn write_matching(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

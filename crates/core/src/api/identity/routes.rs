@@ -247,6 +247,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             read("Returns the setting, and the aliases that differ only in case.", serve!(aliases::read_matching))
                 .with_response_fields(&[
                     IGNORE_CASE,
+                    Field::new("ignore_group_case", FieldKind::Flag, "Whether the groups of a login ignore case."),
                     Field::new("entity_twins", FieldKind::Any, "Up to 1,000 sets of entity ids with such aliases."),
                     Field::new("group_twins", FieldKind::Any, "Up to 1,000 sets of group ids with such aliases."),
                 ]),

@@ -19,6 +19,7 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::no_effect;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_node::identity::twins;
 use holdfast_node::mounts::table::{Mount, MountClass, uuid_text};
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -147,6 +148,7 @@ async fn enable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mou
     // A node of an older release may become active, and must know the type.
     let version = (core.mounts.catalog.cluster_version)(&mount.kind, class == MountClass::Auth);
     context.txn.raw_txn().require_cluster_version(version);
+    twins::set_initial_case_rule(context.txn, &mount, core.raft.cluster_version());
     mount.store(context.txn)?;
     Ok(Response::empty())
 }
@@ -320,6 +322,7 @@ async fn disable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mo
     context.txn.expect_revision(&disabled.key(), found.revision);
     disabled.store(context.txn)?;
     if class == MountClass::Auth {
+        twins::delete_case_rule(context.txn, &disabled.accessor);
         let (namespace, id) = (&context.authorized.namespace, core.runtime.entropy.uuid());
         revoke_mount_leases(context.txn, namespace, &id, &path, revocation_cutoff(core)).await?;
         // All other tokens name the UUID of their mount, so they need no lasting record.
