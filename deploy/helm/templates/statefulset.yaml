@@ -119,8 +119,8 @@ spec:
           startupProbe:
             tcpSocket: { port: https }
             periodSeconds: 2
-            # The port opens after a restore.
-            failureThreshold: {{ if .Values.restore }}3600{{ else }}150{{ end }}
+            # The port opens after a restore, however long it takes.
+            failureThreshold: {{ if .Values.restore }}2147483647{{ else }}150{{ end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:

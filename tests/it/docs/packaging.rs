@@ -48,3 +48,10 @@ fn the_service_may_lower_the_priority_of_compactions() {
     let last = filters.rfind(|filter| filter.contains("@resources") || filter.contains("setpriority"));
     assert!(last.is_some_and(|filter| !filter.starts_with('~')), "{last:?}");
 }
+
+#[test]
+fn the_service_waits_for_a_restore_of_any_length() {
+    let unit = std::fs::read_to_string(root().join("deploy/systemd/holdfast.service")).expect("the unit");
+    let last = unit.lines().rfind(|line| line.starts_with("TimeoutStartSec=") || line.starts_with("TimeoutSec="));
+    assert_eq!(last, Some("TimeoutStartSec=infinity"));
+}
