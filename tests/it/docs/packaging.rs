@@ -1,6 +1,7 @@
 //! The entry point of the container image, and the unit of the service.
 
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use crate::support::root;
@@ -10,14 +11,22 @@ fn the_entry_point_starts_a_server_as_vaults_image_does() {
     let folder = tempfile::tempdir().expect("a folder");
     let program = folder.path().join("holdfast");
     std::fs::write(&program, "#!/bin/sh\necho \"$@\"\ncat ./*/local.json 2>/dev/null || true\n").expect("a file");
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).expect("a mode");
-    for name in ["empty", "full"] {
+    std::fs::copy(root().join("deploy/container/entrypoint"), folder.path().join("entrypoint")).expect("a copy");
+    for name in ["empty", "full", "closed"] {
         std::fs::create_dir(folder.path().join(name)).expect("a folder");
     }
     std::fs::write(folder.path().join("full/vault.hcl"), "").expect("a file");
+    let open = ["holdfast", "entrypoint", "empty", "full"].map(|name| (name, 0o755));
+    for (name, mode) in open.into_iter().chain([(".", 0o1777), ("closed", 0o600)]) {
+        std::fs::set_permissions(folder.path().join(name), std::fs::Permissions::from_mode(mode)).expect("a mode");
+    }
     let run = |config: &str, local: &str, words: &str| {
         let mut shell = Command::new("/bin/sh");
-        shell.arg(root().join("deploy/container/entrypoint")).args(words.split_whitespace()).current_dir(folder.path());
+        shell.arg("entrypoint").args(words.split_whitespace()).current_dir(folder.path());
+        // No mode keeps root out.
+        if rustix::process::geteuid().is_root() {
+            shell.uid(65534);
+        }
         shell
             .env_clear()
             .env("PATH", format!("{}:/usr/bin:/bin", folder.path().display()))
@@ -32,6 +41,11 @@ fn the_entry_point_starts_a_server_as_vaults_image_does() {
         ("full", "server -config=full/vault.hcl", "server -config=full/vault.hcl"),
         ("empty", "server -dev", "server -dev"),
         ("full", "holdfast server", "server"),
+        ("closed", "", "server -config=closed"),
+        ("closed/config", "", "server -config=closed/config"),
+        ("closed/vault/config", "server", "server -config=closed/vault/config"),
+        ("absent", "", "server"),
+        ("absent/config", "server -dev", "server -dev"),
         ("full", "status", "status"),
     ] {
         assert_eq!(run(config, "", words), expected, "{config}: {words}");
