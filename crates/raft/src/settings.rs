@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
+use holdfast_base::runtime::failpoint::plant;
+
 const HEARTBEAT: Duration = Duration::from_millis(50);
 
 /// Bounds of the random election timeout at `performance_multiplier = 1`. A follower that receives nothing from the
@@ -34,6 +36,9 @@ impl Timing {
 }
 
 pub fn config(cluster_name: &str, timing: Timing, entries_max: u64) -> Config {
+    // The followers get time for one election, also if the last heartbeat and their timers were late.
+    let silence = Some(millis(timing.max_leaderless_time() + timing.election_min));
+    plant!("leader-without-quorum-keeps-sending", let silence = None);
     Config {
         cluster_name: cluster_name.to_string(),
         heartbeat_interval: millis(timing.heartbeat),
@@ -46,6 +51,9 @@ pub fn config(cluster_name: &str, timing: Timing, entries_max: u64) -> Config {
         enable_elect: false,
         // A node that comes back after a network partition must not depose a working leader.
         enable_pre_vote: Some(true),
+        // A follower refuses its vote while it gets heartbeats. So a leader without a quorum is silent for this time, and
+        // then sends for as long. Otherwise its last follower could keep a connected majority from electing a leader.
+        quorum_loss_probe_interval: silence,
         // A log that has become shorter has lost data, which openraft must not accept.
         allow_log_reversion: Some(false),
         // `log_retention.rs` starts checkpoints by the size of the log in bytes, and removes old entries. openraft would
