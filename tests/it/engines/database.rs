@@ -1,6 +1,7 @@
 //! Credentials of real databases, which `ci/setup --tests` installs.
 
 mod drivers;
+mod revocation;
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};

@@ -8,7 +8,6 @@ use postgres_protocol::password::scram_sha_256;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use super::config::{self, Connection, RootPassword};
 use super::role::{self, Role, StaticPassword, StaticRole};
@@ -498,11 +497,7 @@ impl LeasedUser {
         usual: fn(&DatabaseKind) -> &'static str,
         until: &str,
     ) -> Result<(), DatabaseError> {
-        // The users of one role share an owner, so that a view of one may read the tables of an earlier one.
-        let origin = format!("{}/{}", self.database, self.role.as_ref().unwrap_or(&self.username));
-        let owner = format!("v-owner-{}", hex::encode(&Sha256::digest(origin)[..8]));
-        let mut values = vec![("name", &*self.username), ("username", &*self.username), ("expiration", until)];
-        values.extend(own.is_empty().then_some(("owner", &*owner)));
+        let values = [("name", &*self.username), ("username", &*self.username), ("expiration", until)];
         sessions::run_statements(outside, &self.database, |kind| {
             statements::fill_statements_or_default(own, usual(kind), &values)
         })

@@ -22,8 +22,11 @@ use super::statements::fill_login;
 use holdfast_base::runtime::{Pool, Runtime, Stream};
 use holdfast_outbound::{TlsFiles, tls};
 
-/// Removes a user with its rights and sessions. Its objects go to `{{owner}}`, a role without rights: a function, view or
-/// index runs its author's code with the rights of its owner. The user may also have overloaded a function of the catalog.
+/// Removes a user with its rights and sessions. The search path is fixed, because the user may have overloaded a function.
+///
+/// A user that owns lasting objects becomes a role `v-owner-...` without a login instead. Views, foreign keys and functions
+/// work with the rights of their owner: an owner with fewer would break them, and one with more would run the user's code.
+/// That role keeps its rights, so the statement waits for logins that were under way, and fails if it cannot end a session.
 ///
 /// The first transaction stops new sessions. It ends with `END`, because the statements after a `COMMIT` are sent singly.
 const DROP_USER: &str = "BEGIN;
@@ -35,26 +38,30 @@ END $holdfast$;
 END;
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL statement_timeout = '30s';
-DO $holdfast$ DECLARE who text := '{{name}}'; heir name := '{{owner}}-' || CURRENT_USER; id oid; place name; \
-  is_super bool := (SELECT rolsuper FROM pg_roles WHERE rolname = CURRENT_USER); places name[] := '{}'; BEGIN \
+DO $holdfast$ DECLARE who text := '{{name}}'; id oid; is_member bool := false; BEGIN \
   SELECT oid INTO id FROM pg_roles WHERE rolname = who; \
   IF id IS NULL THEN RETURN; END IF; \
-  IF NOT is_super THEN \
-    IF pg_has_role(id, CURRENT_USER, 'MEMBER') THEN EXECUTE format('REVOKE %I FROM %I', CURRENT_USER, who); END IF; \
+  IF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = CURRENT_USER) THEN \
+    is_member := pg_has_role(id, CURRENT_USER, 'MEMBER'); \
+    IF is_member THEN EXECUTE format('REVOKE %I FROM %I', CURRENT_USER, who); END IF; \
     EXECUTE format('GRANT %I TO CURRENT_USER', who); \
   END IF; \
-  BEGIN PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = who; \
+  BEGIN PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = id; \
   EXCEPTION WHEN insufficient_privilege THEN NULL; END; \
-  IF EXISTS (SELECT 1 FROM pg_shdepend WHERE refobjid = id AND deptype = 'o') THEN \
-    IF NOT EXISTS (SELECT 1 FROM pg_roles WHERE rolname = heir) THEN \
-      EXECUTE format('CREATE ROLE %I NOLOGIN', heir); \
-      IF NOT is_super THEN EXECUTE format('GRANT %I TO CURRENT_USER', heir); END IF; \
+  IF EXISTS (SELECT 1 FROM pg_shdepend WHERE refobjid = id AND CASE \
+    WHEN deptype <> 'o' OR classid IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass) THEN false \
+    WHEN dbid IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) THEN \
+      (SELECT identity IS NOT NULL AND coalesce(schema, '') !~ '^pg_temp_' FROM pg_identify_object(classid, objid, 0)) \
+  END) THEN \
+    PERFORM pg_sleep(1), pg_stat_clear_snapshot(); \
+    PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = id; \
+    IF is_member THEN \
+      EXECUTE format('REVOKE %I FROM CURRENT_USER', who); \
+      EXECUTE format('GRANT %I TO %I', CURRENT_USER, who); \
     END IF; \
-    places := ARRAY(SELECT nspname FROM pg_namespace WHERE NOT is_super AND nspowner <> id AND nspname !~ '^pg_' \
-      AND has_schema_privilege(oid, 'CREATE WITH GRANT OPTION')); \
-    FOREACH place IN ARRAY places LOOP EXECUTE format('GRANT CREATE ON SCHEMA %I TO %I', place, heir); END LOOP; \
-    EXECUTE format('REASSIGN OWNED BY %I TO %I', who, heir); \
-    FOREACH place IN ARRAY places LOOP EXECUTE format('REVOKE CREATE ON SCHEMA %I FROM %I', place, heir); END LOOP; \
+    EXECUTE format('ALTER ROLE %I NOLOGIN PASSWORD NULL', who); \
+    EXECUTE format('ALTER ROLE %I RENAME TO %I', who, format('v-owner-%s-%s', id, who)::name); \
+    RETURN; \
   END IF; \
   IF EXISTS (SELECT 1 FROM pg_shdepend WHERE refobjid = id AND classid <> 'pg_auth_members'::regclass) THEN \
     EXECUTE format('DROP OWNED BY %I', who); \

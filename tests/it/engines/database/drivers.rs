@@ -7,25 +7,25 @@ use serde_json::{Value, json};
 use super::{Maria, Postgres, run};
 use crate::support::{Cluster, HttpResponse, poll_until};
 
-const MARIA_USER: &str = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'";
-const POSTGRES_USER: &str = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"#;
+pub(super) const MARIA_USER: &str = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'";
+pub(super) const POSTGRES_USER: &str = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"#;
 
 /// A server with the engine at `database/`.
-struct Mount(Cluster);
+pub(super) struct Mount(pub Cluster);
 
 impl Mount {
-    fn start() -> Mount {
+    pub(super) fn start() -> Mount {
         let engine = Mount(Cluster::start_ready(1));
         engine.write("sys/mounts/database", &json!({ "type": "database" })).ok();
         engine
     }
 
-    fn write(&self, path: &str, body: &Value) -> HttpResponse {
+    pub(super) fn write(&self, path: &str, body: &Value) -> HttpResponse {
         self.0.nodes[0].http("POST", path, &self.0.root, body)
     }
 
     /// Replaces the connection `main`. It has one session, so that each request gets the session of the last one.
-    fn connect(&self, plugin: &str, url: &str, mut settings: Value) -> HttpResponse {
+    pub(super) fn connect(&self, plugin: &str, url: &str, mut settings: Value) -> HttpResponse {
         self.0.nodes[0].http("DELETE", "database/config/main", &self.0.root, &Value::Null).ok();
         settings["plugin_name"] = json!(format!("{plugin}-database-plugin"));
         settings["connection_url"] = json!(url);
@@ -39,12 +39,18 @@ impl Mount {
         self.connect("mysql", &url, settings).ok();
     }
 
-    fn connect_postgres(&self, server: &Postgres, login: &str, parameters: &str, settings: Value) -> HttpResponse {
+    pub(super) fn connect_postgres(
+        &self,
+        server: &Postgres,
+        login: &str,
+        parameters: &str,
+        settings: Value,
+    ) -> HttpResponse {
         let url = format!("postgresql://{login}@127.0.0.1:{}/postgres?{parameters}", server.port);
         self.connect("postgresql", &url, settings)
     }
 
-    fn create_user(&self, creation: &[&str], revocation: &[&str]) -> HttpResponse {
+    pub(super) fn create_user(&self, creation: &[&str], revocation: &[&str]) -> HttpResponse {
         let role = json!({ "db_name": "main", "creation_statements": creation, "revocation_statements": revocation });
         self.write("database/roles/app", &role).ok();
         self.0.nodes[0].get("database/creds/app", &self.0.root)
@@ -61,11 +67,11 @@ impl Mount {
     }
 }
 
-fn maria_has(server: &Maria, user: &str) -> bool {
+pub(super) fn maria_has(server: &Maria, user: &str) -> bool {
     server.sql(None, &format!("SELECT count(*) FROM mysql.user WHERE user = '{user}'")).expect("a number") == "1"
 }
 
-fn postgres_has(server: &Postgres, user: &str) -> bool {
+pub(super) fn postgres_has(server: &Postgres, user: &str) -> bool {
     let query = format!("SELECT count(*) FROM pg_roles WHERE rolname = '{user}'");
     server.sql("root", "first", &query).expect("a number") == "1"
 }
