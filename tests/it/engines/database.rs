@@ -170,7 +170,7 @@ fn is_root() -> bool {
     id.stdout == b"0\n"
 }
 
-/// A MariaDB server in its own folder.
+/// A MariaDB or MySQL server in its own folder.
 struct Maria {
     port: u16,
     folder: tempfile::TempDir,
@@ -180,6 +180,16 @@ struct Maria {
 
 impl Maria {
     fn start() -> Maria {
+        Maria::start_program("mariadbd", "mariadb-install-db", "--auth-root-authentication-method=normal")
+    }
+
+    /// Returns `None` if MySQL is not installed.
+    fn start_mysql() -> Option<Maria> {
+        let program = crate::support::programs::find_program("mysqld")?.display().to_string();
+        Some(Maria::start_program(&program, &program, "--initialize-insecure"))
+    }
+
+    fn start_program(server: &str, installer: &str, install_option: &str) -> Maria {
         let mut ports = Ports::reserve();
         let port = ports.next();
         let folder = tempfile::Builder::new().prefix("holdfast-maria-").tempdir().expect("a folder");
@@ -189,27 +199,27 @@ impl Maria {
             format!("--datadir={}/data", folder.path().display()),
             format!("--user={}", String::from_utf8_lossy(&user).trim()),
         ];
-        let made =
-            Command::new("mariadb-install-db").args(&common).arg("--auth-root-authentication-method=normal").output();
-        let made = made.expect("MariaDB is installed");
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stdout));
+        let made = Command::new(installer).args(&common).arg(install_option).output().expect(installer);
+        assert!(made.status.success(), "{made:?}");
         TestCa::new("databases").write_files(&folder.path().join("tls"), "database");
         let tls = |option: &str, file: &str| format!("--ssl-{option}={}/tls/{file}", folder.path().display());
         let tls = [tls("ca", "ca.crt"), tls("cert", "vault.crt"), tls("key", "vault.key")];
         let log = std::fs::File::create(folder.path().join("log")).expect("a file");
-        let process = Command::new("mariadbd")
+        let process = Command::new(server)
             .args(&common)
             .args([format!("--port={port}"), format!("--socket={}/socket", folder.path().display())])
             // With name resolution, a client here would be an anonymous user of `localhost`.
             .args(["--bind-address=127.0.0.1", "--skip-name-resolve", "--innodb-flush-log-at-trx-commit=0"])
+            // MySQL would open a second, fixed port.
+            .arg("--loose-mysqlx=OFF")
             .args(tls)
             .stdout(log.try_clone().expect("a file"))
             .stderr(log)
             .spawn()
-            .expect("MariaDB is installed");
+            .expect(server);
         let server = Maria { port, folder, process, _ports: ports };
         let boss = "CREATE USER 'boss'@'%' IDENTIFIED BY 'first'; GRANT ALL ON *.* TO 'boss'@'%' WITH GRANT OPTION";
-        crate::support::poll_until("MariaDB answers", 60, || server.sql(None, boss).ok());
+        crate::support::poll_until("the database answers", 60, || server.sql(None, boss).ok());
         server
     }
 

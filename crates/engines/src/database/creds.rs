@@ -1,6 +1,5 @@
 //! Creates users and changes passwords in databases, and undoes both.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::config::{self, Connection, RootPassword};
+use super::leased_user::{GRACE, LeasedUser};
 use super::role::{self, Role, StaticPassword, StaticRole};
 use super::sessions::{self, DatabaseError, DatabaseKind};
 use super::{mysql, statements};
@@ -21,9 +21,6 @@ use holdfast_backend::{
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
-
-/// Extra time that a user may log in after the lease ends, because the database's clock may differ.
-const GRACE: Duration = Duration::from_secs(5);
 
 /// Pause before the next try after a failed change of a static role's password.
 const REST: Duration = Duration::from_secs(300);
@@ -65,21 +62,6 @@ pub(super) struct RootRotation {
     password: String,
     /// The connection string when the rotation began.
     url: String,
-}
-
-/// A leased user, with all that is needed to renew and to remove it, even if the role was changed or deleted.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct LeasedUser {
-    pub database: String,
-    pub username: String,
-    pub revocation: Vec<String>,
-    pub renewal: Vec<String>,
-    /// Name of the user's role. Releases up to 0.3.0 do not store it.
-    #[serde(default)]
-    pub role: Option<String>,
-    /// The hosts of MySQL that the creation statements name.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub hosts: Vec<String>,
 }
 
 pub(super) fn to_json<T: Serialize>(of: &T) -> Result<Value> {
@@ -445,63 +427,6 @@ fn finish_rotation(changed: Result<Vec<RecordWrite>>) -> Result<ExternalResult> 
         Ok(writes) => Ok(ExternalResult { writes, ..ExternalResult::default() }),
         Err(Error::Unavailable(reason)) => Err(Error::Unknown(reason)),
         Err(error) => Err(error),
-    }
-}
-
-impl LeasedUser {
-    /// Removes the user. Succeeds if the user does not exist.
-    pub async fn revoke(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
-        if !statements::are_blank(&self.revocation) {
-            match self.run_statements(outside, &self.revocation, |_| "", "").await {
-                // The role's statements report that the user does not exist. Perhaps an earlier attempt removed the
-                // user. The default statement ensures it.
-                Err(DatabaseError::Missing(_)) => {}
-                done => return Ok(done?),
-            }
-        }
-        self.run_statements(outside, &[], |kind| kind.drop_user, "").await?;
-        self.drop_at_other_hosts(outside).await?;
-        // The user is removed already, so a failure here needs no retry.
-        if let Err(failure) = self.run_statements(outside, &[], |kind| kind.close_sessions, "").await {
-            tracing::debug!(?failure, "could not close the sessions of a removed database user");
-        }
-        Ok(())
-    }
-
-    /// The role's statements stop at their first error, and MySQL's default statement knows only the host `%`.
-    async fn drop_at_other_hosts(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
-        let mut hosts = BTreeSet::from_iter(mysql::named_hosts(&self.revocation));
-        hosts.extend(self.hosts.iter().cloned());
-        hosts.remove("%");
-        if hosts.is_empty() {
-            return Ok(());
-        }
-        let connection = config::load(outside.data, &self.database).await?.connection;
-        if sessions::find_kind(&connection.kind)?.protocol != sessions::Protocol::Mysql {
-            return Ok(());
-        }
-        let statements: Vec<String> = hosts.iter().map(|host| mysql::drop_user_at(host)).collect();
-        Ok(self.run_statements(outside, &statements, |_| "", "").await?)
-    }
-
-    /// Extends the time until which the user may log in.
-    pub async fn renew(&self, outside: &mut ExternalContext<'_>, until: UnixTime) -> Result<()> {
-        Ok(self.run_statements(outside, &self.renewal, |kind| kind.renew, &until.plus(GRACE).rfc3339()).await?)
-    }
-
-    /// Runs the role's own statements, or the default of this kind of database.
-    async fn run_statements(
-        &self,
-        outside: &mut ExternalContext<'_>,
-        own: &[String],
-        usual: fn(&DatabaseKind) -> &'static str,
-        until: &str,
-    ) -> Result<(), DatabaseError> {
-        let values = [("name", &*self.username), ("username", &*self.username), ("expiration", until)];
-        sessions::run_statements(outside, &self.database, |kind| {
-            statements::fill_statements_or_default(own, usual(kind), &values)
-        })
-        .await
     }
 }
 

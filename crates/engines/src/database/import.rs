@@ -4,7 +4,8 @@
 use serde_json::Value;
 
 use super::config::{self, Connection, RootPassword};
-use super::creds::{self, LeasedUser};
+use super::creds;
+use super::leased_user::LeasedUser;
 use super::role::{self, StaticPassword, StaticRole};
 use super::{Database, statements};
 use holdfast_backend::import::{

@@ -7,6 +7,7 @@
 mod config;
 mod creds;
 mod import;
+mod leased_user;
 mod mysql;
 mod postgres;
 mod postgres_url;
@@ -25,7 +26,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use creds::{DatabaseTask, LeasedUser};
+use creds::DatabaseTask;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Response, Result};
@@ -35,6 +36,7 @@ use holdfast_backend::{
     Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits, json,
 };
 use holdfast_base::runtime::UnixTime;
+use leased_user::LeasedUser;
 
 pub use statements::redact_url;
 

@@ -18,8 +18,17 @@ use super::statements::{decode_statements, fill_login};
 use holdfast_base::runtime::{Runtime, Stream};
 use holdfast_outbound::tls;
 
-/// Default statements. Sessions of a removed user keep their rights: MariaDB closes them, MySQL ignores `KILL
-/// USER` as a comment.
+/// MySQL refuses this for the definer of a view, trigger or routine, unless the connection's user has a special privilege.
+pub(super) const DROP_USER: &str = "DROP USER IF EXISTS '{{name}}'@'{{host}}'";
+pub(super) const LOCK_USER: &str = "ALTER USER IF EXISTS '{{name}}'@'{{host}}' ACCOUNT LOCK";
+pub(super) const REVOKE_RIGHTS: &str = "REVOKE ALL PRIVILEGES, GRANT OPTION FROM '{{name}}'@'{{host}}'";
+
+/// Fails without the privilege `PROCESS`. The list of sessions then omits those of other users, and reports no error.
+pub(super) const REQUIRE_PROCESS_PRIVILEGE: &str = "SELECT count(*) FROM information_schema.innodb_trx";
+
+/// The highest `max_connections` of a server.
+const SESSIONS_MAX: usize = 100_000;
+
 pub(super) const KIND: DatabaseKind = DatabaseKind {
     name: "mysql-database-plugin",
     protocol: Protocol::Mysql,
@@ -27,13 +36,11 @@ pub(super) const KIND: DatabaseKind = DatabaseKind {
     username_max: 32,
     renew: "",
     set_password: "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'",
-    drop_user: "DROP USER IF EXISTS '{{name}}'@'%'",
-    close_sessions: "/*M! KILL USER '{{name}}'@'%' */",
     quote,
     quote_name: quote,
 };
 
-fn quote(text: &str) -> String {
+pub(super) fn quote(text: &str) -> String {
     text.replace('\\', r"\\").replace('\'', "''")
 }
 
@@ -67,6 +74,7 @@ pub(super) struct Session {
     next: u8,
     /// State of the session after the last result.
     status: StatusFlags,
+    is_mariadb: bool,
 }
 
 /// Address and login of a server, from the connection string.
@@ -166,8 +174,40 @@ impl Session {
         }
     }
 
-    /// Runs one statement and skips its results. A procedure has one result for each `SELECT`, and a last one for itself.
+    /// Ends the sessions of a user, which outlive its removal and its lock.
+    pub async fn end_sessions_of(&mut self, user: &str) -> Result<(), DatabaseError> {
+        if self.is_mariadb {
+            return self.query(&format!("KILL USER '{}'@'%'", quote(user))).await;
+        }
+        // While a session runs a routine, the first table shows the definer instead of the user. The second table shows the
+        // user, but needs MySQL 8.0.22 with the performance schema.
+        let is_user = format!("CAST(user AS BINARY) = x'{}'", hex::encode(user));
+        let list = format!(
+            "SELECT id FROM information_schema.processlist WHERE {is_user} /*!80022 AND NOT @@performance_schema \
+             UNION SELECT id FROM performance_schema.processlist WHERE {is_user} */"
+        );
+        let mut ids = Vec::new();
+        self.query_rows(&list, |row| {
+            let id = ParseBuf(row).checked_eat_lenenc_str().filter(|_| ids.len() < SESSIONS_MAX);
+            ids.extend(id.and_then(|id| str::from_utf8(id).ok()?.parse::<u64>().ok()));
+        })
+        .await?;
+        for id in ids {
+            match self.query(&format!("KILL {id}")).await {
+                Err(DatabaseError::Missing(_)) => {}
+                done => done?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs one statement and skips its results.
     async fn query(&mut self, statement: &str) -> Result<(), DatabaseError> {
+        self.query_rows(statement, |_| {}).await
+    }
+
+    /// Runs one statement. A procedure has one result for each `SELECT`, and a last one for itself.
+    async fn query_rows(&mut self, statement: &str, mut on_row: impl FnMut(&[u8]) + Send) -> Result<(), DatabaseError> {
         let mut packet = self.send_command(&[&[QUERY], statement.as_bytes()].concat()).await?;
         loop {
             let status = match packet.split_first() {
@@ -180,8 +220,8 @@ impl Session {
                 }
                 // First the columns, then the rows.
                 _ => {
-                    self.skip_to_end_packet().await?;
-                    Some(self.skip_to_end_packet().await?)
+                    self.read_to_end_packet(&mut |_| {}).await?;
+                    Some(self.read_to_end_packet(&mut on_row).await?)
                 }
             };
             let status =
@@ -195,13 +235,13 @@ impl Session {
     }
 
     /// Returns the status in the next end packet.
-    async fn skip_to_end_packet(&mut self) -> Result<u16, DatabaseError> {
+    async fn read_to_end_packet(&mut self, on_packet: &mut (dyn FnMut(&[u8]) + Send)) -> Result<u16, DatabaseError> {
         loop {
             let packet = self.read_packet().await?;
             match packet[..] {
                 [0xff, ..] => return Err(parse_error_packet(&packet)),
                 [0xfe, _, _, low, high] => return Ok(u16::from_le_bytes([low, high])),
-                _ => {}
+                _ => on_packet(&packet),
             }
         }
     }
@@ -252,12 +292,13 @@ async fn log_in(
         false => runtime.net.connect(&place.address).await,
     };
     let stream = stream.map_err(|error| DatabaseError::Unreachable(format!("{}: {error}", place.address)))?;
-    let mut wire = Session { stream, next: 0, status: StatusFlags::empty() };
+    let mut wire = Session { stream, next: 0, status: StatusFlags::empty(), is_mariadb: false };
     let hello = wire.read_packet().await?;
     if hello.first() == Some(&0xff) {
         return Err(parse_error_packet(&hello));
     }
     let hello: HandshakePacket<'_> = ParseBuf(&hello).parse(()).map_err(unreachable_error)?;
+    wire.is_mariadb = hello.server_version_str().contains("MariaDB");
     let mut flags = CapabilityFlags::CLIENT_PROTOCOL_41
         | CapabilityFlags::CLIENT_SECURE_CONNECTION
         | CapabilityFlags::CLIENT_PLUGIN_AUTH
@@ -424,10 +465,6 @@ pub(super) fn has_specific_hosts(statements: &[String]) -> bool {
     named_hosts(statements).iter().any(|host| host != "%")
 }
 
-pub(super) fn drop_user_at(host: &str) -> String {
-    format!("DROP USER IF EXISTS '{{{{name}}}}'@'{}'", quote(host))
-}
-
 /// Returns the hosts that follow a placeholder in the statements.
 pub(super) fn named_hosts(statements: &[String]) -> Vec<String> {
     let quotes = ['\'', '"', '`'];
@@ -456,8 +493,8 @@ fn parse_error_packet(packet: &[u8]) -> DatabaseError {
                 1045 | 1698 | 1044 => DatabaseError::Login(said),
                 // The name of the operation is not translated.
                 1396 if said.contains("CREATE USER") => DatabaseError::Exists(said),
-                // The user does not exist, or lacks the right to revoke.
-                1396 | 1141 | 1269 => DatabaseError::Missing(said),
+                // The user does not exist, or lacks the right to revoke; the session has ended.
+                1396 | 1141 | 1269 | 1094 => DatabaseError::Missing(said),
                 // The server, its option --read-only or the transaction allows no changes.
                 1290 | 1792 | 1836 => DatabaseError::ReadOnly(said),
                 // The server is shutting down, or has too many connections.

@@ -29,7 +29,7 @@ use holdfast_outbound::{TlsFiles, tls};
 /// That role keeps its rights, so the statement waits for logins that were under way, and fails if it cannot end a session.
 ///
 /// The first transaction stops new sessions. It ends with `END`, because the statements after a `COMMIT` are sent singly.
-const DROP_USER: &str = "BEGIN;
+pub(super) const DROP_USER: &str = "BEGIN;
 SET LOCAL search_path = pg_catalog, pg_temp;
 DO $holdfast$ DECLARE who text := '{{name}}'; BEGIN \
   IF pg_is_in_recovery() THEN RAISE read_only_sql_transaction USING MESSAGE = 'this server is a replica'; END IF; \
@@ -69,6 +69,17 @@ DO $holdfast$ DECLARE who text := '{{name}}'; id oid; is_member bool := false; B
   EXECUTE format('DROP ROLE %I', who); \
 END $holdfast$";
 
+/// Ends the login of a user that cannot be removed, and then its sessions. Only a member of the user may end them.
+pub(super) const LOCK_USER: &str = "BEGIN;
+ALTER ROLE \"{{name}}\" NOLOGIN;
+END;
+SET LOCAL search_path = pg_catalog, pg_temp;
+SET LOCAL statement_timeout = '30s';
+DO $holdfast$ DECLARE who name := '{{name}}'; BEGIN \
+  IF NOT pg_has_role('pg_signal_backend', 'USAGE') THEN EXECUTE format('GRANT %I TO CURRENT_USER', who); END IF; \
+  PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = who; \
+END $holdfast$";
+
 pub(super) const KIND: DatabaseKind = DatabaseKind {
     name: "postgresql-database-plugin",
     protocol: Protocol::Postgres,
@@ -77,8 +88,6 @@ pub(super) const KIND: DatabaseKind = DatabaseKind {
     username_max: 63,
     renew: r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#,
     set_password: r#"ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"#,
-    drop_user: DROP_USER,
-    close_sessions: "",
     quote: |text| text.replace('\'', "''"),
     quote_name: |name| name.replace('"', "\"\""),
 };

@@ -30,10 +30,6 @@ pub(super) struct DatabaseKind {
     /// Extends the time until which a user may log in.
     pub renew: &'static str,
     pub set_password: &'static str,
-    /// Removes a user if it exists.
-    pub drop_user: &'static str,
-    /// Closes the sessions of a removed user. Empty if `drop_user` does so already.
-    pub close_sessions: &'static str,
     /// Escapes a text for use within single quotes.
     pub quote: fn(&str) -> String,
     /// Escapes a user name for use in `set_password`.
@@ -90,12 +86,25 @@ impl Session {
         tokio::time::timeout(PING, answers).await.unwrap_or(false)
     }
 
-    async fn run(&mut self, statements: &str) -> Result<(), DatabaseError> {
-        match self {
-            Session::Postgres(session) => session.run(statements).await,
-            Session::Mysql(session) => session.run(statements).await,
+    async fn run(&mut self, command: Command<'_>) -> Result<(), DatabaseError> {
+        match (self, command) {
+            (Session::Postgres(session), Command::Statements(statements)) => session.run(statements).await,
+            (Session::Mysql(session), Command::Statements(statements)) => session.run(statements).await,
+            (Session::Mysql(session), Command::EndMysqlSessions { user }) => session.end_sessions_of(user).await,
+            (Session::Postgres(_), Command::EndMysqlSessions { .. }) => {
+                Err(DatabaseError::Refused("the connection no longer leads to MySQL".into()))
+            }
         }
     }
+}
+
+#[derive(Clone, Copy)]
+enum Command<'a> {
+    Statements(&'a str),
+    /// MySQL has no single statement for this.
+    EndMysqlSessions {
+        user: &'a str,
+    },
 }
 
 /// A session that is not in use.
@@ -152,7 +161,7 @@ impl SessionPool {
         &self,
         runtime: &Runtime,
         opening: &ConnectionLogin,
-        statements: &str,
+        command: Command<'_>,
         mut fence: Option<&mut dyn MountTxn>,
     ) -> Result<(), DatabaseError> {
         let closed = |_| DatabaseError::Unreachable("the sessions are closed".into());
@@ -168,7 +177,7 @@ impl SessionPool {
                 confirmed?;
                 hold_point("password-confirmed").await;
             }
-            match session.run(statements).await {
+            match session.run(command).await {
                 // The statements were sent, so they may have run, or may still run.
                 Err(
                     DatabaseError::Unreachable(reason)
@@ -283,7 +292,17 @@ pub(super) async fn run_statements(
         return Ok(());
     }
     let sessions = find_pool(outside, &opening);
-    sessions.run(outside.runtime, &opening, &statements, None).await
+    sessions.run(outside.runtime, &opening, Command::Statements(&statements), None).await
+}
+
+pub(super) async fn end_mysql_sessions(
+    outside: &mut ExternalContext<'_>,
+    database: &str,
+    user: &str,
+) -> Result<(), DatabaseError> {
+    let opening = config::load(outside.data, database).await?;
+    let sessions = find_pool(outside, &opening);
+    sessions.run(outside.runtime, &opening, Command::EndMysqlSessions { user }, None).await
 }
 
 /// Runs statements that set a stored password, unless this node has lost its leadership or the password is outdated.
@@ -295,7 +314,7 @@ pub(super) async fn run_fenced(
     let opening = config::load(outside.data, database).await?;
     let sessions = find_pool(outside, &opening);
     let reads: &mut dyn MountTxn = &mut *outside.data;
-    sessions.run(outside.runtime, &opening, statements, Some(reads)).await
+    sessions.run(outside.runtime, &opening, Command::Statements(statements), Some(reads)).await
 }
 
 fn find_pool(outside: &ExternalContext<'_>, opening: &ConnectionLogin) -> Arc<SessionPool> {

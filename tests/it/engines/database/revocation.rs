@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::drivers::{Mount, POSTGRES_USER, postgres_has};
-use super::{Postgres, begin, until_out};
+use super::drivers::{MARIA_USER, Mount, POSTGRES_USER, maria_has, postgres_has};
+use super::{Maria, Postgres, begin, until_out};
 use crate::support::{HttpResponse, poll_until};
 
 struct Account {
@@ -82,4 +82,59 @@ fn a_postgresql_user_without_lasting_objects_leaves_no_role() {
         until_out(&mut session);
         poll_until("no role is left", 30, || (server.made("first") == "0").then_some(()));
     }
+}
+
+#[test]
+fn a_postgresql_user_loses_its_access_although_its_statements_fail() {
+    needs!("postgresql");
+    let (server, engine) = start_with_postgres();
+    let account = Account::create(&engine, &[POSTGRES_USER, POSTGRES_GRANTS], &[r#"DROP ROLE "{{name}}""#]);
+    let mut session = account.begin_postgres_session(&server, "CREATE TABLE shop.a (id int)");
+    assert_eq!(account.revoke(&engine).status, 400);
+    until_out(&mut session);
+    assert!(server.sql(&account.user, &account.password, "SELECT 1").is_err());
+}
+
+#[test]
+fn a_mysql_user_loses_its_access_whatever_it_has_defined() {
+    needs!("mariadb");
+    let Some(server) = Maria::start_mysql() else { return };
+    let (engine, sql) = (Mount::start(), |statement: &str| server.sql(None, statement).expect(statement));
+    sql("CREATE DATABASE shop; CREATE TABLE shop.t (a int); CREATE PROCEDURE shop.nap() SELECT sleep(600); \
+         CREATE USER keeper IDENTIFIED BY 'first'; GRANT ALL ON shop.* TO keeper WITH GRANT OPTION; \
+         GRANT CREATE USER, PROCESS, CONNECTION_ADMIN ON *.* TO keeper");
+    let url = format!("keeper:first@tcp(127.0.0.1:{})/?tls=skip-verify", server.port);
+    engine.connect("mysql", &url, json!({})).ok();
+    let creation = [MARIA_USER, "GRANT ALL ON shop.* TO '{{name}}'@'%'"];
+    for (migration, query, revocation, is_dropped) in [
+        ("SELECT 1", "TABLE shop.t", "", true),
+        ("CREATE VIEW shop.v AS TABLE shop.t", "TABLE shop.v", "", false),
+        ("CREATE PROCEDURE shop.p() TABLE shop.t", "CALL shop.p()", "", false),
+        ("CREATE VIEW shop.w AS TABLE shop.t", "TABLE shop.w", "DROP USER '{{name}}'", false),
+    ] {
+        let account = Account::create(&engine, &creation, &[revocation]);
+        let login = Some((&*account.user, &*account.password));
+        // The session waits within the routine of another definer.
+        let mut session = begin(server.client(login, &format!("{migration}; CALL shop.nap()")));
+        let waiting = "SELECT user FROM performance_schema.processlist WHERE state = 'User sleep'";
+        poll_until("the session waits", 20, || (sql(waiting) == account.user).then_some(()));
+        assert_eq!(account.revoke(&engine).status, if is_dropped { 204 } else { 400 }, "{migration}");
+        assert!(server.sql(login, "SELECT 1").is_err(), "{migration}");
+        until_out(&mut session);
+        assert_eq!(maria_has(&server, &account.user), !is_dropped, "{migration}");
+        sql(query);
+    }
+
+    // The server cannot see the sessions now, so it takes their rights away.
+    sql("REVOKE PROCESS ON *.* FROM keeper");
+    engine.write("database/reset/main", &json!({})).ok();
+    let account = Account::create(&engine, &creation, &[]);
+    let login = Some((&*account.user, &*account.password));
+    server.sql(login, "CREATE VIEW shop.x AS TABLE shop.t").expect("a view");
+    assert_eq!(account.revoke(&engine).status, 400);
+    assert!(server.sql(login, "SELECT 1").is_err());
+    assert!(!sql(&format!("SHOW GRANTS FOR '{}'", account.user)).contains("shop"));
+    sql("DROP VIEW shop.x");
+    account.revoke(&engine).ok();
+    assert!(!maria_has(&server, &account.user));
 }
