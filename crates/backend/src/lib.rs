@@ -501,6 +501,13 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
+    /// Returns the storage key of the setting without which this secret cannot be revoked. The mount cannot be disabled
+    /// while that setting is missing. An engine returns a key for all of its secrets, or for none.
+    fn revocation_setting(&self, secret: &Value) -> Option<String> {
+        let _ = secret;
+        None
+    }
+
     /// The core calls [`Backend::revoke`] through this function. Implement it for a service that may report a new secret as
     /// missing: `issued` is the start of the lease.
     fn revoke_issued_at<'a>(

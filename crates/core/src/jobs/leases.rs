@@ -409,6 +409,12 @@ async fn revoke_due_page(
                         error = failed.error,
                         "revocation of a lease failed several times, will retry"
                     );
+                } else if lease.failures == 0 && page.failed == 0 && giver.as_ref().is_some_and(|it| it.disabling) {
+                    tracing::warn!(
+                        lease = ending.id,
+                        error = failed.error,
+                        "could not revoke a lease of a disabled mount: its account stays valid, will retry"
+                    );
                 }
                 store::update(&mut txn, &ending.id, &lease, &failed);
                 page.failed += 1;

@@ -16,6 +16,7 @@ pub(crate) mod mount_recovery;
 pub(crate) mod mount_transfer;
 pub(crate) mod mounts;
 pub(crate) mod namespaces;
+pub(crate) mod revocable_leases;
 pub(crate) mod rollback;
 mod scheduler;
 pub(crate) mod signals;

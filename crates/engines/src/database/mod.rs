@@ -133,6 +133,10 @@ impl Backend for Database {
         Box::pin(async move { creds::from_json::<LeasedUser>(secret)?.renew(&mut outside, until).await })
     }
 
+    fn revocation_setting(&self, secret: &Value) -> Option<String> {
+        Some(config::connection_key(&creds::from_json::<LeasedUser>(secret).ok()?.database))
+    }
+
     fn revoke<'a>(&'a self, secret: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move { creds::from_json::<LeasedUser>(secret)?.revoke(&mut outside).await })
     }

@@ -138,3 +138,34 @@ fn a_mysql_user_loses_its_access_whatever_it_has_defined() {
     account.revoke(&engine).ok();
     assert!(!maria_has(&server, &account.user));
 }
+
+#[test]
+fn a_mount_stays_while_its_leases_lack_their_connection() {
+    needs!("postgresql");
+    let (server, engine) = start_with_postgres();
+    let delete = |path: &str| engine.0.nodes[0].http("DELETE", path, &engine.0.root, &Value::Null);
+    let account = Account::create(&engine, &[POSTGRES_USER], &[]);
+    engine.write("sys/namespaces/team", &json!({})).ok();
+    delete("database/config/main").ok();
+    let moved = engine.write("sys/remount", &json!({ "from": "database", "to": "team/database" }));
+    let disabled = delete("sys/mounts/database");
+    assert_eq!(account.revoke(&engine).status, 400);
+    for refused in [moved, disabled, delete("sys/mounts/database")] {
+        let names_connection = refused.text().contains("database/config/main was deleted");
+        assert!(refused.status == 400 && names_connection, "{}", refused.status_and_body());
+    }
+    engine.connect_postgres(&server, "keeper:first", "", json!({})).ok();
+    delete("sys/mounts/database").ok();
+    poll_until("the user is gone", 30, || (server.made("first") == "0").then_some(()));
+}
+
+#[test]
+fn a_forced_revocation_frees_a_mount_without_its_connection() {
+    needs!("postgresql");
+    let (_server, engine) = start_with_postgres();
+    let delete = |path: &str| engine.0.nodes[0].http("DELETE", path, &engine.0.root, &Value::Null);
+    Account::create(&engine, &[POSTGRES_USER], &[]);
+    delete("database/config/main").ok();
+    engine.write("sys/leases/revoke-force/database/", &json!({})).ok();
+    assert_eq!(delete("sys/mounts/database").status, 204);
+}

@@ -10,6 +10,7 @@ use crate::api::sys::leases::revoke_mount_leases;
 use crate::api::sys::tune::tune_new_mount;
 use crate::jobs::leases::revocation_cutoff;
 use crate::jobs::mount_recovery::{MountRecovery, check_room};
+use crate::jobs::revocable_leases::check_leases_revocable;
 use crate::request::namespaces::lower_namespace_error;
 use crate::request::record_sizes::charge_shown_mount;
 use crate::request::revocations::vacate_path;
@@ -318,6 +319,7 @@ async fn disable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mo
             MountClass::Auth => "token credential backend cannot be disabled".into(),
         }));
     }
+    check_leases_revocable(core, context.unsealed, context.txn, &found.record).await?;
     let disabled = Mount { disabling: true, ..Mount::clone(&found.record) };
     context.txn.expect_revision(&disabled.key(), found.revision);
     disabled.store(context.txn)?;

@@ -11,6 +11,7 @@ use crate::api::sys::mounts::is_reserved;
 use crate::jobs::leases::revocation_cutoff;
 use crate::jobs::mount_recovery::{check_no_namespace, check_room};
 use crate::jobs::mount_transfer::begin_transfer;
+use crate::jobs::revocable_leases::check_leases_revocable;
 use crate::request::revocations::vacate_path;
 use crate::request::tenant_storage::{Purpose, StorageRequest, admit_write};
 use crate::request::upgrades::upgrading_error;
@@ -106,6 +107,7 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
             return Err(Error::invalid(format!("a mount at the destination has the accessor {}", mount.accessor)));
         }
         (mount.uuid, mount.namespace) = (core.runtime.entropy.bytes(), target.id().number());
+        check_leases_revocable(core, context.unsealed, &mut txn, old).await?;
         begin_transfer(core, &mut txn, old, mount).await?;
         response = response.warn(OTHER_NAMESPACE);
     }
