@@ -103,7 +103,6 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
         database: role.database,
         revocation: role.revocation,
         renewal: role.renewal,
-        role: Some(name.to_string()),
         hosts: if kind.protocol == sessions::Protocol::Mysql { mysql::named_hosts(&role.creation) } else { Vec::new() },
     };
     let policy = if role.password_policy.is_empty() { connection.password_policy } else { role.password_policy };

@@ -62,7 +62,6 @@ impl Importer for Database {
             username: own.text("username")?,
             revocation: statements::parse_statements(&request, "revocation_statements")?.unwrap_or_default(),
             renewal: statements::parse_statements(&request, "renew_statements")?.unwrap_or_default(),
-            role: Some(own.text("role")?),
             hosts: Vec::new(),
         };
         if user.username.is_empty() || user.database.is_empty() {

@@ -21,9 +21,6 @@ pub(super) struct LeasedUser {
     pub username: String,
     pub revocation: Vec<String>,
     pub renewal: Vec<String>,
-    /// Name of the user's role. Releases up to 0.3.0 do not store it.
-    #[serde(default)]
-    pub role: Option<String>,
     /// The hosts of MySQL that the creation statements name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
