@@ -7,8 +7,8 @@ use regex::Regex;
 
 use super::{is_test, lines_with, root, sources};
 
-const RELEASE: &str = "tests/releases/c26d4490-library.rs";
-const ADDITIONS: &str = "tests/it/fixtures/library-additions.txt";
+const RELEASE: &str = "tests/releases/52cc872c-library.rs";
+const ADDITIONS: &str = "tests/tidy/library-additions.txt";
 
 /// Other programs see the public items of `src/`, and the public members of all types that the library exports.
 #[test]

@@ -9,6 +9,10 @@ mod release_0b31eeeb;
 #[path = "../../releases/c26d4490-library.rs"]
 mod release_c26d4490;
 
+#[rustfmt::skip]
+#[path = "../../releases/52cc872c-library.rs"]
+mod release_52cc872c;
+
 mod release_9ed32c6 {
     include!("../../releases/9ed32c6-program.rs");
 
