@@ -40,7 +40,7 @@ impl LeasedUser {
                 database = self.database,
                 user = self.username,
                 ?failure,
-                "could neither remove nor lock a database user, will retry"
+                "could not remove a database user, and could not lock it or end its sessions, will retry"
             );
         }
         Ok(removed?)
@@ -61,7 +61,12 @@ impl LeasedUser {
         self.run_at_mysql_hosts(outside, mysql::DROP_USER).await?;
         // The user is removed already, so a failure here needs no retry.
         if let Err(failure) = sessions::end_mysql_sessions(outside, &self.database, &self.username).await {
-            tracing::debug!(?failure, "could not close the sessions of a removed database user");
+            tracing::warn!(
+                database = self.database,
+                user = self.username,
+                ?failure,
+                "could not end the sessions of a removed database user: they keep their rights until they close"
+            );
         }
         Ok(())
     }
@@ -76,8 +81,10 @@ impl LeasedUser {
             self.run(outside, &[mysql::REQUIRE_PROCESS_PRIVILEGE.into()]).await
         };
         match locked.await {
-            // Sessions may be left. This is the last resort, because the user's views and routines need its rights.
-            Err(failure) if failure.is_refusal() => self.run_at_mysql_hosts(outside, mysql::REVOKE_RIGHTS).await,
+            // A last resort: it breaks the user's views, and a session keeps its rights to its current database.
+            Err(failure) if failure.is_refusal() => {
+                self.run_at_mysql_hosts(outside, mysql::REVOKE_RIGHTS).await.and(Err(failure))
+            }
             done => done,
         }
     }

@@ -23,6 +23,7 @@ use holdfast_base::runtime::{Pool, Runtime, Stream};
 use holdfast_outbound::{TlsFiles, tls};
 
 /// Removes a user with its rights and sessions. The search path is fixed, because the user may have overloaded a function.
+/// The statement waits for the end of the sessions, which may still commit a table, and which delete their temporary ones.
 ///
 /// A user that owns lasting objects becomes a role `v-owner-...` without a login instead. Views, foreign keys and functions
 /// work with the rights of their owner: an owner with fewer would break them, and one with more would run the user's code.
@@ -46,13 +47,13 @@ DO $holdfast$ DECLARE who text := '{{name}}'; id oid; is_member bool := false; B
     IF is_member THEN EXECUTE format('REVOKE %I FROM %I', CURRENT_USER, who); END IF; \
     EXECUTE format('GRANT %I TO CURRENT_USER', who); \
   END IF; \
-  BEGIN PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = id; \
-  EXCEPTION WHEN insufficient_privilege THEN NULL; END; \
-  IF EXISTS (SELECT 1 FROM pg_shdepend WHERE refobjid = id AND CASE \
-    WHEN deptype <> 'o' OR classid IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass) THEN false \
-    WHEN dbid IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) THEN \
-      (SELECT identity IS NOT NULL AND coalesce(schema, '') !~ '^pg_temp_' FROM pg_identify_object(classid, objid, 0)) \
-  END) THEN \
+  BEGIN LOOP \
+    PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = id; \
+    EXIT WHEN NOT FOUND; \
+    PERFORM pg_sleep(0.02), pg_stat_clear_snapshot(); \
+  END LOOP; EXCEPTION WHEN insufficient_privilege THEN NULL; END; \
+  IF EXISTS (SELECT 1 FROM pg_shdepend WHERE refobjid = id AND deptype = 'o' \
+    AND classid NOT IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass)) THEN \
     PERFORM pg_sleep(1), pg_stat_clear_snapshot(); \
     PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = id; \
     IF is_member THEN \
@@ -69,15 +70,22 @@ DO $holdfast$ DECLARE who text := '{{name}}'; id oid; is_member bool := false; B
   EXECUTE format('DROP ROLE %I', who); \
 END $holdfast$";
 
-/// Ends the login of a user that cannot be removed, and then its sessions. Only a member of the user may end them.
+/// Ends the login of a user that cannot be removed, and then its sessions. Ending them may need the user's role. The
+/// exception takes back the memberships for that, but not the signals.
 pub(super) const LOCK_USER: &str = "BEGIN;
 ALTER ROLE \"{{name}}\" NOLOGIN;
 END;
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL statement_timeout = '30s';
 DO $holdfast$ DECLARE who name := '{{name}}'; BEGIN \
-  IF NOT pg_has_role('pg_signal_backend', 'USAGE') THEN EXECUTE format('GRANT %I TO CURRENT_USER', who); END IF; \
+  IF NOT pg_has_role('pg_signal_backend', 'USAGE') THEN \
+    IF pg_has_role(who, CURRENT_USER, 'MEMBER') THEN EXECUTE format('REVOKE %I FROM %I', CURRENT_USER, who); END IF; \
+    EXECUTE format('GRANT %I TO CURRENT_USER', who); \
+    EXECUTE format('SET LOCAL ROLE %I', who); \
+  END IF; \
   PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = who; \
+  RAISE raise_exception; \
+EXCEPTION WHEN raise_exception THEN NULL; \
 END $holdfast$";
 
 pub(super) const KIND: DatabaseKind = DatabaseKind {

@@ -77,10 +77,9 @@ fn a_postgresql_user_without_lasting_objects_leaves_no_role() {
     for statement in ["CREATE TEMP TABLE scratch (a serial)", "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO app"] {
         let account = Account::create(&engine, &[POSTGRES_USER, POSTGRES_GRANTS], &[]);
         let mut session = account.begin_postgres_session(&server, statement);
-        // The ending session deletes its table at the same time, so the server may have to repeat the revocation.
-        account.revoke(&engine);
+        account.revoke(&engine).ok();
         until_out(&mut session);
-        poll_until("no role is left", 30, || (server.made("first") == "0").then_some(()));
+        assert_eq!(server.made("first"), "0", "{statement}");
     }
 }
 
@@ -88,11 +87,36 @@ fn a_postgresql_user_without_lasting_objects_leaves_no_role() {
 fn a_postgresql_user_loses_its_access_although_its_statements_fail() {
     needs!("postgresql");
     let (server, engine) = start_with_postgres();
-    let account = Account::create(&engine, &[POSTGRES_USER, POSTGRES_GRANTS], &[r#"DROP ROLE "{{name}}""#]);
-    let mut session = account.begin_postgres_session(&server, "CREATE TABLE shop.a (id int)");
-    assert_eq!(account.revoke(&engine).status, 400);
-    until_out(&mut session);
-    assert!(server.sql(&account.user, &account.password, "SELECT 1").is_err());
+    for inheritance in ["INHERIT", "NOINHERIT"] {
+        server.sql("root", "first", &format!("ALTER ROLE keeper {inheritance}")).expect(inheritance);
+        let account = Account::create(&engine, &[POSTGRES_USER, POSTGRES_GRANTS], &[r#"DROP ROLE "{{name}}""#]);
+        let mut session = account.begin_postgres_session(&server, "SELECT 1");
+        assert_eq!(account.revoke(&engine).status, 400);
+        until_out(&mut session);
+        assert!(server.sql(&account.user, &account.password, "SELECT 1").is_err());
+    }
+}
+
+/// The commit waits for a standby that does not exist, and becomes visible when its session ends.
+#[test]
+fn a_revocation_keeps_a_table_that_is_being_committed() {
+    needs!("postgresql");
+    let (server, engine) = start_with_postgres();
+    let sql = |statement: &str| server.sql("root", "first", statement).expect(statement);
+    sql("ALTER SYSTEM SET synchronous_commit = local");
+    sql("ALTER SYSTEM SET synchronous_standby_names = 'absent'");
+    server.down();
+    server.up();
+    for table in ["shop.a", "shop.b", "shop.c", "shop.d", "shop.e"] {
+        let account = Account::create(&engine, &[POSTGRES_USER, POSTGRES_GRANTS], &[]);
+        let migration = format!("SET synchronous_commit = on; CREATE TABLE {table} AS SELECT 1");
+        let mut session = begin(server.client(&account.user, &account.password, &migration));
+        let waiting = "SELECT usename FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+        poll_until("the commit waits", 20, || (sql(waiting) == account.user).then_some(()));
+        account.revoke(&engine).ok();
+        until_out(&mut session);
+        assert_eq!(sql(&format!("TABLE {table}")), "1");
+    }
 }
 
 #[test]
@@ -125,7 +149,7 @@ fn a_mysql_user_loses_its_access_whatever_it_has_defined() {
         sql(query);
     }
 
-    // The server cannot see the sessions now, so it takes their rights away.
+    // The server cannot see the sessions now, so it revokes the account's privileges.
     sql("REVOKE PROCESS ON *.* FROM keeper");
     engine.write("database/reset/main", &json!({})).ok();
     let account = Account::create(&engine, &creation, &[]);
