@@ -22,9 +22,9 @@ fn only_its_file_changes_the_turn() {
 fn the_optimised_build_takes_uncommitted_changes_except_in_ci() {
     let output = run_in_new_repository(
         "echo old | tee src/changed >src/removed; echo ignored >.gitignore; commit
-        echo new | tee src/changed src/ignored >'src/with space'; rm src/removed
+        echo new | tee src/changed src/ignored >'src/with space'; rm src/removed; mkdir src/removed
         before=$(git status --porcelain)
-        ci/optimised sh -c 'grep . src/*; echo left >src/left; echo left >src/changed'
+        ci/optimised ci/optimised sh -c 'grep . src/*; echo left >src/left; echo left >src/changed'
         ci/optimised --committed sh -c 'grep . src/*'
         [ \"$before\" = \"$(git status --porcelain)\" ]",
     );
