@@ -459,19 +459,19 @@ mod tests {
         let port = server.start(&runtime).await;
         let opening = connection_login(format!("postgresql://root@127.0.0.1:{port}/app?sslmode=disable"), json!({}));
         let sessions = SessionPool::new(opening.connection.clone());
-        sessions.run(&runtime, &opening, "CREATE ROLE a", None).await.unwrap();
-        sessions.run(&runtime, &opening, "CREATE ROLE b", None).await.unwrap();
+        sessions.run(&runtime, &opening, Command::Statements("CREATE ROLE a"), None).await.unwrap();
+        sessions.run(&runtime, &opening, Command::Statements("CREATE ROLE b"), None).await.unwrap();
         assert_eq!(server.connection_count(), 1);
         // The primary became a replica. The name already leads to the new primary.
         server.replicas.store(1, SeqCst);
-        sessions.run(&runtime, &opening, "CREATE ROLE c", None).await.unwrap();
+        sessions.run(&runtime, &opening, Command::Statements("CREATE ROLE c"), None).await.unwrap();
         assert_eq!(server.connection_count(), 2);
         // The name still leads to the replica.
         server.replicas.store(usize::MAX, SeqCst);
-        let refused = sessions.run(&runtime, &opening, "CREATE ROLE d", None).await.unwrap_err();
+        let refused = sessions.run(&runtime, &opening, Command::Statements("CREATE ROLE d"), None).await.unwrap_err();
         assert!(matches!(refused, DatabaseError::ReadOnly(_)), "{refused:?}");
         server.replicas.store(server.connection_count(), SeqCst);
-        sessions.run(&runtime, &opening, "CREATE ROLE d", None).await.unwrap();
+        sessions.run(&runtime, &opening, Command::Statements("CREATE ROLE d"), None).await.unwrap();
     }
 
     #[tokio::test]
@@ -487,8 +487,8 @@ mod tests {
             let opening =
                 connection_login(format!("postgresql://root@127.0.0.1:{port}/app?sslmode=disable"), settings.clone());
             let sessions = SessionPool::new(opening.connection.clone());
-            sessions.run(&runtime, &opening, "CREATE ROLE a", None).await.unwrap();
-            sessions.run(&runtime, &opening, "CREATE ROLE b", None).await.unwrap();
+            sessions.run(&runtime, &opening, Command::Statements("CREATE ROLE a"), None).await.unwrap();
+            sessions.run(&runtime, &opening, Command::Statements("CREATE ROLE b"), None).await.unwrap();
             assert_eq!(server.connection_count(), opened, "{settings}");
         }
     }
@@ -501,7 +501,10 @@ mod tests {
             let url = format!("postgresql://root@127.0.0.1:{port}/app?sslmode=disable&search_path=app");
             let mut opening = connection_login(url, json!({}));
             opening.connection.sends_settings = sends_settings;
-            SessionPool::new(opening.connection.clone()).run(&runtime, &opening, "CREATE ROLE a", None).await.unwrap();
+            SessionPool::new(opening.connection.clone())
+                .run(&runtime, &opening, Command::Statements("CREATE ROLE a"), None)
+                .await
+                .unwrap();
             let startup = String::from_utf8_lossy(&server.startup.lock()).into_owned();
             assert_eq!(startup.contains("search_path\0app\0"), sends_settings, "{startup}");
             assert!(startup.contains("application_name\0holdfast\0"), "{startup}");
@@ -539,7 +542,7 @@ mod tests {
         let url = format!("postgresql://root@{hosts}/app?sslmode=disable&target_session_attrs=read-write");
         let opening = connection_login(url, json!({}));
         let sessions = SessionPool::new(opening.connection.clone());
-        sessions.run(&runtime, &opening, "CREATE ROLE a", None).await.unwrap();
+        sessions.run(&runtime, &opening, Command::Statements("CREATE ROLE a"), None).await.unwrap();
         assert_eq!(server.connection_count(), 2);
     }
 }
