@@ -190,6 +190,6 @@ fn a_forced_revocation_frees_a_mount_without_its_connection() {
     let delete = |path: &str| engine.0.nodes[0].http("DELETE", path, &engine.0.root, &Value::Null);
     Account::create(&engine, &[POSTGRES_USER], &[]);
     delete("database/config/main").ok();
-    engine.write("sys/leases/revoke-force/database/", &json!({})).ok();
+    engine.write("sys/leases/revoke-force/database", &json!({})).ok();
     assert_eq!(delete("sys/mounts/database").status, 204);
 }
