@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::leader_id_std::LeaderId;
 
 use crate::Raft;
+use crate::leader_silences::LeaderSilences;
 use crate::transport::wire::Ballot;
 use crate::transport::{MessageKind, PeerStatus};
 use crate::types::{Incarnation, Vote};
@@ -209,6 +210,7 @@ impl Raft {
         let timing = self.inner().options.timing;
         let (mut leaderless, mut stalled) = (Duration::ZERO, Duration::ZERO);
         let mut turn = self.election_jitter();
+        let mut silences = LeaderSilences::default();
         let stood = LogThrottle::default();
         loop {
             tokio::time::sleep(timing.heartbeat).await;
@@ -234,7 +236,12 @@ impl Raft {
             } else if !fit && self.fault().is_none() && self.is_voter() && self.transport().removal_notice().is_none() {
                 // A node that obeys a successor stands too: its log may record that copy in an entry that is not applied yet.
                 leaderless = self.time_without_leader(leaderless).await;
-                if leaderless > self.election_delay(turn) {
+                // A leader without a quorum returns before the delay ends, and this node alone may have its last entries.
+                let now = self.inner().runtime.clock.boot();
+                let lacks_quorum = silences.is_repeated(now, leaderless, timing.max_leaderless_time());
+                plant!("sealed-voter-ignores-silences", let lacks_quorum = false);
+                if lacks_quorum || leaderless > self.election_delay(turn) {
+                    silences = LeaderSilences::default();
                     if stood.allows(&self.inner().runtime.clock, "") {
                         tracing::info!(
                             "no leader for {leaderless:?}: this sealed node starts an election, to lead until an unsealed \

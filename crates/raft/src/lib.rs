@@ -24,6 +24,7 @@ mod group;
 pub mod identity;
 pub mod join;
 mod leader_health;
+mod leader_silences;
 pub mod leadership;
 pub mod lineage;
 pub mod log;
