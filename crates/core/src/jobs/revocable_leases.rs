@@ -9,7 +9,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_node::lease::{keys, store};
-use holdfast_node::mounts::table::Mount;
+use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
@@ -36,7 +36,9 @@ pub(crate) async fn check_leases_revocable(
 
 async fn needed_settings(core: &Core, unsealed: &UnsealedKeys, mount: &Mount) -> Result<BTreeSet<String>> {
     let mut settings = BTreeSet::new();
-    let Some(backend) = core.mounts.backend(mount) else { return Ok(settings) };
+    let Some(backend) = core.mounts.backend(mount).filter(|_| mount.class == MountClass::Secret) else {
+        return Ok(settings);
+    };
     // A failed revocation moves its lease from the first index to the second.
     for index in [Kind::LeaseDue, Kind::LeaseRetry] {
         let mut from = keys::mount_prefix(index, &mount.uuid).to_vec();
