@@ -63,10 +63,13 @@ fn the_count_of_tokens_keeps_a_bounded_number_of_policy_names() {
     }
     let metrics = poll_until("the tokens are counted", 60, || {
         let text = cluster.active().get("sys/metrics?format=prometheus", &cluster.root).text();
-        text.lines().any(|line| line.contains("policy=\"usual\"") && line.ends_with(" 2")).then_some(text)
+        let has_usual = text.lines().any(|line| line.contains("policy=\"usual\"") && line.ends_with(" 2"));
+        // A count that overlaps the requests can find the last tokens and miss an earlier one.
+        let mut totals = text.lines().filter(|line| line.starts_with("vault_token_count{"));
+        let has_tenant = totals.any(|line| line.contains("namespace=\"a\"") && line.ends_with(" 7"));
+        (has_usual && has_tenant).then_some(text)
     });
     let of_tenant = Vec::from_iter(metrics.lines().filter(|line| line.contains("namespace=\"a\"")));
-    assert!(of_tenant.iter().any(|line| line.starts_with("vault_token_count{") && line.ends_with(" 7")));
     let lengths = Vec::from_iter(of_tenant.iter().map(|line| line.len()));
     assert!(lengths.len() < 2500 && lengths.iter().all(|bytes| *bytes < 2000), "{} series", lengths.len());
 }
