@@ -216,8 +216,9 @@ async fn an_identity_provider_decides_on_the_members_of_a_group() {
     assert_eq!(Value::Object(list("identity/group/name/").await), json!({"keys": ["all", "staff"]}));
     let info = list("identity/group/id/").await["key_info"][inner.as_str().unwrap()].clone();
     assert_eq!((&info["name"], &info["num_member_entities"]), (&json!("staff"), &json!(1)));
-    // The provider treats a name with other capital letters as another group.
-    let outside = begin(json!(["Staff"])).await;
+    // As in Vault, a name with other capital letters is the same group.
+    assert!(reads(&begin(json!(["Staff"])).await.client_token).await);
+    let outside = begin(json!(["others"])).await;
     assert_eq!(outside.entity_id, inside.entity_id);
     assert!(!reads(&outside.client_token).await && !reads(&inside.client_token).await);
 }
