@@ -1,11 +1,16 @@
 //! The undo file, which the leader saves before each restore.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use holdfast_backend::logical::{Request, Upload};
+use serde_json::json;
 
 use super::copies::{move_data_aside, restore_at_start, save_snapshot};
 use super::log_archive::BackgroundWriter;
 use super::recovery::run;
-use crate::support::{Cluster, assert_contains_all, poll_until};
+use super::recovery_rules::live;
+use crate::support::{Cluster, LocalNode, assert_contains_all, poll_until};
 
 /// Restores a file through a node. Returns the output of the command, and the undo file that it names.
 fn restore(cluster: &Cluster, node: usize, flags: &str, file: &Path) -> (String, PathBuf) {
@@ -81,4 +86,21 @@ fn a_forced_restore_seals_if_the_same_term_has_another_key() {
     assert_eq!(cluster.nodes[0].get("sys/seal-status", "").ok()["sealed"], true);
     unseal(&cluster);
     assert_eq!(cluster.read(0, "app").as_deref(), Some("forked"));
+}
+
+#[tokio::test]
+async fn a_snapshot_with_a_newer_key_than_its_request_is_not_foreign() {
+    let node = LocalNode::start().await;
+    let source = Arc::clone(&node);
+    // A lagging standby has the same view: the request has its keyring before the node learns of the rotation.
+    let archive = futures_util::stream::once(async move {
+        source.write("sys/rotate", json!({})).await;
+        let archive = source.save_snapshot(&source.root).await;
+        source.write("sys/rotate", json!({})).await;
+        archive.map(Into::into)
+    });
+    let (upload, token) = (Some(Upload::new(Box::pin(archive))), Some(node.root.clone()));
+    let request = Request { upload, token, ..Request::internal("sys/storage/raft/snapshot-force") };
+    node.send(&request).await.expect("a restore");
+    assert_eq!(live(&node, "sys/key-status").await.expect("the node is unsealed")["term"], 3);
 }

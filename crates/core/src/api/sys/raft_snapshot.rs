@@ -90,8 +90,14 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
     let is_set = |name| context.request.flag(name).map(|flag| flag.unwrap_or(false));
     let (is_dry_run, wants_report) = (is_set("dry_run")?, is_set("report")?);
     let received = receive_archive(core, upload).await?;
-    let (origin, id, foreign) =
-        (received.origin.clone(), received.meta.id.clone(), !received.has_own_keys(context.unsealed));
+    let (origin, id) = (received.origin.clone(), received.meta.id.clone());
+    let foreign = match is_foreign(core, context, &received).await {
+        Ok(foreign) => foreign,
+        Err(error) => {
+            received.discard().await;
+            return Err(error);
+        }
+    };
     let result = match choose_merge(core, &received, foreign, force).await {
         Ok(true) => rollback::roll_back_to_upload(core, received, is_dry_run).await?,
         Ok(false) => {
@@ -104,6 +110,16 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
         }
     };
     Ok(if is_dry_run || wants_report { report(&id, &origin, foreign, result) } else { Response::empty() })
+}
+
+/// Returns whether the snapshot needs other keys than the cluster has.
+async fn is_foreign(core: &Core, context: &EndpointContext<'_>, received: &ReceivedSnapshot) -> Result<bool> {
+    if received.has_own_keys(context.unsealed) {
+        return Ok(false);
+    }
+    // The request may have begun before this node applied the rotation whose key has sealed the snapshot.
+    core.state.linearize().await?;
+    Ok(!received.has_own_keys(&core.node.require_unsealed().await?))
 }
 
 /// Returns whether the restore is a rollback.
