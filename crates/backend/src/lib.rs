@@ -621,6 +621,12 @@ pub trait Backend: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether the periodic work replaces or deletes passwords or keys. It then pauses for 15 minutes after a
+    /// restore, so that an operator can undo a wrong one.
+    fn rotates_by_schedule(&self) -> bool {
+        false
+    }
+
     /// Returns false if no mount of this type needs [`Backend::due`] or [`Backend::tick`], whatever its options are.
     fn has_periodic_work(&self) -> bool {
         true

@@ -42,6 +42,10 @@ macro_rules! backend_methods {
             Box::pin(holdfast_backend::root_key::is_idle(call))
         }
 
+        fn rotates_by_schedule(&self) -> bool {
+            true
+        }
+
         fn waits_for_secondaries(&self) -> bool {
             true
         }

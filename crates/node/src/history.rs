@@ -35,7 +35,7 @@ const ENTRIES_MAX: usize = 256;
 /// Time for which the state before a restore or a recovery stays available: as an undo file, and in backups.
 pub const UNDO_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Time after a restore without a merge in which jobs spare the accounts that have expired in the restored data.
+/// Time after a restore without a merge in which jobs neither end restored leases nor rotate passwords and keys.
 const HOLD_TIME: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -287,16 +287,26 @@ pub async fn ancestors(node: &Node, history: &History) -> Result<Vec<String>> {
     Ok(ids)
 }
 
-/// Returns the time of a recent restore without a merge, and the end of its hold. If that restore was a mistake, the next
-/// one still finds the accounts whose leases had expired in its data.
+/// The pause after a restore without a merge. If that restore was a mistake, its undo finds the same accounts and passwords.
+#[derive(Clone, Copy)]
+pub struct Hold {
+    pub start: UnixTime,
+    pub end: UnixTime,
+    /// The revision of the restored records.
+    pub revision: u64,
+}
+
+/// Returns the hold that lasts at this time.
 ///
 /// # Errors
 /// If the record cannot be read.
-pub async fn hold(node: &Node, now: UnixTime) -> Result<Option<(UnixTime, UnixTime)>> {
-    let Some(last) = stored(node).await?.map(|(history, _)| history.last()) else { return Ok(None) };
+pub async fn hold(node: &Node, now: UnixTime) -> Result<Option<Hold>> {
+    let Some((last, revision)) = stored(node).await?.map(|(history, revision)| (history.last(), revision)) else {
+        return Ok(None);
+    };
     let is_held =
         matches!(last.cause, Cause::StartupRestore | Cause::Replacement) && now.abs_diff(last.time) < HOLD_TIME;
-    Ok(is_held.then(|| (last.time, last.time.plus(HOLD_TIME))))
+    Ok(is_held.then(|| Hold { start: last.time, end: last.time.plus(HOLD_TIME), revision }))
 }
 
 #[cfg(test)]

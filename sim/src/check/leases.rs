@@ -18,7 +18,7 @@ const SLACK: Duration = Duration::from_secs(60);
 /// The longest pause before a revocation that failed is tried again.
 const RETRY: Duration = Duration::from_secs(330);
 
-/// Time for which a restore without a merge spares the accounts that have expired in its data.
+/// Time for which a restore without a merge spares the accounts of its leases.
 const HOLD: Duration = Duration::from_secs(15 * 60);
 
 /// Longest duration of a call whose outcome is unknown.
@@ -42,12 +42,11 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         if let Some(rewind) = rewind.filter(|rewind| is_lease_lost && loan.made.start_ns <= rewind.saved_ns.1) {
             loan.revoked_ns = Some(loan.revoked_ns.unwrap_or(u64::MAX).min(rewind.restored_ns.0));
         }
-        // A restore holds the leases that have expired in its data. That data may lack all renewals.
-        let first_end = loan.made.start_ns + to_nanos(loan.made.ttl).saturating_sub(to_nanos(SKEW));
+        // A restore holds the leases of its data, but no later ones.
         let mut outages = outages.clone();
         let restores = evidence.events.iter().filter(|event| event.kind == "world" && event.text.starts_with(RESTORED));
         for restored in restores.filter(|restored| {
-            first_end <= restored.ns
+            loan.made.start_ns <= restored.ns
                 && account.is_some_and(|account| account.removed_ns.is_none_or(|at| at > restored.ns))
         }) {
             outages.insert(0, Outage { start_ns: 0, end_ns: restored.ns + to_nanos(HOLD) });

@@ -467,11 +467,11 @@ impl Driver {
         }
     }
 
-    /// Returns the status of a restore that rewinds all records of the loads. Only `force` does that for tokens and leases.
+    /// Returns the status of a restore. The loads are divided between both routes.
     pub(super) async fn send_restore(&self, node: usize, snapshot: Bytes) -> Option<u16> {
         let scenario = &self.scenario;
-        let has_merged_records = scenario.access.is_some() || scenario.leases.is_some() || scenario.objects.is_some();
-        let path = if has_merged_records { format!("{SNAPSHOT}-force") } else { SNAPSHOT.to_string() };
+        let is_forced = scenario.access.is_some() || scenario.leases.is_some() || scenario.objects.is_some();
+        let path = if is_forced { format!("{SNAPSHOT}-force") } else { SNAPSHOT.to_string() };
         self.call_raw_as(&self.keys.token, node, Method::POST, &path, snapshot).await.map(|(status, _)| status)
     }
 

@@ -42,6 +42,7 @@ pub mod policy_who;
 pub mod raft;
 mod recover;
 pub mod rekey;
+mod restore_report;
 mod rollback;
 pub mod secrets;
 pub mod server;

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::kv_path::detect_mount;
 use super::kv_tree::read_tree;
-use super::snapshot::describe_origin;
+use super::restore_report::describe_origin;
 use super::snapshot_load::{POLL_PAUSE, PastState, read_status, text_field};
 use super::{clean_path, exact_args};
 use crate::cli::context::{Context, to_failure};

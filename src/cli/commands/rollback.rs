@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::exact_args;
-use super::snapshot::{show_changes, show_result, show_warnings};
+use super::restore_report::{show_changes, show_result, show_warnings};
 use super::snapshot_load::{PastState, active_client, text_field};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use serde_json::{Value, json};
 
+use super::restore_report::{describe_origin, show_changes, show_result, show_warnings};
 use super::snapshot_mounts::mount_paths;
 use super::{exact_args_alt_message, snapshot_auto, snapshot_load};
 use crate::cli::context::{Context, to_failure};
@@ -19,7 +20,6 @@ use holdfast_base::archive::pairs::PairReader;
 use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, WITH_TEXT_KEYS, data_time};
 use holdfast_base::records::key_text;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::clock::format_with_age;
 use holdfast_base::runtime::disk::{File, FileOptions};
 
 pub use crate::compat::program::cli_snapshot::*;
@@ -60,8 +60,7 @@ pub struct Inspect {
 
 #[derive(Debug, clap::Args)]
 pub struct Restore {
-    /// Replace everything, also leases, keys and schedules, and accept the snapshot of another cluster. If it has other
-    /// unseal keys, those are needed afterwards.
+    /// Accept the snapshot of another cluster. If it has other unseal keys, those are needed afterwards.
     #[arg(long)]
     force: bool,
     /// Only print what would change.
@@ -158,47 +157,12 @@ async fn restore(context: &Context, restore: Restore) -> Outcome {
     let failed = |error: &dyn std::fmt::Display| Failure::server(format!("Error installing the snapshot: {error}"));
     let answer = upload_file(&client, request, file, what).await.map_err(|failure| failed(&failure.message))?;
     if restore.dry_run {
-        let mut answer: Value = answer.parse().map_err(|error| failed(&error))?;
-        show_warnings(&answer);
-        return show_changes(context, &answer["data"].take());
+        let answer: Value = answer.parse().map_err(|error| failed(&error))?;
+        return show_changes(context, &answer["data"]).inspect(|_| show_warnings(&answer));
     }
     // An earlier release sends no report.
     show_result(context, &answer.parse().unwrap_or_default());
     Ok(0)
-}
-
-/// Prints to the error output, because scripts expect no output of a restore.
-pub(super) fn show_result(context: &Context, answer: &Value) {
-    let report = &answer["data"];
-    if let Some(origin) = describe_report(context, report) {
-        output::print_error(&format!("Restored {origin}."));
-    }
-    if let (Some(node), Some(file)) = (report["undo_node"].as_str(), report["undo_file"].as_str()) {
-        output::print_error(&format!("The replaced data stays for seven days in {file} on {node}."));
-        output::print_error(match report["seals"] == true {
-            true => "To undo this restore, start a new cluster from that file with `server -restore`.",
-            false if report["merged"].is_null() => "To undo this restore, restore that file.",
-            false => "To undo this restore, run `holdfast operator rollback -undo`.",
-        });
-    }
-    show_warnings(answer);
-}
-
-pub(super) fn show_warnings(answer: &Value) {
-    if let Some(refused) = answer["data"]["refused"].as_u64().filter(|refused| *refused > 0) {
-        output::print_error(&format!("Credentials that were revoked since the backup stay refused: {refused}."));
-    }
-    for warning in answer["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-        output::print_error(&format!("WARNING! {warning}"));
-    }
-}
-
-fn describe_report(context: &Context, report: &Value) -> Option<String> {
-    Some(describe_origin(context, report["cluster_id"].as_str()?, UnixTime::parse_rfc3339(report["time"].as_str()?)?))
-}
-
-pub(super) fn describe_origin(context: &Context, cluster_id: &str, time: UnixTime) -> String {
-    format!("the data of the cluster {cluster_id:?} at {}", format_with_age(time, context.runtime.clock.now()))
 }
 
 /// Sends a file as the body of a request, and shows `what` with the progress.
@@ -218,32 +182,6 @@ pub(super) async fn upload_file(
         return Err(Failure::server("the server redirected the upload: give the active node with -address"));
     }
     Ok(answer)
-}
-
-pub(super) fn show_changes(context: &Context, report: &Value) -> Outcome {
-    if context.format != Format::Table {
-        return output::print_structured(context, report);
-    }
-    if let Some(origin) = describe_report(context, report) {
-        output::print_error(&format!("The snapshot has {origin}.\n"));
-    }
-    let changes = report["changes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let row = |change: &Value| {
-        let count = |name: &str| change[name].to_string();
-        vec![change["name"].as_str().unwrap_or_default().to_string(), count("back"), count("changed"), count("gone")]
-    };
-    let rows: Vec<Vec<String>> = changes.iter().map(row).collect();
-    match rows.is_empty() {
-        true => output::print_line("Nothing would change."),
-        false => output::print_line(&table::format_table(
-            &["Keys of", "Would come back", "Would change", "Would be removed"],
-            &rows,
-        )),
-    }
-    if report["seals"] == true {
-        output::print_line("\nAll nodes would be sealed: unseal them with the unseal keys of the snapshot.");
-    }
-    Ok(0)
 }
 
 pub(super) async fn open(context: &Context, path: &str) -> Result<File, Failure> {

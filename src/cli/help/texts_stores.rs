@@ -437,8 +437,8 @@ pub(super) const OPERATOR: &[CommandHelp] = &[
     ),
     help_entry(
         "operator raft snapshot restore",
-        "Returns secrets, policies and tokens to a snapshot, including revoked tokens. Leases, keys, schedules and audit \
-         devices stay as they are, unless you give -force. \"operator rollback\" also keeps revocations.",
+        "Replaces all data by that of a snapshot, including revoked tokens, leases, keys, schedules and audit devices. It \
+         first saves the present data, so \"operator rollback -undo\" can reverse it.",
         &[
             ("See what would change", "operator raft snapshot restore -dry-run backup.snap"),
             ("Restore", "operator raft snapshot restore backup.snap"),
@@ -446,9 +446,9 @@ pub(super) const OPERATOR: &[CommandHelp] = &[
     ),
     help_entry(
         "operator rollback",
-        "Returns all secrets, policies and mounts to a time or a snapshot. Leases, keys, schedules, audit devices and \
-         revocations stay as they are; later tokens end. It first saves the present data, so you can undo it. The token \
-         needs sudo.",
+        "Preview. Returns all secrets, settings and credentials to a time or a snapshot. Leases, key versions, schedules, \
+         audit devices and revocations stay, and the report names them. Later tokens end, and replaced passwords must be \
+         set again. It first saves the present data, so you can undo it. The token needs sudo.",
         &[
             ("See what would change", "operator rollback -to=2026-03-01T10:15:00Z -dry-run"),
             ("Roll back", "operator rollback -to=2026-03-01T10:15:00Z"),

@@ -20,7 +20,6 @@ use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_node::token_store::queues;
-use holdfast_raft::barrier::Txn;
 
 /// Steps that run at the same time. Most steps are small, and their commits can share one write to the disk.
 const SLOTS: usize = 8;
@@ -116,9 +115,8 @@ impl TokenJob<'_> {
         );
         round.add(fit_page(limits.revoke_page, |page| finish_orphaning(core, unsealed, namespace, term, page)).await);
         let all = queues::key_in(namespace, schema::key(Kind::TokenExpiry, b""));
-        let (index, mut reads) = (ExpiryIndex::Tokens(namespace), Txn::new(core.raft.state().clone()));
-        let next = index.list(core, &mut reads, (&all, &schema::prefix_end(&all)), 1).await?;
-        let expiry = next.keys.first().and_then(|key| queues::parse_expiry(key)).map(|(at, _)| at);
+        let next = ExpiryIndex::Tokens(namespace).next(core, &all).await?;
+        let expiry = next.key.as_ref().and_then(|key| queues::parse_expiry(key)).map(|(at, _)| at);
         for at in expiry.into_iter().chain(next.hold_end) {
             self.inbox.lock().work.add(namespace, at);
         }

@@ -7,6 +7,7 @@ use crate::Core;
 use holdfast_backend::logical::Result;
 use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::history;
 use holdfast_node::lease::keys::DueTime;
@@ -23,8 +24,8 @@ pub(super) enum ExpiryIndex<'a> {
     Leases(&'a MountId),
 }
 
-pub(super) struct ExpiryPage {
-    pub(super) keys: Vec<Bytes>,
+pub(super) struct NextExpiry {
+    pub(super) key: Option<Bytes>,
     /// The time at which the keys that may have been left out become due.
     pub(super) hold_end: Option<UnixTime>,
 }
@@ -45,14 +46,37 @@ impl ExpiryIndex<'_> {
         txn: &mut Txn,
         (from, to): (&[u8], &[u8]),
         limit: usize,
-    ) -> Result<ExpiryPage> {
+    ) -> Result<Vec<Bytes>> {
         let all = list_keys(txn, from, to, limit).await?;
         let hold = if all.is_empty() { None } else { history::hold(&core.node, core.lease_time()).await? };
-        let Some((restored, end)) = hold else { return Ok(ExpiryPage { keys: all, hold_end: None }) };
-        let (first_held, after_held) = (self.key_at(FIRST_EXPIRY), self.key_at(UnixTime(restored.0.saturating_add(1))));
+        let Some(hold) = hold else { return Ok(all) };
+        let first_held = self.key_at(FIRST_EXPIRY);
         let mut keys: Vec<Bytes> = all.into_iter().take_while(|key| *key < first_held).collect();
-        keys.extend(list_keys(txn, from.max(&after_held[..]), to, limit - keys.len()).await?);
-        Ok(ExpiryPage { keys, hold_end: Some(end) })
+        // Only a restored entry can have expired before the restore.
+        let mut from = from.max(&self.key_at(hold.start)).to_vec();
+        while keys.len() < limit && from.as_slice() < to {
+            let page = core.raft.state().scan(&from, to, core.runtime.limits.scan_page).await?;
+            let Some((last, _)) = page.last() else { break };
+            from = schema::key_after(last);
+            keys.extend(page.into_iter().filter(|(_, found)| found.revision > hold.revision).map(|(key, _)| key));
+            tokio::task::yield_now().await;
+        }
+        keys.truncate(limit);
+        Ok(keys)
+    }
+
+    /// Returns the entry below `prefix` for which a job must wake up. It may turn out to be held when it is due.
+    pub(super) async fn next(self, core: &Core, prefix: &[u8]) -> Result<NextExpiry> {
+        let (txn, end) = (&mut Txn::new(core.raft.state().clone()), schema::prefix_end(prefix));
+        let key = list_keys(txn, prefix, &end, 1).await?.pop();
+        let hold = if key.is_none() { None } else { history::hold(&core.node, core.lease_time()).await? };
+        let Some(hold) = hold else { return Ok(NextExpiry { key, hold_end: None }) };
+        let now = self.key_at(core.deletion_time());
+        let key = match self.list(core, txn, (prefix, &now), 1).await?.pop() {
+            None => list_keys(txn, &now, &end, 1).await?.pop(),
+            due => due,
+        };
+        Ok(NextExpiry { key, hold_end: Some(hold.end) })
     }
 }
 

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::Core;
 use crate::jobs::backlog::{Queue, Step};
-use crate::jobs::expiry_index::{ExpiryIndex, ExpiryPage, FIRST_EXPIRY};
+use crate::jobs::expiry_index::{ExpiryIndex, FIRST_EXPIRY};
 use crate::jobs::scheduler::Scheduler;
 use crate::jobs::signals::{Inbox, SCAN_PAUSE, Timetable, parse_due_time};
 use crate::request::revocations::{CHILD_MARKS, MARKS, PrefixRevocation};
@@ -264,15 +264,13 @@ impl ExpiryJob<'_> {
 }
 
 async fn first_due_time(core: &Core, mount: &MountId) -> Result<Option<UnixTime>> {
-    let mut times = Vec::new();
-    for kind in ORDERS {
-        let from = keys::mount_prefix(kind, mount);
-        plant!("retry-waits-for-other-leases" if kind == Kind::LeaseRetry, continue);
-        let next = due_keys(core, (kind, mount), (&from, &schema::prefix_end(&from)), 1).await?;
-        if let Some(first) = next.keys.first() {
-            times.push(parse_due_time(first).ok_or_else(malformed_key_error)?.1);
-        }
-        times.extend(next.hold_end);
+    let [by_expiry, by_retry] = ORDERS.map(|kind| keys::mount_prefix(kind, mount));
+    let next = ExpiryIndex::Leases(mount).next(core, &by_expiry).await?;
+    let retry = core.raft.state().keys(&by_retry, &schema::prefix_end(&by_retry), 1).await?.pop();
+    plant!("retry-waits-for-other-leases", let retry = None);
+    let mut times = Vec::from_iter(next.hold_end);
+    for key in next.key.into_iter().chain(retry) {
+        times.push(parse_due_time(&key).ok_or_else(malformed_key_error)?.1);
     }
     Ok(times.into_iter().min())
 }
@@ -283,11 +281,11 @@ async fn due_keys(
     (kind, mount): (Kind, &MountId),
     (from, to): (&[u8], &[u8]),
     limit: usize,
-) -> Result<ExpiryPage> {
+) -> Result<Vec<Bytes>> {
     let state = core.raft.state();
     match kind {
         Kind::LeaseDue => ExpiryIndex::Leases(mount).list(core, &mut Txn::new(state.clone()), (from, to), limit).await,
-        _ => Ok(ExpiryPage { keys: state.keys(from, to, limit).await?, hold_end: None }),
+        _ => Ok(state.keys(from, to, limit).await?),
     }
 }
 
@@ -322,10 +320,10 @@ async fn revoke_due_page(
             keys::due_range_end(kind, mount, now),
         );
         let mut at_most = if is_busy { size.few.min(most) } else { most };
-        let mut found = due_keys(core, (kind, mount), (&from, &to), at_most).await?.keys;
+        let mut found = due_keys(core, (kind, mount), (&from, &to), at_most).await?;
         if is_busy && found.len() == at_most && found.first().is_some_and(|first| is_overdue(first, now)) {
             at_most = most;
-            found = due_keys(core, (kind, mount), (&from, &to), at_most).await?.keys;
+            found = due_keys(core, (kind, mount), (&from, &to), at_most).await?;
         }
         page.cursors[at] = found.last().filter(|_| mark_if("due-leases-second-page", found.len() == at_most)).cloned();
         places.extend(found);

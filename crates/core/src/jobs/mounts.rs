@@ -143,6 +143,9 @@ async fn tick(
     mount: &Mount,
     backend: &'static dyn Backend,
 ) -> Result<bool> {
+    if backend.rotates_by_schedule() && holdfast_node::history::hold(&core.node, core.lease_time()).await?.is_some() {
+        return Ok(false);
+    }
     let kept = core.mounts.open_cache(unsealed, mount).await?;
     let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
     let request = Request::internal(&mount.path);

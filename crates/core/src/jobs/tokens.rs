@@ -43,7 +43,7 @@ pub(crate) async fn expire_tokens(
     let (from, to) =
         (index.key_at(start.unwrap_or_default()), queues::key_in(namespace, keys::expiry_upper_bound(now)));
     let listed = index.list(core, txn.raw_txn(), (&from, &to), size).await?;
-    let expired: Vec<(UnixTime, Hash)> = listed.keys.iter().filter_map(|key| queues::parse_expiry(key)).collect();
+    let expired: Vec<(UnixTime, Hash)> = listed.iter().filter_map(|key| queues::parse_expiry(key)).collect();
     let (has_more, overdue) = (expired.len() == size, expired.first().map(|(at, _)| now.since(*at)));
     core.backlogs.record_step(Queue::Tokens(namespace), Step { items: expired.len(), page, has_more, overdue });
     holdfast_base::runtime::delay::hold_point("expired-tokens-listed").await;

@@ -20,11 +20,10 @@ mod tokens;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use self::merge::{MergeOptions, MergeSummary, merge};
 use crate::Core;
-use crate::snapshots::changes::count_changes;
+use crate::snapshots::changes::{Changes, find_changes};
 use crate::snapshots::log_archive::flush::flush_before_restore;
 use crate::snapshots::restore::{ReceivedSnapshot, describe_origin};
 use crate::snapshots::scratch::read_staged_file;
@@ -44,15 +43,18 @@ pub(crate) struct RestoreResult {
     pub(crate) undo: Option<UndoReport>,
     /// `None` after a replacement.
     pub(crate) merge: Option<MergeSummary>,
-    /// The result of a dry run.
+    /// The difference from the present state, if the caller has asked for it.
     #[serde(skip)]
-    pub(crate) changes: Option<Value>,
+    pub(crate) changes: Option<Changes>,
 }
 
 /// The settings of a restore.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct RestoreOptions {
     pub(crate) is_dry_run: bool,
+    /// Whether a replacement first compares the backup with the present state.
+    #[serde(skip)]
+    pub(crate) wants_changes: bool,
     /// Whether the restore is refused if its undo file cannot be saved.
     pub(crate) needs_undo_file: bool,
     /// Whether the backup is the undo file of the last restore.
@@ -66,64 +68,54 @@ pub(crate) struct RestoreOptions {
 /// The argument of a [`RestoreOrder`].
 #[derive(Serialize, Deserialize)]
 enum Order {
-    Replace { options: RestoreOptions, undo_file: String },
-    Merge { origin: Box<BackupOrigin> },
+    Replace {
+        options: RestoreOptions,
+        undo_file: String,
+    },
+    /// Only a member of release 0.4.0 sends this. Its dry run has promised a merge.
+    Merge {
+        origin: Box<BackupOrigin>,
+    },
 }
 
 /// Replaces all records by those of the backup.
 pub(crate) async fn replace(core: &Core, received: ReceivedSnapshot, options: RestoreOptions) -> Result<RestoreResult> {
     if options.is_dry_run {
-        let changes = count_and_discard(core, received.stage(None).await?, options.foreign).await?;
+        let changes = compare_and_discard(core, received.stage(None).await?, options.foreign).await?;
         return Ok(RestoreResult { changes: Some(changes), ..RestoreResult::default() });
     }
     let what = describe_origin(&received.origin, core.runtime.clock.now());
     tracing::warn!(foreign = options.foreign, "restoring a snapshot: it replaces the state of the cluster by {what}");
+    let entry = new_entry(core, Cause::Replacement, options);
+    let undo_file = undo::file_name(entry.time);
+    let history = (core.raft.cluster_version() >= HISTORY_VERSION)
+        .then(|| received.origin.continued_by(Entry { undo_file: Some(undo_file.clone()), ..entry }));
+    let (file, mut changes) = (received.stage(history.as_ref()).await?, None);
+    if options.wants_changes {
+        // The restore may be the remedy for a state that cannot be read.
+        match compare(core, &file, options.foreign).await {
+            Ok(found) => changes = Some(found),
+            Err(error) => {
+                tracing::warn!(%error, "could not compare the snapshot with the present data; restoring it anyway")
+            }
+        }
+    }
     flush_before_restore(core).await;
-    let result = if core.raft.cluster_version() < HISTORY_VERSION {
-        let undo = restore_with_report(&core.raft, received.stage(None).await?, options.foreign).await?;
-        RestoreResult { undo, ..RestoreResult::default() }
-    } else {
-        let entry = new_entry(core, Cause::Replacement, options);
-        let undo_file = undo::file_name(entry.time);
-        let history = received.origin.continued_by(Entry { undo_file: Some(undo_file.clone()), ..entry });
-        order(core, received.stage(Some(&history)).await?, &Order::Replace { options, undo_file }).await?
+    let result = match history {
+        Some(_) => order(core, file, &Order::Replace { options, undo_file }).await?,
+        None => RestoreResult {
+            undo: restore_with_report(&core.raft, file, options.foreign).await?,
+            ..RestoreResult::default()
+        },
     };
     // If the snapshot has other unseal keys, this node must be sealed before the client gets the response.
     if let Err(error) = core.node.refresh_keys().await {
         tracing::warn!(%error, "could not check the unseal keys after a restore; the next request checks them again");
     }
-    Ok(result)
+    Ok(RestoreResult { changes, ..result })
 }
 
-/// Rolls back to an uploaded snapshot, on any node. Like a restore of Vault, it brings revoked credentials back.
-pub(crate) async fn roll_back_to_upload(
-    core: &Core,
-    received: ReceivedSnapshot,
-    is_dry_run: bool,
-) -> Result<RestoreResult> {
-    let origin = Box::new(received.origin.clone());
-    let file = received.stage(None).await?;
-    if !is_dry_run {
-        return order(core, file, &Order::Merge { origin }).await;
-    }
-    let result = roll_back_to_file(core, file, &origin, true).await;
-    core.raft.discard(&file).await;
-    result
-}
-
-async fn roll_back_to_file(
-    core: &Core,
-    file: StagedFile,
-    origin: &BackupOrigin,
-    is_dry_run: bool,
-) -> Result<RestoreResult> {
-    let (past, options) =
-        (read_staged_file(core, &file).await?, RestoreOptions { is_dry_run, ..RestoreOptions::default() });
-    let merging = MergeOptions { denials: Denials::Lift, is_descendant: true, caller: None };
-    roll_back(core, (past.state(), file.len), origin, merging, options).await
-}
-
-/// Merges the backup `past`, which has about `size` bytes, with the present state. Only a dry run works on a standby.
+/// Merges the backup `past`, which has about `size` bytes, with the present state.
 pub(crate) fn roll_back<'a>(
     core: &'a Core,
     (past, size): (State, u64),
@@ -134,7 +126,7 @@ pub(crate) fn roll_back<'a>(
     Box::pin(async move {
         if options.is_dry_run {
             let (mut merged, summary) = merge(core, past, merging).await?;
-            let changes = count_and_discard(core, merged.write_file(core, size).await?, false).await?;
+            let changes = compare_and_discard(core, merged.write_file(core, size).await?, false).await?;
             return Ok(RestoreResult { undo: None, merge: Some(summary), changes: Some(changes) });
         }
         tracing::warn!("rolling back to {}: writes wait", describe_origin(origin, core.runtime.clock.now()));
@@ -197,15 +189,18 @@ fn new_entry(core: &Core, cause: Cause, options: RestoreOptions) -> Entry {
     Entry { id, cluster_id, cause, time, is_undo: options.is_undo, ..Entry::default() }
 }
 
-async fn count_and_discard(core: &Core, file: StagedFile, foreign: bool) -> Result<Value> {
-    let changes = async { count_changes(core, &core.node.require_unsealed().await?, &file, foreign).await }.await;
+async fn compare(core: &Core, file: &StagedFile, foreign: bool) -> Result<Changes> {
+    Box::pin(find_changes(core, &core.node.require_unsealed().await?, file, foreign)).await
+}
+
+async fn compare_and_discard(core: &Core, file: StagedFile, foreign: bool) -> Result<Changes> {
+    let changes = compare(core, &file, foreign).await;
     core.raft.discard(&file).await;
     changes
 }
 
 async fn order(core: &Core, file: StagedFile, order: &Order) -> Result<RestoreResult> {
-    let is_final = matches!(order, Order::Replace { .. });
-    let answer = send_order(&core.raft, RestoreOrder { file, is_final, argument: encode(order) }).await?;
+    let answer = send_order(&core.raft, RestoreOrder { file, is_final: true, argument: encode(order) }).await?;
     decode(&answer).map_err(|error| Error::Unknown(format!("a malformed answer of the leader: {error}")))
 }
 
@@ -215,7 +210,7 @@ pub(crate) async fn handle_order(
     RestoreOrder { file, argument, .. }: RestoreOrder,
 ) -> Result<Bytes, ProposeError> {
     let result = match decode(&argument).map_err(|error| ProposeError::Refused(error.to_string()))? {
-        Order::Merge { origin } => roll_back_to_file(core, file, &origin, false).await,
+        Order::Merge { origin } => roll_back_to_file(core, file, &origin).await,
         Order::Replace { options, undo_file } => {
             let prepare: BoxFuture<'_, Result<_>> = Box::pin(async {
                 require_first(core, options, true)?;
@@ -232,4 +227,10 @@ pub(crate) async fn handle_order(
         Error::Standby => ProposeError::NotLeader,
         error => ProposeError::Refused(error.to_string()),
     })
+}
+
+async fn roll_back_to_file(core: &Core, file: StagedFile, origin: &BackupOrigin) -> Result<RestoreResult> {
+    let past = read_staged_file(core, &file).await?;
+    let merging = MergeOptions { denials: Denials::Lift, is_descendant: true, caller: None };
+    roll_back(core, (past.state(), file.len), origin, merging, RestoreOptions::default()).await
 }

@@ -1,4 +1,4 @@
-//! Counts the changes that the restore of a snapshot would make, without making them.
+//! Finds the changes that the restore of a snapshot would make, without making them.
 
 use std::collections::BTreeMap;
 
@@ -6,16 +6,15 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::Core;
+use crate::snapshots::differences::{Comparison, Differences};
 use crate::snapshots::log_archive::point;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::ArchiveError;
 use holdfast_base::archive::pairs::PairReader;
-use holdfast_base::records::codec;
-use holdfast_base::records::namespace::{NamespaceId, has_kind, is_registry_key, split_namespace};
-use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::records::namespace::{NamespaceId, is_registry_key, split_namespace};
+use holdfast_base::records::schema;
 use holdfast_base::runtime::disk::{File, FileOptions};
-use holdfast_node::mounts::table::{Mount, MountClass};
-use holdfast_node::namespace::{NamespaceRecord, keys};
+use holdfast_node::mounts::table::MountClass;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::restore::StagedFile;
 use holdfast_raft::snapshot::CheckpointReader;
@@ -23,6 +22,12 @@ use holdfast_raft::state::Pair;
 
 /// Bytes of one read.
 const PIECE: usize = 1 << 20;
+
+pub(crate) struct Changes {
+    /// The [`ChangeCounts`] of each kind of record and each mount.
+    pub(crate) key_counts: Value,
+    pub(crate) objects: Differences,
+}
 
 /// Numbers of keys that the restore would change, of one kind or mount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -89,19 +94,19 @@ impl StateReader {
 ///
 /// # Errors
 /// If one of them cannot be read.
-pub(crate) async fn count_changes(
+pub(crate) async fn find_changes(
     core: &Core,
     unsealed: &UnsealedKeys,
     file: &StagedFile,
     foreign: bool,
-) -> Result<Value> {
+) -> Result<Changes> {
     let checkpoint = core.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
     let contents = CheckpointReader::open(&core.runtime.offload, checkpoint).await?;
     let mut now = StateReader { contents, page: Vec::new().into_iter(), from: Some(Vec::new()) };
     let opened = core.raft.disk().open(&file.path(core.raft.data_dir()), FileOptions::READ).await?;
     let mut then = ArchiveReader { file: opened, len: file.len, offset: 0, pairs: PairReader::default() };
     let stays = schema::kinds_kept_on_restore(foreign);
-    let mut names = GroupNames::default();
+    let mut comparison = Comparison::new(unsealed.clone(), core.raft.state().clone());
     let mut changes: BTreeMap<(NamespaceId, Vec<u8>), ChangeCounts> = BTreeMap::new();
     let (mut present, mut archived) = (now.next().await?, then.next().await?);
     loop {
@@ -110,13 +115,11 @@ pub(crate) async fn count_changes(
         let (is_present, is_archived) = (own == Some(&key), other == Some(&key));
         let before = present.take_if(|_| is_present).map(|(_, found)| found.value);
         let after = archived.take_if(|_| is_archived).map(|(_, value)| value);
-        for value in [&before, &after].into_iter().flatten() {
-            names.add_record(unsealed, &key, value);
-        }
         if key != point::KEY
             && key != holdfast_node::history::KEY
             && !stays.iter().any(|kind| key.first() == Some(&(*kind as u8)))
         {
+            comparison.add(&key, [before.as_ref(), after.as_ref()]).await?;
             let (namespace, local) = split_namespace(&key);
             let change = changes.entry((namespace, schema::kind_prefix(&local).to_vec())).or_default();
             match (before, after) {
@@ -134,54 +137,28 @@ pub(crate) async fn count_changes(
     }
     let changes = changes.into_iter().filter(|(_, change)| *change != ChangeCounts::default());
     let shown = changes.map(|((namespace, group), ChangeCounts { restored: back, changed, removed: gone })| {
-        json!({ "name": names.name(namespace, &group), "back": back, "changed": changed, "gone": gone })
+        json!({ "name": group_name(&comparison, namespace, &group), "back": back, "changed": changed, "gone": gone })
     });
-    Ok(Value::Array(shown.collect()))
+    Ok(Changes { key_counts: Value::Array(shown.collect()), objects: comparison.differences })
 }
 
-/// The paths of secrets engines and namespaces.
-#[derive(Default)]
-struct GroupNames {
-    mounts: BTreeMap<[u8; 16], String>,
-    namespaces: BTreeMap<NamespaceId, String>,
-}
-
-impl GroupNames {
-    /// The records of another cluster's snapshot cannot be decrypted, and are skipped.
-    fn add_record(&mut self, unsealed: &UnsealedKeys, key: &Bytes, value: &Bytes) {
-        if has_kind(key, Kind::Mount)
-            && let Ok(plain) = unsealed.keyring.open(key, value)
-            && let Ok(mount) = Mount::decode(key, &plain)
-            && mount.class == MountClass::Secret
-        {
-            self.mounts.entry(mount.uuid).or_insert(mount.path);
+fn group_name(comparison: &Comparison, namespace: NamespaceId, group: &[u8]) -> String {
+    let uuid: Option<[u8; 16]> = group.get(5..21).and_then(|uuid| uuid.try_into().ok());
+    let kind = schema::NAMES.iter().find(|(kind, _)| group.first() == Some(&(*kind as u8)));
+    let name = match (uuid, kind) {
+        _ if is_registry_key(group) => "sys/namespaces".to_string(),
+        (Some(uuid), _) => {
+            let engine = comparison.mounts.get(&uuid).filter(|mount| mount.class == MountClass::Secret);
+            engine.map_or_else(|| format!("logical/{}", hex::encode(uuid)), |mount| mount.path.clone())
         }
-        let is_deleted = has_kind(key, Kind::Pending) && keys::parse_deletion(key).is_some();
-        if (is_deleted || is_registry_key(key) && key.starts_with(&keys::record_prefix()))
-            && let Ok(plain) = unsealed.keyring.open(key, value)
-            && let Ok(record) = codec::decode::<NamespaceRecord>(key, &plain)
-        {
-            self.namespaces.entry(record.id()).or_insert(record.path);
-        }
-    }
-
-    fn name(&self, namespace: NamespaceId, group: &[u8]) -> String {
-        let uuid: Option<[u8; 16]> = group.get(5..21).and_then(|uuid| uuid.try_into().ok());
-        let kind = schema::NAMES.iter().find(|(kind, _)| group.first() == Some(&(*kind as u8)));
-        let name = match (uuid, kind) {
-            _ if is_registry_key(group) => "sys/namespaces".to_string(),
-            (Some(uuid), _) => {
-                self.mounts.get(&uuid).cloned().unwrap_or_else(|| format!("logical/{}", hex::encode(uuid)))
-            }
-            (None, Some((_, name))) => name.to_string(),
-            (None, None) if namespace.is_root() => format!("kind-{}", hex::encode(group)),
-            (None, None) => format!("core/index-{}", hex::encode(group)),
-        };
-        match self.namespaces.get(&namespace) {
-            Some(path) => format!("{path}{name}"),
-            None if namespace.is_root() => name,
-            None => format!("namespace-{}/{name}", namespace.number()),
-        }
+        (None, Some((_, name))) => name.to_string(),
+        (None, None) if namespace.is_root() => format!("kind-{}", hex::encode(group)),
+        (None, None) => format!("core/index-{}", hex::encode(group)),
+    };
+    match comparison.differences.namespaces.get(&namespace) {
+        Some(path) => format!("{path}{name}"),
+        None if namespace.is_root() => name,
+        None => format!("namespace-{}/{name}", namespace.number()),
     }
 }
 
@@ -190,6 +167,7 @@ mod tests {
     use super::*;
     use crate::snapshots::restore::receive_archive;
     use crate::snapshots::testing::{initialized_core, save_snapshot};
+    use holdfast_node::mounts::table::Mount;
 
     #[tokio::test]
     async fn the_changes_of_a_restore_are_counted_by_mount() {
@@ -203,14 +181,14 @@ mod tests {
         let archive = save_snapshot(&core, &unsealed).await;
         let received = receive_archive(&core, futures_util::stream::iter([Ok(archive)])).await.unwrap();
         let file = received.stage(None).await.unwrap();
-        assert_eq!(count_changes(&core, &unsealed, &file, false).await, Ok(json!([])));
+        assert_eq!(find_changes(&core, &unsealed, &file, false).await.unwrap().key_counts, json!([]));
 
         let mut txn = core.state.begin_in(&unsealed, NamespaceId::ROOT);
         txn.delete(key(1));
         [2, 3, 5, 6, 7].into_iter().for_each(|name| txn.put(key(name), b"new"));
         core.state.commit(txn).await.unwrap();
         let expected = json!([{ "name": "secret/", "back": 1, "changed": 2, "gone": 3 }]);
-        assert_eq!(count_changes(&core, &unsealed, &file, false).await, Ok(expected));
+        assert_eq!(find_changes(&core, &unsealed, &file, false).await.unwrap().key_counts, expected);
         core.raft.stop().await;
     }
 }

@@ -3,10 +3,12 @@
 //! It uses `node`, `mounts` and `state`.
 
 pub(crate) mod changes;
+pub(crate) mod differences;
 mod file;
 mod ledger;
 pub(crate) mod loaded;
 pub mod log_archive;
+pub(crate) mod objects;
 pub(crate) mod protection;
 pub(crate) mod records;
 pub(crate) mod restore;

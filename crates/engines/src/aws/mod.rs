@@ -206,6 +206,10 @@ impl Backend for AwsEngine {
         })
     }
 
+    fn rotates_by_schedule(&self) -> bool {
+        true
+    }
+
     fn due<'a>(&'a self, mut call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
         Box::pin(async move {
             let mut due = static_role::begin_due_rotations(&mut call).await?;

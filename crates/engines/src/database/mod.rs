@@ -112,6 +112,10 @@ impl Backend for Database {
         Box::pin(creds::is_idle(call))
     }
 
+    fn rotates_by_schedule(&self) -> bool {
+        true
+    }
+
     fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
         Box::pin(creds::begin_due_rotations(call))
     }

@@ -102,6 +102,10 @@ impl Backend for Transit {
         Box::pin(keys::is_idle(call))
     }
 
+    fn rotates_by_schedule(&self) -> bool {
+        true
+    }
+
     fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
         Box::pin(keys::rotate_if_due(call))
     }

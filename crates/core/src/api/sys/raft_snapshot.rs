@@ -5,6 +5,7 @@ use serde_json::json;
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::rollback::{self, RestoreOptions, RestoreResult};
+use crate::snapshots::objects::ObjectKind;
 use crate::snapshots::restore::{ReceivedSnapshot, check_version, receive_archive, unrelated_error};
 use crate::snapshots::save::save_archive;
 use holdfast_backend::logical::route::{Field, FieldKind};
@@ -29,6 +30,11 @@ pub(super) const REPORT: &[Field] = &[
         "Whether a restore would seal all nodes, since the archive needs other unseal keys.",
     ),
     Field::new("changes", FieldKind::Any, "For each kind of data, how many keys would be added, changed and removed."),
+    Field::new(
+        "objects",
+        FieldKind::Any,
+        "The secrets, policies, roles and other objects that change. Each row has `kind`, `change`, `count` and `names`.",
+    ),
     Field::new("merged", FieldKind::Flag, "Whether leases, keys, schedules and audit devices stay as they are."),
     Field::new("refused", FieldKind::Integer, "Number of the archive's credentials that stay refused."),
     Field::new("revived", FieldKind::Integer, "Number of refused credentials that work again."),
@@ -42,7 +48,18 @@ pub(super) const REPORT: &[Field] = &[
 ];
 
 const REPLACEMENT_WARNING: &str = "this restore replaces everything: credentials that were revoked since the backup work \
-    again, and leases, rotated passwords, key versions, schedules and audit devices are those of its time";
+    again, and leases, rotated passwords, key versions, schedules and audit devices are those of its time. `operator \
+    rollback` keeps the present ones";
+
+/// The objects on which other systems rely.
+const OUTSIDE_KINDS: &[ObjectKind] = &[
+    ObjectKind::Leases,
+    ObjectKind::RotatedPasswords,
+    ObjectKind::KeyVersions,
+    ObjectKind::DefaultIssuers,
+    ObjectKind::Schedules,
+    ObjectKind::AuditDevices,
+];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -55,7 +72,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .this_node()
                 .for_dr_operators(),
             update(
-                "Returns to an archive of this cluster. Leases, keys, schedules and audit devices stay as they are.",
+                "Replaces the whole state by an archive of this cluster.",
                 serve!(restore, value(false)).journaled(),
             )
             .risky("All changes since the archive was made are lost.")
@@ -66,7 +83,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
     Endpoint {
         path: "storage/raft/snapshot-force",
-        about: "Restore that replaces everything, also from an archive of another cluster.",
+        about: "Restore that also accepts an archive of another cluster.",
         fields: OPTIONS,
         verbs: &[update(
             "Replaces the whole state. If the archive has other unseal keys, all nodes are sealed and need those.",
@@ -83,7 +100,7 @@ async fn save(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response
     save_archive(core, context.unsealed).await
 }
 
-/// Restores an archive. `force` replaces everything, and accepts the archives of other clusters.
+/// Restores an archive. `force` accepts the archives of other clusters.
 async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) -> Result<Response> {
     let upload = context.request.upload.as_ref().and_then(|upload| upload.take());
     let upload = upload.ok_or_else(|| Error::invalid("the body must be an archive"))?;
@@ -91,24 +108,15 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
     let (is_dry_run, wants_report) = (is_set("dry_run")?, is_set("report")?);
     let received = receive_archive(core, upload).await?;
     let (origin, id) = (received.origin.clone(), received.meta.id.clone());
-    let foreign = match is_foreign(core, context, &received).await {
+    let foreign = match check_origin(core, context, &received, force).await {
         Ok(foreign) => foreign,
         Err(error) => {
             received.discard().await;
             return Err(error);
         }
     };
-    let result = match choose_merge(core, &received, foreign, force).await {
-        Ok(true) => rollback::roll_back_to_upload(core, received, is_dry_run).await?,
-        Ok(false) => {
-            rollback::replace(core, received, RestoreOptions { is_dry_run, foreign, ..RestoreOptions::default() })
-                .await?
-        }
-        Err(error) => {
-            received.discard().await;
-            return Err(error);
-        }
-    };
+    let options = RestoreOptions { is_dry_run, wants_changes: wants_report, foreign, ..RestoreOptions::default() };
+    let result = rollback::replace(core, received, options).await?;
     Ok(if is_dry_run || wants_report { report(&id, &origin, foreign, result) } else { Response::empty() })
 }
 
@@ -122,11 +130,17 @@ async fn is_foreign(core: &Core, context: &EndpointContext<'_>, received: &Recei
     Ok(!received.has_own_keys(&core.node.require_unsealed().await?))
 }
 
-/// Returns whether the restore is a rollback.
-async fn choose_merge(core: &Core, received: &ReceivedSnapshot, foreign: bool, force: bool) -> Result<bool> {
+/// Refuses the snapshot of another cluster, unless `force` is set. Returns [`is_foreign`].
+async fn check_origin(
+    core: &Core,
+    context: &EndpointContext<'_>,
+    received: &ReceivedSnapshot,
+    force: bool,
+) -> Result<bool> {
     check_version(core, &received.meta)?;
+    let foreign = is_foreign(core, context, received).await?;
     if force {
-        return Ok(false);
+        return Ok(foreign);
     }
     if foreign {
         return Err(Error::invalid(
@@ -137,7 +151,7 @@ async fn choose_merge(core: &Core, received: &ReceivedSnapshot, foreign: bool, f
     core.state.linearize().await?;
     match history::relation(&core.node, &received.origin).await? {
         Relation::Unrelated => Err(unrelated_error(core, &received.origin)),
-        relation => Ok(relation == Relation::LivedThrough),
+        Relation::LivedThrough | Relation::Related => Ok(false),
     }
 }
 
@@ -151,7 +165,10 @@ pub(super) fn report(
     let mut data = json!({ "id": id, "index": index, "cluster_id": cluster_id, "time": time, "seals": seals, "merged": merge.is_some() });
     let mut warnings = match &merge {
         Some(summary) => summary.warnings(),
-        None => vec![REPLACEMENT_WARNING.to_string()],
+        None => {
+            let rewound = changes.as_ref().and_then(|changes| changes.objects.summary(OUTSIDE_KINDS));
+            [REPLACEMENT_WARNING.into()].into_iter().chain(rewound.map(|text| format!("it rewinds {text}"))).collect()
+        }
     };
     if seals {
         warnings.push("from now on, only the unseal keys or the KMS key of the snapshot open this cluster".into());
@@ -161,7 +178,7 @@ pub(super) fn report(
             (report.refused.into(), report.revived.into(), report.lost.into());
     }
     if let Some(changes) = changes {
-        data["changes"] = changes;
+        (data["changes"], data["objects"]) = (changes.key_counts, changes.objects.to_json());
     }
     match undo {
         Some(UndoReport { node, file: Ok(path) }) => {

@@ -181,6 +181,7 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
     plant!("undo-keeps-all-denials", let undone = &undone[..0]);
     let options = RestoreOptions {
         is_dry_run: request.is_dry_run,
+        wants_changes: true,
         needs_undo_file: true,
         is_undo: undone.len() == 1,
         foreign: false,
