@@ -13,9 +13,18 @@ import { Table } from "./table";
 export const ROLLBACK = "sys/storage/raft/rollback";
 export const HISTORY = "sys/storage/raft/history";
 
+interface ObjectRow {
+  kind: string;
+  change: "added" | "changed" | "removed";
+  count: number;
+  names: { name: string; count: number }[];
+}
+
 interface Report {
   time?: string;
-  changes?: { name: string; back: number; changed: number; gone: number }[];
+  objects?: ObjectRow[];
+  exceptions?: ObjectRow[];
+  locks_out_caller?: boolean;
   undo_node?: string;
 }
 
@@ -27,17 +36,39 @@ interface Entry {
   is_undo?: boolean;
 }
 
-function describeChanges(answer: Answer<Report>): string {
-  const count = (field: "back" | "changed" | "gone") =>
-    (answer.data.changes ?? []).reduce((sum, change) => sum + change[field], 0);
-  const counts = `${count("back")} records come back, ${count("changed")} change, and ${count("gone")} are removed.`;
-  return withWarnings(`Return all data to ${time(answer.data.time ?? "")}? ${counts}`, answer);
+const NAMES_MAX = 3;
+const CHANGES = { added: "Coming back", changed: "Changing", removed: "Being removed" };
+const EXCEPTIONS = {
+  added: "Kept, although the backup lacks them",
+  changed: "Different from the backup",
+  removed: "Left out, although the backup has them",
+};
+
+function describeObjects(rows: ObjectRow[], headings: typeof CHANGES): string[] {
+  const line = ({ kind, count, names }: ObjectRow) => {
+    const shown = names.slice(0, NAMES_MAX).map(({ name }) => name);
+    return `${kind} (${count}): ${shown.join(", ")}${names.length > NAMES_MAX ? ", …" : ""}`;
+  };
+  return Object.entries(headings).flatMap(([change, heading]) => {
+    const lines = rows.filter((row) => row.change === change).map(line);
+    return lines.length > 0 ? [[`${heading}:`, ...lines].join("\n")] : [];
+  });
+}
+
+function describeChanges({ data, warnings }: Answer<Report>): string {
+  return [
+    `Return all data to ${time(data.time ?? "")}?`,
+    ...describeObjects(data.objects ?? [], CHANGES),
+    ...describeObjects(data.exceptions ?? [], EXCEPTIONS),
+    ...(warnings ?? []).map((warning) => `Warning: ${warning}.`),
+  ].join("\n\n");
 }
 
 export function Rollback({ id, onDone }: { id: string; onDone: (message: string) => void }) {
   const rollBack = async () => {
     const preview = await call<Report>("POST", ROLLBACK, { snapshot_id: id, dry_run: true });
-    if (!(await confirm("Roll back", describeChanges(preview), { name: "rollback" }))) return;
+    const name = preview.data.locks_out_caller ? "lock me out" : "rollback";
+    if (!(await confirm("Roll back", describeChanges(preview), { name }))) return;
     const answer = await call<Report>("POST", ROLLBACK, { snapshot_id: id });
     onDone(withWarnings(`The cluster was rolled back. ${answer.data.undo_node} has saved the replaced data.`, answer));
   };

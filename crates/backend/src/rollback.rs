@@ -1,5 +1,8 @@
 //! The classes of a mount's records. They decide what a rollback takes from the backup, and what from the present state.
 //!
+//! The rule: the backup decides every setting and credential. The present may only add a fact that grants nothing, such as a
+//! key version, or take a credential away. No record mixes a credential of one side with rights of the other.
+//!
 //! A backend lists its keys in [`Backend::record_classes`](crate::Backend::record_classes). The merge begins with the
 //! backup's records, so a class describes only the difference from them.
 
@@ -9,10 +12,11 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use crate::creation_times::{CreationTimes, DiscardedPeriods};
 use crate::logical::Result;
-use crate::{MountTxn, json};
+use crate::{MountCache, MountTxn, json};
 use holdfast_base::runtime::UnixTime;
 
 /// Keys with their classes. A key that is empty or ends with a slash stands for a folder. The first match counts.
@@ -76,6 +80,9 @@ pub struct MergeReport {
     /// The first deleted issuers that return, each with its mount.
     #[serde(default)]
     pub returned_issuers: Vec<String>,
+    /// The first mounts whose default issuer changes. A member of release 0.4.0 could not read this field.
+    #[serde(skip)]
+    pub changed_defaults: Vec<String>,
 }
 
 impl MergeReport {
@@ -118,6 +125,8 @@ pub struct RecordMerge<'a> {
     pub revision: Option<u64>,
     /// Returns the revision of any present record of the mount.
     pub revision_of: &'a (dyn Fn(&str) -> BoxFuture<'static, Result<Option<u64>>> + Send + Sync),
+    /// Memory that the merges of one mount share.
+    pub cache: &'a MountCache,
     pub denials: Denials,
     pub report: &'a mut MergeReport,
     /// Must get each credential whose creation [`RecordMerge::keeps_denial`] may get.
@@ -145,6 +154,20 @@ impl RecordMerge<'_> {
         Ok(())
     }
 
+    /// Copies these fields of the present JSON record into that of the backup, if both exist.
+    ///
+    /// # Errors
+    /// If one cannot be read.
+    pub async fn take_fields(&mut self, fields: &[&str]) -> Result<()> {
+        let (Some(mut past), Some(present)) = self.load::<Map<String, Value>>().await? else { return Ok(()) };
+        if fields.iter().any(|field| past.get(*field) != present.get(*field)) {
+            past.retain(|field, _| !fields.contains(&field.as_str()));
+            past.extend(present.into_iter().filter(|(field, _)| fields.contains(&field.as_str())));
+            json::put(self.past, self.key, &past);
+        }
+        Ok(())
+    }
+
     /// Returns whether another key of the mount has changed since the backup.
     ///
     /// # Errors
@@ -166,33 +189,37 @@ impl RecordMerge<'_> {
         Ok(self.denials.is_from_undone_rollback((self.revision_of)(key).await?))
     }
 
-    /// Like [`unite_named`], and reports the issuers that return. They may have been deleted because their keys leaked.
+    /// Like [`unite_named`], and reports the issuers that return and a change of the default. They may have been replaced
+    /// because their keys leaked.
     pub fn unite_issuers<T>(
         &mut self,
-        past: BTreeMap<String, T>,
-        present: &mut BTreeMap<String, T>,
+        (past, past_default): (&mut BTreeMap<String, T>, &str),
+        (present, present_default): (BTreeMap<String, T>, &str),
         name: fn(&mut T) -> &mut String,
     ) {
         let room = LOST_NAMES_MAX.saturating_sub(self.report.returned_issuers.len());
         let returned = past.keys().filter(|id| !present.contains_key(*id)).take(room);
         self.report.returned_issuers.extend(returned.map(|id| format!("{}issuer/{id}", self.mount)));
+        if past_default != present_default && self.report.changed_defaults.len() < LOST_NAMES_MAX {
+            self.report.changed_defaults.push(self.mount.into());
+        }
         unite_named(past, present, name);
     }
 
-    /// Reports that the backup's record displaces one that other systems may rely on.
+    /// Reports that the present record goes, although other systems may rely on it.
     pub fn report_loss(&mut self) {
         self.report.add_loss(format!("{}{}", self.mount, self.key));
     }
 }
 
-/// Adds the entries that only `past` has. Such an entry loses its name if a present one has it.
-pub fn unite_named<T>(past: BTreeMap<String, T>, present: &mut BTreeMap<String, T>, name: fn(&mut T) -> &mut String) {
-    let taken: BTreeSet<String> = present.values_mut().map(|entry| name(entry).clone()).collect();
-    for (id, mut entry) in past {
+/// Adds the entries that only `present` has. Such an entry loses its name if one of the backup has it.
+pub fn unite_named<T>(past: &mut BTreeMap<String, T>, present: BTreeMap<String, T>, name: fn(&mut T) -> &mut String) {
+    let taken: BTreeSet<String> = past.values_mut().map(|entry| name(entry).clone()).collect();
+    for (id, mut entry) in present {
         if taken.contains(name(&mut entry).as_str()) {
             name(&mut entry).clear();
         }
-        present.entry(id).or_insert(entry);
+        past.entry(id).or_insert(entry);
     }
 }
 

@@ -83,7 +83,7 @@ static ENDPOINTS: &[Endpoint] = &[
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct User {
-    /// In the form `$argon2id$...`, or a bcrypt hash until the user's first login.
+    /// In the form `$argon2id$...`, or a bcrypt hash until the user's first login. Empty if a rollback has removed it.
     password_hash: String,
     token: TokenParams,
     /// An undo needs it to tell a deleted user from one that its rollback has discarded.
@@ -118,7 +118,8 @@ const PASSWORD_TIME_VERSION: u32 = 6;
 /// Marks the deletion of a user without [`User::created`], for an undo.
 const DELETED_USERS: &str = "deleted-users/";
 
-/// A rollback brings neither a replaced password nor a deleted user back.
+/// A rollback brings neither a replaced password nor a deleted user back. The new password goes too: a stranger may have
+/// set it, and must not get the backup's policies.
 fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let (past, present) = merge.load::<User>().await?;
@@ -128,10 +129,9 @@ fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
             return Ok(());
         };
         let stays = match present {
-            Some(User { password_hash, password_set, .. }) => {
-                let is_same = holdfast_base::secret::Secret::from(past.password_hash.as_str())
-                    .constant_time_eq(password_hash.as_bytes());
-                if !is_same && password_set >= past.password_set && merge.keeps_denial(None) {
+            Some(present) => {
+                if has_replaced_password(&past, &present, &merge.denials) && merge.keeps_denial(None) {
+                    let (password_hash, password_set) = (String::new(), present.password_set);
                     json::put(merge.past, merge.key, &User { password_hash, password_set, ..past });
                 }
                 true
@@ -150,6 +150,17 @@ fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
         merge.creation_times.add(then, now, stays);
         Ok(())
     })
+}
+
+fn has_replaced_password(past: &User, present: &User, denials: &Denials) -> bool {
+    let (old, new) = (past.password_hash.as_str(), present.password_hash.as_str());
+    match (past.password_set, present.password_set) {
+        _ if holdfast_base::secret::Secret::from(old).constant_time_eq(new.as_bytes()) => false,
+        (None, None) if new.is_empty() => !matches!(denials, Denials::Undo { .. }),
+        // The first login replaces a bcrypt hash, but not its password.
+        (None, None) => bcrypt_cost(old).is_none() || bcrypt_cost(new).is_some(),
+        (then, now) => now > then,
+    }
 }
 
 fn merge_password_time(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
@@ -295,10 +306,8 @@ async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     let user = user.filter(|user| {
         let is_usable = is_within_cost_limits(&user.password_hash, STORED_HASH_FACTOR);
         if !is_usable {
-            tracing::warn!(
-                user = name,
-                "login refused: the user's password hash exceeds the limits; set a new password"
-            );
+            let reason = if user.password_hash.is_empty() { "was removed by a rollback" } else { "exceeds the limits" };
+            tracing::warn!(user = name, "login refused: the user's password hash {reason}; set a new password");
         }
         is_usable
     });

@@ -173,6 +173,17 @@ impl History {
         self.entries.windows(2).position(ends_with_backup).map_or(&[], |position| &self.entries[position + 1..])
     }
 
+    /// Returns the first rollback since the backup and since the last undo, if one of these may have restored older data.
+    /// The time of a backup has only whole seconds.
+    pub fn rollback_past(&self, origin: &BackupOrigin) -> Option<&Entry> {
+        let theirs = origin.history().last().id;
+        let later = self
+            .entries
+            .rsplit(|entry| entry.id == theirs || entry.is_undo || entry.cause != Cause::Rollback)
+            .next()?;
+        later.first().filter(|_| later.iter().any(|entry| entry.data_time <= origin.time))
+    }
+
     /// Returns the id of the cluster that had this data at a time.
     pub fn cluster_at(&self, time: UnixTime) -> Option<&str> {
         let entry = self.entries.iter().rfind(|entry| entry.time <= time).or(self.entries.first());

@@ -80,7 +80,10 @@ impl Rollback {
             if self.dry_run {
                 return Ok(0);
             }
-            output::print_error("\nType yes to roll back:");
+            output::print_error(match answer["data"]["locks_out_caller"] == true {
+                true => "\nType yes to roll back, and to lock yourself out:",
+                false => "\nType yes to roll back:",
+            });
             if !matches!(std::io::stdin().lines().next(), Some(Ok(answer)) if answer.trim() == "yes") {
                 return Err(Failure::local("Nothing was changed"));
             }

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::overlay::{MergedState, UnionCursor, differs};
 use crate::Core;
 use crate::request::batch_key;
+use crate::snapshots::differences::Differences;
+use crate::snapshots::objects::ObjectKind;
 use holdfast_backend::creation_times::CreationTimes;
 use holdfast_backend::logical::Result;
 use holdfast_backend::rollback::{Denials, MergeReport, RecordClass};
@@ -38,7 +40,10 @@ pub(crate) struct MergeSummary {
     /// The first mounts with credentials that were disabled since the backup.
     pub(super) returned_mounts: Vec<String>,
     pub(super) kept_tokens: Vec<Hash>,
-    pub(super) ends_caller: bool,
+    pub(crate) ends_caller: bool,
+    /// The differences from the backup.
+    #[serde(skip)]
+    pub(crate) exceptions: Differences,
     #[serde(skip)]
     pub(super) creation_times: CreationTimes,
 }
@@ -48,8 +53,7 @@ impl MergeSummary {
         let (MergeReport { revived, lost, lost_count, .. }, mut warnings) = (&self.report, Vec::new());
         if *revived > 0 {
             warnings.push(format!(
-                "credentials that were revoked, spent or disabled since the backup work again ({revived}); `operator \
-                 rollback` keeps them refused"
+                "credentials that were revoked, spent or disabled since the backup work again ({revived})"
             ));
         }
         if !self.returned_mounts.is_empty() {
@@ -65,6 +69,23 @@ impl MergeSummary {
                 self.report.returned_issuers.join(", ")
             ));
         }
+        if !self.report.changed_defaults.is_empty() {
+            let mounts = self.report.changed_defaults.join(", ");
+            warnings
+                .push(format!("these mounts get the default issuer of the backup, or none if it had none: {mounts}"));
+        }
+        if let Some(users) = self.exceptions.summary(&[ObjectKind::Users]) {
+            warnings.push(format!(
+                "a user who was deleted or got another password since the backup cannot log in until you \
+                 set a password: {users}"
+            ));
+        }
+        if let Some(mounts) = self.exceptions.summary(&[ObjectKind::Mounts]) {
+            warnings.push(format!(
+                "a moved mount with leases keeps its present path, so adapt the backup's policies and \
+                 quotas: {mounts}"
+            ));
+        }
         if *lost_count > 0 {
             warnings.push(format!(
                 "keys or accounts that other systems may use remain only in the undo file, which never expires \
@@ -74,7 +95,8 @@ impl MergeSummary {
         }
         if self.ends_caller {
             warnings.push(
-                "your token may be unable to undo this: its entity, auth method or policy is younger than the backup"
+                "this locks you out: the backup gives your token no right to undo the rollback. You then need another \
+                 administrator of the backup, or `operator generate-root`"
                     .into(),
             );
         }

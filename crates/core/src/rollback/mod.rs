@@ -6,11 +6,15 @@
 //! | `merge` | the class of each kind of record; settings and namespaces |
 //! | `mounts` | the records of mounts, by the classes that their backends declare |
 //! | `tokens` | tokens |
+//! | `caller` | the operator's token, and whether it can undo the rollback |
+//! | `identity` | second factors, and the keys and clients of OIDC |
 //! | `entities` | disabled entities |
 //! | `leases` | leases |
 //! | `overlay` | the differences from the backup, and the merged records |
 
+mod caller;
 mod entities;
+mod identity;
 mod leases;
 pub(crate) mod merge;
 mod mounts;
@@ -126,8 +130,13 @@ pub(crate) fn roll_back<'a>(
     Box::pin(async move {
         if options.is_dry_run {
             let (mut merged, summary) = merge(core, past, merging).await?;
-            let changes = compare_and_discard(core, merged.write_file(core, size).await?, false).await?;
-            return Ok(RestoreResult { undo: None, merge: Some(summary), changes: Some(changes) });
+            let (file, exceptions) = merged.write_file(core, size).await?;
+            let changes = compare_and_discard(core, file, false).await?;
+            return Ok(RestoreResult {
+                undo: None,
+                merge: Some(MergeSummary { exceptions, ..summary }),
+                changes: Some(changes),
+            });
         }
         tracing::warn!("rolling back to {}: writes wait", describe_origin(origin, core.runtime.clock.now()));
         flush_before_restore(core).await;
@@ -165,7 +174,8 @@ async fn prepare_rollback(
     let entry = Entry { data_time: origin.time, kept_tokens: summary.kept_tokens.clone(), discarded, ..entry };
     let history = history.with(Entry { predecessor_end, undo_file, ..entry });
     merged.set(Bytes::from_static(history::KEY), Some(codec::encode(&history))).await?;
-    Ok((merged.write_file(core, size).await?, RestoreResult { undo: Some(undo), merge: Some(summary), changes: None }))
+    let (file, exceptions) = merged.write_file(core, size).await?;
+    Ok((file, RestoreResult { undo: Some(undo), merge: Some(MergeSummary { exceptions, ..summary }), changes: None }))
 }
 
 fn require_first(core: &Core, options: RestoreOptions, is_still_possible: bool) -> Result<()> {

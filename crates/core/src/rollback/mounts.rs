@@ -1,52 +1,28 @@
 //! Merges the records of each mount that both states have, by the classes of its backend. The backup decides which mounts
 //! exist.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::merge::Merge;
 use super::overlay::{UnionCursor, differs};
 use crate::jobs::leases::has_leases;
-use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::{Denials, MergeFunction, RecordClass, RecordClasses, RecordMerge, find_class};
+use crate::snapshots::objects::{ObjectKind, Objects};
+use holdfast_backend::MountCache;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rollback::{MergeFunction, RecordClass, RecordClasses, RecordMerge, find_class};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::mounts::view::MountView;
-use holdfast_node::namespace::NamespaceRecord;
-
-/// The records of the mount `identity/` that are not data. Other systems trust the keys, and a code works only once.
-const IDENTITY_CLASSES: RecordClasses = &[
-    ("oidc/key/", RecordClass::Outside),
-    ("oidc/client/", RecordClass::Mixed(merge_client)),
-    ("oidc/client-id/", RecordClass::Outside),
-    ("oidc/code/", RecordClass::Operations),
-    ("oidc/ends/", RecordClass::Operations),
-    // Only an operator destroys a secret, usually because its device was lost.
-    ("mfa/secret/", RecordClass::Operations),
-    ("mfa/login/", RecordClass::Operations),
-    ("mfa/ends/", RecordClass::Operations),
-];
+use holdfast_node::namespace::{NamespaceRecord, keys};
+use holdfast_raft::state::{State, VersionedValue};
 
 /// Maximum number of returned mounts that the summary names.
 const RETURNED_MOUNTS_MAX: usize = 20;
-
-/// A rollback brings no secret of an OIDC client back. Operators replace one by creating its client again, with a new id.
-fn merge_client(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    #[derive(serde::Deserialize)]
-    struct Client {
-        id: String,
-    }
-    Box::pin(async move {
-        let is_withdrawn = match merge.load::<Client>().await? {
-            (Some(past), Some(present)) => past.id != present.id,
-            // The rollback that is being undone may have discarded it.
-            (Some(_), None) => !matches!(merge.denials, Denials::Undo { .. }),
-            (None, _) => false,
-        };
-        if is_withdrawn && merge.keeps_denial(None) { merge.take_present().await } else { Ok(()) }
-    })
-}
 
 impl Merge<'_> {
     pub(super) async fn merge_mounts(&mut self) -> Result<()> {
@@ -67,7 +43,10 @@ impl Merge<'_> {
                 }
                 // Such a mount has only a part of its records.
                 match [then, now].map(|mount| mount.filter(|mount| !mount.disabling && !mount.is_moving())) {
-                    [Some(then), Some(_)] => self.merge_records(&then, &format!("{path}{}", then.path)).await?,
+                    [Some(then), Some(now)] => {
+                        self.keep_path_of_leases(&then, now, &path).await?;
+                        self.merge_records(&then, &path).await?;
+                    }
                     [None, Some(now)] => self.report_later_mount(&now, &path).await?,
                     [Some(then), None] => self.report_returned_mount(&then, &path),
                     _ => {}
@@ -77,15 +56,52 @@ impl Merge<'_> {
         Ok(())
     }
 
+    /// A moved mount with leases stays where it is, because their ids have its path. Any other mount returns to the path that
+    /// the backup's policies protect.
+    async fn keep_path_of_leases(&mut self, then: &Mount, now: Mount, namespace_path: &str) -> Result<()> {
+        if then.path == now.path || !has_leases(self.core, &now.uuid).await? {
+            return Ok(());
+        }
+        let (namespace, path) = (NamespaceId::new(then.namespace), format!("{namespace_path}{}", now.path));
+        let first_segment = now.path.split('/').next().unwrap_or_default();
+        let overlaps = |other: &Mount| {
+            other.uuid != now.uuid
+                && !other.disabling
+                && (other.path.starts_with(&now.path) || now.path.starts_with(&other.path))
+        };
+        if self.past.get(&keys::child(namespace, first_segment)).await?.is_some()
+            || self.list_mounts(&self.past, namespace).await?.iter().any(overlaps)
+        {
+            return Err(Error::invalid(format!(
+                "the mount {path} has moved and has leases, but the backup has something else at its path: revoke those \
+                 leases first"
+            )));
+        }
+        let mut txn = self.begin_past(namespace);
+        Mount { path: now.path, moved: now.moved, ..then.clone() }.store(&mut txn)?;
+        self.merged.apply(txn).await
+    }
+
+    async fn list_mounts(&self, state: &State, namespace: NamespaceId) -> Result<Vec<Mount>> {
+        let (mut pages, mut mounts) = (state.pages(&namespace.stored_key(&schema::key(Kind::Mount, b""))), Vec::new());
+        while let Some(page) = pages.records().await? {
+            for (key, stored) in page {
+                mounts.push(self.decode(&key, &stored)?);
+            }
+        }
+        Ok(mounts)
+    }
+
     fn classes(&self, mount: &Mount) -> RecordClasses {
         match self.core.mounts.backend(mount) {
-            _ if mount.kind == "identity" => IDENTITY_CLASSES,
+            _ if mount.kind == "identity" => super::identity::CLASSES,
             Some(backend) => backend.record_classes(),
             None => &[],
         }
     }
 
-    async fn merge_records(&mut self, mount: &Mount, path: &str) -> Result<()> {
+    async fn merge_records(&mut self, mount: &Mount, namespace_path: &str) -> Result<()> {
+        let (path, cache) = (format!("{namespace_path}{}", mount.path), MountCache::default());
         let (past, present, classes) = (self.past.clone(), self.present.clone(), self.classes(mount));
         let prefix = schema::mount_prefix(mount.namespace, &mount.uuid);
         for (position, (entry, class)) in
@@ -94,15 +110,19 @@ impl Merge<'_> {
             let mut cursor = UnionCursor::new(&past, &present, &[prefix.as_slice(), entry.as_bytes()].concat());
             while let Some((stored_key, then, now)) = cursor.next().await? {
                 let key = String::from_utf8_lossy(&stored_key[prefix.len()..]).into_owned();
-                let is_changed = differs(then.as_ref(), now.as_ref());
-                if find_class(classes, &key) != Some(position)
-                    || !is_changed && !matches!(class, RecordClass::Access(_))
-                {
+                let (is_access, revision) =
+                    (matches!(class, RecordClass::Access(_)), now.as_ref().map(|now| now.revision));
+                if find_class(classes, &key) != Some(position) || !is_access && !differs(then.as_ref(), now.as_ref()) {
                     continue;
                 }
+                let is_undone = !is_access && self.options.denials.is_from_undone_rollback(revision);
+                plant!("undo-merges-again", let is_undone = false);
                 match class {
+                    _ if is_undone => {
+                        self.report_undone_keys((mount, namespace_path), (&stored_key, &key), [then, now])?
+                    }
                     RecordClass::Mixed(function) | RecordClass::Access(function) => {
-                        self.call(*function, (mount, path), &key, now.map(|found| found.revision)).await?;
+                        self.call(*function, (mount, &path, &cache), &key, revision).await?;
                     }
                     RecordClass::Outside if now.is_none() => {}
                     _ => self.merged.set(stored_key, now.map(|found| found.value)).await?,
@@ -112,10 +132,29 @@ impl Merge<'_> {
         Ok(())
     }
 
+    /// Reports the keys that a rollback has brought back, and that its undo removes. Clients may have used them meanwhile.
+    fn report_undone_keys(
+        &mut self,
+        (mount, namespace_path): (&Mount, &str),
+        (stored_key, key): (&[u8], &str),
+        records: [Option<VersionedValue>; 2],
+    ) -> Result<()> {
+        let [then, now] = records.map(|record| -> Result<Objects> {
+            let Some(record) = record else { return Ok(Objects::default()) };
+            Ok(Objects::of_mount(mount, key, &self.unsealed.keyring.open(stored_key, &record.value)?, &BTreeMap::new()))
+        });
+        let then = then?.0;
+        let mut lost: Vec<_> = now?.0.into_keys().filter(|object| !then.contains_key(object)).collect();
+        lost.retain(|object| matches!(object.kind, ObjectKind::KeyVersions | ObjectKind::Issuers));
+        lost.dedup_by(|one, other| one.name == other.name);
+        lost.into_iter().for_each(|object| self.summary.report.add_loss(format!("{namespace_path}{}", object.name)));
+        Ok(())
+    }
+
     async fn call(
         &mut self,
         function: MergeFunction,
-        (mount, path): (&Mount, &str),
+        (mount, path, cache): (&Mount, &str, &MountCache),
         key: &str,
         revision: Option<u64>,
     ) -> Result<()> {
@@ -133,6 +172,7 @@ impl Merge<'_> {
             mount: path,
             revision,
             revision_of: &revision_of,
+            cache,
             denials: self.options.denials.clone(),
             report: &mut self.summary.report,
             creation_times: &mut self.summary.creation_times,
@@ -142,12 +182,8 @@ impl Merge<'_> {
     }
 
     pub(super) async fn report_returned_namespace(&mut self, namespace: &NamespaceRecord) -> Result<()> {
-        let past = self.past.clone();
-        let mut pages = past.pages(&namespace.id().stored_key(&schema::key(Kind::Mount, b"")));
-        while let Some(page) = pages.records().await? {
-            for (key, stored) in page {
-                self.report_returned_mount(&self.decode(&key, &stored)?, &namespace.path);
-            }
+        for mount in self.list_mounts(&self.past, namespace.id()).await? {
+            self.report_returned_mount(&mount, &namespace.path);
         }
         Ok(())
     }
@@ -164,12 +200,8 @@ impl Merge<'_> {
     }
 
     pub(super) async fn report_later_namespace(&mut self, namespace: &NamespaceRecord) -> Result<()> {
-        let present = self.present.clone();
-        let mut pages = present.pages(&namespace.id().stored_key(&schema::key(Kind::Mount, b"")));
-        while let Some(page) = pages.records().await? {
-            for (key, stored) in page {
-                self.report_later_mount(&self.decode(&key, &stored)?, &namespace.path).await?;
-            }
+        for mount in self.list_mounts(&self.present, namespace.id()).await? {
+            self.report_later_mount(&mount, &namespace.path).await?;
         }
         Ok(())
     }

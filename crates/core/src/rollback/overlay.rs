@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use crate::Core;
+use crate::snapshots::differences::{Comparison, Differences};
 use crate::snapshots::scratch::{LoadProgress, disk_error};
 use holdfast_backend::logical::Result;
 use holdfast_base::archive::pairs;
@@ -39,6 +40,7 @@ pub(super) type RecordPair = (Bytes, Option<VersionedValue>, Option<VersionedVal
 
 pub(crate) struct MergedRecords<'a> {
     cursor: UnionCursor<'a>,
+    comparison: Option<Comparison>,
     pub(crate) count: u64,
 }
 
@@ -79,22 +81,24 @@ impl MergedState {
         Ok([self.past.clone(), self.overlay.state()])
     }
 
-    /// Writes the records, which have about `size` bytes, to a file that can be restored.
-    pub(super) async fn write_file(&mut self, core: &Core, size: u64) -> Result<StagedFile> {
+    /// Writes the records, which have about `size` bytes, to a file that can be restored. Also returns how they differ
+    /// from the backup.
+    pub(super) async fn write_file(&mut self, core: &Core, size: u64) -> Result<(StagedFile, Differences)> {
+        let comparison = Some(Comparison::new(core.node.require_unsealed().await?, self.past.clone()));
         let (states, name, progress) = (self.states().await?, core.runtime.entropy.next_u64(), LoadProgress::default());
         let mut incoming =
             IncomingFile::begin(core.raft.disk(), core.raft.data_dir(), name, size).await.map_err(disk_error)?;
         progress.begin("merged records", size);
         let copy = async {
-            let mut records = MergedRecords::new(&states);
+            let mut records = MergedRecords { comparison, ..MergedRecords::new(&states) };
             while let Some(part) = records.next_part(pairs::append_record).await? {
                 incoming.write(&part).await.map_err(disk_error)?;
                 progress.advance(part.len() as u64);
             }
-            Ok(())
+            Ok(records.comparison.map(|comparison| comparison.differences).unwrap_or_default())
         };
         match copy.await {
-            Ok(()) => incoming.finish().await.map_err(disk_error),
+            Ok(exceptions) => Ok((incoming.finish().await.map_err(disk_error)?, exceptions)),
             Err(error) => {
                 incoming.discard().await;
                 Err(error)
@@ -105,7 +109,7 @@ impl MergedState {
 
 impl<'a> MergedRecords<'a> {
     pub(crate) fn new([past, overlay]: &'a [State; 2]) -> MergedRecords<'a> {
-        MergedRecords { cursor: UnionCursor::new(past, overlay, b""), count: 0 }
+        MergedRecords { cursor: UnionCursor::new(past, overlay, b""), comparison: None, count: 0 }
     }
 
     /// Returns the next records in the form that `append` gives them; `None` after the last.
@@ -114,8 +118,13 @@ impl<'a> MergedRecords<'a> {
         while part.len() < PART_BYTES
             && let Some((key, old, new)) = self.cursor.next().await?
         {
-            if let Some(found) = new.map_or(old, |new| (!new.value.is_empty()).then_some(new)) {
-                append(&mut part, &key, &found.value);
+            let old = old.as_ref().map(|old| &old.value);
+            let merged = new.as_ref().map_or(old, |new| Some(&new.value).filter(|value| !value.is_empty()));
+            if let Some(comparison) = &mut self.comparison {
+                comparison.add(&key, [old, merged]).await?;
+            }
+            if let Some(value) = merged {
+                append(&mut part, &key, value);
                 self.count += 1;
             }
         }

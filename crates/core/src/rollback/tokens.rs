@@ -74,7 +74,7 @@ impl Merge<'_> {
     }
 
     /// Returns the present record of a valid token. Its entities may be disabled, because the merge keeps that flag.
-    async fn valid_token(&self, hash: &Hash) -> Result<Option<Entry>> {
+    pub(super) async fn valid_token(&self, hash: &Hash) -> Result<Option<Entry>> {
         let mut txn = self.begin_present(NamespaceId::ROOT);
         let Some(found) = self.core.access.valid_token_by_hash(&self.unsealed, &mut txn, hash).await? else {
             return Ok(None);
@@ -93,32 +93,6 @@ impl Merge<'_> {
             entry.parent = None;
         }
         Ok(Some(entry))
-    }
-
-    /// Keeps the caller's token, so that the operator can undo the rollback. Its parents stay too: they can revoke it.
-    async fn keep_caller(&mut self) -> Result<()> {
-        let (mut txn, mut next) = (self.begin_past(NamespaceId::ROOT), self.options.caller);
-        while let Some(hash) = next {
-            let Some(entry) =
-                self.valid_token(&hash).await?.filter(|entry| NamespaceId::new(entry.namespace).is_root())
-            else {
-                break;
-            };
-            let lacks_entity = !entry.entity_id.is_empty() && find_entity(&mut txn, &entry.entity_id).await?.is_none();
-            let lacks_mount = entry.login.as_ref().is_some_and(|login| !self.shared_mounts.contains_key(&login.mount));
-            self.summary.ends_caller |= lacks_entity || lacks_mount;
-            for name in entry.policies.iter().filter(|_| Some(hash) == self.options.caller) {
-                let key = schema::key(Kind::Policy, name.as_bytes());
-                self.summary.ends_caller |= self.present.get(&key).await?.is_some() && txn.get(&key).await?.is_none();
-            }
-            if token_store::get_including_revoked(&mut txn, &hash).await?.is_some() {
-                break;
-            }
-            token_store::create(&mut txn, &self.unsealed.secrets.salt, &hash, &entry);
-            self.summary.kept_tokens.push(hash);
-            next = entry.parent;
-        }
-        self.merged.apply(txn).await
     }
 
     async fn delete_all(&mut self, prefix: &[u8]) -> Result<()> {

@@ -28,7 +28,7 @@ const CHANGES: [&str; 3] = ["added", "changed", "removed"];
 /// A comparison that gets all records of both states, in the order of their keys.
 pub(crate) struct Comparison {
     unsealed: UnsealedKeys,
-    present: State,
+    first: State,
     pub(super) mounts: BTreeMap<MountId, Mount>,
     /// See [`Objects::of_mount`].
     roles: BTreeMap<String, String>,
@@ -50,9 +50,9 @@ struct NameList {
 }
 
 impl Comparison {
-    pub(crate) fn new(unsealed: UnsealedKeys, present: State) -> Comparison {
+    pub(crate) fn new(unsealed: UnsealedKeys, first: State) -> Comparison {
         let (mounts, roles, differences) = Default::default();
-        Comparison { unsealed, present, mounts, roles, differences }
+        Comparison { unsealed, first, mounts, roles, differences }
     }
 
     /// Takes the two values of a key. Those of another cluster's snapshot cannot be decrypted, and count as absent.
@@ -67,7 +67,7 @@ impl Comparison {
         // In a child namespace, the data of a few mounts sorts before the mounts' records.
         if let Some((uuid, _)) = in_mount.filter(|(uuid, _)| !self.mounts.contains_key(*uuid)) {
             let mount_key = namespace.into_stored_key(schema::key(Kind::Mount, uuid));
-            let Some(found) = self.present.get(&mount_key).await? else { return Ok(()) };
+            let Some(found) = self.first.get(&mount_key).await? else { return Ok(()) };
             self.note_names(&mount_key, &found.value);
         }
         let describe = |value: &Bytes| {

@@ -33,6 +33,7 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::aliases::PathAlias;
 use holdfast_backend::rollback::{RecordClass, RecordClasses};
+use holdfast_backend::root_key::KeyLocation;
 use holdfast_backend::root_key::{self, RootKey};
 use holdfast_backend::{
     Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits,
@@ -93,12 +94,14 @@ impl Backend for AwsEngine {
     }
 
     fn record_classes(&self) -> RecordClasses {
-        // A static role has a key that IAM knows, or a change of it that an intent completes.
+        const KEY: KeyLocation =
+            KeyLocation { record: config::ROOT, fields: &["access_key", "secret_key"], owner: "/access_key" };
+        const WITH_KEY: RecordClass = RecordClass::Mixed(|merge| KEY.merge(merge));
         &[
-            (config::ROOT, holdfast_backend::root_key::RECORD_CLASS),
-            ("rotation/", holdfast_backend::root_key::RECORD_CLASS),
-            (static_role::STATIC_ROLES, RecordClass::Operations),
-            ("static-user/", RecordClass::Operations),
+            (config::ROOT, WITH_KEY),
+            ("rotation/", WITH_KEY),
+            (static_role::STATIC_ROLES, RecordClass::Mixed(static_role::merge)),
+            ("static-user/", RecordClass::Data),
             (user::ORPHANS, RecordClass::Operations),
             (role::ROLES, RecordClass::Data),
             ("config/lease", RecordClass::Data),

@@ -1,4 +1,5 @@
-//! What a rollback keeps of a PKI mount: all issuers, certificates and revocations, because clients have seen them.
+//! What a rollback keeps of a PKI mount: all issuers, certificates and revocations, because clients have seen them. The
+//! backup decides which issuer signs.
 
 use futures_util::future::BoxFuture;
 
@@ -24,21 +25,22 @@ pub(super) const CLASSES: RecordClasses = &[
 
 fn merge_authority(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        let (past, mut present) = match merge.load::<Authority>().await? {
-            (Some(past), Some(present)) => (past, present),
-            (None, _) => return merge.take_present().await,
-            (Some(_), None) => return Ok(()),
-        };
-        unite_named(past.keys, &mut present.keys, |key| &mut key.name);
-        merge.unite_issuers(past.issuers, &mut present.issuers, |issuer| &mut issuer.name);
-        let newest = |present: String, past: String| if present.is_empty() { past } else { present };
-        let merged = Authority {
-            issuers: present.issuers,
-            keys: present.keys,
-            default_issuer: newest(present.default_issuer, past.default_issuer),
-            default_key: newest(present.default_key, past.default_key),
-            ..past
-        };
+        let (past, present) = merge.load::<Authority>().await?;
+        let (mut merged, present) = (past.unwrap_or_default(), present.unwrap_or_default());
+        for (id, issuer) in merged.issuers.iter_mut().filter(|(_, issuer)| issuer.revoked.is_none()) {
+            if let Some(revoked) = present.issuers.get(id).filter(|now| now.revoked.is_some())
+                && merge.keeps_denial(None)
+            {
+                issuer.revoked = revoked.revoked;
+                issuer.usage.retain(|usage| usage != "issuing-certificates");
+            }
+        }
+        unite_named(&mut merged.keys, present.keys, |key| &mut key.name);
+        merge.unite_issuers(
+            (&mut merged.issuers, &merged.default_issuer),
+            (present.issuers, &present.default_issuer),
+            |issuer| &mut issuer.name,
+        );
         merged.store(merge.past);
         Ok(())
     })

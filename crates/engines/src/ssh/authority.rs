@@ -67,15 +67,14 @@ impl Authority {
     }
 }
 
-/// Keeps the present issuers and their default, because hosts may trust only them.
+/// Keeps the later issuers, because hosts may trust only them. The backup decides which issuer signs.
 pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        let (past, Some(mut merged)) = merge.load::<Authority>().await? else { return Ok(()) };
-        let past = past.unwrap_or_default();
-        merge.unite_issuers(past.issuers, &mut merged.issuers, |issuer| &mut issuer.name);
-        if merged.default.is_empty() {
-            merged.default = past.default;
-        }
+        let (past, present) = merge.load::<Authority>().await?;
+        let (mut merged, present) = (past.unwrap_or_default(), present.unwrap_or_default());
+        merge.unite_issuers((&mut merged.issuers, &merged.default), (present.issuers, &present.default), |issuer| {
+            &mut issuer.name
+        });
         merged.store(merge.past);
         Ok(())
     })

@@ -25,7 +25,11 @@ fn merge_key(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
         }
         let has_retired = present.min_decryption > key.min_decryption || present.min_encryption > key.min_encryption;
         if has_retired && merge.keeps_denial(None) {
-            (key.min_decryption, key.min_encryption) = (present.min_decryption, present.min_encryption);
+            key.min_decryption = key.min_decryption.max(present.min_decryption);
+            key.min_encryption = match key.min_encryption.max(present.min_encryption) {
+                0 => 0,
+                version => version.max(key.min_decryption),
+            };
         }
         key.latest = key.latest.max(present.latest);
         key.min_available = key.min_available.min(present.min_available);

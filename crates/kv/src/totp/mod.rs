@@ -207,16 +207,16 @@ fn is_valid_name(name: &str) -> bool {
     name.starts_with(word) && name.ends_with(word) && name.chars().all(|c| word(c) || "-.@".contains(c))
 }
 
-/// Authenticators have the secrets of later keys, and a used code must stay used.
+/// A used code stays used. A later secret is a credential, so it goes.
 fn merge_key(mut merge: RecordMerge<'_>) -> futures_util::future::BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         match merge.load::<Key>().await? {
             (Some(past), Some(present))
-                if !Secret::from(past.secret.as_str()).constant_time_eq(present.secret.as_bytes()) =>
+                if Secret::from(past.secret.as_str()).constant_time_eq(present.secret.as_bytes()) =>
             {
-                merge.report_loss()
+                merge.take_fields(&["used"]).await?
             }
-            (_, Some(_)) => merge.take_present().await?,
+            (_, Some(_)) => merge.report_loss(),
             (_, None) => {}
         }
         Ok(())

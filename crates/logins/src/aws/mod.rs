@@ -25,6 +25,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::aliases::PathAlias;
 use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::root_key;
+use holdfast_backend::root_key::KeyLocation;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 use role::{Caller, Role};
 
@@ -40,12 +41,10 @@ impl Backend for Aws {
     }
 
     fn record_classes(&self) -> RecordClasses {
-        &[
-            ("config", holdfast_backend::root_key::RECORD_CLASS),
-            ("rotation/", holdfast_backend::root_key::RECORD_CLASS),
-            ("role/", RecordClass::Data),
-            ("sts/", RecordClass::Data),
-        ]
+        const KEY: KeyLocation =
+            KeyLocation { record: "config", fields: &["access_key", "secret_key"], owner: "/access_key" };
+        const WITH_KEY: RecordClass = RecordClass::Mixed(|merge| KEY.merge(merge));
+        &[("config", WITH_KEY), ("rotation/", WITH_KEY), ("role/", RecordClass::Data), ("sts/", RecordClass::Data)]
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

@@ -21,6 +21,7 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
 use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::root_key;
+use holdfast_backend::root_key::KeyLocation;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 
 pub struct Azure;
@@ -35,11 +36,10 @@ impl Backend for Azure {
     }
 
     fn record_classes(&self) -> RecordClasses {
-        &[
-            ("config", holdfast_backend::root_key::RECORD_CLASS),
-            ("rotation/", holdfast_backend::root_key::RECORD_CLASS),
-            ("role/", RecordClass::Data),
-        ]
+        const KEY: KeyLocation =
+            KeyLocation { record: "config", fields: &["secret", "replaced_secret", "secret_id"], owner: "/client_id" };
+        const WITH_KEY: RecordClass = RecordClass::Mixed(|merge| KEY.merge(merge));
+        &[("config", WITH_KEY), ("rotation/", WITH_KEY), ("role/", RecordClass::Data)]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

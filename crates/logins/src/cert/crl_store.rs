@@ -189,14 +189,21 @@ pub(super) fn merge_version(merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>>
     })
 }
 
-/// Takes a record about a list from the same side as the list.
-pub(super) fn merge_with_list(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+/// A rollback keeps the revocations of both sides. A list that has replaced another one stays under a new name, unless both
+/// were fetched from the same source.
+pub(super) fn merge_list(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        let name = merge.key.split_once('/').map_or("", |(_, name)| name);
-        match merge.present.get(&format!("{LISTS}{name}")).await? {
-            Some(_) => merge.take_present().await,
-            None => Ok(()),
-        }
+        let Some(present) = merge.present.get(merge.key).await? else { return Ok(()) };
+        let source = format!("crl-source/{}", &merge.key[LISTS.len()..]);
+        let is_refetched = merge.past.get(&source).await?.is_some() && !merge.has_changed(&source).await?;
+        let suffix = match merge.past.get(merge.key).await? {
+            Some(past) if past != present && !is_refetched => {
+                format!("-{}", hex::encode(&Sha256::digest(&present)[..4]))
+            }
+            _ => String::new(),
+        };
+        merge.past.put(&format!("{}{suffix}", merge.key), &present);
+        Ok(())
     })
 }
 

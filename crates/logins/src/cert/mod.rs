@@ -40,15 +40,14 @@ impl Backend for Cert {
     }
 
     fn record_classes(&self) -> RecordClasses {
-        // The present CRLs have the later revocations, and a deleted CRL returns.
         &[
             ("cert/", RecordClass::Data),
             ("config", RecordClass::Data),
-            (crl_store::LISTS, RecordClass::Outside),
+            (crl_store::LISTS, RecordClass::Mixed(crl_store::merge_list)),
             (crl_store::PARTS, RecordClass::Outside),
             (crl_store::VERSION, RecordClass::Mixed(crl_store::merge_version)),
-            ("crl-source/", RecordClass::Mixed(crl_store::merge_with_list)),
-            ("crl-fetched/", RecordClass::Mixed(crl_store::merge_with_list)),
+            ("crl-source/", RecordClass::Data),
+            ("crl-fetched/", RecordClass::Data),
         ]
     }
 

@@ -21,6 +21,7 @@ use holdfast_backend::logical::Result;
 use holdfast_backend::policy::aliases::PathAlias;
 use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::root_key;
+use holdfast_backend::root_key::KeyLocation;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 
 pub struct Gcp;
@@ -35,11 +36,13 @@ impl Backend for Gcp {
     }
 
     fn record_classes(&self) -> RecordClasses {
-        &[
-            ("config", holdfast_backend::root_key::RECORD_CLASS),
-            ("rotation/", holdfast_backend::root_key::RECORD_CLASS),
-            ("role/", RecordClass::Data),
-        ]
+        const KEY: KeyLocation = KeyLocation {
+            record: "config",
+            fields: &["credentials", "replaced_key"],
+            owner: "/credentials/client_email",
+        };
+        const WITH_KEY: RecordClass = RecordClass::Mixed(|merge| KEY.merge(merge));
+        &[("config", WITH_KEY), ("rotation/", WITH_KEY), ("role/", RecordClass::Data)]
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

@@ -113,7 +113,11 @@ pub(super) fn merge_config(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<(
                 let Config { bindpass, next_bindpass, .. } = present;
                 config::store(merge.past, &Config { bindpass, next_bindpass, ..past });
             }
-            _ => merge.take_present().await?,
+            past => {
+                // The stored form may need the backup's record of the accepted password, which goes.
+                past.iter().for_each(|past| config::store(merge.past, past));
+                merge.report_loss();
+            }
         }
         Ok(())
     })

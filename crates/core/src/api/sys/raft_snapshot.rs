@@ -4,6 +4,7 @@ use serde_json::json;
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
+use crate::rollback::merge::MergeSummary;
 use crate::rollback::{self, RestoreOptions, RestoreResult};
 use crate::snapshots::objects::ObjectKind;
 use crate::snapshots::restore::{ReceivedSnapshot, check_version, receive_archive, unrelated_error};
@@ -36,6 +37,12 @@ pub(super) const REPORT: &[Field] = &[
         "The secrets, policies, roles and other objects that change. Each row has `kind`, `change`, `count` and `names`.",
     ),
     Field::new("merged", FieldKind::Flag, "Whether leases, keys, schedules and audit devices stay as they are."),
+    Field::new(
+        "exceptions",
+        FieldKind::Any,
+        "The objects in which a rollback differs from the archive, in the form of `objects`.",
+    ),
+    Field::new("locks_out_caller", FieldKind::Flag, "Whether the caller's token cannot undo the rollback."),
     Field::new("refused", FieldKind::Integer, "Number of the archive's credentials that stay refused."),
     Field::new("revived", FieldKind::Integer, "Number of refused credentials that work again."),
     Field::new("lost", FieldKind::List, "Later mounts and keys that other systems may use, and that are removed."),
@@ -173,7 +180,8 @@ pub(super) fn report(
     if seals {
         warnings.push("from now on, only the unseal keys or the KMS key of the snapshot open this cluster".into());
     }
-    if let Some(report) = merge.map(|summary| summary.report) {
+    if let Some(MergeSummary { report, exceptions, ends_caller, .. }) = merge {
+        (data["exceptions"], data["locks_out_caller"]) = (exceptions.to_json(), ends_caller.into());
         (data["refused"], data["revived"], data["lost"]) =
             (report.refused.into(), report.revived.into(), report.lost.into());
     }

@@ -204,7 +204,15 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
             )));
         }
     };
-    Ok(report(&contents.meta.id, &origin, false, result))
+    let refuses = undone.is_empty() && result.merge.as_ref().is_some_and(|merge| merge.report.refused > 0);
+    let response = report(&contents.meta.id, &origin, false, result);
+    Ok(match history.rollback_past(&origin).filter(|_| refuses).and_then(|entry| entry.undo_file.as_ref()) {
+        Some(file) => response.warn(format!(
+            "the credentials that an earlier rollback has discarded count as revoked. If that rollback went too far back, \
+             run `operator rollback -undo={file}` first, and then roll back again"
+        )),
+        None => response,
+    })
 }
 
 /// `revision` is that of the records that the last entry has written.
