@@ -16,7 +16,7 @@ fn schedule(cluster: &Cluster, directory: &Path, space: u64) -> HttpResponse {
 
 /// Waits until the status has a text in this field.
 fn status_with(cluster: &Cluster, field: &str) -> Value {
-    poll_until(field, 20, || {
+    poll_until(field, 60, || {
         let status = cluster.active().get("sys/storage/raft/snapshot-auto/status/daily", &cluster.root).json();
         status["data"][field].as_str().is_some_and(|text| !text.is_empty()).then(|| status["data"].clone())
     })
@@ -50,4 +50,21 @@ fn a_failed_snapshot_is_tried_again_soon_and_at_once_after_a_change() {
     schedule(&cluster, &directory, 1 << 30).ok();
     let later = status_with(&cluster, "last_verified_time");
     assert!(["last_snapshot_url", "next_snapshot_start"].iter().all(|field| later[field] == good[field]), "{later}");
+}
+
+#[test]
+fn a_hung_folder_stops_no_other_schedule_and_reports_its_deadline() {
+    let cluster = Cluster::start_ready(1);
+    let [hung, sound] = ["hung", "sound"].map(|name| cluster.folder.path().join(name));
+    std::fs::create_dir(&hung).unwrap();
+    // Retention opens this pipe to find its owner, and blocks as on a lost NFS server.
+    let pipe = hung.join("vault-snapshot-0000000000000000001.snap");
+    assert!(std::process::Command::new("mkfifo").arg(pipe).status().unwrap().success());
+    for (suffix, directory) in [("", &hung), ("-other", &sound)] {
+        let body = json!({ "interval": "2s", "retain": 9, "storage_type": "local", "path_prefix": directory, "local_max_space": 0 });
+        cluster.active().http("POST", &format!("{CONFIG}{suffix}"), &cluster.root, &body).ok();
+    }
+    poll_until("further snapshots", 90, || (std::fs::read_dir(&sound).unwrap().count() >= 9).then_some(()));
+    let error = status_with(&cluster, "last_snapshot_error")["last_snapshot_error"].to_string();
+    assert_contains_all(&error, &["has not ended after 30s"]);
 }

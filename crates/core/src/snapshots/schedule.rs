@@ -1,21 +1,29 @@
-//! Automated snapshots and their self-checks, which the active node runs in turn, so that no retention deletes a
-//! snapshot during its check. The start times are stored in the cluster, so that the next active node continues the
-//! schedule.
+//! Automated snapshots and their self-checks. Each schedule has a task on the active node, which runs both in turn, so that no
+//! retention deletes a snapshot during its check. The start times are stored in the cluster, so that the next active node
+//! continues the schedule.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::oneshot;
 
 use crate::Core;
 use crate::snapshots::file::{SealDigest, backup_disk, verify_snapshot, write_snapshot};
-use crate::snapshots::records::{LOCAL, Schedule, SnapshotFacts, Status, load_schedules, store_status};
+use crate::snapshots::records::{self, CONFIGS, LOCAL, Schedule, SnapshotFacts, Status, load_schedules, store_status};
 use crate::snapshots::retention::{Destination, NewSnapshot, StoreReport};
 use crate::snapshots::self_check::{self, SelfCheck};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::runtime::UnixTime;
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::runtime::{TaskLock, UnixTime};
+use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, Metric, MetricId};
 use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
@@ -23,18 +31,66 @@ use holdfast_node::state::UnsealedKeys;
 /// Time between two checks for due snapshots.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// A schedule waits this long for the previous one. So few snapshots run together, and one that hangs stops no other.
+const HEAD_START: Duration = Duration::from_secs(5);
+
+/// A snapshot and its check are overdue after the schedule's interval, within these bounds.
+const DEADLINE_MIN: Duration = Duration::from_secs(30);
+const DEADLINE_MAX: Duration = Duration::from_secs(3600);
+
 /// Folder in the data directory for snapshots that are being uploaded.
 pub(super) const OUTGOING: &str = "outgoing";
 
 /// Takes and checks snapshots when they are due. It never returns.
 pub(crate) async fn run_schedules(core: &Core, term: u64) {
-    let mut job = ScheduleJob { core, term, throttle: LogThrottle::default(), unnoted: BTreeMap::new() };
+    let (throttle, unnoted, running) = Default::default();
+    let job = &ScheduleJob { core, term, throttle, unnoted, running };
+    let mut tasks = Tasks::new();
     loop {
-        tokio::time::sleep(PAUSE).await;
-        if let Err(error) = job.run_round().await {
-            tracing::debug!(%error, "could not read the schedules of snapshots, will retry");
+        run_beside(&mut tasks, tokio::time::sleep(PAUSE)).await;
+        let load: BoxFuture<'_, _> =
+            Box::pin(async { load_schedules(core, &core.node.require_unsealed().await?).await });
+        let schedules = match run_beside(&mut tasks, load).await {
+            Ok(schedules) => schedules,
+            Err(error) => {
+                tracing::debug!(%error, "could not read the schedules of snapshots, will retry");
+                continue;
+            }
+        };
+        update_gauges(core, &schedules, &job.unnoted.lock());
+        for (name, schedule, _) in schedules {
+            let Some(folder) = job.begin_task(&name, &schedule) else { continue };
+            let (running, ended) = oneshot::channel::<()>();
+            tasks.push(Box::pin(async move {
+                if let Err(error) = job.run_with_deadline((&name, &schedule), &folder).await {
+                    tracing::debug!(schedule = name, %error, "could not read a schedule of snapshots, will retry");
+                }
+                job.running.lock().remove(&name);
+                drop(running);
+            }));
+            let _ = run_beside(&mut tasks, tokio::time::timeout(HEAD_START, ended)).await;
         }
     }
+}
+
+type Tasks<'a> = FuturesUnordered<BoxFuture<'a, ()>>;
+
+/// Lets the tasks run until `work` has ended.
+async fn run_beside<T>(tasks: &mut Tasks<'_>, work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    loop {
+        tokio::select! {
+            biased;
+            result = &mut work => return result,
+            Some(()) = tasks.next() => {}
+        }
+    }
+}
+
+/// The schedules of one folder take turns, because they share its ledger and its `latest.snap`.
+struct Folder {
+    place: String,
+    turn: TaskLock<()>,
 }
 
 struct ScheduleJob<'a> {
@@ -43,52 +99,98 @@ struct ScheduleJob<'a> {
     throttle: LogThrottle,
     /// Results that could not be committed, for example because the disk is full. They still count: otherwise the next
     /// snapshot would be taken at once, and replace the good old ones.
-    unnoted: BTreeMap<String, Status>,
+    unnoted: Mutex<BTreeMap<String, Status>>,
+    /// The schedules that have a task.
+    running: Mutex<BTreeMap<String, Arc<Folder>>>,
 }
 
 impl ScheduleJob<'_> {
-    async fn run_round(&mut self) -> Result<()> {
+    /// Returns `None` if the schedule has a task already.
+    fn begin_task(&self, name: &str, schedule: &Schedule) -> Option<Arc<Folder>> {
+        let (mut running, place) = (self.running.lock(), schedule.destination()[..3].join("\0"));
+        if running.contains_key(name) {
+            return None;
+        }
+        let shared = running.values().find(|folder| folder.place == place).cloned();
+        let folder = shared.unwrap_or_else(|| Arc::new(Folder { place, turn: TaskLock::default() }));
+        running.insert(name.into(), Arc::clone(&folder));
+        Some(folder)
+    }
+
+    /// After the deadline, the status reports a failure. The work goes on until the folder changes: it may only be slow,
+    /// and each new attempt in a folder that hangs would block another thread.
+    async fn run_with_deadline(&self, named: (&str, &Schedule), folder: &Folder) -> Result<()> {
+        let (name, deadline) = (named.0, named.1.interval.clamp(DEADLINE_MIN, DEADLINE_MAX));
+        let mut work: BoxFuture<'_, _> = Box::pin(async {
+            let _turn = folder.turn.lock().await;
+            self.run_due_work(named).await
+        });
+        let mut due = Some(tokio::time::Instant::now() + deadline);
+        loop {
+            if let Ok(result) = tokio::time::timeout(DEADLINE_MIN, &mut work).await {
+                return result;
+            }
+            let unsealed = self.core.node.require_unsealed().await?;
+            let (schedule, status) = self.load(&unsealed, name).await?;
+            if schedule.is_none_or(|schedule| schedule.destination() != named.1.destination()) {
+                return Ok(());
+            }
+            if due.take_if(|due| *due <= tokio::time::Instant::now()).is_some() {
+                let error = format!("the snapshot or its check has not ended after {deadline:?}: its folder may hang");
+                let failed = self.note_failure(name, self.core.runtime.clock.now(), error, status.unwrap_or_default());
+                self.store(&unsealed, named, &failed).await;
+            }
+        }
+    }
+
+    async fn load(&self, unsealed: &UnsealedKeys, name: &str) -> Result<(Option<Schedule>, Option<Status>)> {
+        let mut txn = self.core.state.begin_in(unsealed, NamespaceId::ROOT);
+        let (schedule, stored) =
+            (records::read(&mut txn, CONFIGS, name).await?, records::read_status(&mut txn, name).await?);
+        Ok((schedule, self.unnoted.lock().get(name).cloned().or(stored)))
+    }
+
+    async fn run_due_work(&self, named @ (name, schedule): (&str, &Schedule)) -> Result<()> {
         let (core, unsealed) = (self.core, self.core.node.require_unsealed().await?);
-        let schedules = load_schedules(core, &unsealed).await?;
-        update_gauges(core, &schedules, &self.unnoted);
-        for (name, schedule, mut status) in schedules {
-            let named = (name.as_str(), &schedule);
-            if let Some(unnoted) = self.unnoted.remove(&name) {
-                self.store(&unsealed, named, status.insert(unnoted)).await;
-            }
-            let (seal, now) = (SealDigest::of(core.raft.state()).await?, core.runtime.clock.now());
-            let has_retired_keys = status.as_ref().is_some_and(|status| status.has_retired_keys(&seal));
-            plant!("snapshot-keeps-retired-keys", let has_retired_keys = false);
-            let history = history::load(&core.node).await?.last().id;
-            let is_outdated =
-                has_retired_keys || status.as_ref().is_some_and(|status| status.is_from_earlier_history(&history));
-            let mut status = match status {
-                Some(status) if !is_outdated && !status.is_next_due(schedule.interval, now) => status,
-                before => {
-                    let mut status = self.take_snapshot(&unsealed, named, before).await;
-                    // If the snapshot has failed, the check reports that no backup opens with the new keys.
-                    status.check.start = status.check.start.filter(|_| !has_retired_keys);
-                    self.store(&unsealed, named, &status).await;
-                    status
-                }
-            };
-            if status.error.is_empty() && status.snapshot.seal.is_none() {
-                // An earlier release took the snapshot. A self-check shows whether it really has these keys.
-                status.snapshot.seal = Some(seal);
+        let (current, status) = self.load(&unsealed, name).await?;
+        if current.as_ref() != Some(schedule) {
+            return Ok(());
+        }
+        if let Some(unnoted) = status.as_ref().filter(|_| self.unnoted.lock().contains_key(name)) {
+            self.store(&unsealed, named, unnoted).await;
+        }
+        let (seal, now) = (SealDigest::of(core.raft.state()).await?, core.runtime.clock.now());
+        let has_retired_keys = status.as_ref().is_some_and(|status| status.has_retired_keys(&seal));
+        plant!("snapshot-keeps-retired-keys", let has_retired_keys = false);
+        let history = history::load(&core.node).await?.last().id;
+        let is_outdated =
+            has_retired_keys || status.as_ref().is_some_and(|status| status.is_from_earlier_history(&history));
+        let mut status = match status {
+            Some(status) if !is_outdated && !status.is_next_due(schedule.interval, now) => status,
+            before => {
+                let mut status = self.take_snapshot(&unsealed, named, before).await;
+                // If the snapshot has failed, the check reports that no backup opens with the new keys.
+                status.check.start = status.check.start.filter(|_| !has_retired_keys);
                 self.store(&unsealed, named, &status).await;
+                status
             }
-            if sees_file_of_other_node(core, &status).await {
-                status.snapshot.node = core.raft.identity().label();
+        };
+        if status.error.is_empty() && status.snapshot.seal.is_none() {
+            // An earlier release took the snapshot. A self-check shows whether it really has these keys.
+            status.snapshot.seal = Some(seal);
+            self.store(&unsealed, named, &status).await;
+        }
+        if sees_file_of_other_node(core, &status).await {
+            status.snapshot.node = core.raft.identity().label();
+            self.store(&unsealed, named, &status).await;
+        }
+        if !status.check.is_damaged && core.log_archive.writer(name).is_some_and(|writer| writer.has_lost_file()) {
+            status.check.start = None;
+        }
+        if !status.url.is_empty() && status.check.is_next_due(schedule.verify_interval, core.runtime.clock.now()) {
+            let _files_stay = core.log_archive.hold_files();
+            if Box::pin(SelfCheck { core, name, schedule }.run(&mut status)).await {
                 self.store(&unsealed, named, &status).await;
-            }
-            if !status.check.is_damaged && core.log_archive.writer(&name).is_some_and(|writer| writer.has_lost_file()) {
-                status.check.start = None;
-            }
-            if !status.url.is_empty() && status.check.is_next_due(schedule.verify_interval, core.runtime.clock.now()) {
-                let _files_stay = core.log_archive.hold_files();
-                if Box::pin(SelfCheck { core, name: &name, schedule: &schedule }.run(&mut status)).await {
-                    self.store(&unsealed, named, &status).await;
-                }
             }
         }
         Ok(())
@@ -107,18 +209,7 @@ impl ScheduleJob<'_> {
         core.metrics.observe_with_labels(Metric::SnapshotTime, &[name], end.since(start));
         let (StoreReport { url, mut warnings, foreign, is_latest_stale, unrecorded }, snapshot) = match taken {
             Ok(taken) => taken,
-            Err(error) => {
-                core.metrics.add_with_labels(Metric::SnapshotErrors, &[name], 1);
-                if self.throttle.allows(&core.runtime.clock, name) {
-                    tracing::error!(schedule = name, %error, "automated snapshot failed");
-                }
-                // The last successful snapshot still exists.
-                let good_before = before.last_success();
-                // A refusal counts too: somebody may create the bucket or grant the missing right.
-                let failures = before.failures.saturating_add(1);
-                let (error, warning) = (error.to_string(), String::new());
-                return Status { start, end: None, error, warning, good_before, failures, rewritten: false, ..before };
-            }
+            Err(error) => return self.note_failure(name, start, error.to_string(), before),
         };
         if let Some(foreign @ [first, ..]) = foreign.as_deref() {
             warnings.push(format!(
@@ -152,12 +243,25 @@ impl ScheduleJob<'_> {
         }
     }
 
-    async fn store(&mut self, unsealed: &UnsealedKeys, (name, tried): (&str, &Schedule), status: &Status) {
+    /// Returns the status after a failure.
+    fn note_failure(&self, name: &str, start: UnixTime, error: String, before: Status) -> Status {
+        self.core.metrics.add_with_labels(Metric::SnapshotErrors, &[name], 1);
+        if self.throttle.allows(&self.core.runtime.clock, name) {
+            tracing::error!(schedule = name, %error, "automated snapshot failed");
+        }
+        // The last successful snapshot still exists.
+        let good_before = before.last_success();
+        // A refusal counts too: somebody may create the bucket or grant the missing right.
+        let failures = before.failures.saturating_add(1);
+        Status { start, end: None, error, warning: String::new(), good_before, failures, rewritten: false, ..before }
+    }
+
+    async fn store(&self, unsealed: &UnsealedKeys, (name, tried): (&str, &Schedule), status: &Status) {
         match store_status(self.core, unsealed, self.term, (name, tried), status).await {
-            Ok(()) => drop(self.unnoted.remove(name)),
+            Ok(()) => drop(self.unnoted.lock().remove(name)),
             Err(error) => {
                 tracing::debug!(%error, "could not store the result of an automated snapshot, will retry");
-                self.unnoted.insert(name.to_string(), status.clone());
+                self.unnoted.lock().insert(name.to_string(), status.clone());
             }
         }
     }
