@@ -190,6 +190,10 @@ fn rewrite_flag(
         None => rest.next().ok_or_else(|| format!("flag needs an argument: -{name}"))?,
     };
     let is_unset = value.is_empty() && matches!(arg.get_action(), ArgAction::Set) && !MAY_BE_EMPTY.contains(&long);
+    // A unit file may leave this variable empty on purpose.
+    if is_unset && long == "restore" {
+        output::print_error("WARNING! -restore has an empty value, so this node restores nothing.");
+    }
     Ok((!is_unset).then(|| format!("--{long}={value}")))
 }
 

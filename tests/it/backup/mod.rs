@@ -9,6 +9,7 @@ mod recovery;
 mod recovery_rules;
 mod rehearsal;
 mod relatives;
+mod restore_argument;
 mod rollback;
 mod rollback_clocks;
 mod rollback_trust;

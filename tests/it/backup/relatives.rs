@@ -11,7 +11,19 @@ use super::recovery::run;
 use crate::support::bucket::MockBucket;
 use crate::support::{Cluster, Node, assert_contains_all, poll_until};
 
-fn spawn_with_restore(node: &mut Node, argument: &str) {
+/// Lets `-restore` reach the bucket of a schedule.
+pub(super) fn give_access(node: &mut Node, schedule: &serde_json::Value) {
+    let endpoint = schedule["aws_s3_endpoint"].as_str().expect("a URL");
+    let variables = [
+        ("AWS_REGION", "us-east-1"),
+        ("AWS_ACCESS_KEY_ID", "a"),
+        ("AWS_SECRET_ACCESS_KEY", "b"),
+        ("AWS_ENDPOINT_URL_S3", endpoint),
+    ];
+    node.environment.extend(variables.map(|(name, value)| (name.to_string(), value.to_string())));
+}
+
+pub(super) fn spawn_with_restore(node: &mut Node, argument: &str) {
     node.spawn(&[&format!("-config={}", node.config_path().display()), &format!("-restore={argument}")]);
 }
 
@@ -39,16 +51,9 @@ fn one_command_on_all_nodes_brings_one_cluster_back_from_the_bucket() {
     start_archive(&cluster, &schedule);
     let (earlier, lost) = (write_and_archive(&cluster, "earlier"), cluster_id(&cluster.nodes[0]));
     write_and_archive(&cluster, "last");
-    let endpoint = schedule["aws_s3_endpoint"].as_str().expect("a URL");
-    let variables = [
-        ("AWS_REGION", "us-east-1"),
-        ("AWS_ACCESS_KEY_ID", "a"),
-        ("AWS_SECRET_ACCESS_KEY", "b"),
-        ("AWS_ENDPOINT_URL_S3", endpoint),
-    ];
     cluster.nodes.iter_mut().for_each(move_data_aside);
     for node in &mut cluster.nodes {
-        node.environment.extend(variables.map(|(name, value)| (name.to_string(), value.to_string())));
+        give_access(node, &schedule);
         spawn_with_restore(node, "s3://backups/raft@latest");
     }
     cluster.nodes.iter_mut().for_each(Node::wait_for_api);

@@ -125,8 +125,8 @@ async fn restore_if_founder(
     }
     core.runtime.trace.event("restore", format_args!("founding"));
     let backup = find_backups(core, argument).await?.into_only(core.runtime.clock.now())?;
-    let identifier = backup.origin().await.map(|origin| backup.identifier(&origin)).unwrap_or_default();
     let received = backup.receive(core).await?;
+    let identifier = backup.identifier(&received.origin);
     core.raft.disk().replace(marker, Bytes::new()).await?;
     core.raft.initialize(&core.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
     wait_for_leadership(&core.node).await?;

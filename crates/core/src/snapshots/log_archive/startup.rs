@@ -1,7 +1,7 @@
 //! The argument of `server -restore`: a snapshot, or a time in a folder of backups. The folder is a directory or the URL of
 //! a bucket. It is that of a schedule, of one cluster's archive, or of one timeline.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,17 +17,22 @@ use crate::snapshots::retention::{object_store_error, parse_name_time};
 use crate::snapshots::scratch::LoadProgress;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::clock::format_with_age;
-use holdfast_base::runtime::disk::{Disk, FileOptions};
+use holdfast_base::runtime::disk::{Disk, File, FileOptions};
 use holdfast_base::runtime::{Runtime, UnixTime};
 use holdfast_base::secret::Secret;
 use holdfast_node::history::BackupOrigin;
-use holdfast_node::object_store::{AzureAccess, AzureOptions, Options, S3Access, S3Options, Store};
+use holdfast_node::object_store::{AzureAccess, AzureOptions, Options, S3Access, S3Options, Store, find_object};
 
 /// Number of snapshots that are opened to find the clusters that write to a folder.
 const HEADS_MAX: usize = 50;
 
 /// Bytes at the start of a snapshot that contain its origin.
 const HEAD_BYTES: u64 = 256 << 10;
+
+/// Maximum number of files that a refusal names.
+const NAMED_FILES_MAX: usize = 10;
+
+const SCHEMES: [&str; 3] = ["s3", "gs", "azure"];
 
 pub type Environment = Arc<BTreeMap<String, String>>;
 
@@ -36,6 +41,8 @@ pub struct BackupChoices {
     /// The argument without its time.
     base: String,
     backups: Vec<Result<Backup>>,
+    /// See [`FolderContents::describe_files`].
+    files: String,
 }
 
 pub struct Backup {
@@ -46,8 +53,8 @@ pub struct Backup {
 
 enum Content {
     File(Disk, PathBuf),
-    /// A snapshot in a folder, with its time and size if it was listed.
-    Snapshot(BackupFolder, Option<(UnixTime, u64)>),
+    /// A snapshot in a folder, with the time in its name and its size.
+    Snapshot(BackupFolder, Option<UnixTime>, u64),
     Archive(BackupFolder, ReplayPlan),
 }
 
@@ -57,11 +64,13 @@ struct FolderContents {
     /// By their paths in the folder.
     archives: BTreeMap<String, Inventory>,
     snapshots: Vec<(UnixTime, String, u64)>,
+    /// The last names of the files outside the archives.
+    files: BTreeSet<String>,
 }
 
 /// Returns whether an argument names a bucket.
 pub fn is_url(argument: &Path) -> bool {
-    ["s3://", "gs://", "azure://"].iter().any(|scheme| argument.to_string_lossy().starts_with(scheme))
+    argument.to_string_lossy().split_once("://").is_some_and(|(scheme, _)| SCHEMES.contains(&&*scheme.to_lowercase()))
 }
 
 impl BackupChoices {
@@ -71,16 +80,24 @@ impl BackupChoices {
         let (disk, text) = (&runtime.disk, argument.to_string_lossy());
         let one = |path: &str, content| BackupChoices {
             base: String::new(),
+            files: String::new(),
             backups: vec![Ok(Backup { path: path.into(), content })],
         };
         let (base, time) = text.rsplit_once('@').map_or((&*text, None), |(base, time)| (base, Some(time)));
         let (folder, base, time) = if is_url(argument) {
-            if let Some((base, name)) = text.rsplit_once('/').filter(|_| text.ends_with(".snap")) {
-                return Ok(one(name, Content::Snapshot(open_bucket(runtime, environment, base).await?, None)));
+            match find_snapshot(open_bucket(runtime, environment, &text).await?).await {
+                Ok(Some((name, snapshot))) => return Ok(one(&name, snapshot)),
+                // The right to list may cover only the names inside the folder.
+                Err(error) if time.is_none() || matches!(error, Error::Unavailable(_)) => return Err(error),
+                _ => {}
             }
             (open_bucket(runtime, environment, base).await?, base, time)
         } else if disk.list(argument).await.is_ok() {
             (BackupFolder::Directory(disk.clone(), argument.into()), &*text, None)
+        } else if text.contains("://") && disk.open(argument, FileOptions::READ).await.is_err() {
+            return Err(Error::invalid(
+                "a URL must begin with s3://, gs:// or azure://. Download any other backup, and give its path",
+            ));
         // The name of a snapshot may contain `@` too.
         } else if time.is_some() && disk.open(argument, FileOptions::READ).await.is_err() {
             disk.list(Path::new(base)).await.map_err(|error| Error::invalid(format!("{base}: {error}")))?;
@@ -89,12 +106,18 @@ impl BackupChoices {
             return Ok(one("", Content::File(disk.clone(), argument.into())));
         };
         let contents = FolderContents::list(&folder).await?;
+        let files = contents.describe_files();
         let Some(time) = time else {
+            if contents.archives.is_empty() && contents.snapshots.is_empty() {
+                return Err(Error::invalid(format!(
+                    "{base} is neither a snapshot nor the folder of a schedule{files}"
+                )));
+            }
             let periods = contents.archives.values().flat_map(Inventory::periods).collect::<Vec<_>>();
             return Err(refusal("add @TIME or @latest to the directory", &periods, UnixTime(i64::MAX)));
         };
         let backups = contents.choose_for_each_cluster(&folder, RestoreTarget::parse(time)?).await?;
-        Ok(BackupChoices { base: base.trim_end_matches('/').into(), backups })
+        Ok(BackupChoices { base: base.trim_end_matches('/').into(), backups, files })
     }
 
     /// Returns the origins of all backups that can be read.
@@ -129,8 +152,11 @@ impl BackupChoices {
         });
         let lines: Vec<String> = choices.chain(errors.iter().map(Error::to_string)).collect();
         Err(Error::invalid(match count {
-            0 => "this folder has no snapshot of that time, and no segments: name a snapshot file, or a folder of backups".into(),
-            _ => format!("{count} clusters have written to this folder, and the newest may be a clone. Choose one:\n{}", lines.join("\n")),
+            0 => format!("this folder has no scheduled snapshot of that time, and no segments{}", self.files),
+            _ => format!(
+                "{count} clusters have written to this folder, and the newest may be a clone. Choose one:\n{}",
+                lines.join("\n")
+            ),
         }))
     }
 }
@@ -148,14 +174,30 @@ impl FolderContents {
                 of_cluster.map_or((String::new(), path), |(id, rest)| (format!("archive/{id}"), rest));
             if FileName::parse(rest).is_some() {
                 contents.archives.entry(archive).or_default().insert_path(rest, size, is_cold);
-            } else if let Some(time) = parse_name_time(path).filter(|_| !path.contains('/')) {
-                contents.snapshots.push((time, path.to_string(), size));
+            } else if !path.is_empty() && !enters(path) {
+                let time = parse_name_time(path).filter(|_| !path.contains('/'));
+                contents.snapshots.extend(time.map(|time| (time, path.to_string(), size)));
+                contents.files.insert(path.into());
+                if contents.files.len() > NAMED_FILES_MAX {
+                    contents.files.pop_first();
+                }
             }
         };
         folder.visit_files(enters, &mut add).await?;
         contents.archives.retain(|_, inventory| inventory.last_segment().is_some());
         contents.snapshots.sort();
         Ok(contents)
+    }
+
+    /// Returns the end of a refusal. Scripts choose their own names, which have no time that the server could read.
+    fn describe_files(&self) -> String {
+        match self.files.is_empty() {
+            true => ": no file was found there".into(),
+            false => format!(
+                ". To restore one of its files, give its whole name. The last names are {:?}",
+                Vec::from_iter(&self.files)
+            ),
+        }
     }
 
     /// Returns for each cluster its archive, or its last snapshot before the time if that has later data.
@@ -177,7 +219,7 @@ impl FolderContents {
         let is_early = |time: UnixTime| !matches!(target, RestoreTarget::Time(wanted) if time > wanted);
         for (time, path, size) in self.snapshots.into_iter().rev().filter(|(time, ..)| is_early(*time)).take(HEADS_MAX)
         {
-            let snapshot = Backup { path, content: Content::Snapshot(folder.clone(), Some((time, size))) };
+            let snapshot = Backup { path, content: Content::Snapshot(folder.clone(), Some(time), size) };
             let origin = match snapshot.origin().await {
                 Ok(origin) => origin,
                 Err(outage @ Error::Unavailable(_)) => return Err(outage),
@@ -219,7 +261,7 @@ impl Backup {
     fn time(&self) -> Option<UnixTime> {
         match &self.content {
             Content::File(..) => None,
-            Content::Snapshot(_, listed) => listed.map(|(time, _)| time),
+            Content::Snapshot(_, time, _) => *time,
             Content::Archive(_, plan) => Some(plan.time),
         }
     }
@@ -231,12 +273,8 @@ impl Backup {
 
     async fn open_snapshot(&self, bytes_max: u64) -> Result<BoxStream<'static, Result<bytes::Bytes>>> {
         match &self.content {
-            Content::File(disk, path) => {
-                Ok(disk.open(path, FileOptions::READ).await?.into_stream().map_err(Error::from).boxed())
-            }
-            Content::Snapshot(folder, listed) => {
-                folder.get(&self.path, listed.map(|(_, size)| size.min(bytes_max))).await
-            }
+            Content::File(disk, path) => Ok(open_file(disk, path).await?.into_stream().map_err(Error::from).boxed()),
+            Content::Snapshot(folder, _, size) => folder.get(&self.path, Some(bytes_max.min(*size))).await,
             Content::Archive(folder, ReplayPlan { timeline, snapshot: (name, size), .. }) => {
                 folder.get(&FileName::Snapshot(*name).path(timeline), Some(bytes_max.min(*size))).await
             }
@@ -244,10 +282,19 @@ impl Backup {
     }
 
     /// Writes the state to a file that can be restored.
-    pub(crate) async fn receive(self, core: &Core) -> Result<ReceivedSnapshot> {
-        let Content::Archive(folder, plan) = self.content else {
-            return receive_archive(core, self.open_snapshot(u64::MAX).await?).await;
+    pub(crate) async fn receive(&self, core: &Core) -> Result<ReceivedSnapshot> {
+        let size = match &self.content {
+            Content::Archive(folder, plan) => return Backup::replay(core, folder.clone(), plan.clone()).await,
+            Content::Snapshot(.., size) => *size,
+            Content::File(disk, path) => open_file(disk, path).await?.size().await?,
         };
+        tracing::info!("-restore: reading a snapshot of {size} bytes");
+        let (parts, progress) = (self.open_snapshot(u64::MAX).await?, LoadProgress::default());
+        progress.begin("snapshot", size);
+        receive_archive(core, parts.inspect_ok(move |part| progress.advance(part.len() as u64)).boxed()).await
+    }
+
+    async fn replay(core: &Core, folder: BackupFolder, plan: ReplayPlan) -> Result<ReceivedSnapshot> {
         tracing::info!("-restore: reading a snapshot and {} segments of the log archive", plan.segments.len());
         let scratch = Replay::without_keys(core, folder, plan).run(LoadProgress::default()).await?;
         tracing::warn!(
@@ -259,6 +306,23 @@ impl Backup {
     }
 }
 
+async fn open_file(disk: &Disk, path: &Path) -> Result<File> {
+    disk.open(path, FileOptions::READ).await.map_err(|error| Error::invalid(format!("{}: {error}", path.display())))
+}
+
+/// Returns the object that has the name of this folder. Some stores mark a folder by an empty object.
+async fn find_snapshot(folder: BackupFolder) -> Result<Option<(String, Content)>> {
+    let BackupFolder::Bucket(store, prefix) = folder else { return Ok(None) };
+    let Some(name) = prefix.strip_suffix('/') else { return Ok(None) };
+    // A name sorts before all longer ones, so the first page that is not empty has it.
+    let (mut objects, next) = store.list_page(name, None).await.map_err(object_store_error)?;
+    if objects.is_empty() && next.is_some() {
+        objects.extend(find_object(&store, name).await.map_err(object_store_error)?);
+    }
+    let found = objects.into_iter().find(|object| object.name == name && object.size > 0);
+    Ok(found.map(|found| (found.name, Content::Snapshot(BackupFolder::Bucket(store, String::new()), None, found.size))))
+}
+
 /// Opens a bucket with the credentials of the machine, and the variables of its vendor's tools.
 async fn open_bucket(runtime: &Runtime, environment: &Environment, url: &str) -> Result<BackupFolder> {
     let variable =
@@ -268,7 +332,7 @@ async fn open_bucket(runtime: &Runtime, environment: &Environment, url: &str) ->
     let mut next =
         || names.next().map(str::to_string).ok_or_else(|| Error::invalid("the URL names no bucket or container"));
     let bucket = next()?;
-    let options = match scheme {
+    let options = match scheme.to_lowercase().as_str() {
         "s3" => {
             let region = variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]);
             let region = region.ok_or_else(|| Error::invalid("set AWS_REGION to the region of the bucket"))?;
