@@ -71,7 +71,7 @@ const JOBS_WITHOUT_SCRIPT: [(&str, &str); 1] = [("migrate_aliases", "it converts
 /// The cases of one kind.
 struct Group {
     name: &'static str,
-    /// Share of the budget, in percent.
+    /// Share of the budget, relative to those of the other groups.
     share: u32,
     /// The cases that have not begun, the next one last.
     waiting: Vec<String>,
@@ -140,6 +140,7 @@ fn list_groups(config: &SearchConfig, notes: &[Note]) -> Vec<(&'static str, u32,
         ("first disturbances", 24, cases_with(Priority::High)),
         ("other disturbances", 3, cases_with(Priority::Medium)),
         ("single commits", 1, cases_with(Priority::Low)),
+        ("rewinds", 6, cases_with(Priority::Rewind)),
         ("lag", 17, lag::names()),
     ];
     // The models of the scenarios find wrong answers that all runs of a script share.

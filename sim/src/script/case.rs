@@ -1,5 +1,5 @@
 //! The cases of a script. Their names are `script+SCRIPT+SETTING`, `script+SCRIPT+LINE+deadline`,
-//! `script+SCRIPT+LINE+rollback` and `script+SCRIPT+LINE+DISTURBANCE`, where lines count from 1.
+//! `script+SCRIPT+LINE+rollback`, `script+SCRIPT+LINE+rewind` and `script+SCRIPT+LINE+DISTURBANCE`, where lines count from 1.
 
 use std::fmt;
 use std::path::Path;
@@ -24,6 +24,7 @@ pub(super) enum CaseKind {
     Whole(Setting),
     Deadline(usize),
     Rollback(usize),
+    Rewind(usize),
     Disturbed(usize, Disturbance),
 }
 
@@ -94,6 +95,8 @@ pub enum Priority {
     Medium,
     /// Disturbances of a single commit, which its read set should protect.
     Low,
+    /// Restores, rollbacks and undos after a line.
+    Rewind,
 }
 
 /// Returns whether `name` is the name of a case, or the path of a case's file in the folder of a failure.
@@ -145,6 +148,7 @@ impl CaseKind {
         let disturbance = match name.strip_prefix("rival-") {
             _ if name == "deadline" => return Some(CaseKind::Deadline(index(line)?)),
             _ if name == "rollback" => return Some(CaseKind::Rollback(index(line)?)),
+            _ if name == "rewind" => return Some(CaseKind::Rewind(index(line)?)),
             Some(rival) => Disturbance::Rival(index(rival)?),
             None => DISTURBANCES.iter().find(|(known, _)| *known == name)?.1,
         };
@@ -160,6 +164,7 @@ impl fmt::Display for CaseKind {
             }
             CaseKind::Deadline(line) => write!(f, "{}+deadline", line + 1),
             CaseKind::Rollback(line) => write!(f, "{}+rollback", line + 1),
+            CaseKind::Rewind(line) => write!(f, "{}+rewind", line + 1),
             CaseKind::Disturbed(line, Disturbance::Rival(rival)) => write!(f, "{}+rival-{}", line + 1, rival + 1),
             CaseKind::Disturbed(line, disturbance) => write!(f, "{}+{}", line + 1, disturbance.name()),
         }
@@ -210,6 +215,15 @@ pub(super) fn list_cases(script: &Script, records: &[LineRecord]) -> Vec<(Priori
     let mut cases: Vec<_> = settings.map(|(_, setting)| (Priority::Whole, CaseKind::Whole(setting))).collect();
     let final_lines = (0..script.lines.len()).filter(|index| script.lines[*index].is_final);
     cases.extend(final_lines.map(|index| (Priority::Whole, CaseKind::Rollback(index))));
+    // A script that restores by itself changes the history, and no backup has what a node keeps in memory.
+    if !script.is_volatile && !script.text.contains(super::session::SNAPSHOT) {
+        let changes = |index: &usize| script.lines[*index].request().is_some() && !records[*index].writes.is_empty();
+        cases.extend(
+            (script.inherited_lines..script.lines.len())
+                .filter(changes)
+                .map(|index| (Priority::Rewind, CaseKind::Rewind(index))),
+        );
+    }
     for (index, line) in script.lines.iter().enumerate().filter(|(_, line)| !line.is_set_up && !line.is_refused) {
         cases.extend(line.until.as_ref().map(|_| (Priority::Whole, CaseKind::Deadline(index))));
         let disturbances = DISTURBANCES.into_iter().map(|(_, disturbance)| disturbance);
@@ -275,7 +289,7 @@ mod tests {
     #[test]
     fn the_name_of_a_case_can_be_parsed() {
         let script = parse_scripts("[a]\nGET a\nGET b").unwrap().remove(0);
-        for name in ["restarts", "2+deadline", "2+rollback", "1+power-cut", "2+rival-1"] {
+        for name in ["restarts", "2+deadline", "2+rollback", "2+rewind", "1+power-cut", "2+rival-1"] {
             assert_eq!(CaseKind::parse(name, &script).unwrap().to_string(), name);
         }
         assert_eq!(["3+crash", "0+crash", "1+rival-3", "fast"].map(|name| CaseKind::parse(name, &script)), [None; 4]);

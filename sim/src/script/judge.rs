@@ -12,6 +12,7 @@ use super::observation::Difference;
 use super::parser::{Line, Request};
 use super::read_sets::ReviewedReads;
 use super::recorder::{Point, PointKind};
+use super::rewind::{self, Stage};
 use super::runner::{Part, Plan, REQUEST, RIVAL, RunReport, Runner, SerialOrder};
 use super::session::{PROBE, summary};
 use crate::base::outcome::{RunOutcome, Violation};
@@ -45,6 +46,7 @@ pub fn run_case(
         reviewed,
         log: ServerLog::capture(log),
         is_patient: false,
+        probes: Vec::new(),
     };
     let mut judge = Judge { runner, last: None, serial_runs: BTreeMap::new(), notes: Vec::new() };
     let verdict = match case.kind {
@@ -53,6 +55,9 @@ pub fn run_case(
             [false, true].into_iter().try_for_each(|is_late| judge.run(Plan::Deadline { line, is_late }).map(drop))
         }
         CaseKind::Rollback(line) => judge.judge_rollbacks(line),
+        CaseKind::Rewind(line) => {
+            rewind::ends(&case.script, line).into_iter().try_for_each(|end| judge.judge_rewind((line, end)))
+        }
         CaseKind::Disturbed(line, disturbance) => {
             judge.with_patience(|judge| judge.judge_disturbance(line, disturbance))
         }
@@ -122,6 +127,21 @@ impl Judge {
         let script = Arc::clone(&self.runner.script);
         let mut earlier = (0..=line).filter(|saved| script.lines[line].is_spent() || !script.lines[*saved].is_set_up);
         earlier.try_for_each(|saved| self.run(Plan::Rollback { line, saved }).map(drop))
+    }
+
+    fn judge_rewind(&mut self, lines: (usize, usize)) -> Verdict {
+        let present = self.run(Plan::Rewind(lines, Stage::Present))?.findings;
+        self.runner.probes.clone_from(&present.probes);
+        let backup = self.run(Plan::Rewind(lines, Stage::Backup))?.findings;
+        for stage in [Stage::Restored, Stage::RestoreUndone, Stage::RolledBack, Stage::Undone] {
+            self.run(Plan::Rewind(lines, stage))?.findings.judge(stage, [&backup, &present]).map_err(|violation| {
+                vec![Violation {
+                    what: format!("lines {} to {}, {}", lines.0 + 1, lines.1, violation.what),
+                    ..violation
+                }]
+            })?;
+        }
+        Ok(())
     }
 
     fn judge_disturbance(&mut self, line: usize, disturbance: Disturbance) -> Verdict {

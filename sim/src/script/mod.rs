@@ -9,6 +9,7 @@
 //! | `runner.rs` | one run in a world of its own |
 //! | `session.rs`, `client.rs` | the lines of a run, and its requests |
 //! | `recorder.rs` | the points of a request and its jobs; stops a task at one |
+//! | `rewind.rs` | the answers after a restore, a rollback and an undo |
 //! | `read_sets.rs` | the rule `complete-read-set` |
 //! | `observation.rs` | the result of a run, without ids and times |
 
@@ -22,6 +23,7 @@ mod observation;
 mod parser;
 mod read_sets;
 mod recorder;
+mod rewind;
 mod runner;
 mod session;
 

@@ -51,7 +51,7 @@ impl Observation {
 
     /// Returns each value as sorted lines `PATH=VALUE`, because lists may be in the order of random ids.
     fn normalise(&self, script: &str, is_compared: &dyn Fn(&str) -> bool) -> Vec<(&str, Vec<String>)> {
-        let mut normaliser = Normaliser { script, places: BTreeMap::new(), place: "", lines: Vec::new() };
+        let mut normaliser = Normaliser { script, places: Some(BTreeMap::new()), place: "", lines: Vec::new() };
         let mut values = Vec::new();
         for (name, value) in self.0.iter().filter(|(name, _)| is_compared(name)) {
             normaliser.place = name;
@@ -63,8 +63,16 @@ impl Observation {
     }
 }
 
+/// Returns a value as lines without times, but with its random texts.
+pub fn exact_lines(value: &Value) -> Vec<String> {
+    let mut normaliser = Normaliser { script: "", places: None, place: "", lines: Vec::new() };
+    normaliser.add("", "", value);
+    normaliser.lines.sort();
+    normaliser.lines
+}
+
 /// Returns the first lines of `lines` that `others` lacks, or has less often.
-fn without<'a>(lines: &'a [String], others: &[String]) -> Vec<&'a str> {
+pub fn without<'a>(lines: &'a [String], others: &[String]) -> Vec<&'a str> {
     let count = |all: &[String], line: &String| all.iter().filter(|other| *other == line).count();
     let mut surplus: Vec<&str> =
         lines.iter().filter(|line| count(lines, line) > count(others, line)).map(String::as_str).collect();
@@ -75,8 +83,8 @@ fn without<'a>(lines: &'a [String], others: &[String]) -> Vec<&'a str> {
 
 struct Normaliser<'a> {
     script: &'a str,
-    /// The place at which each random text first appeared.
-    places: BTreeMap<&'a str, &'a str>,
+    /// The place at which each random text first appeared; `None` keeps these texts.
+    places: Option<BTreeMap<&'a str, &'a str>>,
     place: &'a str,
     lines: Vec<String>,
 }
@@ -124,7 +132,8 @@ impl<'a> Normaliser<'a> {
     }
 
     fn place_of(&mut self, text: &'a str) -> String {
-        format!("<from {}>", self.places.entry(text).or_insert(self.place))
+        let Some(places) = &mut self.places else { return text.to_string() };
+        format!("<from {}>", places.entry(text).or_insert(self.place))
     }
 }
 

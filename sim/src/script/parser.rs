@@ -18,6 +18,8 @@ pub struct Script {
     pub is_root_only: bool,
     /// Whether the script uses something that a node keeps only in its memory.
     pub is_volatile: bool,
+    /// Number of the first lines, which come from the set-up of another script.
+    pub inherited_lines: usize,
     pub lines: Vec<Line>,
 }
 
@@ -97,7 +99,8 @@ pub fn parse_scripts(text: &str) -> Result<Vec<Script>, String> {
     for line in join_continued_lines(text) {
         let failed = |what: String| format!("`{line}`: {what}");
         if let Some(header) = line.strip_prefix('[') {
-            scripts.push(parse_header(header, &scripts).map_err(failed)?);
+            let script = parse_header(header, &scripts).map_err(failed)?;
+            scripts.push(Script { inherited_lines: script.lines.len(), ..script });
             continue;
         }
         let script = scripts.last_mut().ok_or_else(|| failed("a script begins with `[NAME]`".into()))?;

@@ -18,6 +18,7 @@ use super::observation::Observation;
 use super::parser::Script;
 use super::read_sets::ReviewedReads;
 use super::recorder::{LineRecord, PointKind, Recorder, Stop};
+use super::rewind::{self, Findings, Probe, Stage};
 use super::session::{JOB_PAUSE, NAMESPACE, Session, StepResult, check_status};
 use crate::base::outcome::Violation;
 use crate::base::server_log::ServerLog;
@@ -82,6 +83,8 @@ pub enum Plan {
         line: usize,
         saved: usize,
     },
+    /// Probes a stage of the return from the state before the second line to that before the first.
+    Rewind((usize, usize), Stage),
     Serial {
         line: usize,
         disturbance: Disturbance,
@@ -119,6 +122,7 @@ pub struct RunReport {
     pub records: Vec<LineRecord>,
     /// The statuses of the disturbed request and of its rival; 0 without an answer.
     pub statuses: (u16, Option<u16>),
+    pub findings: Findings,
     pub jobs: BTreeMap<&'static str, bool>,
     pub sim_seconds: f64,
     /// The number of events in the trace, and its digest.
@@ -135,6 +139,8 @@ pub struct Runner {
     pub log: ServerLog,
     /// See [`Session::is_patient`].
     pub is_patient: bool,
+    /// The requests at the end of [`Plan::Rewind`].
+    pub probes: Vec<Probe>,
 }
 
 impl Runner {
@@ -181,12 +187,12 @@ impl Runner {
         let mut session = Session::new(Arc::clone(&self.script), setting, cluster.clone(), recorder.clone());
         session.is_patient = self.is_patient;
         let (sender, receiver) = mpsc::channel();
+        let probes = self.probes.clone();
         let ended = world.run(async move {
-            let mut statuses = (0, None);
-            let violations = Vec::from_iter(follow_plan(&mut session, plan, &mut statuses).await.err());
+            let mut report = RunReport::default();
+            let violations = Vec::from_iter(follow_plan(&mut session, plan, &probes, &mut report).await.err());
             let (secrets, Session { observation, records, .. }) = (session.secrets(), session);
-            let _ = sender
-                .send((RunReport { violations, observation, records, statuses, ..RunReport::default() }, secrets));
+            let _ = sender.send((RunReport { violations, observation, records, ..report }, secrets));
         });
         drop(world);
         let (mut report, secrets) = receiver.try_recv().unwrap_or_default();
@@ -237,7 +243,7 @@ impl Runner {
     }
 }
 
-async fn follow_plan(session: &mut Session, plan: Plan, statuses: &mut (u16, Option<u16>)) -> StepResult {
+async fn follow_plan(session: &mut Session, plan: Plan, probes: &[Probe], report: &mut RunReport) -> StepResult {
     let end = session.script.lines.len();
     session.set_up().await?;
     let (line, disturbance) = match plan {
@@ -249,6 +255,10 @@ async fn follow_plan(session: &mut Session, plan: Plan, statuses: &mut (u16, Opt
         }
         Plan::Deadline { line, is_late } => return send_at_deadline(session, line, is_late).await,
         Plan::Rollback { line, saved } => return send_after_rollback(session, line, saved).await,
+        Plan::Rewind(lines, stage) => {
+            report.findings = rewind::probe_stage(session, lines, stage, probes).await?;
+            return Ok(());
+        }
         Plan::Serial { line, disturbance, .. } | Plan::Interrupted { line, disturbance, .. } => (line, disturbance),
     };
     session.run_lines(line).await?;
@@ -261,9 +271,10 @@ async fn follow_plan(session: &mut Session, plan: Plan, statuses: &mut (u16, Opt
             session.recorder.stop(Stop::AtPoint(point));
             interrupt(session, line, call, rival, disturbance, kind).await?
         }
-        Plan::Whole(_) | Plan::Deadline { .. } | Plan::Rollback { .. } => return Ok(()),
+        Plan::Whole(_) | Plan::Deadline { .. } | Plan::Rollback { .. } | Plan::Rewind(..) => return Ok(()),
     };
-    *statuses = (answer.as_ref().map_or(0, |answer| answer.status), rival_answer.as_ref().map(|answer| answer.status));
+    report.statuses =
+        (answer.as_ref().map_or(0, |answer| answer.status), rival_answer.as_ref().map(|answer| answer.status));
     session.records.push(record);
     session.note(REQUEST, answer.as_ref())?;
     session.note(RIVAL, rival_answer.as_ref())?;

@@ -151,11 +151,15 @@ impl Session {
     }
 
     /// Loads the snapshot of a request from [`Session::prepare_restore`], and rolls the cluster back to it.
-    pub async fn roll_back(&self, restore: Call) -> StepResult {
-        let loaded = self.require(&Call { path: format!("{SNAPSHOT}-load"), ..restore }).await?;
-        let body = json!({ "snapshot_id": loaded.text("/data/snapshot_id") });
-        self.send_until(0, &self.call(Method::POST, "sys/storage/raft/rollback", body), Answer::is_success).await?;
-        self.finish_jobs().await
+    pub async fn roll_back(&self, restore: Call) -> Result<Answer, Violation> {
+        self.load_and_roll_back(&Call { path: format!("{SNAPSHOT}-load"), ..restore }).await
+    }
+
+    pub async fn load_and_roll_back(&self, load: &Call) -> Result<Answer, Violation> {
+        let body = json!({ "snapshot_id": self.require(load).await?.text("/data/snapshot_id") });
+        let report =
+            self.send_until(0, &self.call(Method::POST, "sys/storage/raft/rollback", body), Answer::is_success).await?;
+        self.finish_jobs().await.map(|()| report)
     }
 
     pub async fn require(&self, call: &Call) -> Result<Answer, Violation> {
@@ -308,6 +312,16 @@ impl Session {
 
     /// Reads what the lines before `end` have written, and uses what they have got.
     pub async fn probe(&mut self, end: usize) -> StepResult {
+        for (name, call) in self.reading_calls(end) {
+            let answer = self.client.send(&call).await;
+            self.note(&format!("{PROBE} {name}"), Some(&answer))?;
+        }
+        self.note_state().await;
+        Ok(())
+    }
+
+    /// Returns the requests of [`Session::probe`], with their names.
+    pub fn reading_calls(&self, end: usize) -> Vec<(String, Call)> {
         let mut calls = Vec::new();
         for (index, line) in self.script.lines.iter().enumerate() {
             let Some((request, call)) = line.request().zip(self.call_of(index)) else { continue };
@@ -331,14 +345,10 @@ impl Session {
             }
         }
         let mut sent = BTreeSet::new();
-        for (name, call) in calls {
-            if sent.insert((call.method.to_string(), call.path.clone(), call.token.clone(), call.body.clone())) {
-                let answer = self.client.send(&call).await;
-                self.note(&format!("{PROBE} {name}"), Some(&answer))?;
-            }
-        }
-        self.note_state().await;
-        Ok(())
+        calls.retain(|(_, call)| {
+            sent.insert((call.method.to_string(), call.path.clone(), call.token.clone(), call.body.clone()))
+        });
+        calls
     }
 
     /// Adds the records and the accounts to the observation. A record is its kind, the words in its key, and the

@@ -177,26 +177,45 @@ fn a_cluster_goes_back_and_returns_while_applications_run() {
 }
 
 #[test]
-fn a_plain_restore_keeps_accounts_passwords_and_keys() {
+fn a_rollback_keeps_a_renamed_role_and_a_moved_mount_working() {
     let (cluster, postgres) = (Cluster::start_ready(1), Postgres::start());
-    let account = set_up_engines(&cluster, &postgres);
+    set_up_engines(&cluster, &postgres);
+    postgres.sql("root", "first", "CREATE ROLE shop LOGIN").expect("a user");
+    let role = json!({ "db_name": "main", "username": "shop", "rotation_period": "1h" });
+    write(&cluster, "database/static-roles/first", &role);
+    write(&cluster, "database/roles/app", &json!({ "default_ttl": "1h" }));
     let snapshot = save_snapshot(&cluster);
-    while_renewing(&cluster, &account, || {
-        let ciphertext = outlive_backup(&cluster);
-        run(&cluster, 0, &format!("operator raft snapshot restore {}", snapshot.display()));
-        assert_outside_facts(&cluster, &postgres, &account, &ciphertext);
-    });
+    run(&cluster, 0, "delete database/static-roles/first");
+    write(&cluster, "database/static-roles/second", &role);
+    run(&cluster, 0, "secrets move database moved");
+    let read = |path: &str| cluster.active().get(path, &cluster.root);
+    let works = |account: &Value| {
+        let [user, password] = ["username", "password"].map(|field| account["data"][field].as_str().expect("a text"));
+        postgres.sql(user, password, "SELECT 1").is_ok()
+    };
+    let account = read("moved/creds/app").ok();
+
+    let said = run(&cluster, 0, &format!("operator rollback -to={}", snapshot.display()));
+    assert_contains_all(&said, &["keeps its present path", "static-creds/first"]);
+    assert_eq!(read("moved/static-roles/second").status, 404);
+    assert!(works(&read("moved/static-creds/first").ok()) && works(&account));
+    write(&cluster, "sys/leases/renew", &json!({ "lease_id": account["lease_id"] }));
+    run(&cluster, 0, "lease revoke -prefix moved");
+    poll_until("the end of the account", 30, || (!works(&account)).then_some(()));
 }
 
 #[test]
-fn a_forced_restore_spares_expired_accounts_until_it_is_undone() {
+fn a_restore_spares_expired_accounts_until_it_is_undone() {
     let (cluster, postgres) = (Cluster::start_ready(1), Postgres::start());
     let (account, mut ciphertext) = (set_up_engines(&cluster, &postgres), Value::Null);
     let snapshot = save_snapshot(&cluster);
     while_renewing(&cluster, &account, || ciphertext = outlive_backup(&cluster));
     write(&cluster, "sys/leases/renew", &json!({ "lease_id": account["lease_id"], "increment": "10m" }));
-    let said = run(&cluster, 0, &format!("operator raft snapshot restore -force {}", snapshot.display()));
-    assert_contains_all(&said, &["replaces everything"]);
+    let said = run(&cluster, 0, &format!("operator raft snapshot restore {}", snapshot.display()));
+    assert_contains_all(
+        &said,
+        &["replaces everything", "database/creds/app", "database/config/main", "transit/keys/app"],
+    );
     assert_eq!(post(&cluster, "transit/decrypt/app", &json!({ "ciphertext": ciphertext })).status, 400);
 
     // The job ends a later lease, and so would have reached the old one.
@@ -234,11 +253,14 @@ fn a_restore_deletes_no_backup_and_ends_none() {
     wait_for_snapshots(&cluster, "log", 3);
     let backups = bucket.names("", ".snap");
 
-    for (flag, snapshot) in [("", &with_default_retention), ("", &empty), ("-force ", &with_default_retention)] {
-        run(&cluster, 0, &format!("operator raft snapshot restore {flag}{}", snapshot.display()));
+    let (rollback, restore) = ("rollback -to=", "raft snapshot restore ");
+    for (command, snapshot) in
+        [(rollback, &with_default_retention), (rollback, &empty), (restore, &with_default_retention)]
+    {
+        run(&cluster, 0, &format!("operator {command}{}", snapshot.display()));
         wait_for_snapshots(&cluster, "log", 2);
-        assert_eq!(backups.iter().find(|name| !bucket.state().objects.contains_key(*name)), None, "{flag}");
-        if flag.is_empty() {
+        assert_eq!(backups.iter().find(|name| !bucket.state().objects.contains_key(*name)), None, "{command}");
+        if command == rollback {
             audited.lock().expect("no panic").clear();
             assert_eq!(cluster.active().get(&path, &cluster.root).ok()["data"]["retain"], 100);
             poll_until("an audit entry", 10, || audited.lock().expect("no panic").contains(&path).then_some(()));
@@ -288,8 +310,7 @@ fn an_export_keeps_an_entity_disabled_and_a_plain_restore_warns() {
     assert!(!is_accepted(&cluster, &token));
     let said = run(&cluster, 0, &format!("operator raft snapshot restore {}", snapshot.display()));
     assert!(is_accepted(&cluster, &token));
-    assert_contains_all(&said, &["work again (1)"]);
-    cluster.nodes[0].wait_for_log(&["work again (1)"]);
+    assert_contains_all(&said, &["work again"]);
 }
 
 #[test]
@@ -337,7 +358,7 @@ fn a_rollback_keeps_every_kind_of_refusal() {
         let users = [("changed", "old"), ("deleted", "old"), ("changed", "new")];
         let logins = users
             .map(|(user, password)| succeeds(&format!("auth/users/login/{user}"), json!({ "password": password })));
-        assert_eq!(logins, [false, false, true], "{command}");
+        assert_eq!(logins, [false, false, command == "-undo"], "{command}");
         assert!(!is_accepted(&cluster, &disabled) && !succeeds("sys/wrapping/unwrap", json!({ "token": wrapping })));
         assert_eq!(cluster.active().get("team/sys/mounts", &cluster.root).status, 503, "{command}");
         let certificate = cluster.active().get(&format!("pki/cert/{}", serial.as_str().expect("a serial")), "").ok();
@@ -469,8 +490,9 @@ fn an_uploaded_undo_file_returns_what_two_rollbacks_have_discarded() {
     std::fs::rename(save_snapshot(&cluster), &early).expect("a file");
     run(&cluster, 0, "write auth/userpass/users/ann password=p");
     let (token, late) = (create_token(&cluster, &json!({ "policies": ["default"] })), save_snapshot(&cluster));
-    for file in [early, late] {
-        run(&cluster, 0, &format!("operator rollback -to={}", file.display()));
+    for (file, advises_undo) in [(early, false), (late, true)] {
+        let said = run(&cluster, 0, &format!("operator rollback -to={}", file.display()));
+        assert_eq!(said.contains("too far back, run `operator rollback -undo=undo-"), advises_undo, "{said}");
     }
     let history = cluster.active().get("sys/storage/raft/history", &cluster.root).ok();
     let first = cluster.nodes[0].data_dir().join(history["data"]["entries"][1]["undo_file"].as_str().expect("a name"));

@@ -1,4 +1,4 @@
-//! Rollbacks and undos of credentials whose times do not show their order.
+//! The pause after a restore, and rollbacks of credentials whose times do not show their order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -87,6 +87,41 @@ impl Credential {
 }
 
 #[tokio::test]
+async fn a_restore_pauses_the_expiry_of_its_leases_and_scheduled_rotations() {
+    let data = tempfile::tempdir().expect("a folder");
+    let node = LocalNode::start_on(skewed_runtime().0, Some(data.path()), &[], |_, _| {}).await;
+    node.mount_one_time_passwords().await;
+    node.write("sys/mounts/ssh/tune", json!({ "default_lease_ttl": "1h" })).await;
+    node.write("sys/mounts/transit", json!({ "type": "transit" })).await;
+    node.write("transit/keys/app", json!({ "auto_rotate_period": "1h" })).await;
+    let (token, _) = node.create_token(&node.root, json!({ "ttl": "1h" })).await;
+    let (held, revoked) = (node.create_lease(&token).await, node.create_lease(&node.root).await);
+    let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
+    // A running node distrusts a jump of its clock.
+    let restart_at = async |node: Arc<LocalNode>, minute: u64| {
+        let (runtime, skew) = skewed_runtime();
+        skew.store(60 * minute, Ordering::SeqCst);
+        node.restart_on(runtime, |_, _| {}).await
+    };
+    let node = restart_at(node, 55).await;
+    node.restore_snapshot(snapshot).await.expect("a restore");
+    node.write("sys/mounts/ssh/tune", json!({ "default_lease_ttl": "6m" })).await;
+    let later = node.create_lease(&node.root).await;
+    node.write("sys/leases/revoke", json!({ "lease_id": revoked })).await;
+
+    let node = restart_at(node, 65).await;
+    let version =
+        async |node: &LocalNode| live(node, "transit/keys/app").await.expect("a key")["latest_version"].take();
+    wait_until("the later lease ends", async || !node.has_key_with(&later).await).await;
+    assert!(node.has_key_with(&held).await && !node.has_key_with(&revoked).await);
+    assert!(!Credential::Token.is_accepted(&node, &token).await);
+    assert_eq!(version(&node).await, 1);
+
+    let node = restart_at(node, 75).await;
+    wait_until("the end of the pause", async || !node.has_key_with(&held).await && version(&node).await == 2).await;
+}
+
+#[tokio::test]
 async fn an_undo_returns_the_credentials_of_a_clock_that_was_set_back() {
     // Each kind has its own node, because the period of one would also cover the others.
     for kind in [Credential::User, Credential::SecretId, Credential::Token] {
@@ -106,7 +141,7 @@ async fn an_undo_returns_the_credentials_of_a_clock_that_was_set_back() {
 }
 
 #[tokio::test]
-async fn a_user_who_was_created_again_keeps_the_new_password_and_stays_deleted() {
+async fn a_user_who_was_created_again_loses_both_passwords_and_stays_deleted() {
     for (later_skew, restores_between) in [(0, false), (0, true), (3600, false)] {
         let (_data, node, skew) = start().await;
         node.write(USER, json!({ "password": "leaked" })).await;
@@ -118,7 +153,7 @@ async fn a_user_who_was_created_again_keeps_the_new_password_and_stays_deleted()
         delete(&node, USER).await;
         node.write(USER, json!({ "password": "p" })).await;
         roll_back(&node, snapshot).await;
-        assert!(!logs_in(&node, "ann", "leaked").await && logs_in(&node, "ann", "p").await, "{later_skew}");
+        assert!(!logs_in(&node, "ann", "leaked").await && !logs_in(&node, "ann", "p").await, "{later_skew}");
 
         delete(&node, USER).await;
         undo(&node).await;
@@ -127,7 +162,7 @@ async fn a_user_who_was_created_again_keeps_the_new_password_and_stays_deleted()
 }
 
 #[tokio::test]
-async fn an_undo_keeps_the_password_of_a_discarded_user_who_was_created_again() {
+async fn an_undo_refuses_both_passwords_of_a_discarded_user_who_was_created_again() {
     let (_data, node, skew) = start().await;
     let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
     node.write(USER, json!({ "password": "leaked" })).await;
@@ -135,5 +170,5 @@ async fn an_undo_keeps_the_password_of_a_discarded_user_who_was_created_again() 
     skew.store(0, Ordering::SeqCst);
     node.write(USER, json!({ "password": "p" })).await;
     undo(&node).await;
-    assert!(!logs_in(&node, "ann", "leaked").await && logs_in(&node, "ann", "p").await);
+    assert!(!logs_in(&node, "ann", "leaked").await && !logs_in(&node, "ann", "p").await);
 }

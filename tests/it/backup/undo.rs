@@ -99,7 +99,7 @@ async fn a_snapshot_with_a_newer_key_than_its_request_is_not_foreign() {
         source.write("sys/rotate", json!({})).await;
         archive.map(Into::into)
     });
-    let (upload, token) = (Some(Upload::new(Box::pin(archive))), Some(node.root.clone()));
+    let (upload, token) = (Some(Upload::new(Box::pin(archive))), Some(node.root.as_str().into()));
     let request = Request { upload, token, ..Request::internal("sys/storage/raft/snapshot-force") };
     node.send(&request).await.expect("a restore");
     assert_eq!(live(&node, "sys/key-status").await.expect("the node is unsealed")["term"], 3);

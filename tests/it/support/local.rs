@@ -123,11 +123,19 @@ impl LocalNode {
         self: Arc<LocalNode>,
         adjust: impl FnOnce(&mut Config, &mut Tuning),
     ) -> Arc<LocalNode> {
+        self.restart_on(Runtime::real(), adjust).await
+    }
+
+    pub async fn restart_on(
+        self: Arc<LocalNode>,
+        runtime: Runtime,
+        adjust: impl FnOnce(&mut Config, &mut Tuning),
+    ) -> Arc<LocalNode> {
         let mut old = Arc::into_inner(self).expect("nobody else has the node");
         old.node.shutdown().await;
         let mut tuning = old.tuning.clone();
         adjust(&mut old.config, &mut tuning);
-        let node = Node::start(old.config.clone(), Runtime::real(), tuning).await.expect("the node starts");
+        let node = Node::start(old.config.clone(), runtime, tuning).await.expect("the node starts");
         let local = LocalNode { node, ..old };
         local.unseal().await;
         Arc::new(local)

@@ -88,6 +88,7 @@ pub(crate) enum RestoreTarget {
 }
 
 /// The files that restore a time, with their sizes.
+#[derive(Clone)]
 pub(crate) struct ReplayPlan {
     pub(super) timeline: String,
     pub(super) time: UnixTime,

@@ -1,0 +1,1 @@
+. /pages/loaded-snapshots.sh
