@@ -2,6 +2,7 @@
 //! must be equal including all ids and keys.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use hyper::Method;
 use serde_json::{Value, json};
@@ -11,6 +12,9 @@ use super::observation::{exact_lines, without};
 use super::parser::{Action, Script};
 use super::session::{SNAPSHOT, Session};
 use crate::base::outcome::Violation;
+
+/// Quotas count their leases again after the state is replaced.
+const RECOUNT_TIME: Duration = Duration::from_secs(2);
 
 /// The state in which a run sends its probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +71,10 @@ pub async fn probe_stage(
 ) -> Result<Findings, Violation> {
     session.run_lines(saved).await?;
     let restore = session.prepare_restore().await?;
-    if stage != Stage::Backup {
+    if stage == Stage::Backup {
+        // Otherwise a probe would draw the ids that the next line draws in the other runs.
+        session.require(&session.call(Method::POST, "sys/tools/random/1024", json!({}))).await?;
+    } else {
         session.run_lines(end).await?;
     }
     let report = match stage {
@@ -75,13 +82,17 @@ pub async fn probe_stage(
         Stage::Restored | Stage::RestoreUndone => {
             session.require(&Call { path: format!("{SNAPSHOT}?report=true"), ..restore }).await?.body
         }
-        Stage::RolledBack | Stage::Undone => session.roll_back(restore).await?.body,
+        Stage::RolledBack | Stage::Undone => {
+            session.load_and_roll_back(&Call { path: format!("{SNAPSHOT}-load"), ..restore }).await?.body
+        }
     };
+    session.wait_until_idle().await;
     if matches!(stage, Stage::Undone | Stage::RestoreUndone) {
         let file = report["data"]["undo_file"].as_str().and_then(|path| path.rsplit('/').next());
         let load = session.call(Method::POST, "sys/storage/raft/history/load", json!({ "undo_file": file }));
         session.load_and_roll_back(&load).await?;
     }
+    tokio::time::sleep(RECOUNT_TIME).await;
     let probes = if stage == Stage::Present { list_probes(session, end) } else { probes.to_vec() };
     let mut answers = Vec::new();
     for probe in &probes {
@@ -141,7 +152,7 @@ impl Probe {
             ("tokens" | "entities" | "namespaces", ProbeKind::Token) | ("leases", ProbeKind::Lease) => true,
             ("entities", ProbeKind::Login) => true,
             ("credentials", ProbeKind::Login) if path == "sys/mfa/validate" => true,
-            ("leases" | "tokens", _) => false,
+            ("leases" | "tokens", _) => path.starts_with("sys/quotas/lease-count/"),
             ("audit devices", _) => path.starts_with("sys/audit"),
             ("namespaces", _) => names.any(|name| path.contains(name.trim_end_matches('/'))),
             ("settings", _) if path.starts_with("sys/") => {
@@ -166,7 +177,7 @@ impl Findings {
             let (then, now) = (&backup.answers[index], &present.answers[index]);
             let is_of_user = probe.call.token != self.root_token;
             let (property, expected, is_excused) = match stage {
-                Stage::RolledBack if is_of_user && answer.0 && probe.kind == ProbeKind::Login => {
+                Stage::RolledBack if is_of_user && answer.0 && answer != now && probe.kind == ProbeKind::Login => {
                     ("no-new-right", then, false)
                 }
                 Stage::RolledBack if is_of_user && answer.0 && !then.0 && !now.0 => ("no-new-right", then, false),

@@ -152,14 +152,13 @@ impl Session {
 
     /// Loads the snapshot of a request from [`Session::prepare_restore`], and rolls the cluster back to it.
     pub async fn roll_back(&self, restore: Call) -> Result<Answer, Violation> {
-        self.load_and_roll_back(&Call { path: format!("{SNAPSHOT}-load"), ..restore }).await
+        let report = self.load_and_roll_back(&Call { path: format!("{SNAPSHOT}-load"), ..restore }).await?;
+        self.finish_jobs().await.map(|()| report)
     }
 
     pub async fn load_and_roll_back(&self, load: &Call) -> Result<Answer, Violation> {
         let body = json!({ "snapshot_id": self.require(load).await?.text("/data/snapshot_id") });
-        let report =
-            self.send_until(0, &self.call(Method::POST, "sys/storage/raft/rollback", body), Answer::is_success).await?;
-        self.finish_jobs().await.map(|()| report)
+        self.send_until(0, &self.call(Method::POST, "sys/storage/raft/rollback", body), Answer::is_success).await
     }
 
     pub async fn require(&self, call: &Call) -> Result<Answer, Violation> {

@@ -490,6 +490,8 @@ fn an_uploaded_undo_file_returns_what_two_rollbacks_have_discarded() {
     std::fs::rename(save_snapshot(&cluster), &early).expect("a file");
     run(&cluster, 0, "write auth/userpass/users/ann password=p");
     let (token, late) = (create_token(&cluster, &json!({ "policies": ["default"] })), save_snapshot(&cluster));
+    // Without a write, the later snapshot would be the state that the first rollback replaces.
+    run(&cluster, 0, "write auth/userpass/users/bob password=p");
     for (file, advises_undo) in [(early, false), (late, true)] {
         let said = run(&cluster, 0, &format!("operator rollback -to={}", file.display()));
         assert_eq!(said.contains("too far back, run `operator rollback -undo=undo-"), advises_undo, "{said}");

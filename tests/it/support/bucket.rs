@@ -88,7 +88,8 @@ impl MockBucket {
             let is_last = query.contains("continuation-token") && !page.contains("NextContinuationToken");
             return (if is_last && self.state().fails_last_page { 503 } else { 200 }, page.into());
         }
-        let (name, mut state) = (&target[1..], self.state());
+        let name = &*percent_encoding::percent_decode_str(&target[1..]).decode_utf8_lossy();
+        let mut state = self.state();
         let error = |status, code: &str| (status, format!("<Error><Code>{code}</Code></Error>").into_bytes());
         match (method, state.refusals.get(name).copied()) {
             _ if state.forbidden_methods.contains(&method) => return error(403, "AccessDenied"),

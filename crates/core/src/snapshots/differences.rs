@@ -93,7 +93,7 @@ impl Comparison {
                 self.differences.namespaces.entry(record.id()).or_insert(record.path);
             }
         } else if let Some(name) = split_mount(key).and_then(|(_, rest)| rest.strip_prefix(b"role/"))
-            && let Some(role) = open().and_then(|plain| serde_json::from_slice::<Value>(&plain).ok())
+            && let Some(role) = open().and_then(|plain| holdfast_backend::json::decode::<Value>("role", &plain).ok())
             && let Some(uuid) = role["uuid"].as_str()
         {
             self.roles.insert(uuid.into(), String::from_utf8_lossy(name).into_owned());

@@ -174,7 +174,7 @@ impl Objects {
     pub(crate) fn of_mount(mount: &Mount, key: &str, plain: &[u8], roles: &BTreeMap<String, String>) -> Objects {
         let (mut objects, path) = (Objects::default(), &mount.path);
         let kind = if mount.kind == "generic" { "kv" } else { mount.kind.as_str() };
-        let json = || serde_json::from_slice::<Value>(plain).unwrap_or_default();
+        let json = || holdfast_backend::json::decode::<Value>(key, plain).unwrap_or_default();
         let is_unnamed = |(own, starts): &(&str, &[&str])| *own == kind && starts.iter().any(|it| key.starts_with(it));
         match (kind, key.split_once('/').unwrap_or((key, ""))) {
             _ if UNNAMED.iter().any(is_unnamed) => {}

@@ -18,6 +18,8 @@ use holdfast_raft::undo::UndoReport;
 /// Time between two searches for expired files.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
 
+const LIST_ATTEMPTS: u32 = 5;
+
 /// The name of an undo file until it is complete.
 const UNFINISHED: &str = "undo.unfinished";
 
@@ -128,7 +130,14 @@ async fn delete_expired_files(core: &Core, now: UnixTime) -> Result<()> {
 
 /// Returns the undo files with their times. A file that an operator has renamed is not among them.
 async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEntry)>> {
-    let entries = core.raft.disk().list(core.raft.data_dir()).await?.into_iter().filter(|entry| !entry.is_dir);
+    let mut attempts = 1..LIST_ATTEMPTS;
+    let entries = loop {
+        match core.raft.disk().list(core.raft.data_dir()).await {
+            // Raft has renamed one of its files meanwhile.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && attempts.next().is_some() => {}
+            listed => break listed?.into_iter().filter(|entry| !entry.is_dir),
+        }
+    };
     Ok(entries.filter_map(|entry| Some((parse_file_name(&entry.name)?, entry))).collect())
 }
 
