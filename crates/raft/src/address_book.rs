@@ -3,7 +3,7 @@
 //! sequence), so the newest record wins, whichever node passes it on. Nodes exchange records in hellos and join
 //! answers. So a cluster in which every address has changed forms again from its `retry_join` targets.
 //!
-//! The file `peers` also keeps the highest start counter that was seen of each incarnation. A start raises the
+//! The file `peers` also keeps the highest start counter that it has admitted of each incarnation. A start raises the
 //! counter before the first hello, so each counter belongs to one process. A lower counter, or the same counter from
 //! another process, means that the data directory was copied or rolled back (protocol.md, section 1). The file also
 //! keeps the last entry that each incarnation has acknowledged to this node as leader: an incarnation that starts
@@ -144,6 +144,27 @@ struct BookEntry {
     acked: Option<AckedEntry>,
 }
 
+impl BookEntry {
+    fn check_start(&self, start: StartInfo, last_log: Option<LogId>) -> Result<(), DataDirError> {
+        let doubled = self.counter == start.counter && self.nonce.is_some_and(|nonce| nonce != start.nonce);
+        let outdated = start.counter < self.counter || doubled || start.term < self.term;
+        plant!("old-copies-admitted", let outdated = false);
+        if outdated {
+            return Err(DataDirError::Outdated);
+        }
+        // The hello does not report entries that were appended after the start. Entries that a later leader may have
+        // removed do not count.
+        if let Some(acked) = self.acked
+            && start.counter > acked.counter
+            && start.term <= acked.term
+            && last_log < Some(acked.log)
+        {
+            return Err(DataDirError::LogLost { last: last_log, acked: acked.log });
+        }
+        Ok(())
+    }
+}
+
 impl AddressBook {
     /// Opens the address book of a data directory. If the file is damaged, the book starts empty: the peers send
     /// everything again.
@@ -209,11 +230,22 @@ impl AddressBook {
             return false;
         }
         entry.card = Some(card.clone());
-        if entry.counter < card.record.counter {
-            (entry.counter, entry.nonce) = (card.record.counter, None);
-        }
         self.mark_dirty(entries);
         true
+    }
+
+    /// Returns whether [`AddressBook::check_start`] would admit this process in the place of an earlier one.
+    pub(crate) fn would_replace_process(
+        &self,
+        incarnation: Incarnation,
+        start: StartInfo,
+        last_log: Option<LogId>,
+    ) -> bool {
+        self.entries().by_incarnation.get(&incarnation).is_some_and(|entry| {
+            let has_other_card = || entry.card.as_ref().is_some_and(|card| card.record.counter != start.counter);
+            entry.nonce.map_or_else(has_other_card, |nonce| nonce != start.nonce)
+                && entry.check_start(start, last_log).is_ok()
+        })
     }
 
     /// Checks and stores the start and the end of the log that a member reports in its authenticated hello.
@@ -229,21 +261,7 @@ impl AddressBook {
     ) -> Result<(), DataDirError> {
         let mut entries = self.entries();
         let entry = entries.by_incarnation.entry(incarnation).or_default();
-        let doubled = entry.counter == start.counter && entry.nonce.is_some_and(|nonce| nonce != start.nonce);
-        let outdated = start.counter < entry.counter || doubled || start.term < entry.term;
-        plant!("old-copies-admitted", let outdated = false);
-        if outdated {
-            return Err(DataDirError::Outdated);
-        }
-        // The hello does not report entries that were appended after the start. Entries that a later leader may have
-        // removed do not count.
-        if let Some(acked) = entry.acked
-            && start.counter > acked.counter
-            && start.term <= acked.term
-            && last_log < Some(acked.log)
-        {
-            return Err(DataDirError::LogLost { last: last_log, acked: acked.log });
-        }
+        entry.check_start(start, last_log)?;
         if (entry.counter, entry.nonce, entry.term) != (start.counter, Some(start.nonce), start.term) {
             (entry.counter, entry.nonce, entry.term) = (start.counter, Some(start.nonce), start.term);
             self.mark_dirty(entries);
@@ -379,7 +397,8 @@ mod tests {
         assert!(!book.store_peer(&signed_peer(&b, 0, "b:0"), &cluster));
         let restarted = Identity::open(&runtime, &directory.path().join("b"), None, "b").await.unwrap();
         assert!(book.store_peer(&signed_peer(&restarted, 0, "b:2"), &cluster));
-        assert_eq!(book.entries().by_incarnation[&b.incarnation()].counter, 2);
+        assert_eq!(book.entries().by_incarnation[&b.incarnation()].counter, 0, "the card may come from a copy");
+        book.check_start(b.incarnation(), StartInfo { counter: 2, nonce: 2, term: 0 }, None).unwrap();
 
         let mut forged = signed_peer(&restarted, 5, "b:2");
         forged.record.address = "evil:1".into();

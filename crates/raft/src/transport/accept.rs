@@ -154,7 +154,11 @@ impl Transport {
         let (hello, knows): (Hello, u32) = admission::decode_versioned(&first.body)?;
         let name = format!("{:016x}", hello.introduction.incarnation);
         self.trace("recv", "Hello", &name, &first.body);
-        let mut decision = self.decide_admission(&hello, knows, proven);
+        let is_single = match hello.purpose {
+            ConnectionPurpose::Member => self.refuse_duplicate(&hello.introduction, proven).await,
+            ConnectionPurpose::Join | ConnectionPurpose::Site => Ok(()),
+        };
+        let mut decision = is_single.map_err(Refusal::from).and_then(|()| self.decide_admission(&hello, knows, proven));
         let mut joiner = None;
         if hello.purpose != ConnectionPurpose::Member && decision.is_ok() {
             let (places, full) = match hello.purpose {

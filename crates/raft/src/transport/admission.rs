@@ -267,7 +267,11 @@ fn admit_member(
 }
 
 /// Returns whether the introduction comes from a member of `cluster` with the key that TLS has proved.
-fn check_member(introduction: &Introduction, proven: PublicKey, cluster: &Cluster) -> Result<(), &'static str> {
+pub(super) fn check_member(
+    introduction: &Introduction,
+    proven: PublicKey,
+    cluster: &Cluster,
+) -> Result<(), &'static str> {
     let Some(card) = &introduction.card else { return Err("the hello of a member must contain its grant") };
     if card.grant.cluster_id != cluster.id {
         return Err("the grant belongs to another cluster");

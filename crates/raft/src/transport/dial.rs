@@ -124,11 +124,12 @@ impl Transport {
         result.map(|body| JoinReply { body, public_key })
     }
 
-    /// Returns the known addresses of a member: the one that it has signed, and a hint.
+    /// Returns the known addresses of a member: the last one that it has signed, the last admitted one, and a hint.
     pub(crate) fn member_addresses(&self, peer: Incarnation) -> Vec<String> {
         let in_membership = self.peer_table().members.get(&peer).map(|member| member.address.clone());
         let hint = self.0.book.listed_address(peer).or(in_membership);
-        let mut addresses: Vec<String> = self.0.book.address(peer).into_iter().chain(hint).collect();
+        let mut addresses: Vec<String> =
+            self.0.book.address(peer).into_iter().chain(self.admitted_address(peer)).chain(hint).collect();
         addresses.dedup();
         addresses
     }
@@ -164,10 +165,46 @@ impl Transport {
         let unreachable = |reason: String| DialError::Unreachable { address: address.to_string(), reason };
         let introduction = self.introduction(purpose);
         let sent_fitness = introduction.fitness;
+        let (stream, input, key, encoded) =
+            self.exchange_hello(address, (purpose, introduction), expected.map(|(_, key)| key)).await?;
+        let (answer, knows) = admission::decode_versioned(&encoded).map_err(|error| unreachable(error.to_string()))?;
+        // At a mere `retry_join` target, the copy of a member may answer. It cannot overrule the members that have admitted this node.
+        let is_binding = expected.is_some() || self.peer_table().peers.is_empty();
+        if is_binding && RefusalCode::decode(&encoded) == RefusalCode::OutdatedDirectory {
+            self.mark_outdated(key).await;
+        }
+        if let (HelloReply::Admitted(theirs), ConnectionPurpose::Member) = (&answer, purpose) {
+            let is_single = self.refuse_duplicate(theirs, key).await;
+            is_single
+                .map_err(|_| DialError::Retry(format!("{address}: another process of this member may be running")))?;
+        }
+        if let HelloReply::Refused(reason) | HelloReply::LogLost(reason) = &answer {
+            self.peer_table().store_member_refusal(key, address, reason);
+        }
+        let theirs = self.check_hello_reply(address, answer, &encoded, purpose, key, expected.map(|(peer, _)| peer))?;
+        let version = self.peer_table().cluster_version;
+        if purpose == ConnectionPurpose::Member && knows < version {
+            // The peer would misread data of versions that it does not support.
+            return Err(DialError::Refused(admission::format_version_refusal(knows, version)));
+        }
+        if purpose == ConnectionPurpose::Member {
+            self.peer_table().refusals.remove(address);
+        }
+        Ok(AdmittedStream { stream, input, key, theirs, knows, sent_fitness })
+    }
+
+    /// Sends a hello. Returns the stream with its unread input, the peer's key, and the encoded answer.
+    pub(super) async fn exchange_hello(
+        &self,
+        address: &str,
+        (purpose, introduction): (ConnectionPurpose, Introduction),
+        expected: Option<PublicKey>,
+    ) -> Result<(Stream, BytesMut, PublicKey, Bytes), DialError> {
+        let unreachable = |reason: String| DialError::Unreachable { address: address.to_string(), reason };
         let exchange = async {
             let stream = self.0.runtime.net.connect(address).await.map_err(|error| unreachable(error.to_string()))?;
             let (mut stream, key) = self.0.tls.connect(stream).await.map_err(|error| unreachable(error.to_string()))?;
-            if expected.is_some_and(|(_, expected)| expected != key) {
+            if expected.is_some_and(|expected| expected != key) {
                 return Err(DialError::WrongKey(address.to_string()));
             }
             let label = self.0.identity.label();
@@ -185,27 +222,7 @@ impl Transport {
         };
         // Another site may be far away.
         let deadline = self.0.config.handshake * if purpose == ConnectionPurpose::Site { 2 } else { 1 };
-        let (stream, input, key, encoded) = match tokio::time::timeout(deadline, exchange).await {
-            Ok(result) => result?,
-            Err(_) => return Err(unreachable("no answer in time".into())),
-        };
-        let (answer, knows) = admission::decode_versioned(&encoded).map_err(|error| unreachable(error.to_string()))?;
-        if RefusalCode::decode(&encoded) == RefusalCode::OutdatedDirectory {
-            self.mark_outdated(key).await;
-        }
-        if let HelloReply::Refused(reason) | HelloReply::LogLost(reason) = &answer {
-            self.peer_table().store_member_refusal(key, address, reason);
-        }
-        let theirs = self.check_hello_reply(address, answer, &encoded, purpose, key, expected.map(|(peer, _)| peer))?;
-        let version = self.peer_table().cluster_version;
-        if purpose == ConnectionPurpose::Member && knows < version {
-            // The peer would misread data of versions that it does not support.
-            return Err(DialError::Refused(admission::format_version_refusal(knows, version)));
-        }
-        if purpose == ConnectionPurpose::Member {
-            self.peer_table().refusals.remove(address);
-        }
-        Ok(AdmittedStream { stream, input, key, theirs, knows, sent_fitness })
+        tokio::time::timeout(deadline, exchange).await.unwrap_or_else(|_| Err(unreachable("no answer in time".into())))
     }
 
     /// Records that the node with `key` has refused this directory as outdated. Only a member is trusted to report that.

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `tls` | proves that a peer has its private key |
 //! | `admission`, `refusal` | which nodes are admitted, and why the others are not |
+//! | `duplicates` | keeps a second process of a member out |
 //! | `frame`, `kind`, `outbox`, `mux`, `serve` | one connection |
 //! | `link`, `dial` | the connection to one peer, made on demand |
 //! | `accept` | the listener |
@@ -21,6 +22,7 @@ mod confirm_leadership;
 mod copies;
 mod dial;
 mod diverged;
+mod duplicates;
 pub mod frame;
 mod handshake_slots;
 pub mod kind;

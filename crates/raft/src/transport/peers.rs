@@ -82,6 +82,7 @@ pub(super) struct PeerTable {
     pub(super) sent_snapshots: BTreeMap<Incarnation, u64>,
     /// Whether files of a snapshot of this node have changed since it was taken.
     pub(super) has_damaged_snapshot: bool,
+    pub(super) searches: super::duplicates::Searches,
     fitness: FitnessReport,
     advertise: String,
     sequence: u64,
@@ -93,6 +94,8 @@ pub(super) struct PeerState {
     pub(super) fitness: Option<FitnessReport>,
     pub(super) heard: Option<Duration>,
     pub(super) knows: Option<u32>,
+    /// The address in its own last hello. The address book also takes the cards that other nodes pass on.
+    pub(super) address: Option<String>,
 }
 
 impl PeerTable {
@@ -114,6 +117,7 @@ impl PeerTable {
             cluster_version: crate::version::FIRST,
             sent_snapshots: BTreeMap::new(),
             has_damaged_snapshot: false,
+            searches: BTreeMap::new(),
             // A node counts as sealed until it reports something else.
             fitness: FitnessReport { fitness: Fitness { sealed: true, ..Fitness::default() }, ..Default::default() },
             advertise: advertise.to_string(),
@@ -284,7 +288,8 @@ impl Transport {
         let own = {
             let mut facts = self.peer_table();
             facts.store_fitness_report(peer, theirs.fitness);
-            facts.peers.entry(peer).or_default().knows = Some(knows);
+            let state = facts.peers.entry(peer).or_default();
+            (state.knows, state.address) = (Some(knows), theirs.card.as_ref().map(|card| card.record.address.clone()));
             self.own_fitness_report(&facts)
         };
         if own != sent_fitness {
