@@ -33,8 +33,9 @@ const SUPERSEDED: &str = "this node was removed from service, because another cl
     the old ones";
 
 /// The message of a node whose cluster was started beside a serving relative.
-const MISTAKE: &str = "this cluster has stopped, because it was restored or recovered while a cluster with the same data \
-    served. Its data is unchanged. To join the serving cluster, stop this node, move its data directory aside and start it \
+const MISTAKE: &str = "this cluster has stopped, because it began to serve while a cluster with the same data \
+    served. Its data is unchanged, and may have writes that the other one lacks. \
+    To join the serving cluster, stop this node, move its data directory aside and start it \
     again. To keep this cluster, stop all nodes of both, and run `operator raft recover` here";
 
 /// Interval at which the verdicts are updated.

@@ -11,6 +11,10 @@ use holdfast_raft::join::encode;
 /// Clocks that differ by less count as equal. Otherwise the delay of a message would give the two sides different times.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 
+/// An entry of [`Claim::replaced`] by which a cluster announces that the breaks of both sides count. The signature covers it,
+/// and 0.4.0 ignores it. With different rules, both sides could stop.
+pub(super) const COUNTS_ALL_BREAKS: &str = "rule/all-breaks";
+
 /// What a serving cluster says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Claim {
@@ -56,12 +60,18 @@ impl Claim {
         let (older, younger) = if is_younger { (theirs, self) } else { (self, theirs) };
         // A cluster from a backup that is older than the other cluster, as by a forgotten `-restore`, lacks all its writes.
         let may_succeed = younger.cluster_id == older.cluster_id || descends(younger, older);
-        match (is_younger, older.serves_since <= younger.first_served || !may_succeed) {
+        let younger_since =
+            if self.counts_all_breaks_with(theirs) { younger.serves_since } else { younger.first_served };
+        match (is_younger, older.serves_since <= younger_since || !may_succeed) {
             (true, true) => Decision::StopAsMistake,
             (false, true) => Decision::TheyAreMistake,
             (true, false) => Decision::Continue,
             (false, false) => Decision::StopForSuccessor,
         }
+    }
+
+    pub(super) fn counts_all_breaks_with(&self, theirs: &Claim) -> bool {
+        [self, theirs].iter().all(|claim| claim.replaced.iter().any(|entry| entry == COUNTS_ALL_BREAKS))
     }
 
     fn by_clock_of(&self, other: &Claim) -> Claim {
@@ -98,6 +108,16 @@ mod tests {
         assert_eq!(decide(&claim("a", [0, 49, 100]), &younger), [TheyAreMistake, StopAsMistake]);
         assert_eq!(decide(&claim("a", [0, 51, 100]), &younger), [StopForSuccessor, Continue]);
         assert_eq!(decide(&younger, &younger), [Continue, Continue]);
+    }
+
+    #[test]
+    fn a_successor_that_returns_yields_if_both_sides_know_that_rule() {
+        let (original, abandoned) =
+            (claim("a", [0, 60, 100]), Claim { cluster_id: "a".into(), ..claim("b", [50, 90, 100]) });
+        let new = |claim: &Claim| Claim { replaced: vec![COUNTS_ALL_BREAKS.into()], ..claim.clone() };
+        assert_eq!(decide(&new(&original), &new(&abandoned)), [TheyAreMistake, StopAsMistake]);
+        assert_eq!(decide(&new(&original), &abandoned), [StopForSuccessor, Continue]);
+        assert_eq!(decide(&original, &new(&abandoned)), [StopForSuccessor, Continue]);
     }
 
     #[test]

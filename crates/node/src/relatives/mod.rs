@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use self::claim::{Claim, Decision};
+use self::claim::{COUNTS_ALL_BREAKS, Claim, Decision};
 use self::founder::FoundingState;
 use self::removed::RemovedMembers;
 use crate::Node;
@@ -36,6 +36,9 @@ use holdfast_raft::types::Incarnation;
 
 /// Time without service that counts as a break. An election or the restart of a node takes less.
 const BREAK: Duration = Duration::from_secs(30);
+
+/// The cluster version from which a successor also yields after a break.
+const ALL_BREAKS_VERSION: u32 = 7;
 
 /// Time between two rounds of questions, while there are strangers.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);
@@ -60,6 +63,8 @@ struct RelativesState {
     last_service: Option<Duration>,
     /// The end of the last break, while the record does not show it. A full disk or an older member delays the record.
     unrecorded_break: Option<UnixTime>,
+    /// Boot time at which the process was last seen running.
+    last_awake: Option<Duration>,
     founding: FoundingState,
     removed: RemovedMembers,
 }
@@ -97,6 +102,15 @@ impl Relatives {
     /// `None` means that this node is sealed, so that it cannot know of a break.
     pub(crate) fn set_last_service(&self, at: Option<Duration>) {
         self.0.lock().last_service = at;
+    }
+}
+
+/// Counts a long time since the last call as a break. A sole voter that was frozen stays active, so no activation notices it.
+pub(crate) fn detect_freeze(node: &Node) {
+    let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
+    if state.last_awake.replace(now).is_some_and(|at| now.saturating_sub(at) >= BREAK) {
+        state.unrecorded_break = Some(node.runtime.clock.now());
+        node.relatives.1.notify_one();
     }
 }
 
@@ -169,10 +183,12 @@ async fn fetch_claim(node: &Node, key: PublicKey, mut address: String) -> Option
 }
 
 async fn own_claim(node: &Node, unsealed: &UnsealedKeys, record: &ServiceRecord) -> Result<Claim> {
+    let mut replaced = node.replaced_cluster_ids().await?;
+    replaced.extend((node.raft.cluster_version() >= ALL_BREAKS_VERSION).then(|| COUNTS_ALL_BREAKS.into()));
     Ok(Claim {
         founding: record.founding.clone(),
         cluster_id: unsealed.secrets.cluster.cluster_id.clone(),
-        replaced: node.replaced_cluster_ids().await?,
+        replaced,
         first_served: record.first_served,
         serves_since: record.serves_since,
         mistakes: record.mistakes.clone(),
@@ -191,6 +207,7 @@ async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<S
     let (init, now) = (&unsealed.secrets.cluster, node.runtime.clock.now());
     let (founding, key) = (init.cluster_id.clone(), Some(unsealed.secrets.cluster_key.public()));
     let new = ServiceRecord { founding, key, first_served: now, serves_since: now, ..ServiceRecord::default() };
+    detect_freeze(node);
     let break_end = node.relatives.0.lock().unrecorded_break;
     plant!("break-ends-with-its-record", let break_end = break_end.and(Some(now)));
     Ok(Some(match service_record(node).await? {
@@ -250,6 +267,7 @@ async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_str
     let stored = txn.raw_txn().get(&key).await?.map(|found| found.value);
     let removed = node.relatives.0.lock().removed.unasked();
     let set_asked = || removed.iter().for_each(|(id, _)| node.relatives.0.lock().removed.set_asked(*id));
+    let known_break = node.relatives.0.lock().unrecorded_break;
     let Some(mut record) = present_record(node, unsealed).await? else {
         set_asked();
         return Ok(());
@@ -259,24 +277,46 @@ async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_str
     plant!("relatives-not-asked", let strangers = BTreeSet::<String>::new());
     let public = unsealed.secrets.cluster_key.public();
     let claims: Vec<_> = strangers.into_iter().map(|address| fetch_claim(node, public, address)).collect();
-    for theirs in join_all(claims).await.into_iter().flatten() {
-        match own_claim(node, unsealed, &record).await?.decide(&theirs) {
+    let claims = join_all(claims).await;
+    detect_freeze(node);
+    if node.relatives.0.lock().unrecorded_break != known_break {
+        return Err(Error::Conflict);
+    }
+    let mut successor = None;
+    for theirs in claims.into_iter().flatten() {
+        let own = own_claim(node, unsealed, &record).await?;
+        match own.decide(&theirs) {
             Decision::Continue => {}
             Decision::TheyAreMistake => {
                 record.mistakes.push(theirs.founding);
                 record.mistakes.drain(..record.mistakes.len().saturating_sub(RELATIVES_MAX));
             }
             Decision::StopAsMistake => record.stopped_by = Some(theirs.cluster_id),
-            Decision::StopForSuccessor => node.obey_successor(&theirs.founding).await,
+            Decision::StopForSuccessor => {
+                // Otherwise this cluster would stop its successor if it started first after a power cut.
+                if own.counts_all_breaks_with(&theirs) {
+                    record.stopped_by = Some(theirs.cluster_id);
+                }
+                successor = Some(theirs.founding);
+            }
         }
     }
     let value = codec::encode(&record);
-    if stored.as_ref() != Some(&value) {
+    let store = async {
+        if stored.as_ref() == Some(&value) {
+            return Ok(());
+        }
         txn.raw_txn().put_plain(key, value);
         node.state.commit(txn).await?;
-        node.load_lineage().await?;
+        node.load_lineage().await
+    };
+    let is_stored = store.await;
+    // A cluster with full disks must stop too.
+    if let Some(founding) = successor {
+        node.obey_successor(&founding).await;
     }
+    is_stored?;
     set_asked();
-    node.relatives.0.lock().unrecorded_break = None;
+    node.relatives.0.lock().unrecorded_break.take_if(|end| Some(*end) == known_break);
     Ok(())
 }

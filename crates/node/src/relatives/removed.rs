@@ -16,6 +16,8 @@ use holdfast_raft::types::Incarnation;
 pub(super) struct RemovedMembers {
     is_recovered: bool,
     is_mistake: bool,
+    /// The members that recoveries have removed.
+    lost: Vec<Incarnation>,
     /// The cluster address of each one that has connected, until it was asked.
     addresses: BTreeMap<Incarnation, Option<String>>,
 }
@@ -34,6 +36,7 @@ pub(crate) fn load_record(node: &Node, record: Option<&ServiceRecord>) {
     let cluster = node.raft.identity().cluster();
     let removed = &mut node.relatives.0.lock().removed;
     removed.is_recovered = record.is_some_and(|record| cluster.is_none_or(|cluster| cluster.id != record.founding));
+    removed.lost = record.map(|record| record.lost_members.clone()).unwrap_or_default();
     removed.is_mistake = record.is_some_and(|record| record.stopped_by.is_some());
 }
 
@@ -63,7 +66,10 @@ fn postpones(node: &Node, id: Incarnation, address: Option<&str>) -> bool {
     let serves = node.is_cluster_serving();
     let removed = &mut node.relatives.0.lock().removed;
     // A node loads the record of its own recovery when it becomes active.
-    let Some(address) = address.filter(|_| removed.is_recovered || !serves) else { return removed.is_mistake };
+    let Some(address) = address.filter(|_| removed.is_recovered || !serves) else {
+        // An abandoned recovery that was only started must not stop the members that restart.
+        return removed.is_mistake || !serves && removed.lost.contains(&id);
+    };
     if removed.addresses.len() < RELATIVES_MAX && !removed.addresses.contains_key(&id) {
         removed.addresses.insert(id, Some(address.to_string()));
         node.relatives.1.notify_one();

@@ -13,7 +13,7 @@ use super::frame;
 use super::handshake_slots::{HandshakeSlots, SlotPermit};
 use super::kind::MessageKind;
 use super::mux::Mux;
-use super::refusal::Refusal;
+use super::refusal::{Refusal, RefusalCode};
 use super::{ConnectionPurpose, PeerInfo, Transport, TransportConfig};
 use crate::grant::PublicKey;
 use crate::types::Incarnation;
@@ -231,7 +231,12 @@ impl Transport {
         };
         admission::admit(hello, knows, proven, &rules).map_err(|refusal| match &refusal.reply {
             HelloReply::Removed(removal) if removal.index != COPY_INDEX && self.postpones_removal(hello) => {
-                HelloReply::Retry("this node has not compared its cluster with yours yet".into()).into()
+                let reply = HelloReply::Retry("this node has not compared its cluster with yours yet".into());
+                let may_serve_later = self.fitness().sealed && !self.is_removed();
+                Refusal {
+                    reply,
+                    code: if may_serve_later { RefusalCode::RecoveredAndSealed } else { RefusalCode::Other },
+                }
             }
             _ => refusal,
         })

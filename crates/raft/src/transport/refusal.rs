@@ -12,7 +12,7 @@ pub(super) enum RefusalCode {
     OutdatedDirectory = 1,
     /// The node has connected to itself.
     OwnAddress = 2,
-    /// The answering node was recovered without a quorum. It can sign no removal before its first unseal.
+    /// The answering node was recovered without a quorum. It signs no removal while it is sealed.
     RecoveredAndSealed = 3,
 }
 
