@@ -24,6 +24,9 @@ use holdfast_raft::command::{Batch, CommandBody, Write};
 /// and has not received or applied its data yet.
 const MARKER_FILE: &str = "restoring";
 
+/// By this file, an operator confirms an argument that was used before.
+const PERMIT_FILE: &str = "restore-alone";
+
 /// Returns the `retry_join` targets; `None` while `auto_join` has no result yet.
 pub type TargetSource<'a> = &'a (dyn Fn() -> Option<Vec<Target>> + Sync);
 
@@ -74,8 +77,10 @@ pub fn restore_or_join<'a>(
                 true => require_same_source(core, argument).await.map(|()| StartupOutcome::HasData)?,
                 false => restore_if_founder(core, argument, targets, &marker).await?,
             };
-        if disk.read_if_exists(&marker).await?.is_some() {
-            disk.remove(&marker).await?;
+        for file in [core.raft.data_dir().join(PERMIT_FILE), marker] {
+            if disk.read_if_exists(&file).await?.is_some() {
+                disk.remove(&file).await?;
+            }
         }
         Ok(outcome)
     })
@@ -118,14 +123,30 @@ async fn restore_if_founder(
 ) -> Result<StartupOutcome> {
     let founding = FoundingGuard::new(&core.node);
     // A node with a log cannot join a cluster.
-    if core.node.is_in_cluster() || core.raft.log_end().is_some() {
+    let has_log = core.node.is_in_cluster() || core.raft.log_end().is_some();
+    if has_log {
         founding.set(FoundingState::Founding);
     } else if let Some(cluster) = founding.choose_founder(targets).await {
         return require_relative(core, argument, &cluster).await.map(|()| StartupOutcome::Joins);
     }
-    core.runtime.trace.event("restore", format_args!("founding"));
     let backup = find_backups(core, argument).await?.into_only(core.runtime.clock.now())?;
     let received = backup.receive(core).await?;
+    // Nobody may have ordered this restore, and the other nodes may only be slow to start.
+    let is_flag_used = received
+        .origin
+        .history
+        .iter()
+        .flat_map(|history| &history.entries)
+        .flat_map(|entry| &entry.source)
+        .any(|(used, _)| Path::new(used) == argument);
+    if is_flag_used
+        && !has_log
+        && let Some(cluster) = founding.choose_founder_among_all(targets, &core.raft.data_dir().join(PERMIT_FILE)).await
+    {
+        received.discard().await;
+        return require_relative(core, argument, &cluster).await.map(|()| StartupOutcome::Joins);
+    }
+    core.runtime.trace.event("restore", format_args!("founding"));
     let identifier = backup.identifier(&received.origin);
     core.raft.disk().replace(marker, Bytes::new()).await?;
     core.raft.initialize(&core.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;

@@ -4,6 +4,7 @@
 //! with the higher incarnation withdraws. Unlike in ADR 23, silent targets count as lost after a while, because one node
 //! must be able to restore alone. If they have founded a cluster too, the rule for relatives stops one of the two.
 
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -75,6 +76,23 @@ impl<'a> FoundingGuard<'a> {
     /// Returns the cluster that runs already, or `None` when this node is the founder. `targets` returns `None` while it
     /// has no list yet.
     pub async fn choose_founder(&self, targets: &(dyn Fn() -> Option<Vec<Target>> + Sync)) -> Option<RunningCluster> {
+        self.choose(targets, None).await
+    }
+
+    /// Like [`FoundingGuard::choose_founder`], but silent targets count as lost only if the file `permit` exists.
+    pub async fn choose_founder_among_all(
+        &self,
+        targets: &(dyn Fn() -> Option<Vec<Target>> + Sync),
+        permit: &Path,
+    ) -> Option<RunningCluster> {
+        self.choose(targets, Some(permit)).await
+    }
+
+    async fn choose(
+        &self,
+        targets: &(dyn Fn() -> Option<Vec<Target>> + Sync),
+        permit: Option<&Path>,
+    ) -> Option<RunningCluster> {
         let (node, throttle) = (self.0, LogThrottle::default());
         let (mut has_claim, mut deadline) = (false, Instant::now() + SILENCE);
         loop {
@@ -89,7 +107,21 @@ impl<'a> FoundingGuard<'a> {
                 // The founder closes its port for a moment if it restarts.
                 deadline = Instant::now() + SILENCE;
             }
-            let awaited = survey.ahead.or(survey.silent.first().cloned().filter(|_| Instant::now() < deadline));
+            let missing_permit = match permit {
+                Some(path) if !survey.silent.is_empty() && node.raft.disk().read(path).await.is_err() => {
+                    Some(path.display())
+                }
+                _ => None,
+            };
+            if let Some(path) = missing_permit.as_ref().filter(|_| throttle.allows(&node.runtime.clock, "")) {
+                tracing::warn!(
+                    "-restore: this argument has restored the cluster before, so the flag may be left over. Waiting for {}. If \
+                     their data is lost, start them with empty directories, or create the file {path}",
+                    survey.silent.join(", ")
+                );
+            }
+            let is_patient = missing_permit.is_some() || Instant::now() < deadline;
+            let awaited = survey.ahead.or(survey.silent.first().cloned().filter(|_| is_patient));
             if awaited.is_none() && has_claim && !survey.has_rival {
                 if !survey.silent.is_empty() {
                     tracing::warn!(
