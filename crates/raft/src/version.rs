@@ -44,6 +44,9 @@ pub const REPLICATES: u32 = 3;
 /// The first version in which snapshots can be restored.
 pub const RESTORES: u32 = 2;
 
+/// The first version in which the segments of the log do not end in `.log`.
+const RENAMES_SEGMENTS: u32 = 7;
+
 /// Interval at which the leader checks whether the version can rise.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -88,6 +91,10 @@ impl Raft {
                         tracing::warn!(%error, "could not protect this node's data from older releases, will retry")
                     }
                 }
+            }
+            // Only a protected directory gets the new names: an older program would find no log.
+            if last_logged >= Some(RENAMES_SEGMENTS) {
+                self.inner().log.rename_segments();
             }
             if version < self.supported_version()
                 && self.inner().fit.load(Ordering::SeqCst)

@@ -357,14 +357,16 @@ fn a_second_process_does_not_change_a_directory_in_use() {
 
 #[test]
 fn a_node_whose_log_is_deleted_refuses_writes() {
-    for command in ["rm -r raft", "find . -name '*.log' -delete", "cp -a raft new && mv raft old && mv new raft"] {
+    for command in ["rm -r raft", "rm raft/log/0*", "cp -a raft new && mv raft old && mv new raft"] {
         let cluster = Cluster::start_ready(1);
         let node = &cluster.nodes[0];
         let done = std::process::Command::new("sh").args(["-c", command]).current_dir(node.data_dir()).status();
         assert!(done.expect("a shell").success());
         poll_until("the node reports it", 30, || (node.get("sys/health/write", "").status == 503).then_some(()));
         node.wait_for_log(&["was deleted"]);
-        assert_eq!(node.http("PUT", "cubbyhole/a", &cluster.root, &serde_json::json!({ "a": 1 })).status, 503);
+        let refused = node.http("PUT", "cubbyhole/a", &cluster.root, &serde_json::json!({ "a": 1 }));
+        assert_eq!(refused.status, 503);
+        assert!(refused.text().contains("save a snapshot"), "{}", refused.text());
     }
 }
 

@@ -114,6 +114,7 @@ struct LogInner {
     /// This signal wakes the writer when something is queued, or when the log closes.
     work: Notify,
     space: AtomicBool,
+    is_deleted: AtomicBool,
     /// Whether half of the reserve is free.
     reserve: AtomicBool,
     /// Free bytes on the disk; [`UNKNOWN`] until the first check.
@@ -188,6 +189,7 @@ impl Log {
             memory: Mutex::new(memory),
             work: Notify::new(),
             space: AtomicBool::new(true),
+            is_deleted: AtomicBool::new(false),
             reserve: AtomicBool::new(true),
             free: AtomicU64::new(UNKNOWN),
             throttle: LogThrottle::default(),
@@ -311,6 +313,18 @@ impl Log {
         self.shared.space.load(Ordering::Relaxed)
     }
 
+    /// Returns whether a file of the log was missing at the last check. The log then has no space.
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.shared.is_deleted.load(Ordering::Relaxed)
+    }
+
+    /// Lets the writer give the segments their present suffix, which 0.4.0 does not read.
+    pub(crate) fn rename_segments(&self) {
+        if self.shared.memory().renamed_below != segment::ALL_RENAMED {
+            self.shared.update_memory(|memory| memory.is_rename_due = true);
+        }
+    }
+
     /// Returns whether half of the reserve was free at the last check, which is enough for commands that free space.
     pub fn has_reserve(&self) -> bool {
         self.shared.reserve.load(Ordering::Relaxed)
@@ -382,6 +396,10 @@ impl LogInner {
         self.memory.lock()
     }
 
+    fn segment_path(&self, sequence: u64) -> PathBuf {
+        segment::path(&self.dir, sequence, self.memory().renamed_below)
+    }
+
     /// Runs `change`, which queues items in memory, and wakes the writer.
     fn update_memory<T>(&self, change: impl FnOnce(&mut LogMemory) -> T) -> T {
         let result = change(&mut self.memory());
@@ -430,7 +448,10 @@ impl LogInner {
         let wanted = if self.space.load(Ordering::Relaxed) { reserve } else { reserve + reserve / 4 };
         // If free space cannot be read, writes are not refused.
         let mut free = self.disk.free_space(&self.dir).await;
-        if free.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) || self.has_lost_segment().await {
+        let is_deleted =
+            free.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) || self.has_lost_segment().await;
+        self.is_deleted.store(is_deleted, Ordering::Relaxed);
+        if is_deleted {
             // The open files still accept writes, which would end with this process.
             if self.throttle.allows(&self.clock, "deleted") {
                 tracing::error!(
@@ -447,7 +468,7 @@ impl LogInner {
         }
     }
 
-    /// A cleaner of `*.log` files takes the oldest segment first, or all.
+    /// A cleaner of old files takes the oldest segment first, or all.
     async fn has_lost_segment(&self) -> bool {
         let ends = {
             let segments = &self.memory().segments;
@@ -455,8 +476,13 @@ impl LogInner {
                 .map(|end| end.map(|(base, one)| (*base, one.clone())))
         };
         for (base, one) in ends.into_iter().flatten() {
-            let is_gone = one.file.is_gone_from(segment::path(&self.dir, one.sequence)).await.unwrap_or(false);
-            // The writer may have purged it meanwhile.
+            // The writer may rename or purge it meanwhile.
+            let is_gone = one.file.is_gone_from(self.segment_path(one.sequence)).await.unwrap_or(false)
+                && one
+                    .file
+                    .is_gone_from(segment::path(&self.dir, one.sequence, segment::ALL_RENAMED))
+                    .await
+                    .unwrap_or(false);
             if is_gone && self.memory().segments.contains_key(&base) {
                 return true;
             }
@@ -467,7 +493,7 @@ impl LogInner {
     fn set_has_space(&self, has_space: bool) {
         if self.space.swap(has_space, Ordering::Relaxed) != has_space {
             self.trace(format_args!("space={has_space}"));
-            if !has_space && self.throttle.allows(&self.clock, "space") {
+            if !has_space && !self.is_deleted.load(Ordering::Relaxed) && self.throttle.allows(&self.clock, "space") {
                 let directory = self.dir.display();
                 tracing::warn!("{directory}: the disk is nearly full: this node refuses writes until there is space");
             }

@@ -33,7 +33,7 @@ impl LogInner {
 
     async fn read_span(&self, span: ReadSpan, entries: &mut Vec<Entry>) -> io::Result<()> {
         let len = usize::try_from(span.len).map_err(io::Error::other)?;
-        let path = segment::path(&self.dir, span.segment.sequence);
+        let path = self.segment_path(span.segment.sequence);
         let fail = |what: String| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {what}", path.display()));
         let bytes = span.segment.file.read_at(span.offset, len).await?;
         for (index, term, start, len) in span.entries {

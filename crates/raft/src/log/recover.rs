@@ -17,7 +17,7 @@ use super::memory::{EntryLocation, LogMemory, Segment, max_by_index, next_index}
 use super::segment;
 use super::writer::{DurableState, TailSegment};
 use crate::types::LogId;
-use holdfast_base::runtime::disk::FileOptions;
+use holdfast_base::runtime::disk::{DirEntry, FileOptions};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Disk, File};
 
@@ -31,12 +31,16 @@ pub(super) struct RecoveredLog {
 
 /// Reads the log in `dir`. Returns `None` if there is none. Repairs and syncs the end of the log.
 pub(super) async fn recover(disk: &Disk, dir: &Path) -> Result<Option<RecoveredLog>, OpenError> {
-    let (mut sequences, old) = list_segments(disk, dir).await?;
+    let entries = disk.list(dir).await.map_err(|error| OpenError::io(dir, error))?;
+    let renamed_below =
+        segment::finish_renaming(disk, dir, &entries).await.map_err(|error| OpenError::io(dir, error))?;
+    let (mut sequences, old) = list_segments(&entries);
     let mut replay = LogReplay::default();
     let mut tail: Option<(SegmentScan, Bytes)> = None;
-    let mut surplus: Vec<PathBuf> = old.into_iter().map(|sequence| segment::path(dir, sequence)).collect();
+    let mut surplus: Vec<PathBuf> =
+        old.into_iter().map(|sequence| segment::path(dir, sequence, renamed_below)).collect();
     while let Some(sequence) = sequences.pop_front() {
-        let path = segment::path(dir, sequence);
+        let path = segment::path(dir, sequence, renamed_below);
         let bytes = disk.read(&path).await.map_err(|error| OpenError::io(&path, error))?;
         let walked = replay.scan_segment(&bytes, sequence, &path)?;
         let is_last = sequences.is_empty();
@@ -53,7 +57,7 @@ pub(super) async fn recover(disk: &Disk, dir: &Path) -> Result<Option<RecoveredL
                     let file = disk.open(&path, FileOptions::default()).await;
                     replay.add_segment(&walked, file.map_err(|error| OpenError::io(&path, error))?, bytes.len() as u64);
                     tail = Some((walked, bytes));
-                    surplus.extend(sequences.drain(..).map(|sequence| segment::path(dir, sequence)));
+                    surplus.extend(sequences.drain(..).map(|sequence| segment::path(dir, sequence, renamed_below)));
                     break;
                 });
                 return Err(damage);
@@ -68,18 +72,20 @@ pub(super) async fn recover(disk: &Disk, dir: &Path) -> Result<Option<RecoveredL
     }
     disk.sync_dir(dir).await.map_err(|error| OpenError::io(dir, error))?;
     let Some((walked, bytes)) = tail else { return Ok(None) };
-    replay.repair_end(disk, walked, bytes).await.map(Some)
+    let mut found = replay.repair_end(disk, walked, bytes).await?;
+    found.memory.renamed_below = renamed_below;
+    Ok(Some(found))
 }
 
-/// Returns the sequence numbers of the segments in `dir`, in order, and those before a gap. The latter are left over
+/// Returns the sequence numbers of the segments, in order, and those before a gap. The latter are left over
 /// from a purge, if no entry is missing.
-async fn list_segments(disk: &Disk, dir: &Path) -> Result<(VecDeque<u64>, Vec<u64>), OpenError> {
-    let entries = disk.list(dir).await.map_err(|error| OpenError::io(dir, error))?;
+fn list_segments(entries: &[DirEntry]) -> (VecDeque<u64>, Vec<u64>) {
     let mut sequences: Vec<u64> = entries.iter().filter_map(|entry| segment::parse_sequence(&entry.name)).collect();
     sequences.sort_unstable();
+    sequences.dedup();
     let gap = sequences.windows(2).rposition(|pair| pair[0] + 1 != pair[1]);
     let kept = sequences.split_off(gap.map_or(0, |gap| gap + 1));
-    Ok((kept.into(), sequences))
+    (kept.into(), sequences)
 }
 
 /// The part of the log that has been read so far.

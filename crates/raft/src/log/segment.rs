@@ -7,17 +7,46 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::frame;
-use holdfast_base::runtime::disk::FileOptions;
+use holdfast_base::runtime::disk::{DirEntry, FileOptions};
 use holdfast_base::runtime::{Disk, File};
 
-/// Returns the path of a segment.
-pub(super) fn path(dir: &Path, sequence: u64) -> PathBuf {
-    dir.join(format!("{sequence:012}.log"))
+const SUFFIX: &str = ".wal";
+const OLD_SUFFIX: &str = ".log";
+
+pub(super) const NONE_RENAMED: u64 = 0;
+pub(super) const ALL_RENAMED: u64 = u64::MAX;
+
+/// Returns the path of a segment. Those from `renamed_below` on have the suffix that 0.4.0 reads, and that cleaners of logs take.
+pub(super) fn path(dir: &Path, sequence: u64, renamed_below: u64) -> PathBuf {
+    dir.join(format!("{sequence:012}{}", if sequence < renamed_below { SUFFIX } else { OLD_SUFFIX }))
+}
+
+/// Gives a segment the present suffix.
+pub(super) async fn rename(disk: &Disk, dir: &Path, sequence: u64) -> io::Result<()> {
+    disk.rename(&path(dir, sequence, NONE_RENAMED), &path(dir, sequence, ALL_RENAMED)).await
+}
+
+/// Renames the remaining segments if any has the present suffix. Returns `renamed_below`.
+pub(super) async fn finish_renaming(disk: &Disk, dir: &Path, entries: &[DirEntry]) -> io::Result<u64> {
+    let with = |suffix| -> Vec<u64> {
+        entries
+            .iter()
+            .filter(|entry| entry.name.ends_with(suffix))
+            .filter_map(|entry| parse_sequence(&entry.name))
+            .collect()
+    };
+    if with(SUFFIX).is_empty() {
+        return Ok(NONE_RENAMED);
+    }
+    for sequence in with(OLD_SUFFIX) {
+        rename(disk, dir, sequence).await?;
+    }
+    Ok(ALL_RENAMED)
 }
 
 /// Returns the sequence number in a segment's name; `None` for any other name.
 pub(super) fn parse_sequence(name: &str) -> Option<u64> {
-    let digits = name.strip_suffix(".log")?;
+    let digits = name.strip_suffix(SUFFIX).or_else(|| name.strip_suffix(OLD_SUFFIX))?;
     (digits.len() == 12 && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok())?
 }
 
@@ -90,8 +119,10 @@ mod tests {
 
     #[test]
     fn file_names_decode_to_their_sequence() {
-        let path = path(Path::new("/log"), 42);
-        assert_eq!(path.file_name().and_then(|name| name.to_str()).and_then(parse_sequence), Some(42));
+        for (renamed_below, name) in [(42, "000000000042.log"), (43, "000000000042.wal")] {
+            assert_eq!(path(Path::new(""), 42, renamed_below), Path::new(name));
+            assert_eq!(parse_sequence(name), Some(42));
+        }
         for name in ["next.new", "42.log", "00000000004x.log", "000000000042.log.new", ".log"] {
             assert_eq!(parse_sequence(name), None);
         }

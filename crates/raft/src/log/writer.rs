@@ -67,6 +67,9 @@ impl Writer {
     pub(super) async fn run(mut self) {
         self.prepare_spare_segment();
         loop {
+            if std::mem::take(&mut self.shared.memory().is_rename_due) {
+                self.rename_segments().await;
+            }
             let (items, committed, closing) = {
                 let mut memory = self.shared.memory();
                 let items = memory.take_group(self.shared.options.group_bytes);
@@ -90,6 +93,36 @@ impl Writer {
             }
             self.shared.memory().busy_since = None;
         }
+    }
+
+    /// Gives all segments the present suffix. After a crash, any mix of the two names opens.
+    async fn rename_segments(&self) {
+        let shared = &self.shared;
+        let remaining: Vec<u64> = {
+            let mut memory = shared.memory();
+            memory.busy_since = Some(shared.clock.boot());
+            memory
+                .segments
+                .values()
+                .map(|one| one.sequence)
+                .filter(|sequence| *sequence >= memory.renamed_below)
+                .collect()
+        };
+        let rename = async {
+            for sequence in remaining {
+                segment::rename(&shared.disk, &shared.dir, sequence).await?;
+                shared.memory().renamed_below = sequence + 1;
+            }
+            shared.disk.sync_dir(&shared.dir).await
+        };
+        match rename.await {
+            Ok(()) => shared.memory().renamed_below = segment::ALL_RENAMED,
+            Err(error) if shared.throttle.allows(&shared.clock, "rename") => {
+                tracing::warn!(%error, "{}: could not rename the segments of the log, will retry", shared.dir.display());
+            }
+            Err(_) => {}
+        }
+        shared.memory().busy_since = None;
     }
 
     /// Marks the end of the log and closes it.
@@ -202,7 +235,8 @@ impl Writer {
     async fn roll_segment(&mut self, len: u64) -> Result<(), WriteFault> {
         let spare = self.take_spare_segment(len).await?;
         let (base, sequence) = (self.tail.base + self.tail.end, self.tail.sequence + 1);
-        self.tail = begin_segment(&self.shared.disk, &self.shared.dir, spare, sequence, base, &self.tail)
+        let path = self.shared.segment_path(sequence);
+        self.tail = begin_segment(&self.shared.disk, &self.shared.dir, spare, (sequence, &path), base, &self.tail)
             .await
             .map_err(|error| self.to_fault("new segment", &error))?;
         self.mark = base + self.tail.end;
@@ -282,7 +316,7 @@ impl Writer {
         }
         for segment in &removed {
             self.shared.trace(format_args!("remove sequence={}", segment.sequence));
-            let path = segment::path(&self.shared.dir, segment.sequence);
+            let path = self.shared.segment_path(segment.sequence);
             if let Err(error) = self.shared.disk.remove(&path).await {
                 tracing::warn!(
                     "{}: could not remove an old segment of the log; the next start removes it: {error}",
@@ -296,7 +330,7 @@ impl Writer {
     }
 
     fn to_fault(&self, what: &str, error: &std::io::Error) -> WriteFault {
-        let path = segment::path(&self.shared.dir, self.tail.sequence);
+        let path = self.shared.segment_path(self.tail.sequence);
         WriteFault(format!("{}: {what} failed at byte {}: {error}", path.display(), self.tail.end))
     }
 }
@@ -362,7 +396,7 @@ impl TailSegment {
             chain: 0,
             state: DurableState::default(),
         };
-        begin_segment(disk, dir, spare, 0, 0, &before).await
+        begin_segment(disk, dir, spare, (0, &segment::path(dir, 0, segment::NONE_RENAMED)), 0, &before).await
     }
 }
 
@@ -372,7 +406,7 @@ async fn begin_segment(
     disk: &Disk,
     dir: &Path,
     spare: SpareSegment,
-    sequence: u64,
+    (sequence, path): (u64, &Path),
     base: u64,
     before: &TailSegment,
 ) -> std::io::Result<TailSegment> {
@@ -384,7 +418,7 @@ async fn begin_segment(
     let (bytes, chain) = group.finish(before.log, base, base, before.chain);
     spare.file.write_at(0, bytes).await?;
     spare.file.sync().await?;
-    disk.rename(&segment::spare_path(dir), &segment::path(dir, sequence)).await?;
+    disk.rename(&segment::spare_path(dir), path).await?;
     disk.sync_dir(dir).await?;
     Ok(TailSegment { log: before.log, sequence, base, file: spare.file, len: spare.len, end, chain, state })
 }
