@@ -6,6 +6,7 @@ pub mod bench;
 mod build;
 mod dev;
 pub mod diagnose;
+mod disk_errors;
 mod join;
 pub(crate) mod local_access;
 mod metrics_export;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{Environment, Node, ServerArgs, Tuning, dev, node_headers, rehearsal};
+use super::{Environment, Node, ServerArgs, Tuning, dev, disk_errors, node_headers, rehearsal};
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::net::Interface;
 use holdfast_base::runtime::{Pool, Runtime};
@@ -154,6 +154,7 @@ async fn serve(args: ServerArgs, mut config: Config, rehearses: bool) -> Result<
         let marked = rehearsal::mark_directory(&config, &runtime, args.restore.as_deref()).await;
         marked.map_err(|error| format!("-rehearsal: {error}"))?;
     }
+    let exits_after_disk_error = disk_errors::is_exit_enabled()?;
     harden(&config)?;
     raise_file_limit(&config);
     log_config_warnings(&config);
@@ -193,6 +194,7 @@ async fn serve(args: ServerArgs, mut config: Config, rehearses: bool) -> Result<
             tracing::error!("stopping because of a fault (-exit-on-core-shutdown): {fault}");
             ExitCode::FAILURE
         }
+        () = disk_errors::wait_for_repaired_disk(node.raft()), if exits_after_disk_error => ExitCode::FAILURE,
         stopped = run_until_stopped(&node, &log, args.product, hang_up, signals, || load_for_reload(args, &node, &runtime)) => {
             drain(&node, shutdown_delay, stopped).await;
             ExitCode::SUCCESS

@@ -182,7 +182,7 @@ fn build_body(facts: &HealthStatus, now: UnixTime) -> HealthBody<'_> {
         last_wal: facts.last_wal.filter(|_| !facts.sealed),
         ha_connection_healthy: (facts.standby && facts.initialized && !facts.sealed).then_some(!facts.ha_unhealthy),
         removed_from_cluster: facts.removed.then_some(true),
-        reason: &facts.reason,
+        reason: facts.unwritable.as_ref().filter(|_| not_ready_reason(facts).is_none()).unwrap_or(&facts.reason),
         enterprise: false,
         echo_duration_ms: 0,
         clock_skew_ms: 0,

@@ -16,7 +16,8 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::MemberStatus;
-use holdfast_raft::transport::{Fitness, PeerStatus};
+use holdfast_raft::conditions::{self, Condition};
+use holdfast_raft::transport::PeerStatus;
 use holdfast_raft::types::Incarnation;
 
 /// Settings of autopilot.
@@ -122,15 +123,16 @@ pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Ve
             None => id == own || peer.is_some_and(|peer| peer.connected),
         };
         let follows = silence <= config.last_contact_threshold && is_near;
-        let fitness =
-            if id == own { Some(node.raft.transport().fitness()) } else { peer.and_then(|peer| peer.fitness) };
-        let unfit = fitness.and_then(unfit_reason).or_else(|| link_fault(node, id).map(|fault| fault.summary()));
+        let condition = conditions::of_member(&node.raft, id).iter().next();
+        let unfit = condition
+            .map(|condition| condition.verdict().summary)
+            .or_else(|| link_fault(node, id).map(|fault| fault.summary()));
         let index = last_index.saturating_sub(lag.unwrap_or(0));
         let position = watched.members.get(&id).map(|seen| seen.position);
         let position = position.filter(|(before, _)| *before == index && index < last_index).unwrap_or((index, boot));
         // A node with a hanging disk still answers, and lacks few entries in a quiet cluster.
         let is_stuck = follows && boot.saturating_sub(position.1) > config.last_contact_threshold.max(STUCK_TIME);
-        let unfit = unfit.or(is_stuck.then_some("it does not store new entries"));
+        let unfit = unfit.or(is_stuck.then_some(Condition::DiskStuck.verdict().summary));
         let healthy = follows && unfit.is_none();
         let first = MemberObservation { healthy, since: now, follows_since: None, position };
         let seen = watched.members.entry(id).or_insert(first);
@@ -149,17 +151,6 @@ pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Ve
 pub fn explain_unfitness(node: &Node, server: &MemberHealth) -> Option<String> {
     let summary = server.unfit?;
     Some(link_fault(node, server.member.incarnation).map_or_else(|| summary.into(), |fault| fault.to_string()))
-}
-
-fn unfit_reason(fitness: Fitness) -> Option<&'static str> {
-    let Fitness { sealed, auditless, faulted, full } = fitness;
-    let reasons = [
-        (faulted, "its storage has failed, or its data has diverged"),
-        (sealed, "it is sealed"),
-        (full, "its disk is full"),
-        (auditless, "none of its audit devices accepts entries"),
-    ];
-    reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
 }
 
 /// Returns whether a new node has followed the log for the configured time. At the beginning of a term this is not

@@ -90,11 +90,11 @@ pub struct StartInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DataDirError {
     /// The directory is a copy, or older than the one that the members have seen.
-    #[error("this directory is a copy, or older than what the cluster has seen; move it aside and rejoin")]
+    #[error("this directory is a copy, or older than what the cluster has seen")]
     Outdated,
     /// The log ends before an entry that the reporting node has acknowledged to this node.
     #[error(
-        "the log is damaged: it ends at {}, but this node has acknowledged {acked}; move the directory aside and rejoin",
+        "the log is damaged: it ends at {}, but this node has acknowledged {acked}",
         LogEndDisplay(*.last)
     )]
     LogLost { last: Option<LogId>, acked: LogId },

@@ -15,6 +15,7 @@ use openraft::raft::TransferLeaderRequest;
 use serde::{Deserialize, Serialize};
 
 use crate::Raft;
+use crate::conditions::{self, Rank};
 use crate::transport::messages::{decode, decode_request, encode};
 use crate::transport::{MessageType, is_majority};
 use crate::types::{Incarnation, LogId, Vote};
@@ -193,7 +194,7 @@ impl Raft {
         let fitness = self.transport().fitness();
         if !state.is_voter(self.identity().incarnation()) || self.transport().is_removed() || !fitness.can_write() {
             Candidacy::Ineligible
-        } else if fitness.is_fit() {
+        } else if conditions::of_this_node(self).rank() == Rank::Sound {
             Candidacy::Fit
         } else {
             plant!("sealed-survivor-waits", return Candidacy::Ineligible);

@@ -18,6 +18,7 @@ use ed25519_dalek::SigningKey;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use crate::conditions::REJOIN;
 use crate::grant::{Grant, PublicKey, SignatureBytes};
 use crate::node_file::{self, NodeFileError};
 use crate::types::Incarnation;
@@ -257,11 +258,9 @@ pub enum IdentityError {
     )]
     Newer { path: String, version: u8 },
     /// A file is damaged or of another kind.
-    #[error("{path}: {error}; restore it, or move the data directory aside and join as a new node")]
+    #[error("{path}: {error}; restore it, or {REJOIN}")]
     File { path: String, error: NodeFileError },
-    #[error(
-        "{path}: the private key of this data directory is missing; restore it, or move the directory aside and rejoin"
-    )]
+    #[error("{path}: the private key of this data directory is missing; restore it, or {REJOIN}")]
     KeyMissing { path: String },
     #[error("{path}: this private key belongs to another data directory (two nodes with one `node_key_path`?)")]
     KeyForeign { path: String },

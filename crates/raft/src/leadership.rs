@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::leader_id_std::LeaderId;
 
 use crate::Raft;
+use crate::conditions::{self, Condition, Rank};
 use crate::leader_silences::LeaderSilences;
 use crate::transport::wire::Ballot;
 use crate::transport::{MessageKind, PeerStatus};
@@ -42,27 +43,29 @@ impl Raft {
     /// If there is no such voter, or if no node becomes leader in time. If the successor never had the whole log,
     /// this node keeps leading.
     pub async fn step_down(&self) -> Result<(), String> {
-        let target = self.choose_successor().await.ok_or("no other voter is unsealed and up to date")?;
+        let target = self.choose_successor(Rank::Never).await.ok_or("no other voter is unsealed and up to date")?;
         self.hand_over_leadership(target).await
     }
 
-    /// Returns the fit voter that answered within the last heartbeats and lacks the fewest entries. An unfit leader
-    /// that cannot write also accepts an unfit voter: otherwise nobody could unseal the cluster.
-    async fn choose_successor(&self) -> Option<Incarnation> {
+    /// Returns the best fit voter that answered within the last heartbeats, if its rank is better than `own_rank`. An unfit
+    /// leader that cannot write also accepts an unfit voter: otherwise nobody could unseal the cluster.
+    async fn choose_successor(&self, own_rank: Rank) -> Option<Incarnation> {
         let is_fit = self.inner().fit.load(Ordering::SeqCst);
         let cannot_serve = self.fault().is_some() || !is_fit && self.can_write().is_err();
         let recent = self.inner().options.timing.heartbeat * 4;
         let own = self.inner().identity.incarnation();
         let peers = self.inner().transport.peers();
         let voters = self.members().into_iter().filter(|member| member.voter && member.incarnation != own);
+        let rank = |peer: &PeerStatus| conditions::of_member(self, peer.incarnation).rank();
         let may_lead = |peer: &&PeerStatus| {
-            (peer.fit || cannot_serve && peer.fitness.is_some() && peer.can_write()) && peer.is_recent(recent)
+            (peer.fit && rank(peer) < own_rank || cannot_serve && peer.fitness.is_some() && peer.can_write())
+                && peer.is_recent(recent)
         };
         let mut able: Vec<_> = voters
             .filter_map(|member| {
                 let peer = peers.iter().filter(may_lead).find(|peer| peer.incarnation == member.incarnation)?;
                 let lag = self.lag(peer.incarnation).filter(|lag| *lag <= LAG_MAX)?;
-                Some((!peer.fit, lag, peer.incarnation))
+                Some((rank(peer), lag, peer.incarnation))
             })
             .collect();
         able.sort_unstable();
@@ -95,8 +98,8 @@ impl Raft {
         let mut others: Vec<_> = others
             .filter(|(voter, id)| *voter && *id != own && *id != lost && self.lag(*id) == Some(0))
             .filter_map(|(_, id)| {
-                let peer = peers.iter().find(|peer| peer.incarnation == id && peer.connected && peer.can_write())?;
-                Some((!peer.fit, id))
+                peers.iter().find(|peer| peer.incarnation == id && peer.connected && peer.can_write())?;
+                Some((conditions::of_member(self, id).rank(), id))
             })
             .collect();
         others.sort_unstable();
@@ -200,6 +203,11 @@ impl Raft {
         self.inner().openraft.metrics().borrow_watched().state == ServerState::Leader
     }
 
+    /// Returns whether this node starts elections without waiting for other voters.
+    pub(crate) fn stands_at_once(&self) -> bool {
+        self.inner().fit.load(Ordering::SeqCst) && !conditions::is_reported(self, Condition::WrongClock)
+    }
+
     fn is_log_stuck(&self) -> bool {
         self.inner().log.current_io_duration() > self.inner().options.timing.max_leaderless_time()
     }
@@ -214,26 +222,28 @@ impl Raft {
         let stood = LogThrottle::default();
         loop {
             tokio::time::sleep(timing.heartbeat).await;
-            let fit = self.inner().fit.load(Ordering::SeqCst);
             stalled =
                 if self.is_leader() && self.is_leader_stalled() { stalled + timing.heartbeat } else { Duration::ZERO };
+            let is_state_stuck =
+                stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
+            conditions::report(&self, Condition::DiskStuck, is_state_stuck || self.is_log_stuck());
+            self.transport().set_conditions(conditions::beyond_fitness(&self));
+            self.transport().set_has_quorum(self.has_leader());
             if self.is_leader() {
                 leaderless = Duration::ZERO;
-                let is_state_stuck =
-                    stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
-                let disk_is_well = !self.is_log_stuck()
-                    && !is_state_stuck
-                    && self.inner().log.has_space()
-                    && !self.transport().has_damaged_snapshot();
                 // openraft lets a leader continue after its demotion.
                 let votes = self.is_voter();
                 plant!("non-voter-keeps-leading", let votes = true);
-                let serves = fit && votes && disk_is_well && self.fault().is_none();
+                let rank = if votes { conditions::of_this_node(&self).rank() } else { Rank::Never };
                 plant!("keep-leadership", continue);
-                if !serves {
-                    self.hand_over_if_possible().await;
+                if rank > Rank::Sound {
+                    self.hand_over_if_possible(rank).await;
                 }
-            } else if !fit && self.fault().is_none() && self.is_voter() && self.transport().removal_notice().is_none() {
+            } else if !self.stands_at_once()
+                && self.fault().is_none()
+                && self.is_voter()
+                && self.transport().removal_notice().is_none()
+            {
                 // A node that obeys a successor stands too: its log may record that copy in an entry that is not applied yet.
                 leaderless = self.time_without_leader(leaderless).await;
                 // A leader without a quorum returns before the delay ends, and this node alone may have its last entries.
@@ -265,9 +275,10 @@ impl Raft {
         heartbeat * u32::try_from(self.inner().runtime.entropy.random_below(TURNS)).unwrap_or(0)
     }
 
-    async fn hand_over_if_possible(&self) {
-        let Some(target) = self.choose_successor().await else { return };
-        tracing::info!(target, "handing leadership over");
+    async fn hand_over_if_possible(&self, rank: Rank) {
+        let Some(target) = self.choose_successor(rank).await else { return };
+        let condition = conditions::of_this_node(self).iter().next().map(|condition| condition.verdict().name);
+        tracing::info!(target, condition, "handing leadership over");
         if let Err(error) = self.hand_over_leadership(target).await {
             tracing::warn!(error, "handing leadership over failed, will retry");
             // Without this pause proposals would be held back most of the time.
@@ -374,7 +385,12 @@ mod tests {
         for (entries, successor) in [(LAG_MAX, Some(c.id())), (1, None)] {
             futures_util::future::try_join_all((0..entries).map(|_| a.raft.propose(CommandBody::Noop))).await.unwrap();
             assert!(a.raft.is_reachable(c.id(), Duration::from_secs(1)).await);
-            assert_eq!(a.raft.choose_successor().await, successor, "it lacks {:?} entries", a.raft.lag(c.id()));
+            assert_eq!(
+                a.raft.choose_successor(Rank::Never).await,
+                successor,
+                "it lacks {:?} entries",
+                a.raft.lag(c.id())
+            );
         }
     }
 

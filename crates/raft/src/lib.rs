@@ -14,6 +14,7 @@ pub mod address_book;
 pub mod barrier;
 pub mod command;
 mod compat;
+pub mod conditions;
 pub mod divergence;
 mod failover;
 mod gate;

@@ -30,6 +30,9 @@ const ENTRIES_MAX: u64 = 4_000_000;
 /// start again without it.
 const RESTORED_FOR: Duration = Duration::from_secs(3600);
 
+/// Least time between two checkpoints that a nearly full disk causes.
+const RECLAIM_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Interval of the checks.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -51,7 +54,7 @@ impl Raft {
         // An entry of the log may still refer to a staged file, of a restore in this process or before this start.
         let (mut epoch, mut sweep_at) = (self.state().epoch(), self.log_end().map(|end| end.index));
         let boot = || self.inner().runtime.clock.boot();
-        let mut restored = boot();
+        let (mut restored, mut reclaimed) = (boot(), boot());
         loop {
             tokio::time::sleep(PAUSE).await;
             let past = std::mem::replace(&mut end, self.log_end().map_or(0, |end| end.index));
@@ -59,7 +62,15 @@ impl Raft {
             if self.fault().is_some() {
                 continue;
             }
-            if self.inner().state.bytes_since_checkpoint() > limit {
+            // Deletions are small entries, so they would never cause a checkpoint, and would free nothing.
+            let reclaims = !self.inner().log.has_space()
+                && self.inner().log.has_reserve()
+                && boot().saturating_sub(reclaimed) >= RECLAIM_INTERVAL;
+            if reclaims && self.inner().state.bytes_since_checkpoint() > 0 {
+                reclaimed = boot();
+                self.state().request_compaction();
+                let _ = self.inner().openraft.trigger().snapshot().await;
+            } else if self.inner().state.bytes_since_checkpoint() > limit {
                 let _ = self.inner().openraft.trigger().snapshot().await;
             }
             self.purge_log(limit).await;

@@ -14,6 +14,7 @@ use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{RaftMetrics, ServerState};
 
 use crate::command::{ApplyResult, Command, CommandBody};
+use crate::conditions::Condition;
 use crate::gate::ProposalGate;
 use crate::group::ProposalQueue;
 use crate::identity::Identity;
@@ -53,6 +54,7 @@ pub(crate) struct RaftInner {
     pub(crate) identity: Identity,
     pub(crate) options: Options,
     pub(crate) fit: AtomicBool,
+    pub(crate) reported_conditions: AtomicU32,
     /// True from the beginning of [`Raft::stop`] on.
     pub(crate) is_stopping: AtomicBool,
     /// End of the log at the check before the last one of [`Raft::compact_log`]; the maximum until there were two checks.
@@ -190,6 +192,7 @@ impl Raft {
             identity,
             options,
             fit: AtomicBool::new(false),
+            reported_conditions: AtomicU32::default(),
             is_stopping: AtomicBool::new(false),
             past_end: AtomicU64::new(u64::MAX),
             version: AtomicU32::default(),
@@ -346,12 +349,12 @@ impl Raft {
             return Err(ProposeError::Refused(format!("this node is faulted: {fault}")));
         }
         plant!("leads-without-space", return Ok(()));
-        match self.0.log.has_space() {
-            true => Ok(()),
-            false => Err(ProposeError::Refused(
-                "the disk is nearly full: delete secrets or revoke leases, or enlarge the disk".into(),
-            )),
-        }
+        let (what, condition) = match (self.0.log.has_space(), self.0.log.is_deleted()) {
+            (true, _) => return Ok(()),
+            (false, true) => ("a file of the Raft log was deleted", Condition::LogDeleted),
+            (false, false) => ("the disk is nearly full", Condition::DiskFull),
+        };
+        Err(ProposeError::Refused(format!("{what}: {}", condition.verdict().remedy)))
     }
 
     /// Returns the term in which this node leads, if a quorum has acknowledged that within an election timeout, and no
@@ -626,10 +629,8 @@ impl Raft {
     /// Sets whether this node may lead permanently, which means that it is unsealed and can audit. Informs the other
     /// members if this, or the state of the node's disk, has changed since the last call.
     pub fn set_leader_eligibility(&self, unsealed: bool, audits: bool) {
-        let fit = unsealed && audits;
-        if self.0.fit.swap(fit, Ordering::SeqCst) != fit {
-            self.0.openraft.runtime_config().elect(fit);
-        }
+        self.0.fit.store(unsealed && audits, Ordering::SeqCst);
+        self.0.openraft.runtime_config().elect(self.stands_at_once());
         let (faulted, full) = (self.fault().is_some(), !self.0.log.has_space());
         self.0.transport.set_fitness(Fitness { sealed: !unsealed, auditless: !audits, faulted, full });
     }

@@ -297,6 +297,9 @@ impl StateMachine {
         if self.current_checkpoint().is_some() {
             return Ok(None);
         }
+        if self.shared.wants_compaction.swap(false, Ordering::Relaxed) {
+            self.engine.compact(&self.home).await?;
+        }
         self.store.write_files(&self.engine, self.generation, &self.meta, &self.counted).await.map(Some)
     }
 

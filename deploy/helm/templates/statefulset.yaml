@@ -90,6 +90,8 @@ spec:
               value: https://$(VAULT_RAFT_NODE_ID).{{ .Release.Name }}-internal:8201
             # Clients are sent elsewhere before the node stops.
             - { name: HOLDFAST_SHUTDOWN_DELAY, value: "{{ .Values.shutdownDelaySeconds }}s" }
+            # After a passing error of its disk, the node needs a restart.
+            - { name: HOLDFAST_EXIT_AFTER_DISK_ERROR, value: "true" }
             # For commands within the pod: kubectl exec -it vault-0 -- vault status
             - { name: VAULT_ADDR, value: "https://127.0.0.1:8200" }
             - { name: VAULT_CACERT, value: /vault/tls/ca.crt }

@@ -7,6 +7,7 @@ mod data_directory;
 mod divergence;
 mod failover;
 mod forwarding;
+mod guards;
 mod health;
 mod joining;
 mod journal;

@@ -160,3 +160,23 @@ fn a_returning_node_does_not_repeat_the_second_of_two_seals() {
         assert_eq!(poll_until("the node serves", 30, || cluster.read(node, "app")), "kept");
     }
 }
+
+#[test]
+fn a_full_disk_is_named_in_the_health_and_deletions_free_its_space() {
+    in_own_network!();
+    let (cluster, _disks) = start_on_small_disks(1);
+    let (node, large) = (&cluster.nodes[0], "x".repeat(512 << 10));
+    assert!((0..70).all(|number| cluster.put(0, &format!("large-{number}"), &large)));
+    let mut filler = std::fs::File::create(node.data_dir().join("filler")).expect("a file");
+    poll_until("the disk is nearly full", 60, || {
+        let disk = rustix::fs::statvfs(node.data_dir()).expect("a disk");
+        let surplus = (disk.f_bavail * disk.f_frsize).saturating_sub(60 << 20);
+        std::io::copy(&mut std::io::Read::take(std::io::repeat(0), surplus), &mut filler).expect("space");
+        node.get("sys/health", "").ok()["reason"].as_str()?.contains("nearly full").then_some(())
+    });
+    for number in 0..70 {
+        node.http("DELETE", &format!("secret/metadata/large-{number}"), &cluster.root, &Value::Null).ok();
+    }
+    poll_until("writes work again", 60, || cluster.put(0, "later", "written").then_some(()));
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("kept"));
+}

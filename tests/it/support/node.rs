@@ -80,11 +80,15 @@ impl Node {
     pub fn spawn(&mut self, flags: &[&str]) {
         assert!(self.child.is_none(), "{} runs already", self.name);
         let output = File::options().create(true).append(true).open(self.folder.join("output")).expect("a file");
-        // Uses umask 0, so that files are private only if the server itself sets their permissions.
+        // Uses umask 0, so that files are private only if the server itself sets their permissions. Without SIGXFSZ,
+        // a limit on the size of files acts like a failing disk.
         let mut command = Command::new("sh");
         let limit = self.data_limit.map(|kib| format!("ulimit -d {kib} && ")).unwrap_or_default();
         let limit = limit + &self.file_limit.map(|files| format!("ulimit -n {files} && ")).unwrap_or_default();
-        command.arg("-c").arg(format!("umask 000; {limit}exec \"$0\" \"$@\"")).arg(super::tested_program());
+        command
+            .arg("-c")
+            .arg(format!("umask 000; trap '' XFSZ; {limit}exec \"$0\" \"$@\""))
+            .arg(super::tested_program());
         command
             .env_clear()
             .envs(super::NO_METADATA)

@@ -245,6 +245,7 @@ figures! {
     PerformancePrimary       Gauge     "vault.core.replication.performance.primary" "Always 0: there is no performance replication." ["cluster"];
     PerformanceSecondary     Gauge     "vault.core.replication.performance.secondary" "Always 0: there is no performance replication." ["cluster"];
     Ready                    Gauge     "vault.core.ready" "1 while this node passes sys/health/ready.";
+    Condition                Gauge     "vault.core.condition" "1 while this node has a condition that keeps it from leading." ["condition"];
 }
 
 impl From<Metric> for MetricId {

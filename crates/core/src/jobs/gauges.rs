@@ -3,6 +3,7 @@
 use crate::Core;
 use holdfast_base::telemetry::{Metric, MetricId};
 use holdfast_node::health::not_ready_reason;
+use holdfast_raft::conditions::{self, Condition};
 use holdfast_raft::divergence;
 
 pub fn update_gauges(core: &Core) {
@@ -34,6 +35,12 @@ pub fn update_gauges(core: &Core) {
         metrics.by_id(never).set(0.0);
     }
     metrics.by_id(MetricId::Ready).set_flag(not_ready_reason(&core.node.health()).is_none());
+    let own = conditions::of_this_node(&core.raft);
+    for condition in Condition::ALL {
+        metrics
+            .by_id(MetricId::Condition)
+            .set_with_labels(&[condition.verdict().name], f64::from(own.contains(*condition)));
+    }
     metrics.set_flag(Metric::Initialized, core.node.is_initialized_now());
     metrics.set_flag(Metric::RaftIsLeader, core.raft.leader_term().is_some());
     metrics.set_flag(Metric::RaftFaulted, core.raft.fault().is_some());

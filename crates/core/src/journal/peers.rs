@@ -14,6 +14,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_node::lease::expiry_clock::restart_clock;
+use holdfast_raft::conditions::{self, Condition};
 use holdfast_raft::transport::MessageType;
 use holdfast_raft::types::Incarnation;
 
@@ -25,7 +26,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 
-/// Number of probes with a wrong clock after which the active node hands over. All clocks may be corrected at once.
+/// Number of probes with a wrong clock after which the node has that condition. All clocks may be corrected at once.
 const WRONG_ROUNDS: u32 = 3;
 
 /// Time for sending a whole journal, after the member has read it.
@@ -86,12 +87,7 @@ pub(super) async fn probe_members(core: Core) {
         if wrong_rounds >= WRONG_ROUNDS && throttle.allows(&core.runtime.clock, "") {
             tracing::error!(seconds, "most members have another time: correct this node's clock; it avoids leading");
         }
-        // It would accept expired tokens, or refuse valid ones. It still stands for election, since it may be the only
-        // unsealed node.
-        if wrong_rounds >= WRONG_ROUNDS && wrong_rounds % WRONG_ROUNDS == 0 && core.node.is_active() {
-            let raft = core.raft.clone();
-            tokio::spawn(async move { drop(raft.step_down().await) });
-        }
+        conditions::report(&core.raft, Condition::WrongClock, wrong_rounds >= WRONG_ROUNDS);
         start_probes(&core);
     }
 }

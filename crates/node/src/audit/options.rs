@@ -138,7 +138,11 @@ impl DeviceLimits {
             return Err(format!("file_path {shown}: expected an absolute path without \"..\""));
         }
         if let Some(closed) = self.closed.iter().find(|closed| path.starts_with(closed)) {
-            return Err(format!("file_path {shown}: {} contains the server's own files", closed.display()));
+            return Err(format!(
+                "file_path {shown}: {} contains the server's own files: choose a path outside of it, or declare the device \
+                 in an `audit` stanza of the configuration",
+                closed.display()
+            ));
         }
         match self.allowed.is_empty() || self.allowed.iter().any(|allowed| path.starts_with(allowed)) {
             true => Ok(()),

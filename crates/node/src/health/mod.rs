@@ -5,13 +5,14 @@
 //! |---|---|
 //! | this one | the data for `sys/health` |
 //! | `probe` | takes the path of a client's request, and keeps the proof |
-//! | `reachability` | on the active node: finds links that work in one direction only, and hands over if it is unreachable |
+//! | `reachability` | on the active node: finds links that work in one direction only |
 
 pub(crate) mod probe;
 pub(crate) mod reachability;
 
 use crate::Node;
 use crate::node_info::HealthStatus;
+use holdfast_raft::conditions::{self, Condition};
 use holdfast_raft::transport::PeerStatus;
 use probe::ProbeError;
 
@@ -39,7 +40,11 @@ impl Node {
     /// Returns the data for `sys/health`.
     pub fn health(&self) -> HealthStatus {
         let secrets = self.cached_secrets();
-        let fault = self.raft.fault();
+        let fault =
+            self.raft.fault().map(|fault| match conditions::of_this_node(&self.raft).contains(Condition::DiskError) {
+                true => format!("{fault}: {}", Condition::DiskError.verdict().remedy),
+                false => fault,
+            });
         let (active, site) = (self.is_active(), self.raft.state().site());
         let proof = secrets.as_ref().map(|_| probe::require_proof(self));
         let is_proven = proof == Some(Ok(()));

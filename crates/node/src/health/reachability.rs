@@ -10,11 +10,15 @@ use super::{PROBE_VERSION, probe};
 use crate::Node;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
+use holdfast_raft::conditions::{self, Condition};
 use holdfast_raft::transport::{PeerStatus, has_outgoing_connection};
 use holdfast_raft::types::Incarnation;
 
 /// Least time between two hand-overs of one node. If all nodes have the fault, more elections would only add outages.
 const HANDOVER_PAUSE: Duration = Duration::from_secs(600);
+
+/// Number of election timeouts that a hand-over may take.
+const HANDOVER_TIMEOUTS: u32 = 5;
 
 /// A fault of the link to a connected member. Contains the address that cannot be reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +67,7 @@ pub(super) fn record_probe(node: &Node, member: Incarnation) {
     }
 }
 
-/// Watches the links whenever this node is active, and hands leadership over if no voter reaches it. Runs until the node
+/// Watches the links whenever this node is active, and reports it if no voter reaches it. Runs until the node
 /// stops.
 pub(crate) async fn watch_members(node: &Node) {
     if node.raft.supported_version() < PROBE_VERSION {
@@ -87,29 +91,22 @@ pub(crate) async fn watch_members(node: &Node) {
             handed_over_at = Some(now);
             let address = node.raft.transport().advertised_address();
             tracing::warn!(address, "no voter reaches the cluster port of this node: handing leadership over");
-            // The successor cannot report its election through the blocked port, so an error does not mean much.
-            let handed_over = tokio::select! {
-                biased;
-                result = node.raft.step_down() => result,
-                never = discard_proof_when_deposed(node) => match never {},
-            };
-            if let Err(error) = handed_over {
-                tracing::warn!(
-                    error,
-                    "the hand-over was not confirmed: the next one is in ten minutes at the earliest"
-                );
+            conditions::report(&node.raft, Condition::Unreachable, true);
+            let patience = node.raft.timing().max_leaderless_time() * HANDOVER_TIMEOUTS;
+            if tokio::time::timeout(patience, discard_proof_when_deposed(node)).await.is_err() {
+                tracing::warn!("no node took over: the next hand-over is in ten minutes at the earliest");
             }
+            conditions::report(&node.raft, Condition::Unreachable, false);
         }
     }
 }
 
 /// A proof outlasts an election, but this node may never hear of its successor. So it needs a new proof at once.
-async fn discard_proof_when_deposed(node: &Node) -> std::convert::Infallible {
+async fn discard_proof_when_deposed(node: &Node) {
     while node.is_active() {
         tokio::time::sleep(probe::RETRY_PAUSE).await;
     }
     probe::discard_proof(node);
-    std::future::pending().await
 }
 
 /// Returns how long one direction may be silent. After a partition, a node needs time to notice its failed attempt to

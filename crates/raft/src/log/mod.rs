@@ -41,6 +41,7 @@ pub use self::latency::{Latency, LatencyStats};
 use self::memory::{LogMemory, QueueItem};
 use self::recover::RecoveredLog;
 use self::writer::{TailSegment, Writer};
+use crate::conditions::REJOIN;
 use crate::types::{LogId, Vote};
 use holdfast_base::limits;
 use holdfast_base::runtime::{Clock, Disk, Runtime, Trace};
@@ -84,13 +85,13 @@ pub enum OpenError {
     #[error("{}: {error}", path.display())]
     Io { path: PathBuf, error: io::Error },
     /// Other files prove that the log has lost durable data. This node must not vote with it.
-    #[error("{}: the log is damaged: {what}; move the data directory aside and join again", dir.display())]
+    #[error("{}: the log is damaged: {what}; {REJOIN}", dir.display())]
     Lost { dir: PathBuf, what: String },
     /// Durable data has changed. This node must not vote with this log.
-    #[error("{}: the log is damaged at byte {offset}: {what}; move the data directory aside and join again", path.display())]
+    #[error("{}: the log is damaged at byte {offset}: {what}; {REJOIN}", path.display())]
     Corrupt { path: PathBuf, offset: u64, what: String },
     /// Entries that were not purged are missing, because a file was removed.
-    #[error("{}: the log is damaged: entries {from} to {to} are missing; move the data directory aside and join again", dir.display())]
+    #[error("{}: the log is damaged: entries {from} to {to} are missing; {REJOIN}", dir.display())]
     Missing { dir: PathBuf, from: u64, to: u64 },
 }
 
@@ -113,6 +114,7 @@ struct LogInner {
     memory: Mutex<LogMemory>,
     /// This signal wakes the writer when something is queued, or when the log closes.
     work: Notify,
+    has_lost_entries: AtomicBool,
     space: AtomicBool,
     is_deleted: AtomicBool,
     /// Whether half of the reserve is free.
@@ -188,6 +190,7 @@ impl Log {
             before_vote: OnceLock::new(),
             memory: Mutex::new(memory),
             work: Notify::new(),
+            has_lost_entries: AtomicBool::new(false),
             space: AtomicBool::new(true),
             is_deleted: AtomicBool::new(false),
             reserve: AtomicBool::new(true),
@@ -303,8 +306,16 @@ impl Log {
     /// Marks the log as faulted although its disk works, because the log lacks entries that it had acknowledged.
     pub fn mark_entries_lost(&self, reason: &str) {
         if self.fault().is_none() {
+            self.shared.has_lost_entries.store(true, Ordering::Relaxed);
             self.shared.set_fault(reason, Vec::new());
+        } else if self.has_lost_entries() {
+            // The advice changes with the quorum.
+            self.shared.faulted.send_replace(Some(reason.to_string()));
         }
+    }
+
+    pub(crate) fn has_lost_entries(&self) -> bool {
+        self.shared.has_lost_entries.load(Ordering::Relaxed)
     }
 
     /// Returns whether more than the reserve was free at the last check. Callers ask this before a proposal, so that

@@ -6,7 +6,6 @@ use std::ops::{Bound, RangeBounds};
 use super::LogInner;
 use super::frame::{self, Frame};
 use super::memory::{LogMemory, Segment};
-use super::segment;
 use crate::types::Entry;
 
 /// Entries that are close together in one file, and are read at once.

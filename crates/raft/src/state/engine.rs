@@ -323,6 +323,14 @@ impl Engine {
         }
     }
 
+    /// Drops deleted records from the files, if the others fit into half of the free space: the last checkpoint keeps the old
+    /// files meanwhile. The caller must flush first, and must not commit anything until this returns.
+    pub(crate) async fn compact(&self, home: &StateDirs) -> io::Result<()> {
+        let Store::Rocks(rocks) = &self.store else { return Ok(()) };
+        let (rocks, room) = (Arc::clone(rocks), home.free_space().await / 2);
+        home.offload.run(Pool::State, move || rocks.compact(room)).await
+    }
+
     /// Writes a durable copy of the current state to `directory`, which must not exist, while its parent must. The
     /// caller must flush first, and must not commit anything until this returns.
     pub(crate) async fn checkpoint(&self, home: &StateDirs, directory: &Path) -> io::Result<()> {

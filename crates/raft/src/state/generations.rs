@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::engine::{Engine, EngineKind};
+use crate::conditions::REJOIN;
 use holdfast_base::limits::Limits;
 use holdfast_base::runtime::{Disk, Offload, Runtime, real};
 
@@ -15,7 +16,7 @@ use holdfast_base::runtime::{Disk, Offload, Runtime, real};
 pub enum OpenError {
     #[error("state in {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("{}: damaged: {reason}; move this node's data directory aside and let it rejoin", path.display())]
+    #[error("{}: damaged: {reason}; {REJOIN}", path.display())]
     Current { path: PathBuf, reason: &'static str },
     #[error("{}: written by the storage engine {found}, but this node is configured for {wanted}", path.display())]
     Engine {
@@ -25,7 +26,7 @@ pub enum OpenError {
         wanted: &'static str,
     },
     /// The generation named in `CURRENT` cannot be opened.
-    #[error("state in {} is damaged: {source}; move this node's data directory aside and let it rejoin", path.display())]
+    #[error("state in {} is damaged: {source}; {REJOIN}", path.display())]
     Generation {
         path: PathBuf,
         /// The engine's error, which contains the file if it is known.

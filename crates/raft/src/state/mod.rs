@@ -267,6 +267,14 @@ impl State {
         self.shared.bytes_since_checkpoint()
     }
 
+    pub(crate) fn has_disk_error(&self) -> bool {
+        self.shared.has_disk_error.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn request_compaction(&self) {
+        self.shared.wants_compaction.store(true, Ordering::Relaxed);
+    }
+
     pub(crate) fn checkpoints_without_space(&self) -> u64 {
         self.shared.checkpoints_without_space.load(Ordering::Relaxed)
     }

@@ -218,6 +218,19 @@ impl RocksEngine {
         self.db.flush_cfs_opt(&families, &flush).map_err(|error| io_error(&self.directory, error))
     }
 
+    /// Rewrites all files, unless the records take more than `room` bytes.
+    pub(super) fn compact(&self, room: u64) -> io::Result<()> {
+        let mut bytes = 0;
+        self.visit(&[], &[u8::MAX], &mut |key, _, value| {
+            bytes += (key.len() + value.len() + BATCH_ALLOWANCE) as u64;
+            if bytes > room { std::ops::ControlFlow::Break(()) } else { std::ops::ControlFlow::Continue(()) }
+        })?;
+        if bytes <= room {
+            self.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+        }
+        Ok(())
+    }
+
     /// Hard-links the flushed state to `target`, which must not exist.
     pub(super) fn checkpoint(&self, target: &Path) -> io::Result<()> {
         let error = |error| io_error(target, error);

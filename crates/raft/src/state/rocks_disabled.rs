@@ -56,6 +56,10 @@ impl RocksEngine {
         match self.0 {}
     }
 
+    pub(super) fn compact(&self, _room: u64) -> io::Result<()> {
+        match self.0 {}
+    }
+
     pub(super) fn flush(&self, _wait: bool) -> io::Result<()> {
         match self.0 {}
     }

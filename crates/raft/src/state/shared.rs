@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock};
 
 use bytes::Bytes;
@@ -52,6 +52,10 @@ pub(crate) struct StateInner {
     listeners: RwLock<Vec<ChangeListener>>,
     waiters: Mutex<Waiters>,
     fault: OnceLock<String>,
+    /// Whether the fault began with an error of the disk, and not with damaged data.
+    pub(crate) has_disk_error: AtomicBool,
+    /// Whether the next checkpoint should drop deleted records from the files.
+    pub(crate) wants_compaction: AtomicBool,
     /// In a scratch state: its files are removed when this is dropped.
     pub(crate) scratch_guard: Option<oneshot::Sender<()>>,
 }
@@ -106,6 +110,8 @@ impl StateInner {
             listeners: RwLock::default(),
             waiters: Mutex::default(),
             fault: OnceLock::new(),
+            has_disk_error: AtomicBool::new(false),
+            wants_compaction: AtomicBool::new(false),
             scratch_guard: None,
         }
     }
@@ -239,7 +245,15 @@ impl StateInner {
 
     /// Marks the state as faulted by `error`, and returns the error. Only the first fault is kept.
     pub(crate) fn set_fault(&self, error: io::Error) -> io::Error {
-        if self.fault.set(error.to_string()).is_ok() && self.scratch_guard.is_none() {
+        let is_first = self.fault.set(error.to_string()).is_ok();
+        // RocksDB reports an error of the system only in its text.
+        if is_first
+            && error.kind() != io::ErrorKind::InvalidData
+            && ["IO error", "(os error"].iter().any(|words| error.to_string().contains(words))
+        {
+            self.has_disk_error.store(true, Ordering::Relaxed);
+        }
+        if is_first && self.scratch_guard.is_none() {
             tracing::error!(%error, "the replicated state is faulted: this node stays out of the cluster until it is restarted");
         }
         self.waiters.lock().waiting.clear();

@@ -219,7 +219,9 @@ impl Transport {
         }
         let has_log = self.peer_table().last_log.is_some();
         let is_restoring = self.peer_table().is_restoring;
+        let has_quorum = self.peer_table().has_quorum;
         let rules = AdmissionContext {
+            has_quorum,
             identity: &self.0.identity,
             book: &self.0.book,
             has_log,

@@ -153,6 +153,8 @@ pub(super) struct AdmissionContext<'a> {
     pub(super) book: &'a AddressBook,
     /// Whether this node's log had entries at its start.
     pub(super) has_log: bool,
+    /// Whether this node leads or follows a quorum.
+    pub(super) has_quorum: bool,
     /// Whether this node runs `-restore`, and so answers other such nodes without a cluster.
     pub(super) is_restoring: bool,
     /// Returns the log index of an incarnation's committed removal.
@@ -255,11 +257,19 @@ fn admit_member(
         return Err(removed.into());
     }
     rules.book.check_start(introduction.incarnation, introduction.start, introduction.last_log).map_err(|unsound| {
+        // Only a quorum has all acknowledged writes, and can take a node in.
+        let reason = match (rules.has_quorum, rules.identity.label()) {
+            (true, _) => format!("{unsound}; the cluster does not need this directory: move it aside and rejoin"),
+            (false, own) => format!(
+                "{unsound}; keep this directory, since {own} has no quorum. Start the missing members. If too few are sound, \
+                 stop all nodes and run `operator raft recover` on {own}, unless another node refuses {own} too"
+            ),
+        };
         match unsound {
             DataDirError::Outdated => {
-                Refusal { reply: HelloReply::Refused(unsound.to_string()), code: RefusalCode::OutdatedDirectory }
+                Refusal { reply: HelloReply::Refused(reason), code: RefusalCode::OutdatedDirectory }
             }
-            DataDirError::LogLost { .. } => HelloReply::LogLost(unsound.to_string()).into(),
+            DataDirError::LogLost { .. } => HelloReply::LogLost(reason).into(),
         }
     })?;
     store_addresses(introduction, rules.book, cluster);

@@ -64,6 +64,7 @@ impl Fixture {
             identity: &self.ours,
             book: &self.book,
             has_log: false,
+            has_quorum: true,
             is_restoring: false,
             removed: &|incarnation| self.removed.get(&incarnation).copied(),
             old_grant: &|_| None,

@@ -10,6 +10,7 @@ use super::mux::Mux;
 use super::serve::Handler;
 use super::{PeerInfo, Transport};
 use crate::address_book::StartInfo;
+use crate::conditions::Conditions;
 use crate::grant::{Grant, PublicKey};
 use crate::types::{Incarnation, LogId, Member};
 use holdfast_base::runtime::{Clock, UnixTime};
@@ -83,7 +84,11 @@ pub(super) struct PeerTable {
     /// Whether files of a snapshot of this node have changed since it was taken.
     pub(super) has_damaged_snapshot: bool,
     pub(super) searches: super::duplicates::Searches,
+    /// Whether this node leads or follows a quorum.
+    pub(super) has_quorum: bool,
     fitness: FitnessReport,
+    /// The further conditions. They follow the report in its message, where older releases ignore them.
+    conditions: Conditions,
     advertise: String,
     sequence: u64,
 }
@@ -92,6 +97,7 @@ pub(super) struct PeerTable {
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerState {
     pub(super) fitness: Option<FitnessReport>,
+    conditions: Conditions,
     pub(super) heard: Option<Duration>,
     pub(super) knows: Option<u32>,
     /// The address in its own last hello. The address book also takes the cards that other nodes pass on.
@@ -117,6 +123,8 @@ impl PeerTable {
             cluster_version: crate::version::FIRST,
             sent_snapshots: BTreeMap::new(),
             has_damaged_snapshot: false,
+            has_quorum: false,
+            conditions: Conditions::default(),
             searches: BTreeMap::new(),
             // A node counts as sealed until it reports something else.
             fitness: FitnessReport { fitness: Fitness { sealed: true, ..Fitness::default() }, ..Default::default() },
@@ -141,12 +149,12 @@ impl PeerTable {
         }
     }
 
-    /// Stores a report if it is newer than the stored one.
-    fn store_fitness_report(&mut self, peer: Incarnation, report: FitnessReport) {
+    /// Stores a report if it is newer than the stored one. A hello lacks the conditions, which arrive in a message.
+    fn store_fitness_report(&mut self, peer: Incarnation, report: FitnessReport, conditions: Option<Conditions>) {
         let facts = self.peers.entry(peer).or_default();
         let order = |report: FitnessReport| (report.counter, report.sequence);
-        if facts.fitness.is_none_or(|old| order(report) > order(old)) {
-            facts.fitness = Some(report);
+        if facts.fitness.is_none_or(|old| order(report) > order(old) || report == old && conditions.is_some()) {
+            (facts.fitness, facts.conditions) = (Some(report), conditions.unwrap_or_default());
         }
     }
 }
@@ -245,14 +253,33 @@ impl Transport {
 
     /// Sets this node's fitness and sends it to all peers over open connections.
     pub fn set_fitness(&self, fitness: Fitness) {
+        self.update_report(|facts| {
+            std::mem::replace(&mut facts.fitness.fitness, fitness) != fitness || facts.fitness.sequence == 0
+        });
+    }
+
+    pub(crate) fn set_conditions(&self, conditions: Conditions) {
+        self.update_report(|facts| std::mem::replace(&mut facts.conditions, conditions) != conditions);
+    }
+
+    pub(crate) fn conditions_of(&self, peer: Incarnation) -> Conditions {
+        let all = |peer: &PeerState| Some(peer.conditions.with_fitness(peer.fitness?.fitness));
+        self.peer_table().peers.get(&peer).and_then(all).unwrap_or_default()
+    }
+
+    pub(crate) fn set_has_quorum(&self, has_quorum: bool) {
+        self.peer_table().has_quorum = has_quorum;
+    }
+
+    /// Sends this node's report to all peers if `change` returns true.
+    fn update_report(&self, change: impl FnOnce(&mut PeerTable) -> bool) {
         let report = {
             let mut facts = self.peer_table();
-            if facts.fitness.fitness == fitness && facts.fitness.sequence > 0 {
+            if !change(&mut facts) {
                 return;
             }
-            facts.fitness.fitness = fitness;
             facts.fitness.sequence += 1;
-            self.own_fitness_report(&facts)
+            (self.own_fitness_report(&facts), facts.conditions.0)
         };
         let body = bytes::Bytes::from(encode(&report));
         let mut open: Vec<Mux> = self.links().values().filter_map(|link| link.mux()).collect();
@@ -287,12 +314,12 @@ impl Transport {
         let peer = mux.peer().incarnation;
         let own = {
             let mut facts = self.peer_table();
-            facts.store_fitness_report(peer, theirs.fitness);
+            facts.store_fitness_report(peer, theirs.fitness, None);
             let state = facts.peers.entry(peer).or_default();
             (state.knows, state.address) = (Some(knows), theirs.card.as_ref().map(|card| card.record.address.clone()));
-            self.own_fitness_report(&facts)
+            (self.own_fitness_report(&facts), facts.conditions.0)
         };
-        if own != sent_fitness {
+        if own != (sent_fitness, 0) {
             mux.notify(MessageType::Fitness, encode(&own).into());
         }
     }
@@ -318,7 +345,8 @@ impl Transport {
 
     fn receive_fitness(&self, peer: &PeerInfo, body: &[u8]) {
         let Ok(report) = super::admission::decode::<FitnessReport>(body) else { return };
-        self.peer_table().store_fitness_report(peer.incarnation, report);
+        let conditions = super::admission::decode::<(FitnessReport, u32)>(body).ok().map(|(_, bits)| Conditions(bits));
+        self.peer_table().store_fitness_report(peer.incarnation, report, conditions);
     }
 }
 

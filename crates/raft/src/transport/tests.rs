@@ -351,7 +351,7 @@ async fn copied_and_rolled_back_directories_are_refused() {
     let copied = TestNode::start_at(&net, &copy, "n1", "copied").await;
     copied.transport.set_members(members.clone());
     let error = copied.transport.discover_peer("n0").await.unwrap_err();
-    assert!(error.to_string().contains("move it aside and rejoin"), "{error}");
+    assert!(error.to_string().contains("older than what the cluster has seen; keep this directory"), "{error}");
     assert_eq!(copied.transport.refusals().len(), 1);
     // n0 does not accept the copy either when n0 connects to it.
     let error = nodes[0].transport.discover_peer("copied").await.unwrap_err();
@@ -364,7 +364,7 @@ async fn copied_and_rolled_back_directories_are_refused() {
     nodes[0].transport.shutdown().await;
     let witness = TestNode::start_at(&net, &nodes[0].directory, "n0", "n0").await;
     let error = copied.transport.discover_peer("n0").await.unwrap_err();
-    assert!(error.to_string().contains("move it aside and rejoin"), "{error}");
+    assert!(error.to_string().contains("older than what the cluster has seen; keep this directory"), "{error}");
     drop(witness);
 }
 

@@ -190,3 +190,20 @@ fn an_interrupted_first_start_is_repeated() {
         world.open().await.expect_err("damaged");
     });
 }
+
+#[test]
+fn a_start_finishes_an_interrupted_renaming() {
+    run(async {
+        let world = TestDisk::new(11);
+        build_log(&world).await;
+        let (image, segments) = (world.memory.image(), files(&world));
+        let last = world.open().await.unwrap().last();
+        for (path, _) in segments {
+            world.kill();
+            world.memory.restore(&image);
+            world.memory.disk().rename(&path, &path.with_extension("wal")).await.unwrap();
+            assert_eq!(world.open().await.unwrap().last(), last);
+            assert_eq!(files(&world), []);
+        }
+    });
+}

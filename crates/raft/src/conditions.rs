@@ -1,0 +1,222 @@
+//! The conditions that keep a node from serving well, and one table of their consequences. Detectors only report
+//! conditions, and `leadership.rs` acts on them.
+
+use std::sync::atomic::Ordering;
+
+use crate::Raft;
+use crate::transport::Fitness;
+use crate::types::Incarnation;
+
+/// The numbers are used on the wire: never reuse one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Condition {
+    DiskError = 0,
+    Faulted = 1,
+    Sealed = 2,
+    LogDeleted = 3,
+    DiskFull = 4,
+    NoAudit = 5,
+    DiskStuck = 6,
+    Unreachable = 7,
+    WrongClock = 8,
+    DamagedSnapshot = 9,
+}
+
+/// How well a node can lead, from the best on. A leader hands over only to a better rank, so leadership never goes back and forth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Rank {
+    Sound,
+    /// It would serve all requests, but not as well as a sound node.
+    Impaired,
+    /// It would fail some or all requests.
+    LastResort,
+    Never,
+}
+
+/// The row of a condition.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Verdict {
+    pub name: &'static str,
+    /// A sentence about the node.
+    pub summary: &'static str,
+    pub rank: Rank,
+    pub remedy: &'static str,
+}
+
+/// The only advice that gives up a node's data without a leader's word. The node may not even run, so the operator must ask.
+pub(crate) const REJOIN: &str = "if the other members have a leader, move this data directory aside and join again; otherwise \
+    keep it, and run `operator raft recover` on a sound member";
+
+impl Condition {
+    /// All conditions. A cause comes before its effects.
+    pub const ALL: &[Condition] = &[
+        Condition::DiskError,
+        Condition::Faulted,
+        Condition::Sealed,
+        Condition::LogDeleted,
+        Condition::DiskFull,
+        Condition::NoAudit,
+        Condition::DiskStuck,
+        Condition::Unreachable,
+        Condition::WrongClock,
+        Condition::DamagedSnapshot,
+    ];
+
+    pub fn verdict(self) -> Verdict {
+        use Rank::{Impaired, LastResort, Never};
+        let (name, rank, summary, remedy) = match self {
+            Condition::DiskError => {
+                ("disk_error", Never, "its storage has failed", "restart this node when its disk works")
+            }
+            Condition::Faulted => (
+                "faulted",
+                Never,
+                "its storage has failed, or its data has diverged",
+                "follow the `reason` in its `sys/health`",
+            ),
+            Condition::Sealed => ("sealed", LastResort, "it is sealed", "unseal it"),
+            Condition::LogDeleted => (
+                "log_deleted",
+                LastResort,
+                "a file of its Raft log was deleted",
+                "save a snapshot before this node stops",
+            ),
+            Condition::DiskFull => {
+                ("disk_full", LastResort, "its disk is full", "enlarge the disk, or delete secrets or revoke leases")
+            }
+            Condition::NoAudit => {
+                ("no_audit", LastResort, "none of its audit devices accepts entries", "repair one of the devices")
+            }
+            Condition::DiskStuck => {
+                ("disk_stuck", LastResort, "it does not store new entries", "repair its disk, or stop the node")
+            }
+            Condition::Unreachable => {
+                ("unreachable", LastResort, "no voter reaches its cluster port", "open that port in the firewalls")
+            }
+            Condition::WrongClock => ("wrong_clock", Impaired, "most members have another time", "correct its clock"),
+            Condition::DamagedSnapshot => {
+                ("damaged_snapshot", Impaired, "a file of its Raft snapshot is damaged", REJOIN)
+            }
+        };
+        Verdict { name, summary, rank, remedy }
+    }
+
+    fn bit(self) -> u32 {
+        1 << self as u32
+    }
+}
+
+/// A set of conditions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Conditions(pub(crate) u32);
+
+impl Conditions {
+    pub fn contains(self, condition: Condition) -> bool {
+        self.0 & condition.bit() != 0
+    }
+
+    pub fn iter(self) -> impl Iterator<Item = Condition> {
+        Condition::ALL.iter().copied().filter(move |condition| self.contains(*condition))
+    }
+
+    pub(crate) fn rank(self) -> Rank {
+        self.iter().map(|condition| condition.verdict().rank).max().unwrap_or(Rank::Sound)
+    }
+
+    /// Adds the conditions that all releases send.
+    pub(crate) fn with_fitness(self, Fitness { sealed, auditless, faulted, full }: Fitness) -> Conditions {
+        self.with(Condition::Sealed, sealed)
+            .with(Condition::NoAudit, auditless)
+            .with(Condition::Faulted, faulted)
+            .with(Condition::DiskFull, full)
+    }
+
+    fn with(self, condition: Condition, holds: bool) -> Conditions {
+        Conditions(if holds { self.0 | condition.bit() } else { self.0 })
+    }
+}
+
+/// Sets whether this node has a condition that Raft does not detect itself.
+pub fn report(raft: &Raft, condition: Condition, holds: bool) {
+    let reported = &raft.inner().reported_conditions;
+    match holds {
+        true => reported.fetch_or(condition.bit(), Ordering::Relaxed),
+        false => reported.fetch_and(!condition.bit(), Ordering::Relaxed),
+    };
+}
+
+/// Returns whether [`report`] has set a condition. It is cheap enough for each request.
+pub fn is_reported(raft: &Raft, condition: Condition) -> bool {
+    Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed)).contains(condition)
+}
+
+pub fn of_this_node(raft: &Raft) -> Conditions {
+    let (faulted, full) = (raft.fault().is_some(), !raft.inner().log.has_space());
+    beyond_fitness(raft).with_fitness(Fitness { faulted, full, ..raft.transport().fitness() })
+}
+
+/// Returns the last known conditions of any member.
+pub fn of_member(raft: &Raft, member: Incarnation) -> Conditions {
+    if member == raft.identity().incarnation() { of_this_node(raft) } else { raft.transport().conditions_of(member) }
+}
+
+/// Returns this node's conditions for which [`Fitness`] has no field.
+pub(crate) fn beyond_fitness(raft: &Raft) -> Conditions {
+    let log = &raft.inner().log;
+    // A state that waits for a faulted log only repeats the log's error.
+    let has_disk_error = if log.fault().is_some() { !log.has_lost_entries() } else { raft.state().has_disk_error() };
+    Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed))
+        .with(Condition::DiskError, has_disk_error && crate::divergence::reason(raft).is_none())
+        .with(Condition::LogDeleted, log.is_deleted())
+        .with(Condition::DamagedSnapshot, raft.transport().has_damaged_snapshot())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::testing::{cluster, wait_until};
+
+    #[test]
+    fn the_manual_has_the_table() {
+        let row = |condition: &Condition| {
+            let Verdict { name, summary, rank, remedy } = condition.verdict();
+            format!("| `{name}` | {summary} | {} | {remedy} |\n", rank as u8)
+        };
+        let table: String = Condition::ALL.iter().map(row).collect();
+        assert!(
+            include_str!("../../../docs/operations/health-checks.md").contains(&table),
+            "the page needs these rows:\n{table}"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn leadership_moves_once_to_the_best_voter_for_each_pair_of_conditions() {
+        // The leadership loop sets `DiskStuck` itself.
+        let all = || Condition::ALL.iter().copied().filter(|condition| *condition != Condition::DiskStuck);
+        let nodes = cluster::<3>().await;
+        nodes.iter().for_each(|node| node.raft.set_leader_eligibility(true, true));
+        for (own, theirs, has_sound_voter) in
+            all().flat_map(|own| all().flat_map(move |theirs| [true, false].map(|has| (own, theirs, has))))
+        {
+            let leader = nodes.iter().position(|node| node.raft.is_leader()).unwrap();
+            let [first, second, third] = [0, 1, 2].map(|step| &nodes[(leader + step) % 3].raft);
+            let term = first.leader_term().unwrap();
+            report(second, theirs, true);
+            report(third, theirs, !has_sound_voter);
+            let is_known = |raft: &Raft| of_member(first, raft.identity().incarnation()) == of_this_node(raft);
+            wait_until("the leader knows the conditions", || is_known(second) && is_known(third)).await;
+            report(first, own, true);
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            let moves = has_sound_voter || theirs.verdict().rank < own.verdict().rank;
+            let terms = [first, second, third].map(Raft::leader_term);
+            assert_eq!(terms.iter().flatten().max(), Some(&(term + u64::from(moves))), "{own:?} {theirs:?} {terms:?}");
+            assert!(third.is_leader() || !has_sound_voter, "{own:?} {theirs:?} {terms:?}");
+            nodes.iter().for_each(|node| node.raft.inner().reported_conditions.store(0, Ordering::Relaxed));
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! No guard stops a sound cluster, and the advice of a stopped one keeps its data.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::quorum_recovery::recover;
+use crate::support::node::list_tree;
+use crate::support::{Cluster, Node, poll_until};
+
+fn copy_disk(node: &Node, to: &Path) {
+    node.pause();
+    assert!(Command::new("cp").arg("-a").arg(node.data_dir()).arg(to).status().expect("cp runs").success());
+    node.signal(rustix::process::Signal::CONT);
+}
+
+fn start_and_unseal(cluster: &mut Cluster, nodes: &[usize]) {
+    nodes.iter().for_each(|node| cluster.nodes[*node].start());
+    nodes.iter().for_each(|node| drop(cluster.enter_shares(&cluster.nodes[*node])));
+    nodes.iter().for_each(|node| cluster.wait_unsealed(&cluster.nodes[*node]));
+}
+
+fn write(cluster: &Cluster, node: usize, value: &str) {
+    poll_until("the node takes a write", 60, || cluster.put(node, "app", value).then_some(()));
+}
+
+fn assert_served(cluster: &Cluster, nodes: &[usize], value: &str) {
+    for node in nodes {
+        assert_eq!(poll_until("the node serves", 60, || cluster.read(*node, "app")), value);
+    }
+}
+
+fn wait_for_reason(node: &Node, part: &str) -> String {
+    let reason = || node.get("sys/health", "").json()["reason"].as_str().map(String::from);
+    poll_until(&format!("{} reports {part:?}", node.name), 30, || reason().filter(|reason| reason.contains(part)))
+}
+
+/// Saves a snapshot, and returns the flag that restores it.
+fn save_latest(cluster: &Cluster) -> String {
+    let file = cluster.folder.path().join("latest.snap").display().to_string();
+    let (code, said) = cluster.run_own_cli(cluster.active_index(), &format!("operator raft snapshot save {file}"));
+    assert_eq!(code, Some(0), "{said}");
+    format!("-restore={file}")
+}
+
+fn spawn_empty(node: &mut Node, flag: &str) {
+    std::fs::create_dir_all(node.data_dir()).and_then(|()| std::fs::remove_dir_all(node.data_dir())).expect("a folder");
+    node.spawn(&[&format!("-config={}", node.config_path().display()), flag]);
+}
+
+#[test]
+fn copies_of_running_nodes_leave_no_trace() {
+    let mut cluster = Cluster::start_ready(3);
+    for copied in [vec![cluster.standby_index()], vec![0, 1, 2]] {
+        let mut copies = Cluster::prepare(3, &Default::default());
+        copied.iter().for_each(|node| copy_disk(&cluster.nodes[*node], &copies.nodes[*node].data_dir()));
+        write(&cluster, 0, "after the copy");
+        copied.iter().for_each(|node| copies.nodes[*node].start());
+        copied
+            .iter()
+            .for_each(|node| drop(copies.nodes[*node].wait_for_log(&["which was running: stop this process"])));
+        drop(copies);
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        start_and_unseal(&mut cluster, &[0, 1, 2]);
+        assert_served(&cluster, &[0, 1, 2], "after the copy");
+    }
+}
+
+#[test]
+fn an_abandoned_recovery_yields_to_the_serving_majority() {
+    let mut cluster = Cluster::start_ready(3);
+    write(&cluster, 0, "old");
+    assert_served(&cluster, &[0], "old");
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    assert_eq!(recover(&cluster.nodes[0]).0, Some(0));
+    start_and_unseal(&mut cluster, &[0]);
+    assert_served(&cluster, &[0], "old");
+    cluster.nodes[0].terminate();
+    start_and_unseal(&mut cluster, &[1, 2]);
+    write(&cluster, 1, "new");
+    cluster.nodes[0].start();
+    // A member that restarts beside the sealed node stays a member.
+    cluster.nodes[2].terminate();
+    start_and_unseal(&mut cluster, &[2]);
+    assert_served(&cluster, &[1, 2], "new");
+    cluster.enter_shares(&cluster.nodes[0]);
+    poll_until("the stale node stops", 60, || {
+        assert_eq!(cluster.read(0, "app"), None);
+        (cluster.nodes[0].health() == 530).then_some(())
+    });
+    write(&cluster, 2, "newer");
+}
+
+#[test]
+fn a_frozen_original_yields_to_its_restored_successor() {
+    let mut cluster = Cluster::prepare(2, &Default::default());
+    cluster.nodes[0].start();
+    cluster.init(1, 1);
+    cluster.unseal(&cluster.nodes[0]);
+    let flag = save_latest(&cluster);
+    cluster.nodes[0].pause();
+    let frozen = std::time::Instant::now();
+    spawn_empty(&mut cluster.nodes[1], &flag);
+    cluster.nodes[1].wait_for_log(&["restoring alone"]);
+    cluster.nodes[1].wait_for_log(&["server started"]);
+    cluster.unseal(&cluster.nodes[1]);
+    poll_until("the freeze counts as a break", 60, || {
+        (frozen.elapsed().as_secs() > 30 && cluster.nodes[1].health() == 200).then_some(())
+    });
+    cluster.nodes[0].signal(rustix::process::Signal::CONT);
+    poll_until("one node stops", 60, || cluster.nodes.iter().find(|node| node.health() == 530));
+    assert_eq!([cluster.nodes[0].health(), cluster.nodes[1].health()], [530, 200]);
+}
+
+#[test]
+fn a_used_restore_flag_waits_for_the_other_nodes_or_for_the_operator() {
+    let mut cluster = Cluster::start_ready(3);
+    let flag = save_latest(&cluster);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes.iter_mut().for_each(|node| spawn_empty(node, &flag));
+    let founder = poll_until("a node restores", 30, || {
+        cluster.nodes.iter().position(|node| node.log().contains("restoring a snapshot"))
+    });
+    cluster.nodes.iter_mut().for_each(Node::wait_for_api);
+    (0..3).for_each(|step| cluster.unseal(&cluster.nodes[(founder + step) % 3]));
+    cluster.wait_for_voters(3);
+    write(&cluster, 0, "saved");
+    save_latest(&cluster);
+    write(&cluster, 0, "later");
+    for (node, expected) in [(0, "later"), (1, "saved")] {
+        assert_served(&cluster, &[0, 1, 2], "later");
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        spawn_empty(&mut cluster.nodes[node], &flag);
+        cluster.nodes[node].wait_for_log(&["the flag may be left over"]);
+        let permit = cluster.nodes[node].data_dir().join("restore-alone");
+        match expected {
+            "later" => start_and_unseal(&mut cluster, &[1, 2]),
+            _ => std::fs::write(&permit, "").expect("a file"),
+        }
+        poll_until("the node consumes the file", 60, || (!permit.exists()).then_some(()));
+        cluster.unseal(&cluster.nodes[node]);
+        assert_served(&cluster, &[node], expected);
+    }
+}
+
+#[test]
+fn staggered_copies_of_all_disks_name_the_node_to_recover() {
+    let mut cluster = Cluster::start_ready(3);
+    let leader = cluster.active_index();
+    let followers = [1, 2].map(|step| (leader + step) % 3);
+    followers.iter().for_each(|node| copy_disk(&cluster.nodes[*node], &cluster.nodes[*node].folder.join("image")));
+    for value in ["first", "last"] {
+        write(&cluster, leader, value);
+        assert_served(&cluster, &followers, value);
+    }
+    followers.iter().for_each(|node| cluster.nodes[*node].kill());
+    cluster.nodes[leader].terminate();
+    cluster.nodes[leader].start();
+    let advice = format!("run `operator raft recover` on {}", cluster.nodes[leader].name);
+    for node in followers {
+        let node = &mut cluster.nodes[node];
+        std::fs::remove_dir_all(node.data_dir()).expect("a folder");
+        std::fs::rename(node.folder.join("image"), node.data_dir()).expect("a folder");
+        node.start();
+        assert!(!wait_for_reason(node, &advice).contains("aside"));
+    }
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    assert_eq!(recover(&cluster.nodes[leader]).0, Some(0));
+    start_and_unseal(&mut cluster, &[leader]);
+    assert_served(&cluster, &[leader], "last");
+}
+
+#[test]
+fn a_supervised_node_exits_when_its_failed_disk_works_again() {
+    let mut cluster = Cluster::start_ready(1);
+    cluster.nodes[0].terminate();
+    cluster.nodes[0].environment.push(("HOLDFAST_EXIT_AFTER_DISK_ERROR".into(), "true".into()));
+    start_and_unseal(&mut cluster, &[0]);
+    write(&cluster, 0, "kept");
+    let pid = format!("--pid={}", cluster.nodes[0].pid());
+    let limit = |flag| assert!(Command::new("prlimit").args([&pid, flag]).status().expect("it runs").success());
+    limit("--fsize=0:");
+    assert!(!cluster.put(0, "other", "refused"));
+    wait_for_reason(&cluster.nodes[0], "restart this node when its disk works");
+    limit("--fsize=unlimited:");
+    assert_eq!(cluster.nodes[0].wait_for_exit(60).code(), Some(1));
+    start_and_unseal(&mut cluster, &[0]);
+    assert_served(&cluster, &[0], "kept");
+    write(&cluster, 0, "later");
+}
+
+#[test]
+fn a_cleaner_of_log_files_takes_no_data() {
+    let mut cluster = Cluster::start_ready(1);
+    let data = cluster.nodes[0].data_dir();
+    let with_suffix = |suffix: &'static str| {
+        list_tree(&data).into_iter().filter(move |path| path.extension() == Some(suffix.as_ref()))
+    };
+    poll_until("the segment has its name", 20, || with_suffix("wal").next());
+    write(&cluster, 0, "kept");
+    with_suffix("log").for_each(|path| std::fs::remove_file(path).expect("a file"));
+    // These writes need a further segment, a flush and a checkpoint.
+    let large = "x".repeat(512 << 10);
+    assert!((0..140).all(|number| cluster.put(0, &format!("large-{number}"), &large)));
+    cluster.nodes[0].kill();
+    with_suffix("log").for_each(|path| std::fs::remove_file(path).expect("a file"));
+    start_and_unseal(&mut cluster, &[0]);
+    assert_served(&cluster, &[0], "kept");
+}
