@@ -184,6 +184,27 @@ impl History {
         later.first().filter(|_| later.iter().any(|entry| entry.data_time <= origin.time))
     }
 
+    /// Returns the restore whose [`Hold`] lasts at this time. A rollback does not end it, since it keeps the restored leases.
+    pub fn holding_restore(&self, now: UnixTime) -> Option<&Entry> {
+        let last = self.entries.iter().rfind(|entry| entry.cause != Cause::Rollback)?;
+        (matches!(last.cause, Cause::StartupRestore | Cause::Replacement) && now.abs_diff(last.time) < HOLD_TIME)
+            .then_some(last)
+    }
+
+    /// Returns whether a rollback has discarded the changes of this time, and no later one has returned to them.
+    pub fn has_discarded(&self, time: UnixTime) -> bool {
+        let (mut horizon, mut is_undone) = (UnixTime(i64::MAX), false);
+        for entry in self.entries.iter().rev() {
+            let is_skipped = std::mem::take(&mut is_undone) || entry.time >= horizon || entry.cause != Cause::Rollback;
+            let Some(data_time) = entry.data_time.filter(|_| !is_skipped) else { continue };
+            if is_after_backup(time, data_time) {
+                return time <= entry.time;
+            }
+            (horizon, is_undone) = (data_time, entry.is_undo);
+        }
+        false
+    }
+
     /// Returns the id of the cluster that had this data at a time.
     pub fn cluster_at(&self, time: UnixTime) -> Option<&str> {
         let entry = self.entries.iter().rfind(|entry| entry.time <= time).or(self.entries.first());
@@ -208,6 +229,11 @@ impl History {
         let Some(position) = self.entries.iter().position(is_same) else { return false };
         origin.index <= self.entries.get(position + 1).map_or(applied, |next| next.predecessor_end)
     }
+}
+
+/// The time of a backup has only whole seconds.
+fn is_after_backup(time: UnixTime, backup: UnixTime) -> bool {
+    time.seconds() > backup.seconds()
 }
 
 /// Returns the stored record with its revision.
@@ -312,12 +338,8 @@ pub struct Hold {
 /// # Errors
 /// If the record cannot be read.
 pub async fn hold(node: &Node, now: UnixTime) -> Result<Option<Hold>> {
-    let Some((last, revision)) = stored(node).await?.map(|(history, revision)| (history.last(), revision)) else {
-        return Ok(None);
-    };
-    let is_held =
-        matches!(last.cause, Cause::StartupRestore | Cause::Replacement) && now.abs_diff(last.time) < HOLD_TIME;
-    Ok(is_held.then(|| Hold { start: last.time, end: last.time.plus(HOLD_TIME), revision }))
+    let Some((history, revision)) = stored(node).await? else { return Ok(None) };
+    Ok(history.holding_restore(now).map(|entry| Hold { start: entry.time, end: entry.time.plus(HOLD_TIME), revision }))
 }
 
 #[cfg(test)]

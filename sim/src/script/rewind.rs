@@ -177,6 +177,10 @@ impl Findings {
             let (then, now) = (&backup.answers[index], &present.answers[index]);
             let is_of_user = probe.call.token != self.root_token;
             let (property, expected, is_excused) = match stage {
+                // The tokens that stay revoked leave room in a quota.
+                Stage::RolledBack if then.1.iter().any(|line| line == ".status=429") => {
+                    ("rollback-names-exceptions", then, rows("exceptions").any(|row| row["kind"] == "tokens"))
+                }
                 Stage::RolledBack if is_of_user && answer.0 && answer != now && probe.kind == ProbeKind::Login => {
                     ("no-new-right", then, false)
                 }

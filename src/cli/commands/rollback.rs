@@ -108,9 +108,17 @@ async fn find_last_undo_file(context: &Context, client: &Client) -> Result<Strin
         let [name, cause, time] = ["undo_file", "cause", "time"].map(|field| entry[field].as_str());
         Some(format!("\n  -undo={} has the data before the {} of {}", name?, cause?, time?))
     });
+    let files = answer["data"]["undo_files"].as_array().into_iter().flatten().rev().filter_map(Value::as_str);
+    let forgotten = files.filter(|name| entries.iter().all(|entry| entry["undo_file"] != *name));
+    let mut choices: Vec<String> = choices
+        .chain(forgotten.map(|name| format!("\n  -undo={name} has the data before an earlier restore")))
+        .collect();
+    // The names begin with their times.
+    choices.sort_by(|one, other| other.cmp(one));
+    let choices = choices.into_iter();
     let reason = match last["undo_file"].as_str() {
         Some(name) if last["is_undo"] != true => {
-            let earlier: String = choices.skip(1).take(EARLIER_FILES_MAX).collect();
+            let earlier: String = choices.filter(|choice| !choice.contains(name)).take(EARLIER_FILES_MAX).collect();
             if !earlier.is_empty() {
                 output::print_error(&format!("This undoes only the last restore. To go further back:{earlier}"));
             }

@@ -218,6 +218,9 @@ fn a_restore_spares_expired_accounts_until_it_is_undone() {
     );
     assert_eq!(post(&cluster, "transit/decrypt/app", &json!({ "ciphertext": ciphertext })).status, 400);
 
+    let said = run(&cluster, 0, &format!("operator rollback -to={}", snapshot.display()));
+    let undo = said.split('`').find(|part| part.starts_with("operator rollback -undo=")).expect("the advice to undo");
+
     // The job ends a later lease, and so would have reached the old one.
     write(&cluster, "sys/mounts/ssh", &json!({ "type": "ssh", "config": { "default_lease_ttl": "1s" } }));
     write(&cluster, "ssh/roles/a", &json!({ "key_type": "otp", "default_user": "a", "cidr_list": "10.0.0.0/8" }));
@@ -226,7 +229,7 @@ fn a_restore_spares_expired_accounts_until_it_is_undone() {
         (post(&cluster, "sys/leases/lookup", &later).status == 400).then_some(())
     });
     assert!(!cluster.nodes[0].log().contains("revocation of a lease failed"));
-    run(&cluster, 0, "operator rollback -undo");
+    run(&cluster, 0, undo);
     assert_outside_facts(&cluster, &postgres, &account, &ciphertext);
 }
 
@@ -500,4 +503,30 @@ fn an_uploaded_undo_file_returns_what_two_rollbacks_have_discarded() {
     let first = cluster.nodes[0].data_dir().join(history["data"]["entries"][1]["undo_file"].as_str().expect("a name"));
     run(&cluster, 0, &format!("operator rollback -to={}", first.display()));
     assert!(is_accepted(&cluster, &token) && logs_in(&cluster, "ann"));
+}
+
+#[test]
+fn the_data_before_two_restores_is_offered_and_returns() {
+    let cluster = Cluster::start_ready(1);
+    let restore = format!("operator raft snapshot restore {}", save_snapshot(&cluster).display());
+    assert!(cluster.put(0, "app", "real"));
+    (0..2).for_each(|_| drop(run(&cluster, 0, &restore)));
+    let said = run(&cluster, 0, "operator rollback -undo");
+    let flag = said.split_whitespace().find(|word| word.starts_with("-undo=")).expect("an offer");
+    run(&cluster, 0, &format!("operator rollback {flag}"));
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("real"));
+}
+
+#[test]
+fn an_undo_keeps_the_connection_that_a_later_lease_needs() {
+    let (cluster, postgres) = (Cluster::start_ready(1), Postgres::start());
+    set_up_engines(&cluster, &postgres);
+    let snapshot = save_snapshot(&cluster);
+    run(&cluster, 0, "delete database/config/main");
+    run(&cluster, 0, &format!("operator rollback -to={}", snapshot.display()));
+    run(&cluster, 0, "write database/roles/app default_ttl=10m");
+    let account = cluster.active().get("database/creds/app", &cluster.root).ok();
+    run(&cluster, 0, "operator rollback -undo");
+    assert_eq!(cluster.active().get("database/config/main", &cluster.root).ok()["data"]["allowed_roles"], json!([]));
+    write(&cluster, "sys/leases/revoke", &json!({ "lease_id": account["lease_id"], "sync": true }));
 }

@@ -172,3 +172,21 @@ async fn an_undo_refuses_both_passwords_of_a_discarded_user_who_was_created_agai
     undo(&node).await;
     assert!(!logs_in(&node, "ann", "leaked").await && !logs_in(&node, "ann", "p").await);
 }
+
+#[tokio::test]
+async fn a_rollback_ends_later_batch_tokens_and_its_undo_returns_them() {
+    let (_data, node, skew) = start().await;
+    let create = async || {
+        skew.fetch_add(2, Ordering::SeqCst);
+        node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await.0
+    };
+    let (earlier, snapshot, later) =
+        (create().await, node.save_snapshot(&node.root).await.expect("a snapshot"), create().await);
+    roll_back(&node, snapshot).await;
+    let tokens = [earlier, later, create().await];
+    let accepted =
+        || futures_util::future::join_all(tokens.iter().map(|token| Credential::Token.is_accepted(&node, token)));
+    assert_eq!(accepted().await, [true, false, true]);
+    undo(&node).await;
+    assert_eq!(accepted().await, [true, true, false]);
+}

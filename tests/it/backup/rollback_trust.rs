@@ -105,9 +105,11 @@ fn a_dry_run_says_that_a_rollback_would_lock_its_caller_out() {
             .as_str()
             .expect("a token")
             .into();
-    for (path, locks_out) in [("sys/storage/raft/snapshot", true), ("*", false)] {
+    for (path, locks_out) in [("sys/storage/raft/snapshot", true), ("sys/storage/raft/rollback", true), ("*", false)] {
         allow(&cluster, path);
+        let operator = std::mem::replace(&mut cluster.root, root.clone());
         let snapshot = save_snapshot(&cluster);
+        cluster.root = operator;
         allow(&cluster, "*");
         let said = run(&cluster, 0, &format!("operator rollback -dry-run -to={}", snapshot.display()));
         assert_eq!(said.contains("locks you out"), locks_out, "{said}");

@@ -177,7 +177,7 @@ fn a_supervised_node_exits_when_its_failed_disk_works_again() {
     start_and_unseal(&mut cluster, &[0]);
     write(&cluster, 0, "kept");
     let pid = format!("--pid={}", cluster.nodes[0].pid());
-    let limit = |flag| assert!(Command::new("prlimit").args([&pid, flag]).status().expect("it runs").success());
+    let limit = |flag: &str| assert!(Command::new("prlimit").args([&pid, flag]).status().expect("it runs").success());
     limit("--fsize=0:");
     assert!(!cluster.put(0, "other", "refused"));
     wait_for_reason(&cluster.nodes[0], "restart this node when its disk works");

@@ -20,6 +20,7 @@ use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::TenantId;
+use holdfast_node::history::{self, History};
 use holdfast_node::lease::{self, Lease, MountId};
 use holdfast_node::mounts::table::{Mount, read_mount};
 use holdfast_node::namespace::Namespace;
@@ -215,6 +216,12 @@ async fn is_vacated_in_child(unsealed: &UnsealedKeys, txn: &mut BarrierTxn, path
     Ok(false)
 }
 
+/// A rollback cannot delete a later batch token, which would get the rights that its policies and entity had in the backup.
+async fn is_discarded_by_rollback(txn: &mut BarrierTxn, entry: &Entry) -> Result<bool> {
+    let Some(stored) = txn.raw_txn().get(&Bytes::from_static(history::KEY)).await? else { return Ok(false) };
+    Ok(codec::decode::<History>(history::KEY, &stored.value)?.has_discarded(entry.created))
+}
+
 /// Returns the part of a new token that binds it to its auth method. `data` belongs to the method.
 pub(super) fn new_login(mount: &Mount, mut data: BTreeMap<String, String>) -> Login {
     data.insert(LAST_MOVE.into(), last_move(mount).into());
@@ -254,7 +261,7 @@ impl AccessControl {
     ) -> Result<bool> {
         let is_covered = prefixes.covers_token(entry);
         plant!("prefix-revoked-only-by-job", let is_covered = false);
-        if is_covered {
+        if is_covered || entry.batch && is_discarded_by_rollback(txn, entry).await? {
             return Ok(true);
         }
         let mut txn = txn.enter(NamespaceId::new(entry.namespace));

@@ -14,6 +14,14 @@ use holdfast_node::state::policies::{self, PolicyRecord};
 use holdfast_node::token_store;
 use holdfast_raft::barrier::BarrierTxn;
 
+/// The requests of `operator rollback -undo`, and whether each needs `sudo`.
+const UNDO_REQUESTS: [(Operation, &str, bool); 4] = [
+    (Operation::Read, "sys/storage/raft/history", false),
+    (Operation::Update, "sys/storage/raft/history/load", true),
+    (Operation::Read, "sys/storage/raft/snapshot-load/id", false),
+    (Operation::Update, "sys/storage/raft/rollback", true),
+];
+
 impl Merge<'_> {
     /// The token's parents stay too: they can revoke it.
     pub(super) async fn keep_caller(&mut self) -> Result<()> {
@@ -45,10 +53,12 @@ impl Merge<'_> {
             let record = past.get(&key).await?.map(|stored| PolicyRecord::decode(&key, &stored)).transpose()?;
             parsed.extend(record.filter(|record| !record.stored.is_expired(now)).map(|record| record.parsed));
         }
-        let (path, data) = ("sys/storage/raft/rollback", &Map::new());
-        let verdict =
-            Acl::new(&parsed, now).check(&AclRequest { operation: Operation::Update, path, data, wrap_ttl: None });
-        Ok(entry.is_root() || verdict.allowed && verdict.sudo)
+        let (acl, data) = (Acl::new(&parsed, now), &Map::new());
+        let allows = |(operation, path, needs_sudo): &(Operation, &str, bool)| {
+            let verdict = acl.check(&AclRequest { operation: *operation, path, data, wrap_ttl: None });
+            verdict.allowed && (verdict.sudo || !needs_sudo)
+        };
+        Ok(entry.is_root() || UNDO_REQUESTS.iter().all(allows))
     }
 }
 

@@ -76,7 +76,7 @@ impl MergeSummary {
         }
         if let Some(users) = self.exceptions.summary(&[ObjectKind::Users]) {
             warnings.push(format!(
-                "a user who was deleted or got another password since the backup cannot log in until you \
+                "a user who was deleted, or whose password was set again, since the backup cannot log in until you \
                  set a password: {users}"
             ));
         }

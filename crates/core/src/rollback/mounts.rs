@@ -12,7 +12,7 @@ use crate::jobs::leases::has_leases;
 use crate::snapshots::objects::{ObjectKind, Objects};
 use holdfast_backend::MountCache;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rollback::{MergeFunction, RecordClass, RecordClasses, RecordMerge, find_class};
+use holdfast_backend::rollback::{Denials, MergeFunction, RecordClass, RecordClasses, RecordMerge, find_class};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::plant;
@@ -104,6 +104,7 @@ impl Merge<'_> {
         let (path, cache) = (format!("{namespace_path}{}", mount.path), MountCache::default());
         let (past, present, classes) = (self.past.clone(), self.present.clone(), self.classes(mount));
         let prefix = schema::mount_prefix(mount.namespace, &mount.uuid);
+        let needs_connections = self.has_used_connections(mount).await?;
         for (position, (entry, class)) in
             classes.iter().enumerate().filter(|(_, (_, class))| !matches!(class, RecordClass::Data))
         {
@@ -115,7 +116,9 @@ impl Merge<'_> {
                 if find_class(classes, &key) != Some(position) || !is_access && !differs(then.as_ref(), now.as_ref()) {
                     continue;
                 }
-                let is_undone = !is_access && self.options.denials.is_from_undone_rollback(revision);
+                let is_undone = !is_access
+                    && (then.is_some() || !needs_connections)
+                    && self.options.denials.is_from_undone_rollback(revision);
                 plant!("undo-merges-again", let is_undone = false);
                 match class {
                     _ if is_undone => {
@@ -130,6 +133,26 @@ impl Merge<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a database mount has got a lease or a password since the undone rollback. These may need a connection
+    /// that the rollback has brought back.
+    async fn has_used_connections(&self, mount: &Mount) -> Result<bool> {
+        if mount.kind != "database" || !matches!(self.options.denials, Denials::Undo { .. }) {
+            return Ok(false);
+        }
+        let passwords = [schema::mount_prefix(mount.namespace, &mount.uuid).as_slice(), b"root/"].concat();
+        let [due, retried] = [Kind::LeaseDue, Kind::LeaseRetry]
+            .map(|kind| holdfast_node::lease::keys::mount_prefix(kind, &mount.uuid).to_vec());
+        for prefix in [passwords, due, retried] {
+            let mut pages = self.present.pages(&prefix);
+            while let Some(page) = pages.records().await? {
+                if page.iter().any(|(_, stored)| !self.options.denials.is_from_undone_rollback(Some(stored.revision))) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// Reports the keys that a rollback has brought back, and that its undo removes. Clients may have used them meanwhile.

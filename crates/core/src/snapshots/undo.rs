@@ -129,7 +129,7 @@ async fn delete_expired_files(core: &Core, now: UnixTime) -> Result<()> {
 }
 
 /// Returns the undo files with their times. A file that an operator has renamed is not among them.
-async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEntry)>> {
+pub(crate) async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEntry)>> {
     let mut attempts = 1..LIST_ATTEMPTS;
     let entries = loop {
         match core.raft.disk().list(core.raft.data_dir()).await {

@@ -56,7 +56,10 @@ pub(super) const REPORT: &[Field] = &[
 
 const REPLACEMENT_WARNING: &str = "this restore replaces everything: credentials that were revoked since the backup work \
     again, and leases, rotated passwords, key versions, schedules and audit devices are those of its time. `operator \
-    rollback` keeps the present ones";
+    rollback` keeps the present ones, in place of this restore or after its undo. If the backup lacks your token, log in again";
+
+const AUDIT_WARNING: &str = "if none of the backup's audit devices works any more, all requests fail, even an undo: repair one, \
+    or run `operator audit-override`";
 
 /// The objects on which other systems rely.
 const OUTSIDE_KINDS: &[ObjectKind] = &[
@@ -174,7 +177,12 @@ pub(super) fn report(
         Some(summary) => summary.warnings(),
         None => {
             let rewound = changes.as_ref().and_then(|changes| changes.objects.summary(OUTSIDE_KINDS));
-            [REPLACEMENT_WARNING.into()].into_iter().chain(rewound.map(|text| format!("it rewinds {text}"))).collect()
+            let devices = changes.as_ref().and_then(|changes| changes.objects.summary(&[ObjectKind::AuditDevices]));
+            let rewound = rewound.map(|text| format!("it rewinds {text}"));
+            [Some(REPLACEMENT_WARNING.into()), rewound, devices.map(|_| AUDIT_WARNING.into())]
+                .into_iter()
+                .flatten()
+                .collect()
         }
     };
     if seals {

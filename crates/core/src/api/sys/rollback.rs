@@ -35,7 +35,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "entries",
             FieldKind::Any,
             "Each has `id`, `cluster_id`, `cause` and `time`; a restore also `data_time`, `undo_file` and `is_undo`.",
-        )])],
+        ), Field::new("undo_files", FieldKind::List, "The active node's undo files that expire, also those of forgotten events.")])],
     },
     Endpoint {
         path: "storage/raft/history/load",
@@ -72,6 +72,7 @@ struct RollbackRequest {
     is_dry_run: bool,
     force: bool,
     caller: Hash,
+    has_batch_token: bool,
 }
 
 async fn read_history(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
@@ -83,7 +84,9 @@ async fn read_history(core: &Core, _: &mut EndpointContext<'_>) -> Result<Respon
         })
     };
     let entries: Vec<Value> = history::load(&core.node).await?.entries.iter().map(to_json).collect();
-    Ok(Response::data(json!({ "entries": entries })))
+    let files: Vec<String> =
+        crate::snapshots::undo::list_undo_files(core).await?.into_iter().map(|(_, file)| file.name).collect();
+    Ok(Response::data(json!({ "entries": entries, "undo_files": files })))
 }
 
 async fn load(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -159,6 +162,7 @@ async fn roll_back(core: &Core, context: &mut EndpointContext<'_>) -> Result<Res
         is_dry_run: flag("dry_run")?,
         force: flag("force")?,
         caller,
+        has_batch_token: context.authorized.caller()?.entry.batch,
     };
     let id = context.request.text("snapshot_id")?.ok_or_else(|| Error::field("snapshot_id", "is required"))?;
     require_history(core)?;
@@ -187,13 +191,14 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
         foreign: false,
         epoch: Some(loaded.epoch),
     };
-    let result: RestoreResult = match history::relation(&core.node, &origin).await? {
+    let mut result: RestoreResult = match history::relation(&core.node, &origin).await? {
         Relation::LivedThrough => {
             let denials = if request.keeps_tokens { Denials::Lift } else { denials_of_undo(undone, revision) };
             let merging = MergeOptions { denials, is_descendant: true, caller: Some(request.caller) };
             rollback::roll_back(core, (contents.state.state(), contents.meta.size), &origin, merging, options).await?
         }
-        _ if request.force || options.is_undo => {
+        // A restore rewinds the history too, which then lacks the undo files of earlier restores.
+        _ if request.force || options.is_undo || loaded.source.undo_file.is_some() => {
             rollback::replace(core, contents.write_file(core).await?, options).await?
         }
         _ => {
@@ -205,7 +210,17 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
         }
     };
     let refuses = undone.is_empty() && result.merge.as_ref().is_some_and(|merge| merge.report.refused > 0);
-    let response = report(&contents.meta.id, &origin, false, result);
+    // No record can keep a batch token.
+    result.merge.iter_mut().for_each(|merge| merge.ends_caller |= request.has_batch_token);
+    let restore =
+        history.holding_restore(core.runtime.clock.now()).filter(|entry| !entry.is_undo && result.merge.is_some());
+    let mut response = report(&contents.meta.id, &origin, false, result);
+    if let Some(file) = restore.and_then(|entry| entry.undo_file.as_ref()) {
+        response = response.warn(format!(
+            "a restore has just rewound leases, passwords and keys, and this rollback does not bring them back. To keep them, \
+             run `operator rollback -undo={file}` first, and then roll back"
+        ));
+    }
     Ok(match history.rollback_past(&origin).filter(|_| refuses).and_then(|entry| entry.undo_file.as_ref()) {
         Some(file) => response.warn(format!(
             "the credentials that an earlier rollback has discarded count as revoked. If that rollback went too far back, \
