@@ -1,5 +1,5 @@
 //! `server -restore`: an empty node creates a cluster with the state of a backup. No init is needed, whose keys would be
-//! useless after the restore. The flag is safe on all nodes at once, and may stay in a unit file.
+//! useless after the restore. The flag is safe on all nodes at once.
 
 use std::path::Path;
 use std::time::Duration;
