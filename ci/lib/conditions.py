@@ -23,9 +23,10 @@ NO_QUORUM = {"disk-error", "disk-full", "disk-stuck", "unreachable"}
 
 
 def sound_voter_leads(faults: dict[str, str]) -> bool:
-    """Returns whether a sound voter has a quorum. Two equal clocks count as the right ones."""
+    """Returns whether a sound voter has a quorum. A node needs two right clocks to know that its own is wrong."""
     kinds = list(faults.values())
-    return "all" not in faults and sum(kind in NO_QUORUM for kind in kinds) < 2 and kinds.count("wrong-clock") < 2
+    is_clock_unknown = faults.get("head") == "wrong-clock" and faults.get("next") in ("wrong-clock", "unreachable")
+    return "all" not in faults and sum(kind in NO_QUORUM for kind in kinds) < 2 and not is_clock_unknown
 
 
 def list_steps(faults: dict[str, str]) -> list[Step]:

@@ -496,6 +496,10 @@ impl Handler for CoreHandler {
 /// Forwards a request to the active node, and waits until there is one. The request is sent again only if it certainly
 /// had no effect.
 async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<ForwardedReply> {
+    // A faulted node reports that it is sealed. It forwards only until its last proof expires, while load balancers notice.
+    if let Some(health) = raft.fault().map(|_| core.node.health()).filter(|health| health.ha_unhealthy) {
+        return Err(Error::Unavailable(health.reason));
+    }
     let is_plain_read = request.is_plain_read();
     let offload = &core.runtime.offload;
     let bytes = bytes::Bytes::from(offload.compute(request.size(), move || request.encode()).await);

@@ -16,7 +16,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::MemberStatus;
-use holdfast_raft::conditions::{self, Condition};
+use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::PeerStatus;
 use holdfast_raft::types::Incarnation;
 
@@ -132,7 +132,7 @@ pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Ve
         let position = position.filter(|(before, _)| *before == index && index < last_index).unwrap_or((index, boot));
         // A node with a hanging disk still answers, and lacks few entries in a quiet cluster.
         let is_stuck = follows && boot.saturating_sub(position.1) > config.last_contact_threshold.max(STUCK_TIME);
-        let unfit = unfit.or(is_stuck.then_some(Condition::DiskStuck.verdict().summary));
+        let unfit = unfit.or(is_stuck.then_some(NodeCondition::DiskStuck.verdict().summary));
         let healthy = follows && unfit.is_none();
         let first = MemberObservation { healthy, since: now, follows_since: None, position };
         let seen = watched.members.entry(id).or_insert(first);

@@ -10,7 +10,7 @@ use crate::types::Incarnation;
 /// The numbers are used on the wire: never reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Condition {
+pub enum NodeCondition {
     DiskError = 0,
     Faulted = 1,
     Sealed = 2,
@@ -38,7 +38,7 @@ pub enum Rank {
 /// The row of a condition.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Verdict {
+pub struct NodeVerdict {
     pub name: &'static str,
     /// A sentence about the node.
     pub summary: &'static str,
@@ -50,58 +50,60 @@ pub struct Verdict {
 pub(crate) const REJOIN: &str = "if the other members have a leader, move this data directory aside and join again; otherwise \
     keep it, and run `operator raft recover` on a sound member";
 
-impl Condition {
+impl NodeCondition {
     /// All conditions. A cause comes before its effects.
-    pub const ALL: &[Condition] = &[
-        Condition::DiskError,
-        Condition::Faulted,
-        Condition::Sealed,
-        Condition::LogDeleted,
-        Condition::DiskFull,
-        Condition::NoAudit,
-        Condition::DiskStuck,
-        Condition::Unreachable,
-        Condition::WrongClock,
-        Condition::DamagedSnapshot,
+    pub const ALL: &[NodeCondition] = &[
+        NodeCondition::DiskError,
+        NodeCondition::Faulted,
+        NodeCondition::Sealed,
+        NodeCondition::LogDeleted,
+        NodeCondition::DiskFull,
+        NodeCondition::NoAudit,
+        NodeCondition::DiskStuck,
+        NodeCondition::Unreachable,
+        NodeCondition::WrongClock,
+        NodeCondition::DamagedSnapshot,
     ];
 
-    pub fn verdict(self) -> Verdict {
+    pub fn verdict(self) -> NodeVerdict {
         use Rank::{Impaired, LastResort, Never};
         let (name, rank, summary, remedy) = match self {
-            Condition::DiskError => {
+            NodeCondition::DiskError => {
                 ("disk_error", Never, "its storage has failed", "restart this node when its disk works")
             }
-            Condition::Faulted => (
+            NodeCondition::Faulted => (
                 "faulted",
                 Never,
                 "its storage has failed, or its data has diverged",
                 "follow the `reason` in its `sys/health`",
             ),
-            Condition::Sealed => ("sealed", LastResort, "it is sealed", "unseal it"),
-            Condition::LogDeleted => (
+            NodeCondition::Sealed => ("sealed", LastResort, "it is sealed", "unseal it"),
+            NodeCondition::LogDeleted => (
                 "log_deleted",
                 LastResort,
                 "a file of its Raft log was deleted",
                 "save a snapshot before this node stops",
             ),
-            Condition::DiskFull => {
+            NodeCondition::DiskFull => {
                 ("disk_full", LastResort, "its disk is full", "enlarge the disk, or delete secrets or revoke leases")
             }
-            Condition::NoAudit => {
+            NodeCondition::NoAudit => {
                 ("no_audit", LastResort, "none of its audit devices accepts entries", "repair one of the devices")
             }
-            Condition::DiskStuck => {
+            NodeCondition::DiskStuck => {
                 ("disk_stuck", LastResort, "it does not store new entries", "repair its disk, or stop the node")
             }
-            Condition::Unreachable => {
+            NodeCondition::Unreachable => {
                 ("unreachable", LastResort, "no voter reaches its cluster port", "open that port in the firewalls")
             }
-            Condition::WrongClock => ("wrong_clock", Impaired, "most members have another time", "correct its clock"),
-            Condition::DamagedSnapshot => {
+            NodeCondition::WrongClock => {
+                ("wrong_clock", Impaired, "most members have another time", "correct its clock")
+            }
+            NodeCondition::DamagedSnapshot => {
                 ("damaged_snapshot", Impaired, "a file of its Raft snapshot is damaged", REJOIN)
             }
         };
-        Verdict { name, summary, rank, remedy }
+        NodeVerdict { name, summary, rank, remedy }
     }
 
     fn bit(self) -> u32 {
@@ -114,12 +116,12 @@ impl Condition {
 pub struct Conditions(pub(crate) u32);
 
 impl Conditions {
-    pub fn contains(self, condition: Condition) -> bool {
+    pub fn contains(self, condition: NodeCondition) -> bool {
         self.0 & condition.bit() != 0
     }
 
-    pub fn iter(self) -> impl Iterator<Item = Condition> {
-        Condition::ALL.iter().copied().filter(move |condition| self.contains(*condition))
+    pub fn iter(self) -> impl Iterator<Item = NodeCondition> {
+        NodeCondition::ALL.iter().copied().filter(move |condition| self.contains(*condition))
     }
 
     pub(crate) fn rank(self) -> Rank {
@@ -128,19 +130,19 @@ impl Conditions {
 
     /// Adds the conditions that all releases send.
     pub(crate) fn with_fitness(self, Fitness { sealed, auditless, faulted, full }: Fitness) -> Conditions {
-        self.with(Condition::Sealed, sealed)
-            .with(Condition::NoAudit, auditless)
-            .with(Condition::Faulted, faulted)
-            .with(Condition::DiskFull, full)
+        self.with(NodeCondition::Sealed, sealed)
+            .with(NodeCondition::NoAudit, auditless)
+            .with(NodeCondition::Faulted, faulted)
+            .with(NodeCondition::DiskFull, full)
     }
 
-    fn with(self, condition: Condition, holds: bool) -> Conditions {
+    fn with(self, condition: NodeCondition, holds: bool) -> Conditions {
         Conditions(if holds { self.0 | condition.bit() } else { self.0 })
     }
 }
 
 /// Sets whether this node has a condition that Raft does not detect itself.
-pub fn report(raft: &Raft, condition: Condition, holds: bool) {
+pub fn report(raft: &Raft, condition: NodeCondition, holds: bool) {
     let reported = &raft.inner().reported_conditions;
     match holds {
         true => reported.fetch_or(condition.bit(), Ordering::Relaxed),
@@ -149,7 +151,7 @@ pub fn report(raft: &Raft, condition: Condition, holds: bool) {
 }
 
 /// Returns whether [`report`] has set a condition. It is cheap enough for each request.
-pub fn is_reported(raft: &Raft, condition: Condition) -> bool {
+pub fn is_reported(raft: &Raft, condition: NodeCondition) -> bool {
     Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed)).contains(condition)
 }
 
@@ -169,9 +171,9 @@ pub(crate) fn beyond_fitness(raft: &Raft) -> Conditions {
     // A state that waits for a faulted log only repeats the log's error.
     let has_disk_error = if log.fault().is_some() { !log.has_lost_entries() } else { raft.state().has_disk_error() };
     Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed))
-        .with(Condition::DiskError, has_disk_error && crate::divergence::reason(raft).is_none())
-        .with(Condition::LogDeleted, log.is_deleted())
-        .with(Condition::DamagedSnapshot, raft.transport().has_damaged_snapshot())
+        .with(NodeCondition::DiskError, has_disk_error && crate::divergence::reason(raft).is_none())
+        .with(NodeCondition::LogDeleted, log.is_deleted())
+        .with(NodeCondition::DamagedSnapshot, raft.transport().has_damaged_snapshot())
 }
 
 #[cfg(test)]
@@ -183,11 +185,11 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_table() {
-        let row = |condition: &Condition| {
-            let Verdict { name, summary, rank, remedy } = condition.verdict();
+        let row = |condition: &NodeCondition| {
+            let NodeVerdict { name, summary, rank, remedy } = condition.verdict();
             format!("| `{name}` | {summary} | {} | {remedy} |\n", rank as u8)
         };
-        let table: String = Condition::ALL.iter().map(row).collect();
+        let table: String = NodeCondition::ALL.iter().map(row).collect();
         assert!(
             include_str!("../../../docs/operations/health-checks.md").contains(&table),
             "the page needs these rows:\n{table}"
@@ -197,7 +199,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn leadership_moves_once_to_the_best_voter_for_each_pair_of_conditions() {
         // The leadership loop sets `DiskStuck` itself.
-        let all = || Condition::ALL.iter().copied().filter(|condition| *condition != Condition::DiskStuck);
+        let all = || NodeCondition::ALL.iter().copied().filter(|condition| *condition != NodeCondition::DiskStuck);
         let nodes = cluster::<3>().await;
         nodes.iter().for_each(|node| node.raft.set_leader_eligibility(true, true));
         for (own, theirs, has_sound_voter) in

@@ -10,7 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::leader_id_std::LeaderId;
 
 use crate::Raft;
-use crate::conditions::{self, Condition, Rank};
+use crate::conditions::{self, NodeCondition, Rank};
 use crate::leader_silences::LeaderSilences;
 use crate::transport::wire::Ballot;
 use crate::transport::{MessageKind, PeerStatus};
@@ -205,7 +205,7 @@ impl Raft {
 
     /// Returns whether this node starts elections without waiting for other voters.
     pub(crate) fn stands_at_once(&self) -> bool {
-        self.inner().fit.load(Ordering::SeqCst) && !conditions::is_reported(self, Condition::WrongClock)
+        self.inner().fit.load(Ordering::SeqCst) && !conditions::is_reported(self, NodeCondition::WrongClock)
     }
 
     fn is_log_stuck(&self) -> bool {
@@ -226,7 +226,7 @@ impl Raft {
                 if self.is_leader() && self.is_leader_stalled() { stalled + timing.heartbeat } else { Duration::ZERO };
             let is_state_stuck =
                 stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
-            conditions::report(&self, Condition::DiskStuck, is_state_stuck || self.is_log_stuck());
+            conditions::report(&self, NodeCondition::DiskStuck, is_state_stuck || self.is_log_stuck());
             self.transport().set_conditions(conditions::beyond_fitness(&self));
             self.transport().set_has_quorum(self.has_leader());
             if self.is_leader() {

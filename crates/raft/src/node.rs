@@ -14,7 +14,7 @@ use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{RaftMetrics, ServerState};
 
 use crate::command::{ApplyResult, Command, CommandBody};
-use crate::conditions::Condition;
+use crate::conditions::NodeCondition;
 use crate::gate::ProposalGate;
 use crate::group::ProposalQueue;
 use crate::identity::Identity;
@@ -351,8 +351,8 @@ impl Raft {
         plant!("leads-without-space", return Ok(()));
         let (what, condition) = match (self.0.log.has_space(), self.0.log.is_deleted()) {
             (true, _) => return Ok(()),
-            (false, true) => ("a file of the Raft log was deleted", Condition::LogDeleted),
-            (false, false) => ("the disk is nearly full", Condition::DiskFull),
+            (false, true) => ("a file of the Raft log was deleted", NodeCondition::LogDeleted),
+            (false, false) => ("the disk is nearly full", NodeCondition::DiskFull),
         };
         Err(ProposeError::Refused(format!("{what}: {}", condition.verdict().remedy)))
     }

@@ -3,7 +3,7 @@
 use crate::Core;
 use holdfast_base::telemetry::{Metric, MetricId};
 use holdfast_node::health::not_ready_reason;
-use holdfast_raft::conditions::{self, Condition};
+use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::divergence;
 
 pub fn update_gauges(core: &Core) {
@@ -36,7 +36,7 @@ pub fn update_gauges(core: &Core) {
     }
     metrics.by_id(MetricId::Ready).set_flag(not_ready_reason(&core.node.health()).is_none());
     let own = conditions::of_this_node(&core.raft);
-    for condition in Condition::ALL {
+    for condition in NodeCondition::ALL {
         metrics
             .by_id(MetricId::Condition)
             .set_with_labels(&[condition.verdict().name], f64::from(own.contains(*condition)));

@@ -14,7 +14,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_node::lease::expiry_clock::restart_clock;
-use holdfast_raft::conditions::{self, Condition};
+use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::MessageType;
 use holdfast_raft::types::Incarnation;
 
@@ -87,7 +87,7 @@ pub(super) async fn probe_members(core: Core) {
         if wrong_rounds >= WRONG_ROUNDS && throttle.allows(&core.runtime.clock, "") {
             tracing::error!(seconds, "most members have another time: correct this node's clock; it avoids leading");
         }
-        conditions::report(&core.raft, Condition::WrongClock, wrong_rounds >= WRONG_ROUNDS);
+        conditions::report(&core.raft, NodeCondition::WrongClock, wrong_rounds >= WRONG_ROUNDS);
         start_probes(&core);
     }
 }

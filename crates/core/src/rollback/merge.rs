@@ -6,11 +6,11 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::differences::Differences;
+use super::objects::ObjectKind;
 use super::overlay::{MergedState, UnionCursor, differs};
 use crate::Core;
 use crate::request::batch_key;
-use crate::snapshots::differences::Differences;
-use crate::snapshots::objects::ObjectKind;
 use holdfast_backend::creation_times::CreationTimes;
 use holdfast_backend::logical::Result;
 use holdfast_backend::rollback::{Denials, MergeReport, RecordClass};

@@ -11,13 +11,17 @@
 //! | `entities` | disabled entities |
 //! | `leases` | leases |
 //! | `overlay` | the differences from the backup, and the merged records |
+//! | `changes`, `differences`, `objects` | the report: compares two states, and names their records for people |
 
 mod caller;
+mod changes;
+mod differences;
 mod entities;
 mod identity;
 mod leases;
 pub(crate) mod merge;
 mod mounts;
+pub(crate) mod objects;
 pub(crate) mod overlay;
 mod tokens;
 
@@ -25,9 +29,9 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join};
 use serde::{Deserialize, Serialize};
 
+use self::changes::{Changes, find_changes};
 use self::merge::{MergeOptions, MergeSummary, merge};
 use crate::Core;
-use crate::snapshots::changes::{Changes, find_changes};
 use crate::snapshots::log_archive::flush::flush_before_restore;
 use crate::snapshots::restore::{ReceivedSnapshot, describe_origin};
 use crate::snapshots::scratch::read_staged_file;

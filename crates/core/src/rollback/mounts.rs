@@ -7,9 +7,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::merge::Merge;
+use super::objects::{ObjectKind, Objects};
 use super::overlay::{UnionCursor, differs};
 use crate::jobs::leases::has_leases;
-use crate::snapshots::objects::{ObjectKind, Objects};
 use holdfast_backend::MountCache;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rollback::{Denials, MergeFunction, RecordClass, RecordClasses, RecordMerge, find_class};

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::differences::{Comparison, Differences};
 use crate::Core;
-use crate::snapshots::differences::{Comparison, Differences};
 use crate::snapshots::scratch::{LoadProgress, disk_error};
 use holdfast_backend::logical::Result;
 use holdfast_base::archive::pairs;

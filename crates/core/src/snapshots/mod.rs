@@ -2,13 +2,10 @@
 //!
 //! It uses `node`, `mounts` and `state`.
 
-pub(crate) mod changes;
-pub(crate) mod differences;
 mod file;
 mod ledger;
 pub(crate) mod loaded;
 pub mod log_archive;
-pub(crate) mod objects;
 pub(crate) mod protection;
 pub(crate) mod records;
 pub(crate) mod restore;
@@ -19,7 +16,7 @@ pub(crate) mod scratch;
 pub(crate) mod self_check;
 pub mod startup_restore;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 pub mod undo;
 
 /// Records that the node's disk is in memory. A schedule with a directory then warns that no file appears there.

@@ -14,7 +14,7 @@ use holdfast_node::state::{UnsealedKeys, testing};
 use holdfast_raft::barrier::Barrier;
 
 /// Starts a node that has no data and no cluster.
-pub(super) async fn empty_core() -> Core {
+pub(crate) async fn empty_core() -> Core {
     let (runtime, raft) = testing::empty_node().await;
     let settings = Settings {
         node: holdfast_node::testing::settings(&raft.transport().advertised_address()),
@@ -34,7 +34,7 @@ pub(super) async fn empty_core() -> Core {
 }
 
 /// Starts a cluster of one node. The node stays sealed: the returned keys decrypt only the records of the test.
-pub(super) async fn initialized_core() -> (Core, UnsealedKeys) {
+pub(crate) async fn initialized_core() -> (Core, UnsealedKeys) {
     let core = empty_core().await;
     let request = holdfast_node::testing::request(&json!({ "secret_shares": 1, "secret_threshold": 1 }));
     holdfast_node::unseal::init::init(&core.node, &request).await.expect("a new cluster");
@@ -43,7 +43,7 @@ pub(super) async fn initialized_core() -> (Core, UnsealedKeys) {
 }
 
 /// Returns a snapshot of the present state.
-pub(super) async fn save_snapshot(core: &Core, unsealed: &UnsealedKeys) -> Bytes {
+pub(crate) async fn save_snapshot(core: &Core, unsealed: &UnsealedKeys) -> Bytes {
     let mut parts = save_archive(core, unsealed).await.expect("a snapshot").rest.expect("a body");
     let mut archive = Vec::new();
     while let Some(part) = parts.recv().await {

@@ -12,7 +12,7 @@ pub(crate) mod reachability;
 
 use crate::Node;
 use crate::node_info::HealthStatus;
-use holdfast_raft::conditions::{self, Condition};
+use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::PeerStatus;
 use probe::ProbeError;
 
@@ -40,11 +40,12 @@ impl Node {
     /// Returns the data for `sys/health`.
     pub fn health(&self) -> HealthStatus {
         let secrets = self.cached_secrets();
-        let fault =
-            self.raft.fault().map(|fault| match conditions::of_this_node(&self.raft).contains(Condition::DiskError) {
-                true => format!("{fault}: {}", Condition::DiskError.verdict().remedy),
+        let fault = self.raft.fault().map(|fault| {
+            match conditions::of_this_node(&self.raft).contains(NodeCondition::DiskError) {
+                true => format!("{fault}: {}", NodeCondition::DiskError.verdict().remedy),
                 false => fault,
-            });
+            }
+        });
         let (active, site) = (self.is_active(), self.raft.state().site());
         let proof = secrets.as_ref().map(|_| probe::require_proof(self));
         let is_proven = proof == Some(Ok(()));

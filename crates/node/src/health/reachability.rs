@@ -10,7 +10,7 @@ use super::{PROBE_VERSION, probe};
 use crate::Node;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
-use holdfast_raft::conditions::{self, Condition};
+use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::{PeerStatus, has_outgoing_connection};
 use holdfast_raft::types::Incarnation;
 
@@ -91,12 +91,12 @@ pub(crate) async fn watch_members(node: &Node) {
             handed_over_at = Some(now);
             let address = node.raft.transport().advertised_address();
             tracing::warn!(address, "no voter reaches the cluster port of this node: handing leadership over");
-            conditions::report(&node.raft, Condition::Unreachable, true);
+            conditions::report(&node.raft, NodeCondition::Unreachable, true);
             let patience = node.raft.timing().max_leaderless_time() * HANDOVER_TIMEOUTS;
             if tokio::time::timeout(patience, discard_proof_when_deposed(node)).await.is_err() {
                 tracing::warn!("no node took over: the next hand-over is in ten minutes at the earliest");
             }
-            conditions::report(&node.raft, Condition::Unreachable, false);
+            conditions::report(&node.raft, NodeCondition::Unreachable, false);
         }
     }
 }

@@ -17,7 +17,7 @@ use holdfast_backend::logical::{Error, Operation, Request, Result};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::RequestStep;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_raft::conditions::{self, Condition};
+use holdfast_raft::conditions::{self, NodeCondition};
 
 /// Maximum wait for the read index. After that, the active node serves the request.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -79,7 +79,7 @@ async fn require_any_node(
     // An older leader could refuse a follow-up request if it has not yet applied the write that this answer shows.
     let is_able = core.settings.standby_reads && core.raft.cluster_version() >= 2 && core.raft.fault().is_none();
     // With a wrong clock, this node would accept expired tokens.
-    let is_able = is_able && !conditions::is_reported(&core.raft, Condition::WrongClock);
+    let is_able = is_able && !conditions::is_reported(&core.raft, NodeCondition::WrongClock);
     let is_plain = request.token.is_some() && request.wrap_ttl.is_none() && state.target.source.is_live();
     // The active node audits all refusals, and may know a namespace that this node does not know yet.
     match is_able && is_plain && state.route(core, unsealed, request).await?.is_some() && state.target.is_for_any_node()

@@ -103,7 +103,7 @@ impl Comparison {
 
 /// Returns the mount of a key, and the key within it.
 fn split_mount(key: &[u8]) -> Option<(&MountId, &[u8])> {
-    key.strip_prefix(&[Kind::Data as u8]).filter(|_| !is_registry_key(key))?.get(4..)?.split_first_chunk()
+    key.strip_prefix(&schema::key(Kind::Data, b"")[..]).filter(|_| !is_registry_key(key))?.get(4..)?.split_first_chunk()
 }
 
 impl Differences {

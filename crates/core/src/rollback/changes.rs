@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
+use super::differences::{Comparison, Differences};
 use crate::Core;
-use crate::snapshots::differences::{Comparison, Differences};
 use crate::snapshots::log_archive::point;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::ArchiveError;
