@@ -11,7 +11,8 @@ const VARIABLE: &str = "HOLDFAST_EXIT_AFTER_DISK_ERROR";
 
 const TEST_FILE: &str = "disk-test";
 
-const TEST_BYTES: usize = 1 << 20;
+/// A start needs a segment of the log.
+const TEST_BYTES: usize = 16 << 20;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -68,8 +68,12 @@ impl ProposalGate {
                 return Ok(passed);
             }
             drop(passed);
-            let _ = self.writes_paused.subscribe().wait_for(|is_paused| !is_paused).await;
+            self.wait_while_paused().await;
         }
+    }
+
+    pub(crate) async fn wait_while_paused(&self) {
+        let _ = self.writes_paused.subscribe().wait_for(|is_paused| !is_paused).await;
     }
 
     /// Only one task at a time may pause the writes.

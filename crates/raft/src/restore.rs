@@ -588,6 +588,11 @@ pub async fn restore_prepared<T, E: From<ProposeError>>(
     }
 }
 
+/// Waits for as long as a restore holds the writes back.
+pub async fn wait_while_writes_pause(raft: &Raft) {
+    raft.inner().gate.wait_while_paused().await;
+}
+
 /// Returns the content of an undo file in pieces, from the first member that has the file.
 ///
 /// # Errors

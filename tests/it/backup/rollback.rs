@@ -530,3 +530,28 @@ fn an_undo_keeps_the_connection_that_a_later_lease_needs() {
     assert_eq!(cluster.active().get("database/config/main", &cluster.root).ok()["data"]["allowed_roles"], json!([]));
     write(&cluster, "sys/leases/revoke", &json!({ "lease_id": account["lease_id"], "sync": true }));
 }
+
+#[test]
+fn no_batch_token_from_the_time_of_a_rollback_outlives_it() {
+    let cluster = Cluster::start_ready(1);
+    let large = "x".repeat(512 << 10);
+    assert!((0..16).all(|number| cluster.put(0, &format!("large-{number}"), &large)));
+    let (snapshot, saved) = (save_snapshot(&cluster), std::time::Instant::now());
+    poll_until("the second of the backup ends", 10, || (saved.elapsed().as_secs() > 0).then_some(()));
+    run(
+        &cluster,
+        0,
+        "write auth/token/roles/later orphan=true renewable=false token_type=batch allowed_policies=default",
+    );
+    let create = || {
+        post(&cluster, "auth/token/create/later", &json!({})).json()["auth"]["client_token"].as_str().map(String::from)
+    };
+    let mut tokens = vec![create().expect("a token")];
+    std::thread::scope(|scope| {
+        let rollback = scope.spawn(|| run(&cluster, 0, &format!("operator rollback -to={}", snapshot.display())));
+        while !rollback.is_finished() {
+            tokens.extend(create());
+        }
+    });
+    assert!(!tokens.iter().any(|token| is_accepted(&cluster, token)));
+}

@@ -206,3 +206,26 @@ fn a_cleaner_of_log_files_takes_no_data() {
     start_and_unseal(&mut cluster, &[0]);
     assert_served(&cluster, &[0], "kept");
 }
+
+#[test]
+fn a_majority_that_has_yielded_yields_again_after_a_power_cut() {
+    let mut cluster = Cluster::start_ready(3);
+    write(&cluster, 0, "old");
+    assert_served(&cluster, &[0], "old");
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    assert_eq!(recover(&cluster.nodes[0]).0, Some(0));
+    start_and_unseal(&mut cluster, &[0]);
+    write(&cluster, 0, "new");
+    for node in &mut cluster.nodes[1..] {
+        node.start();
+        poll_until("the old member yields", 60, || node.data_dir().join("yielded").exists().then_some(()));
+    }
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    start_and_unseal(&mut cluster, &[1, 2]);
+    assert_served(&cluster, &[1], "old");
+    start_and_unseal(&mut cluster, &[0]);
+    assert_served(&cluster, &[0], "new");
+    poll_until("the old majority stops", 90, || {
+        cluster.nodes[1..].iter().all(|node| node.health() == 530).then_some(())
+    });
+}

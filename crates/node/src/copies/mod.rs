@@ -30,7 +30,7 @@ const RECORD_PREFIX: &str = "copy/";
 const SUPERSEDED: &str = "this node was removed from service, because another cluster has restored a snapshot of its \
     cluster. Its data is unchanged, and may be newer than the snapshot. To join the restored cluster, stop this node, \
     move its data directory aside and start it again. To keep the old cluster, stop all nodes of both, and start only \
-    the old ones";
+    the old ones, without the file `yielded` in their data directories";
 
 /// The message of a node whose cluster was started beside a serving relative.
 const MISTAKE: &str = "this cluster has stopped, because it began to serve while a cluster with the same data \
@@ -88,7 +88,11 @@ impl Node {
     #[inline(never)]
     pub fn watch_copies(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            let mut has_yielded = false;
             loop {
+                if !has_yielded && self.is_self_removed() && !self.copies.state().is_mistake {
+                    has_yielded = crate::relatives::record_yield(&self).await;
+                }
                 let unrecorded = self.judge_copies(&[]).verdicts.unrecorded(|_| true);
                 if !unrecorded.is_empty() {
                     // A leader without a quorum sends heartbeats too, so only a read index proves the service.

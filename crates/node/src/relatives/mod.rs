@@ -40,6 +40,10 @@ const BREAK: Duration = Duration::from_secs(30);
 /// The cluster version from which a successor also yields after a break.
 const ALL_BREAKS_VERSION: u32 = 7;
 
+/// A node writes this file when it obeys a removal or a successor. Its cluster then cannot win by a later break of that
+/// successor, until an operator deletes the file. The node is usually sealed, so it can commit no record.
+const YIELDED_FILE: &str = "yielded";
+
 /// Time between two rounds of questions, while there are strangers.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -114,6 +118,11 @@ pub(crate) fn detect_freeze(node: &Node) {
     }
 }
 
+/// Writes [`YIELDED_FILE`], and returns whether that has worked.
+pub(crate) async fn record_yield(node: &Node) -> bool {
+    node.raft.disk().replace(&node.raft.data_dir().join(YIELDED_FILE), Bytes::new()).await.is_ok()
+}
+
 pub(crate) async fn service_record(node: &Node) -> Result<Option<ServiceRecord>> {
     let key = lineage::key(SERVICE);
     Ok(node.raft.state().get(&key).await?.map(|found| codec::decode(&key, &found.value)).transpose()?)
@@ -184,7 +193,9 @@ async fn fetch_claim(node: &Node, key: PublicKey, mut address: String) -> Option
 
 async fn own_claim(node: &Node, unsealed: &UnsealedKeys, record: &ServiceRecord) -> Result<Claim> {
     let mut replaced = node.replaced_cluster_ids().await?;
-    replaced.extend((node.raft.cluster_version() >= ALL_BREAKS_VERSION).then(|| COUNTS_ALL_BREAKS.into()));
+    let has_yielded = node.raft.disk().read(&node.raft.data_dir().join(YIELDED_FILE)).await.is_ok();
+    replaced
+        .extend((node.raft.cluster_version() >= ALL_BREAKS_VERSION && !has_yielded).then(|| COUNTS_ALL_BREAKS.into()));
     Ok(Claim {
         founding: record.founding.clone(),
         cluster_id: unsealed.secrets.cluster.cluster_id.clone(),

@@ -246,9 +246,10 @@ impl StateInner {
     /// Marks the state as faulted by `error`, and returns the error. Only the first fault is kept.
     pub(crate) fn set_fault(&self, error: io::Error) -> io::Error {
         let is_first = self.fault.set(error.to_string()).is_ok();
-        // RocksDB reports an error of the system only in its text.
+        // RocksDB reports an error of the system only in its text. A restart repairs no unreadable file.
         if is_first
             && error.kind() != io::ErrorKind::InvalidData
+            && !error.to_string().contains("While pread")
             && ["IO error", "(os error"].iter().any(|words| error.to_string().contains(words))
         {
             self.has_disk_error.store(true, Ordering::Relaxed);

@@ -262,7 +262,7 @@ fn admit_member(
             (true, _) => format!("{unsound}; the cluster does not need this directory: move it aside and rejoin"),
             (false, own) => format!(
                 "{unsound}; keep this directory, since {own} has no quorum. Start the missing members. If too few are sound, \
-                 stop all nodes and run `operator raft recover` on {own}, unless another node refuses {own} too"
+                 stop {own} and the refused nodes, and run `operator raft recover` on {own}: it looks for a later log at the others"
             ),
         };
         match unsound {
