@@ -123,7 +123,8 @@ pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Ve
             None => id == own || peer.is_some_and(|peer| peer.connected),
         };
         let follows = silence <= config.last_contact_threshold && is_near;
-        let condition = conditions::of_member(&node.raft, id).iter().next();
+        // A fault of the link says the same as `Unreachable`, and names the address.
+        let condition = conditions::of_member(&node.raft, id).iter().find(|it| *it != NodeCondition::Unreachable);
         let unfit = condition
             .map(|condition| condition.verdict().summary)
             .or_else(|| link_fault(node, id).map(|fault| fault.summary()));
