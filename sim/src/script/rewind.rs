@@ -54,6 +54,8 @@ pub struct Findings {
     /// The response to the last restore or rollback.
     report: Value,
     root_token: String,
+    /// The batch tokens that existed at the snapshot.
+    saved_tokens: Vec<String>,
 }
 
 /// Returns the ends of the changes that begin at a line: the line alone, and all lines until time jumps.
@@ -70,6 +72,8 @@ pub async fn probe_stage(
     probes: &[Probe],
 ) -> Result<Findings, Violation> {
     session.run_lines(saved).await?;
+    let saved_tokens =
+        list_probes(session, saved).iter().filter_map(|probe| probe.batch_token().map(String::from)).collect();
     let restore = session.prepare_restore().await?;
     if stage == Stage::Backup {
         // Otherwise a probe would draw the ids that the next line draws in the other runs.
@@ -98,7 +102,7 @@ pub async fn probe_stage(
     for probe in &probes {
         answers.push(probe.send(session).await);
     }
-    Ok(Findings { probes, answers, report, root_token: session.root_token.clone() })
+    Ok(Findings { probes, answers, report, saved_tokens, root_token: session.root_token.clone() })
 }
 
 fn list_probes(session: &Session, end: usize) -> Vec<Probe> {
@@ -123,6 +127,11 @@ fn list_probes(session: &Session, end: usize) -> Vec<Probe> {
 }
 
 impl Probe {
+    fn batch_token(&self) -> Option<&str> {
+        let texts = std::str::from_utf8(&self.call.body).unwrap_or_default().split('"');
+        texts.chain([self.call.token.as_str()]).find(|token| token.starts_with("hvb."))
+    }
+
     async fn send(&self, session: &Session) -> (bool, Vec<String>) {
         let lines = |answer: &Answer| {
             let auth = &answer.body["auth"];
@@ -177,6 +186,15 @@ impl Findings {
             let (then, now) = (&backup.answers[index], &present.answers[index]);
             let is_of_user = probe.call.token != self.root_token;
             let (property, expected, is_excused) = match stage {
+                // Later tokens end. The run of the backup has never issued this one, but has its key.
+                Stage::RolledBack
+                    if !answer.0
+                        && probe
+                            .batch_token()
+                            .is_some_and(|token| !self.saved_tokens.iter().any(|saved| saved == token)) =>
+                {
+                    continue;
+                }
                 // The tokens that stay revoked leave room in a quota.
                 Stage::RolledBack if then.1.iter().any(|line| line == ".status=429") => {
                     ("rollback-names-exceptions", then, rows("exceptions").any(|row| row["kind"] == "tokens"))
