@@ -206,8 +206,9 @@ fn pending_shares_do_not_undo_a_later_seal() {
     for other in &others {
         cluster.nodes[*other].signal(rustix::process::Signal::CONT);
     }
+    // Only a write shows that the quorum is back, and will commit the seal.
     let active = poll_until("one of them is active", 30, || {
-        others.iter().copied().find(|other| cluster.nodes[*other].health() == 200)
+        others.iter().copied().find(|other| cluster.nodes[*other].health() == 200 && cluster.put(*other, "app", "kept"))
     });
     cluster.nodes[active].http("PUT", "sys/seal", &cluster.root, &json!({}));
     for other in &others {
