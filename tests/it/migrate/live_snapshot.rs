@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use holdfast::server;
 use holdfast_base::runtime::Runtime;
 use holdfast_kv::totp::key::{Key, decode_base32};
 use serde_json::{Value, json};
@@ -92,7 +93,7 @@ fn the_aws_engine_of_a_real_vault() {
     let file = old.folder.path().join("old.snap");
     std::fs::write(&file, api.0.get("sys/storage/raft/snapshot", &old.root).body).expect("a file");
     drop(peer);
-    let (new, report) = take_over(&file, &old.shares[1..], "");
+    let (mut new, report) = take_over(&file, &old.shares[1..], "");
     assert!(!findings(&report, "left_out").iter().any(|path| path.contains("aws/")), "{report}");
     let api = Api(new.active(), &old.root);
     assert_eq!(api.0.get("aws/static-creds/app", api.1).ok()["data"]["secret_key"], fixed["data"]["secret_key"]);
@@ -102,10 +103,28 @@ fn the_aws_engine_of_a_real_vault() {
         api.post("sys/leases/lookup", json!({ "lease_id": answer["lease_id"] }));
         api.post("sys/leases/revoke", json!({ "lease_id": answer["lease_id"] }));
     }
-    // The unfinished user has an expired lease, whose expiry the restore pauses.
-    assert_eq!(moto.iam_users().len(), 3);
-    api.post("sys/leases/revoke-prefix/aws", json!({}));
-    poll_until("the unfinished user is deleted", 60, || (moto.iam_users() == ["engine", "app"]).then_some(()));
+    assert_eq!(moto.iam_users().len(), 3, "the restore pauses the cleanup");
+    after_restore_pause(&mut new, || {
+        poll_until("the unfinished user is deleted", 60, || (moto.iam_users() == ["engine", "app"]).then_some(()));
+    });
+}
+
+/// Runs the cluster's node in this process during `check`, with a clock that is past the pause after a restore.
+fn after_restore_pause(cluster: &mut Cluster, check: impl FnOnce()) {
+    cluster.nodes[0].terminate();
+    let tokio = tokio::runtime::Runtime::new().expect("a runtime");
+    let node = tokio.block_on(async {
+        let (runtime, skew) = crate::support::clock::skewed_runtime();
+        skew.store(16 * 60, std::sync::atomic::Ordering::SeqCst);
+        let variables = NO_METADATA.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let config = holdfast_config::compat::load(&runtime.disk, &[cluster.nodes[0].config_path()], &variables).await;
+        let tuning =
+            server::Tuning { environment: server::Environment(std::sync::Arc::new(variables)), ..Default::default() };
+        server::Node::start(config.expect("a configuration"), runtime, tuning).await.expect("the node starts")
+    });
+    cluster.unseal(&cluster.nodes[0]);
+    check();
+    tokio.block_on(node.shutdown());
 }
 
 /// A server with its root token.
