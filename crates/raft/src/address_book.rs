@@ -234,7 +234,7 @@ impl AddressBook {
         true
     }
 
-    /// Returns whether [`AddressBook::check_start`] would admit this process in the place of an earlier one.
+    /// Returns whether this process is a new one of a known member, and passes [`AddressBook::check_start`].
     pub(crate) fn would_replace_process(
         &self,
         incarnation: Incarnation,

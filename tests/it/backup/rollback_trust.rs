@@ -1,4 +1,4 @@
-//! Whom a cluster trusts after a restore or a rollback, and what their reports say about that.
+//! Checks the credentials, issuers and reports after a restore or a rollback.
 
 use serde_json::{Value, json};
 

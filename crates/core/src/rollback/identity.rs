@@ -1,4 +1,4 @@
-//! What a rollback keeps of the mount `identity/`. Other systems trust its signing keys, and a code works only once.
+//! Merges the mount `identity/` in a rollback. Other systems trust its signing keys, and a code works only once.
 
 use futures_util::future::BoxFuture;
 use serde_json::Value;

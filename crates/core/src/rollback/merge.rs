@@ -76,8 +76,8 @@ impl MergeSummary {
         }
         if let Some(users) = self.exceptions.summary(&[ObjectKind::Users]) {
             warnings.push(format!(
-                "a user who was deleted, or whose password was set again, since the backup cannot log in until you \
-                 set a password: {users}"
+                "these users cannot log in until you set a password. Someone deleted them or set their passwords \
+                 since the backup: {users}"
             ));
         }
         if let Some(mounts) = self.exceptions.summary(&[ObjectKind::Mounts]) {

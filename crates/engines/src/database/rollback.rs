@@ -1,4 +1,4 @@
-//! What a rollback keeps of a database mount: the present passwords of the accounts that the backup has too.
+//! A rollback keeps the present passwords of the database accounts that the backup has too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a rollback keeps of a PKI mount: all issuers, certificates and revocations, because clients have seen them. The
+//! A rollback keeps all issuers, certificates and revocations of a PKI mount, because clients have seen them. The
 //! backup decides which issuer signs.
 
 use futures_util::future::BoxFuture;

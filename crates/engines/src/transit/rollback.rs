@@ -1,4 +1,4 @@
-//! What a rollback keeps of a transit mount: every version, because clients have its ciphertexts.
+//! A rollback keeps every version of a transit key, because clients have its ciphertexts.
 
 use futures_util::future::BoxFuture;
 
