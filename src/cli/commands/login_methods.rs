@@ -125,7 +125,7 @@ pub static METHODS: &[Method] = &[
         name: "aws",
         about: "Logs in with an identity at AWS (IAM). The credentials are found as by the tools of AWS: in the \
                 environment, a profile, the container or the machine. They are not sent to the server; it gets a signed \
-                request to AWS.",
+                request to AWS. This method is a preview.",
         examples: &[
             ("With the role that has the name of the AWS identity", "login -method=aws"),
             (
@@ -150,7 +150,7 @@ pub static METHODS: &[Method] = &[
     Method {
         name: "azure",
         about: "Logs in with an identity at Azure: the application or the workload identity that the variables AZURE_* \
-                name, or else the managed identity of the service or the machine.",
+                name, or else the managed identity of the service or the machine. This method is a preview.",
         examples: &[
             ("On a machine with a managed identity", "login -method=azure role=dev"),
             ("With an existing token", "login -method=azure role=dev jwt=@token"),
@@ -171,7 +171,8 @@ pub static METHODS: &[Method] = &[
     Method {
         name: "gcp",
         about: "Logs in with an identity at Google Cloud. The credentials are those of GOOGLE_APPLICATION_CREDENTIALS or \
-                of gcloud. Without any, and without service_account, the command sends the identity token of the machine.",
+                of gcloud. Without any, and without service_account, the command sends the identity token of the \
+                machine. This method is a preview.",
         examples: &[
             ("On an instance, or with the key file of a service account", "login -method=gcp role=dev"),
             (
@@ -190,7 +191,8 @@ pub static METHODS: &[Method] = &[
     },
     Method {
         name: "github",
-        about: "Logs in with a token of GitHub that may read the user's organizations and teams.",
+        about: "Logs in with a token of GitHub that may read the user's organizations and teams. This method is \
+                a preview.",
         examples: &[("With a token that is typed", "login -method=github")],
         settings: &[
             (

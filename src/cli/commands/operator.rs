@@ -41,7 +41,7 @@ pub(crate) enum OperatorCommand {
     Raft(raft::RaftCommand),
     /// Create new unseal keys, without a token.
     Rekey(Box<rekey::Rekey>),
-    /// Return the whole cluster to a time, or undo that.
+    /// Return the whole cluster to a time, or undo that (preview).
     Rollback(rollback::Rollback),
     /// Rotate the key that data is encrypted with.
     Rotate(NoArgs),

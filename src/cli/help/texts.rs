@@ -184,7 +184,7 @@ const AUTH: &[CommandHelp] = &[
     help_entry(
         "auth enable",
         "Enables an auth method below auth/. The path defaults to the type; use -path to enable a type more than \
-         once.",
+         once. The types aws, azure, gcp and github are previews.",
         &[
             ("Enable logins by name and password", "auth enable userpass"),
             ("Again, at another path", "auth enable -path=staff -description=\"people\" userpass"),
@@ -205,7 +205,7 @@ const AUTH: &[CommandHelp] = &[
     help_entry(
         "auth move",
         "Moves an auth method with its configuration to another path, and waits for completion. Its tokens are \
-         revoked. The prefix auth/ is optional.",
+         revoked. The prefix auth/ is optional. A move to another namespace is a preview.",
         &[("Move auth/userpass/ to auth/staff/", "auth move userpass staff")],
     ),
     help_entry(

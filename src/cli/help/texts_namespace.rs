@@ -6,7 +6,8 @@ pub(super) const NAMESPACE: &[CommandHelp] = &[
     help_entry(
         "namespace",
         "This command groups the subcommands for namespaces. A namespace has its own mounts, logins, policies and \
-         tokens. Each subcommand acts on the children of the namespace in -namespace or VAULT_NAMESPACE.",
+         tokens. Each subcommand acts on the children of the namespace in -namespace or VAULT_NAMESPACE. Namespaces \
+         for untrusted tenants are a preview.",
         &[("Create a namespace", "namespace create shop"), ("List its children", "namespace list -namespace=shop")],
     ),
     help_entry(

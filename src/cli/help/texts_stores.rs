@@ -596,7 +596,8 @@ pub(super) const SECRETS: &[CommandHelp] = &[
     ),
     help_entry(
         "secrets enable",
-        "Enables a secrets engine. The path defaults to the type; use -path to enable a type more than once.",
+        "Enables a secrets engine. The path defaults to the type; use -path to enable a type more than once. The \
+         type aws is a preview.",
         &[
             ("A versioned key-value store", "secrets enable -path=secret -version=2 kv"),
             ("With a description", "secrets enable -path=team -description=\"the team's\" kv-v2"),
@@ -609,7 +610,8 @@ pub(super) const SECRETS: &[CommandHelp] = &[
     ),
     help_entry(
         "secrets move",
-        "Moves a secrets engine to another path and waits until that is done. Its data moves too; its leases are revoked.",
+        "Moves a secrets engine to another path and waits until that is done. Its data moves too; its leases are \
+         revoked. A move to another namespace is a preview.",
         &[("Move secret/ to old/", "secrets move secret/ old/")],
     ),
     help_entry(
