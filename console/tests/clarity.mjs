@@ -36,7 +36,39 @@ async function typeName(page, button, name) {
   }
 }
 
+// Checks that a text of a table is on one line, in a small and in a usual window.
+async function assertOnOneLine(page, wanted) {
+  for (const width of [1024, 1280]) {
+    await page.setViewportSize({ width, height: 800 });
+    const element = page.getByRole("table").getByText(wanted, { exact: true });
+    const lines = await element.evaluate((node) => {
+      const range = new Range();
+      range.selectNodeContents(node);
+      return range.getClientRects().length;
+    });
+    assert.equal(lines, 1, `${wanted} has ${lines} lines at ${width} pixels`);
+  }
+}
+
 await runCases({
+  async "names and roles do not wrap beside long texts"(page) {
+    // A development server has only short names.
+    const servers = [
+      { node_id: "vault-1", address: "vault-1.internal:8201", leader: true, voter: true },
+      { node_id: "vault-2", address: `${"vault.".repeat(30)}internal:8201`, voter: false, sealed: true },
+    ];
+    await page.route("**/v1/sys/storage/raft/configuration", (route) =>
+      route.fulfill({ json: { data: { config: { servers } } } }),
+    );
+    await api("POST", "sys/mounts/shop-eu-west", { type: "kv", description: "A long description. ".repeat(20) });
+    await open(page, "cluster/");
+    for (const name of ["vault-1", "leader", "non-voter"]) await assertOnOneLine(page, name);
+    await check(page, "long-names");
+    await menu(page, "Secrets");
+    await assertOnOneLine(page, "shop-eu-west/");
+    await api("DELETE", "sys/mounts/shop-eu-west");
+  },
+
   async "certificates show their subject, expiry and revocation"(page) {
     await api("POST", "sys/mounts/pki", { type: "pki" });
     // Dates from 2050 have another encoding.

@@ -78,7 +78,7 @@ await runCases({
     await page.goto("about:blank");
     await open(page, "snapshots/");
     for (const password of ["old", "new"]) {
-      await heading(page, "Roll the cluster back");
+      await heading(page, "Roll the cluster back (preview)");
       await check(page, `rollback-${password}`);
       await destroy(page, "Roll back", "rollback");
       await heading(page, "Load earlier data");

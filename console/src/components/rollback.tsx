@@ -74,7 +74,7 @@ export function Rollback({ id, onDone }: { id: string; onDone: (message: string)
   };
   const about = "Secrets, policies and mounts return to the loaded data. Leases, keys, schedules and revocations stay.";
   return (
-    <Card title="Roll the cluster back" about={about}>
+    <Card title="Roll the cluster back (preview)" about={about}>
       <Form submit="Roll back" onSubmit={rollBack}>
         <p class="quiet">You see the effect first, and can undo it afterwards. Later tokens end, except yours.</p>
       </Form>

@@ -40,6 +40,9 @@ export function Table(props: {
   );
 }
 
+// A cell that stays on one line if it can, even if it has hyphens.
+export const nameCell = (name: string) => <span class="name">{name}</span>;
+
 export function Pager({ paging, of }: { paging: Paging; of: string }) {
   if (!paging.previous && !paging.next) return null;
   return (

@@ -6,7 +6,7 @@ import { ActionButton } from "../components/actions";
 import { Chart } from "../components/chart";
 import { Badge, Card, PageHead } from "../components/layout";
 import { Loading, Messages } from "../components/messages";
-import { Table } from "../components/table";
+import { nameCell, Table } from "../components/table";
 import { type Fact, Facts } from "../components/values";
 import { duration } from "../format";
 import { type Loaded, useAction, useLoaded } from "../hooks";
@@ -191,9 +191,9 @@ export function Cluster({ status, onChange }: { status: SealStatus; onChange: ()
           label="Nodes"
           head={["Node", "Cluster address", "Role", "Health", "Data"]}
           rows={(nodes.value ?? []).map((node) => [
-            node.node_id,
-            node.address,
-            node.leader ? <strong key="role">leader</strong> : node.voter ? "voter" : "non-voter",
+            nameCell(node.node_id),
+            nameCell(node.address),
+            node.leader ? <strong key="role">leader</strong> : nameCell(node.voter ? "voter" : "non-voter"),
             health(node),
             comparison(node),
           ])}
