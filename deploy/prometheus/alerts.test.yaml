@@ -227,6 +227,21 @@ tests:
               runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/back-up-and-restore.html#monitor-failed-backups"
       - { eval_time: 12m, alertname: VaultBackupFailed }
 
+  - name: a failed reload, and a good one
+    interval: 1m
+    input_series:
+      - { series: 'vault_core_reload_failed{instance="vault-1:8200", job="vault"}', values: "1x5 0x5" }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: VaultReloadFailed
+        exp_alerts:
+          - exp_labels: { severity: warning, job: vault, instance: "vault-1:8200" }
+            exp_annotations:
+              summary: "A reload has failed"
+              description: "vault-1:8200 keeps its old configuration or certificates, and its next start may fail."
+              runbook_url: "file:///usr/share/doc/holdfast/book/docs/operations/service.html#a-reload-has-failed"
+      - { eval_time: 8m, alertname: VaultReloadFailed }
+
   - name: a cluster that gets its recovery keys after two hours
     interval: 1m
     input_series:

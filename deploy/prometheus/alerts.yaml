@@ -264,6 +264,15 @@ groups:
           description: "That of {{ $labels.listener }} on {{ $labels.instance }} ends within a week. Then no client connects."
           runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/clients-get-errors.html#tls-handshakes-fail'
 
+      - alert: VaultReloadFailed
+        expr: vault_core_reload_failed == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "A reload has failed"
+          description: "{{ $labels.instance }} keeps its old configuration or certificates, and its next start may fail."
+          runbook_url: '{{ or $externalLabels.holdfast_manual "file:///usr/share/doc/holdfast/book" }}/docs/operations/service.html#a-reload-has-failed'
+
       - alert: VaultMemberUnhealthy
         expr: vault_autopilot_healthy == 0
         for: 5m

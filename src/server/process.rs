@@ -11,8 +11,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::{Environment, Node, ServerArgs, Tuning, dev, disk_errors, node_headers, rehearsal};
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::net::Interface;
-use holdfast_base::runtime::{Pool, Runtime};
-use holdfast_base::telemetry::{self, LogHandle, Metrics};
+use holdfast_base::runtime::{Pool, Runtime, path_advice};
+use holdfast_base::telemetry::{self, LogHandle, MetricId, Metrics};
 use holdfast_config::{BindAddress, Config, Pem};
 use holdfast_raft::start;
 
@@ -511,7 +511,7 @@ async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {
     tracing::info!("reload triggered");
     log.reopen();
     node.reopen_audit();
-    let mut succeeded = config.is_ok();
+    let mut failures = Vec::new();
     match config {
         Ok(config) => {
             log.set_level(config.log.level);
@@ -519,20 +519,30 @@ async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {
             node.apply_initialize(&config);
             if let Err(error) = node.apply_headers(&config) {
                 tracing::error!(%error, "could not reload custom_response_headers: the old headers stay");
-                succeeded = false;
+                failures.push("custom_response_headers");
             }
             if let Err(error) = node.apply_seals(&config).await {
                 tracing::error!(%error, "could not reload the seal stanzas: the old seals stay");
-                succeeded = false;
+                failures.push("the seal stanzas");
             }
         }
-        Err(error) => tracing::error!(error, "could not reload the configuration: the old one stays"),
+        Err(error) => {
+            tracing::error!(error, "could not reload the configuration: the old one stays");
+            failures.push("the configuration");
+        }
     }
     if let Err(error) = node.reload_tls().await {
         tracing::error!(%error, "could not reload the TLS certificates: the old certificates stay");
-        succeeded = false;
+        failures.push("the TLS files");
     }
-    node.journal.record_reload(succeeded);
+    node.journal.record_reload(failures.is_empty());
+    node.core().metrics.by_id(MetricId::ReloadFailed).set(f64::from(u8::from(!failures.is_empty())));
+    // `systemctl reload` only sends a signal, so it succeeds in any case.
+    let status = match failures.is_empty() {
+        true => String::new(),
+        false => format!("could not reload {}: see the log, because a restart may fail", failures.join(" and ")),
+    };
+    holdfast_base::runtime::real::notify_systemd(sd_notify::NotifyState::Status(&status));
 }
 
 /// Writes a file that only its owner can read.

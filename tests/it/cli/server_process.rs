@@ -144,6 +144,7 @@ fn a_server_continues_after_its_output_was_closed() {
     }
     // `Type=notify-reload` waits for these messages. They also show that the server has survived the three signals.
     assert_contains_all(&next_notification(), &["RELOADING=1\n", "MONOTONIC_USEC="]);
+    assert_eq!(next_notification(), "STATUS=", "a good reload clears the report of a failed one");
     assert_eq!(next_notification(), "READY=1");
     rustix::process::kill_process(pid, Signal::TERM).expect("it runs");
     assert_eq!(next_notification(), "STOPPING=1");
@@ -338,6 +339,27 @@ listener "tcp" {{
     node.signal(Signal::HUP);
     poll_until("the signal loads the files", 10, || is_renewed(manual).then_some(()));
     assert!(!node.log().contains("tls_auto_reload"), "{}", node.log());
+}
+
+#[test]
+fn a_failed_reload_shows_until_a_good_one() {
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
+    cluster.nodes[0].start();
+    cluster.init(1, 1);
+    let node = &cluster.nodes[0];
+    cluster.unseal(node);
+    let good = std::fs::read_to_string(node.config_path()).expect("a file");
+    for (config, gauge) in [("storage {", "vault_core_reload_failed 1"), (&good, "vault_core_reload_failed 0")] {
+        std::fs::write(node.config_path(), config).expect("a file");
+        node.signal(Signal::HUP);
+        poll_until(gauge, 30, || {
+            node.get("sys/metrics?format=prometheus", &cluster.root)
+                .text()
+                .lines()
+                .any(|line| line == gauge)
+                .then_some(())
+        });
+    }
 }
 
 #[test]

@@ -223,6 +223,7 @@ figures! {
     RaftDiverged             Gauge     "vault.raft.diverged" "1 if this node has stopped because a leader contradicts its data.";
     RaftComparedIndex        Gauge     "vault.raft.compared_index" "Last index at which this node has found its state equal to a leader's; 0 if there is none since its start.";
     ClusterInfo              Gauge     "vault.core.cluster_info" "1 while this node is unsealed; the label is the id of its cluster." ["cluster_id"];
+    ReloadFailed             Gauge     "vault.core.reload_failed" "1 if the last reload could not apply the configuration or the TLS files.";
     RecoveryKeysMissing      Gauge     "vault.core.recovery_keys_missing" "1 if this cluster has no recovery keys; only on unsealed nodes with auto-unseal.";
     SnapshotsForeign         Gauge     "vault.autosnapshots.foreign" "Snapshots that a schedule keeps, because another cluster or an earlier release stored them." ["snapshot_config_name"];
     SnapshotLatestStale      Gauge     "vault.autosnapshots.latest.stale" "1 if the last stored snapshot of a schedule did not replace its latest.snap." ["snapshot_config_name"];
