@@ -114,6 +114,10 @@ pub trait DiskSource: Send + Sync + 'static {
     fn for_backups(&self) -> Option<Disk> {
         None
     }
+    /// Returns the mounts that this process sees, as in proc_pid_mountinfo(5); `None` if this disk has none.
+    fn mount_table(&self) -> Option<String> {
+        None
+    }
     /// Resolves all links in a path. Missing parts stay as they are.
     fn real_path(&self, path: PathBuf) -> BoxFuture<'static, io::Result<PathBuf>> {
         Box::pin(std::future::ready(Ok(path)))
@@ -282,6 +286,10 @@ pub struct Disk(pub(super) Arc<dyn DiskSource>);
 impl Disk {
     pub fn new(source: impl DiskSource) -> Disk {
         Disk(Arc::new(source))
+    }
+
+    pub(super) fn mount_table(&self) -> Option<String> {
+        self.0.mount_table()
     }
 
     pub async fn open(&self, path: &Path, open: FileOptions) -> io::Result<File> {

@@ -20,6 +20,7 @@ pub mod mem_disk;
 pub mod meter;
 pub mod net;
 pub mod offload;
+pub mod path_advice;
 pub mod raft_rt;
 pub mod real;
 pub mod record_memory;

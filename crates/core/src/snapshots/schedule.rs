@@ -3,7 +3,6 @@
 //! continues the schedule.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +21,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::runtime::path_advice;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, Metric, MetricId};
@@ -219,6 +219,7 @@ impl ScheduleJob<'_> {
                 foreign.len()
             ));
         }
+        warnings.extend(temporary_directory_warning(core, schedule).await);
         let warning = warnings.join("; ");
         if !warning.is_empty() && before.warning != warning {
             tracing::warn!(schedule = name, "the automated snapshot is stored, but {warning}");
@@ -345,16 +346,16 @@ pub(crate) async fn check_directory(core: &Core, directory: &str) -> Result<()> 
         disk.remove(&probe).await
     };
     tried.await.map_err(|error| {
-        let remedy = match error.kind() {
-            io::ErrorKind::ReadOnlyFilesystem => {
-                "; under systemd, add the directory to ReadWritePaths= (systemctl edit holdfast) and restart the node"
-            }
-            io::ErrorKind::PermissionDenied => "; create the directory, and make the server's user its owner",
-            _ => "",
-        };
+        let error = path_advice::with_remedy(error, path);
         let node = core.raft.identity().label();
-        Error::field("path_prefix", &format!("node {node} cannot write to {directory}: {error}{remedy}"))
+        Error::field("path_prefix", &format!("node {node} cannot write to {directory}: {error}"))
     })
+}
+
+/// Returns a warning if the snapshots of a local schedule would not outlast this node's service or container.
+pub(crate) async fn temporary_directory_warning(core: &Core, schedule: &Schedule) -> Option<String> {
+    let directory = (schedule.storage_kind() == LOCAL).then_some(Path::new(&schedule.path_prefix))?;
+    path_advice::temporary_path_warning(&backup_disk(core, directory), directory, core.raft.data_dir()).await
 }
 
 #[cfg(test)]

@@ -43,6 +43,11 @@ impl DiskSource for RealDisk {
         Some(Disk::new(RealDisk(POOLS.clone(), Pool::Disk)))
     }
 
+    fn mount_table(&self) -> Option<String> {
+        // The kernel answers from memory, so this needs no pool.
+        fs::read("/proc/self/mountinfo").ok().map(|table| String::from_utf8_lossy(&table).into_owned())
+    }
+
     fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let offload = self.0.clone();
         self.run_on_pool(move || {

@@ -15,6 +15,7 @@ use crate::request::audit::{DEVICES, HEADERS, StoredDevices, StoredHeaders, devi
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::limits;
+use holdfast_base::runtime::path_advice::temporary_path_warning;
 use holdfast_node::audit::broker::{DeviceSpec, OTHERS_HANG};
 use holdfast_node::audit::{Definition, DefinitionSource, DeviceLimits, EntryFilter, Options};
 use holdfast_node::state::settings;
@@ -157,10 +158,14 @@ async fn enable_device(core: &Core, context: &mut EndpointContext<'_>) -> Result
         Options::parse(&definition.kind, &definition.options, DefinitionSource::Api(confines))
     };
     let options = parse(&confines).map_err(Error::invalid)?;
+    let mut response = Response::empty();
     if let Some(file) = options.file() {
         // Checks the file again after symbolic links in its path are resolved.
         let (real, confines) = resolve_symlinks(core, file, confines, options.write_timeout).await?;
         confines.check(&real).map_err(Error::invalid)?;
+        let disk = core.raft.disk().for_audit_logs();
+        let warning = temporary_path_warning(&disk, &real, core.raft.data_dir());
+        response.warnings.extend(tokio::time::timeout(options.write_timeout, warning).await.unwrap_or_default());
     }
     let mut devices = load_devices(context).await?;
     let own = core.auditing.local_devices();
@@ -198,7 +203,6 @@ async fn enable_device(core: &Core, context: &mut EndpointContext<'_>) -> Result
     tried.map_err(|refused| Error::invalid(format!("audit backend failed test message: {refused}")))?;
     devices.push(definition);
     settings::put(context.txn, DEVICES, &StoredDevices(devices));
-    let mut response = Response::empty();
     if core.auditing.has_emergency_device() {
         response = response.warn(UNUSED);
     }

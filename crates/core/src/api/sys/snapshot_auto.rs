@@ -21,7 +21,7 @@ use crate::snapshots::records::{
     self, CONFIGS, LOCAL, SCHEDULES_MAX, SECRETS, STATUSES, Schedule, Status, load_schedules, schedule_names,
 };
 use crate::snapshots::retention::Destination;
-use crate::snapshots::schedule::check_directory;
+use crate::snapshots::schedule::{check_directory, temporary_directory_warning};
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
 use crate::snapshots::self_check;
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
@@ -343,6 +343,7 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     let twin = others.iter().find(|(other, found, _)| is_twin(other, found) && found.tag.is_none());
     let mut response = Response::empty();
     response.warnings.extend(memory_disk_warning(core, &schedule));
+    response.warnings.extend(temporary_directory_warning(core, &schedule).await);
     if let Some((other, ..)) = twin.filter(|_| schedule.tag.is_none()) {
         schedule.tag = Some(new_tag(&core.runtime.entropy));
         if core.raft.cluster_version() < holdfast_node::history::HISTORY_VERSION {

@@ -12,6 +12,7 @@ use crate::audit::chain;
 use crate::audit::options::FileTarget;
 use holdfast_base::limits;
 use holdfast_base::runtime::disk::{AppendError, LogFileOptions};
+use holdfast_base::runtime::path_advice::with_remedy;
 use holdfast_base::runtime::{Disk, File, UnixTime};
 
 pub(super) struct LogFile {
@@ -74,15 +75,16 @@ impl LogFile {
         }
         // Do not change an existing file before it is known to be an audit log.
         let look = LogFileOptions { mode: None, follow_link: !self.target.careful };
+        let advise = |error| with_remedy(error, &self.target.path);
         let mut file = match self.disk.open_log(&self.target.path, look).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.disk.create_dir_all(self.directory()).await?;
+                self.disk.create_dir_all(self.directory()).await.map_err(advise)?;
                 if let Some(above) = self.directory().parent().filter(|_| self.target.sync) {
                     self.disk.sync_dir(above).await?;
                 }
                 self.disk.open_log(&self.target.path, look).await?
             }
-            opened => opened?,
+            opened => opened.map_err(advise)?,
         };
         let head = read_first_line(&file).await?;
         // Once the device has served, any tool may have rotated the file.
