@@ -18,7 +18,6 @@ static ALLOCATOR: holdfast_allocator::Allocator = holdfast_allocator::Allocator;
 fn main() -> ExitCode {
     holdfast_allocator::use_one_arena();
     holdfast_allocator::return_free_memory_soon();
-    holdfast_base::runtime::real::set_handover_hook(holdfast_allocator::release_thread_pages);
     let code = holdfast::cli::run(std::env::args_os());
     holdfast_allocator::skip_destructors(code);
     code

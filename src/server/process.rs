@@ -22,6 +22,12 @@ const THREAD_STACK_BYTES: usize = 2 << 20;
 /// Time for the last log lines to be written.
 const LOG_FLUSH: Duration = Duration::from_secs(2);
 
+/// Interval at which free memory returns to the system.
+const PURGE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Time for a look at an audit log, whose disk may hang.
+const PATH_CHECK: Duration = Duration::from_secs(2);
+
 /// Interval at which the node is checked for a fault.
 const FAULT_POLL: Duration = Duration::from_secs(1);
 
@@ -62,7 +68,8 @@ fn start(args: ServerArgs, rehearses: bool) -> Result<ExitCode, String> {
 pub(super) fn build_tokio_runtime() -> Result<tokio::runtime::Runtime, String> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.enable_all().thread_stack_size(THREAD_STACK_BYTES);
-    builder.build().map_err(|error| format!("the runtime cannot be started: {error}"))
+    let built = holdfast_base::runtime::real::separate_pool_threads(&mut builder).and_then(|()| builder.build());
+    built.map_err(|error| format!("the runtime cannot be started: {error}"))
 }
 
 /// Reads the configuration, and prevents this process from writing outside of the server's own directories if the
@@ -124,6 +131,7 @@ async fn serve(args: ServerArgs, mut config: Config, rehearses: bool) -> Result<
         );
     }
     let hang_up = install_signal_handlers()?;
+    tokio::spawn(return_free_memory());
     let runtime = Runtime::real();
     if args.dev {
         return dev::serve(args, config, runtime, hang_up).await.map(|()| ExitCode::SUCCESS);
@@ -132,6 +140,15 @@ async fn serve(args: ServerArgs, mut config: Config, rehearses: bool) -> Result<
     if rehearses {
         // Production may run on this machine with the same files.
         (config.log.file, config.pid_file) = (args.log.file.clone(), None);
+    }
+    for (key, path) in
+        [("storage", &config.storage.path), ("log_file", &config.log.file), ("pid_file", &config.pid_file)]
+    {
+        if let Some(path) = path {
+            check_is_not_read_only(path, &runtime)
+                .await
+                .map_err(|error| format!("{key} {}: {error}", path.display()))?;
+        }
     }
     let metrics = Metrics::new(runtime.clock.clone());
     let log = telemetry::log::init(&config.log, &runtime, &metrics).await;
@@ -159,6 +176,7 @@ async fn serve(args: ServerArgs, mut config: Config, rehearses: bool) -> Result<
     raise_file_limit(&config);
     log_config_warnings(&config);
     warn_of_readable_keys(&config, &runtime).await;
+    warn_of_temporary_audit_logs(&config, &runtime).await;
     ensure_node_id(&mut config, &runtime).await?;
     let (tls_auto_reload, requests_level) = (config.tls_auto_reload.clone(), config.log_requests_level);
     let (shutdown_delay, administrative) = (config.shutdown_delay, config.administrative_namespace.clone());
@@ -207,6 +225,27 @@ async fn serve(args: ServerArgs, mut config: Config, rehearses: bool) -> Result<
     }
     log.flush(LOG_FLUSH).await;
     Ok(outcome)
+}
+
+async fn return_free_memory() {
+    loop {
+        tokio::time::sleep(PURGE_INTERVAL).await;
+        holdfast_allocator::return_free_memory();
+    }
+}
+
+/// Refuses a path on a read-only file system, with advice. Under the unit, most paths are on one.
+async fn check_is_not_read_only(path: &Path, runtime: &Runtime) -> std::io::Result<()> {
+    use rustix::io::Errno;
+    let path = path.to_path_buf();
+    let check = move || {
+        let mut results = path.ancestors().map(|place| rustix::fs::access(place, rustix::fs::Access::WRITE_OK));
+        match results.find(|result| *result != Err(Errno::NOENT)) {
+            Some(Err(Errno::ROFS)) => Err(path_advice::with_remedy(Errno::ROFS.into(), &path)),
+            _ => Ok(()),
+        }
+    };
+    runtime.offload.run(Pool::Disk, check).await
 }
 
 /// Checks that the data directory is a directory, before its mode is changed or files are read there.
@@ -357,11 +396,12 @@ fn raise_file_limit(config: &Config) {
 
 /// Locks memory, so that no secret is swapped out, disables core dumps, and closes the data directory to other users.
 fn harden(config: &Config) -> Result<(), String> {
-    use rustix::mm::{MlockAllFlags, mlockall};
     use rustix::process::{Resource, Rlimit, setrlimit};
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     if let Some(path) = &config.storage.path
         && let Err(error) = holdfast_base::runtime::real::restrict_to_owner(path)
+        // A pod's volume belongs to root and to the server's group. That is safe, because the files in it are closed.
+        && !holdfast_base::runtime::real::file_mode(path).is_ok_and(|mode| mode & 0o002 == 0)
     {
         tracing::warn!(%error, "other users can access {}, and its permissions could not be changed", path.display());
     }
@@ -369,12 +409,28 @@ fn harden(config: &Config) -> Result<(), String> {
         tracing::warn!("memory is not locked (disable_mlock): secrets may reach the swap");
         return Ok(());
     }
-    mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT).map_err(|error| {
+    holdfast_allocator::lock_memory().map_err(|error| {
         format!(
-            "memory cannot be locked: {error}. Raise the limit (LimitMEMLOCK=infinity in the unit, ulimit -l) or grant the \
-             capability (setcap cap_ipc_lock=+ep), or set disable_mlock = true"
+            "memory cannot be locked: {error}. Raise the limit (LimitMEMLOCK=infinity in the unit, ulimit -l, or --ulimit \
+             memlock=-1 for a container). If the host caps that limit, grant CAP_IPC_LOCK (in the unit: \
+             AmbientCapabilities=CAP_IPC_LOCK, CapabilityBoundingSet=CAP_IPC_LOCK and PrivateUsers=no). Without swap, set \
+             disable_mlock = true"
         )
     })
+}
+
+/// Warns of `audit` stanzas whose files would not outlast the service or the container.
+async fn warn_of_temporary_audit_logs(config: &Config, runtime: &Runtime) {
+    let Some(data_dir) = &config.storage.path else { return };
+    let disk = runtime.disk.for_audit_logs();
+    let files = config.audit.iter().filter_map(|device| device.options.text("file_path")).map(PathBuf::from);
+    // The other paths name streams, such as `stdout`.
+    for file in files.filter(|file| file.is_absolute() && file.parent() != Some(Path::new("/dev"))) {
+        let warning = path_advice::temporary_path_warning(&disk, &file, data_dir);
+        if let Ok(Some(warning)) = tokio::time::timeout(PATH_CHECK, warning).await {
+            tracing::warn!("the audit log {warning}");
+        }
+    }
 }
 
 /// Warns of private keys that every user of this machine can read. Copied files often have such permissions. The server

@@ -4,6 +4,10 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::shares::{SemaphoreTable, TenantId};
 
+/// More cores add no slots. Each slot of the six sets takes one of tokio's 512 blocking threads, and a worker that finds no
+/// thread stands still.
+const CORES_MAX: usize = 64;
+
 /// The group of requests that shares a set of slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
@@ -62,7 +66,7 @@ pub struct Slot {
 
 impl Slots {
     pub(super) fn new(cores: usize) -> Slots {
-        Slots { size: cores.max(1) + 1, semaphores: SemaphoreTable::default() }
+        Slots { size: cores.clamp(1, CORES_MAX) + 1, semaphores: SemaphoreTable::default() }
     }
 
     /// Waits at the narrowest level first, so that the queue of one caller does not stand before other callers.
@@ -89,6 +93,19 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn a_large_machine_has_fewer_slots_than_threads() {
+        let slots = Slots::new(256);
+        let tenants = (0..4).map(TenantId).flat_map(|id| [Owner::Brief(id), Owner::Answers(id), Owner::Tenant(id)]);
+        let mut held = Vec::new();
+        for owner in tenants.chain([Owner::Operators, Owner::Root, Owner::Unchecked]) {
+            for caller in [b"a", b"b"] {
+                held.extend(std::iter::from_fn(|| slots.acquire(Account { owner, caller }).now_or_never()));
+            }
+        }
+        assert!((256..512).contains(&held.len()), "{}", held.len());
+    }
 
     #[test]
     fn no_caller_and_no_tenant_takes_all_slots() {

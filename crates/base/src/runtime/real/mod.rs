@@ -5,7 +5,6 @@
 
 mod clock;
 mod disk;
-mod handover;
 mod host;
 mod net;
 mod offload;
@@ -18,10 +17,9 @@ use super::{Clock, Entropy, Runtime, Trace};
 use crate::limits::Limits;
 
 pub use disk::disk;
-pub use handover::set_handover_hook;
 pub use host::{RawHostInfo, host_name, read_host_info};
 pub use net::{network, resolve_host};
-pub use offload::offload;
+pub use offload::{offload, separate_pool_threads};
 pub use process::{
     ProcessStats, notify_systemd, notify_systemd_reload, open_in_browser, read_process_stats, restrict_writes_to,
     run_in_terminal, run_shell,
