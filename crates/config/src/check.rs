@@ -100,6 +100,8 @@ fn check_advertised_address(config: &mut Config) -> Result<(), ConfigError> {
                  set cluster_addr (or VAULT_CLUSTER_ADDR)"
             ))
         }
+        // The packaged configuration is such a single node, which is closed to other machines on purpose.
+        None if is_alone && listen.iter().all(HostPort::is_loopback) => Ok(()),
         None if cluster.is_loopback() => {
             let warning = format!("cluster_addr {cluster} is a loopback address: nodes on other machines cannot join");
             config.warnings.push(warning);

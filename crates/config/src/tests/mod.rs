@@ -405,6 +405,14 @@ mod no_effect;
 mod stanzas;
 
 #[test]
+fn the_packaged_configuration_warns_only_when_half_opened() {
+    let packaged = include_str!("../../../../deploy/debian/vault.hcl");
+    assert_eq!(parse(packaged).unwrap().warnings, Vec::<String>::new());
+    let warnings = parse(&packaged.replace("\"127.0.0.1:8200", "\"0.0.0.0:8200")).unwrap().warnings;
+    assert!(warnings[0].ends_with("nodes on other machines cannot join"), "{warnings:?}");
+}
+
+#[test]
 fn loopback_clusters_are_allowed_with_a_warning() {
     let raft = |target: &str| {
         format!(
