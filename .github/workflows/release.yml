@@ -18,7 +18,12 @@ jobs:
     env:
       ARCHITECTURE: ${{ matrix.architecture }}
     steps:
-      - uses: actions/checkout@v4
+      - name: Demand the signing key before the long build
+        env:
+          HAS_KEY: ${{ secrets.SIGNING_KEY != '' }}
+        run: |
+          [ "$HAS_KEY" = true ] || { echo "::error::the secret SIGNING_KEY is missing"; exit 1; }
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       - uses: mamba-org/setup-micromamba@v2
       - name: Check the tag, and install Rust
         run: |
@@ -35,7 +40,7 @@ jobs:
       - name: Keep only one copy of the chart
         if: matrix.architecture != 'amd64'
         run: rm dist/*.tgz
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: ${{ matrix.architecture }}
           path: dist/holdfast*
@@ -47,8 +52,8 @@ jobs:
       contents: write
       id-token: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           path: dist
           merge-multiple: true
@@ -56,13 +61,13 @@ jobs:
         env:
           SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
         run: |
-          if [ -n "$SIGNING_KEY" ]; then
-            gpg --batch --import <<<"$SIGNING_KEY"
-            HOLDFAST_SIGNING_KEY=$(gpg --list-secret-keys --with-colons | awk -F: '$1 == "fpr" { print $10; exit }')
-            export HOLDFAST_SIGNING_KEY
-          fi
+          gpg --batch --import <<<"$SIGNING_KEY"
+          key=$(gpg --list-secret-keys --with-colons | awk -F: '$1 == "fpr" { print $10; exit }')
+          export HOLDFAST_SIGNING_KEY=${key:?SIGNING_KEY has no secret key}
           ci/lib/checksums dist
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/attest-build-provenance@e8998f949152b193b063cb0ec769d69d929409be # v2.4.0
+        # GitHub refuses attestations in most private repositories.
+        if: ${{ !github.event.repository.private }}
         with:
           subject-path: dist/holdfast*
       - name: Create the draft

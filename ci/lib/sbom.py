@@ -1,15 +1,20 @@
 """`sbom.py PACKAGE PROGRAM SBOM LICENSES` writes the CycloneDX SBOM of a built program, and the licenses of all code in it."""
 
 import json
+import os
 import re
 import subprocess
 import sys
+import time
 import tomllib
+import uuid
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 Json = dict[str, Any]
+# The direct dependencies of each component, by package URL.
+Graph = dict[str, set[str]]
 ROOT = Path(__file__).resolve().parents[2]
 LICENSES = ROOT / "deploy/licenses"
 NOTICE = re.compile(r"(licen[cs]e|copying|copyright|notice)(?!.*\.(rs|py|go|c|h)$)", re.IGNORECASE)
@@ -17,7 +22,7 @@ NOTICE = re.compile(r"(licen[cs]e|copying|copyright|notice)(?!.*\.(rs|py|go|c|h)
 BUNDLED = {
     "librocksdb-sys": ("rocksdb", "Apache-2.0 AND BSD-3-Clause", "rocksdb/include/rocksdb/version.h", r"define ROCKSDB_[A-Z]{5} (\d+)"),
     "aws-lc-sys": ("aws-lc", None, "aws-lc/include/openssl/base.h", r'AWSLC_VERSION_NUMBER_STRING "(.*)"'),
-    "libmimalloc-sys": ("mimalloc", "MIT", "c_src/mimalloc/v3/include/mimalloc.h", r"define MI_MALLOC_VERSION +(\d)(\d\d?)(\d\d)\b"),
+    "libmimalloc-sys": ("mimalloc", "MIT", "mimalloc/include/mimalloc.h", r"define MI_MALLOC_VERSION +(\d)(\d\d?)(\d\d)\b"),
 }
 # These files of a crate cover no linked code. RocksDB offers the GPL and Apache 2.0, and Holdfast takes the latter.
 UNUSED = re.compile(r"/librocksdb-sys-[^/]*/(rocksdb/(COPYING|.*/COPYING.A?GPL|docs/|third-party/gtest)|snappy/)")
@@ -31,11 +36,13 @@ class Component:
     purl: str
     notices: list[str] = field(default_factory=list)
     checksum: str | None = None
+    authors: list[str] = field(default_factory=list)
 
     def to_json(self) -> Json:
         hashes = {"hashes": [{"alg": "SHA-256", "content": self.checksum}]} if self.checksum else {}
         names = {"type": "library", "bom-ref": self.purl, "name": self.name, "version": self.version, "purl": self.purl}
-        return names | hashes | {"licenses": [{"expression": self.license}]}
+        supplier = {"name": ", ".join(self.authors) or f"The authors of {self.name}"}
+        return names | hashes | {"supplier": supplier, "licenses": [{"expression": self.license}]}
 
 
 def run(*command: str) -> str:
@@ -46,13 +53,29 @@ def generic(name: str, version: str, expression: str, notices: list[str]) -> Com
     return Component(name, version, expression, f"pkg:generic/{name}@{version}", notices)
 
 
-def linked_crates(package: str) -> list[Json]:
-    """`cargo metadata` alone would add the features and dependencies of the whole workspace."""
-    tree = run("cargo", "tree", "--quiet", "--locked", "--package", package, "--edges=normal,no-proc-macro", "--prefix=none")
-    linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
+def crate_purl(name: str, version: str) -> str:
+    return f"pkg:cargo/{name}@{version.replace('+', '%2B')}"
+
+
+def dependency_graph(own: Component) -> Graph:
+    """Our own crates count as one component. `cargo metadata` would add the features and dependencies of the whole workspace."""
+    tree = run("cargo", "tree", "--quiet", "--locked", "--package", own.name, "--edges=normal,no-proc-macro", "--prefix=depth")
+    graph: Graph = {}
+    parents: list[str] = []
+    for depth, name, version, folder in re.findall(r"^(\d+)(\S+) v(\S+)( \(/)?", tree, re.MULTILINE):
+        purl = own.purl if folder else crate_purl(name, version)
+        graph.setdefault(purl, set())
+        del parents[int(depth) :]
+        if parents and parents[-1] != purl:
+            graph[parents[-1]].add(purl)
+        parents.append(purl)
+    return graph
+
+
+def linked_crates(graph: Graph) -> list[Json]:
     host = run("rustc", "--print=host-tuple").strip()
     metadata = json.loads(run("cargo", "metadata", "--quiet", "--locked", "--format-version=1", f"--filter-platform={host}"))
-    return [crate for crate in metadata["packages"] if crate["source"] and (crate["name"], f"v{crate['version']}") in linked]
+    return [crate for crate in metadata["packages"] if crate["source"] and crate_purl(crate["name"], crate["version"]) in graph]
 
 
 def standard_notice(crate: Json, expression: str, texts: Path) -> str:
@@ -64,24 +87,26 @@ def standard_notice(crate: Json, expression: str, texts: Path) -> str:
     return "\n".join([f"Copyright {', '.join(crate['authors']) or 'the authors of ' + crate['name']}\n", *found])
 
 
-def crate_components(package: str, texts: Path) -> list[Component]:
+def crate_components(graph: Graph, texts: Path) -> list[Component]:
+    """Also adds the bundled libraries to the graph."""
     lock = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
     checksums = {(entry["name"], entry["version"]): entry.get("checksum") for entry in lock}
     components = []
-    for crate in linked_crates(package):
+    for crate in linked_crates(graph):
         name, version, folder = crate["name"], crate["version"], Path(crate["manifest_path"]).parent
         # Old crates separate alternatives with a slash.
         expression = re.sub(r" */ *", " OR ", crate["license"])
         files = sorted(file for file in folder.rglob("*") if NOTICE.match(file.name) and file.is_file() and not UNUSED.search(str(file)))
         notices = [file.read_text(errors="replace") for file in files] or [standard_notice(crate, expression, texts)]
-        purl = f"pkg:cargo/{name}@{version.replace('+', '%2B')}"
-        components.append(Component(name, version, expression, purl, notices, checksums[name, version]))
+        purl = crate_purl(name, version)
+        components.append(Component(name, version, expression, purl, notices, checksums[name, version], crate["authors"]))
         if name in BUNDLED:
             library, own_license, header, pattern = BUNDLED[name]
             parts = [part for found in re.finditer(pattern, (folder / header).read_text()) for part in found.groups()]
             if not parts:
                 sys.exit(f"sbom: {folder / header} has no version of {library}; correct BUNDLED")
             components.append(generic(library, ".".join(part.lstrip("0") or "0" for part in parts), own_license or expression, notices))
+            graph[purl].add(components[-1].purl)
     return components
 
 
@@ -116,13 +141,19 @@ def main(package: str, program: str, sbom: str, licenses_file: str) -> None:
     workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]
     own = generic(package, workspace["version"], workspace["license"], [(ROOT / "LICENSE").read_text()])
     own.checksum = run("sha256sum", program).split()[0]
-    components = sorted(crate_components(package, texts) + other_components(program, texts), key=lambda component: component.purl)
+    graph, others = dependency_graph(own), other_components(program, texts)
+    graph[own.purl].update(component.purl for component in others)
+    # Equal programs of one commit must give equal files, so neither the time nor the serial number is that of this run.
+    timestamp = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(int(os.environ["SOURCE_DATE_EPOCH"])))
+    components = sorted(crate_components(graph, texts) + others, key=lambda component: component.purl)
     document = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
+        "serialNumber": uuid.uuid5(uuid.NAMESPACE_URL, f"{own.purl}?checksum=sha256:{own.checksum}").urn,
         "version": 1,
-        "metadata": {"component": own.to_json() | {"type": "application"}},
+        "metadata": {"timestamp": timestamp, "authors": [own.to_json()["supplier"]], "component": own.to_json() | {"type": "application"}},
         "components": [component.to_json() for component in components],
+        "dependencies": [{"ref": part.purl, "dependsOn": sorted(graph.get(part.purl, []))} for part in [own, *components]],
     }
     Path(sbom).write_text(json.dumps(document, indent=1) + "\n")
     Path(licenses_file).write_text(licenses(own, components))
