@@ -17,6 +17,7 @@ Json = Any
 T = TypeVar("T")
 PORTS = (8200, 8210, 8220)
 REQUEST_SECONDS, PATIENCE_SECONDS = 30, 180
+MLOCK_SETTING = subprocess.check_output([Path(__file__).resolve().parents[2] / "ci/lib/mlock-setting"], text=True)
 
 
 class RequestError(Exception):
@@ -86,7 +87,7 @@ class Node:
               options {{ file_path = "{self.folder}/audit/audit.log" rotate_bytes = "4000000" rotate_max_files = "3" }}
             }}
             api_addr = "https://127.0.0.1:{port}"
-            disable_mlock = true
+            {MLOCK_SETTING}
         """)
 
     def start(self) -> None:

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -20,6 +20,13 @@ use crate::http::{Connection, Endpoint, format_request};
 
 /// Number of nodes in a cluster.
 pub const NODES: usize = 3;
+
+/// Whether Holdfast can run with mlock, its default.
+static CAN_LOCK_MEMORY: LazyLock<bool> = LazyLock::new(|| {
+    let script = include_str!("../../../ci/lib/mlock-setting");
+    let setting = Command::new("sh").args(["-c", script]).stderr(Stdio::inherit()).output();
+    setting.expect("a shell").stdout.is_empty()
+});
 
 /// Longest time for each step of the cluster's start.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -267,11 +274,14 @@ impl Cluster {
             .map(|other| format!("  retry_join {{\n    leader_api_addr = \"{scheme}://{other}\"\n{trust}  }}\n"))
             .collect();
         // Holdfast has its default timeouts, and the servers that it is compared with have their shortest ones.
-        let timeouts = if matches!(self.name, "bao" | "vault") { "  performance_multiplier = 1\n" } else { "" };
+        let is_peer = matches!(self.name, "bao" | "vault");
+        let timeouts = if is_peer { "  performance_multiplier = 1\n" } else { "" };
+        // OpenBao has no mlock, and Vault would load its whole database with it.
+        let mlock = if is_peer || !*CAN_LOCK_MEMORY { "disable_mlock = true\n" } else { "" };
         let text = format!(
             "storage \"raft\" {{\n  path = \"{}\"\n  node_id = \"n{node}\"\n{timeouts}{joins}}}\n\
              listener \"tcp\" {{\n  address = \"{api}\"\n  cluster_address = \"{cluster}\"\n  {tls}\n}}\n\
-             api_addr = \"{scheme}://{api}\"\ncluster_addr = \"https://{cluster}\"\ndisable_mlock = true\n{audit}",
+             api_addr = \"{scheme}://{api}\"\ncluster_addr = \"https://{cluster}\"\n{mlock}{audit}",
             data.display()
         );
         fs::write(self.config_path(node), text)
