@@ -15,7 +15,7 @@ use crate::request::audit::{DEVICES, HEADERS, StoredDevices, StoredHeaders, devi
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::limits;
-use holdfast_base::runtime::path_advice::temporary_path_warning;
+use holdfast_base::runtime::path_advice::{temporary_path_warning, with_remedy};
 use holdfast_node::audit::broker::{DeviceSpec, OTHERS_HANG};
 use holdfast_node::audit::{Definition, DefinitionSource, DeviceLimits, EntryFilter, Options};
 use holdfast_node::state::settings;
@@ -234,7 +234,7 @@ async fn resolve_symlinks(
         io::Result::Ok((real, confines))
     });
     match tokio::time::timeout(deadline, looking).await {
-        Ok(Ok(found)) => found.map_err(|error| wrong(&error)),
+        Ok(Ok(found)) => found.map_err(|error| wrong(&with_remedy(error, file))),
         _ => Err(wrong(&format_args!("no answer within {deadline:?}"))),
     }
 }
