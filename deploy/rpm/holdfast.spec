@@ -56,4 +56,5 @@ getent group vault >/dev/null || groupadd --system vault
 /usr/lib/sysusers.d/*
 /usr/share/bash-completion/completions/*
 /usr/share/doc/holdfast
+/usr/share/holdfast
 /usr/share/man/*/*

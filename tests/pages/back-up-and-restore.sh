@@ -4,7 +4,7 @@ start_cluster
 # The service may write only where its unit allows it.
 confine() {
     for folder in $(sed -n 's/^ReadWritePaths=//p' /deploy/systemd/holdfast.service); do
-        mount --bind "${folder#-}" "${folder#-}"
+        [ ! -e "${folder#-}" ] || mount --rbind "${folder#-}" "${folder#-}"
     done
     mount --rbind /opt /opt
     mount -o remount,bind,ro /opt

@@ -37,7 +37,7 @@ ssh() {
 apt() {
     [ -e "${!#}" ]
     install_package
-    install -D -m 644 /deploy/prometheus/alerts.yaml /usr/share/doc/holdfast/examples/alerts.yaml
+    install -D -m 644 /deploy/prometheus/alerts.yaml /usr/share/holdfast/alerts.yaml
 }
 
 systemd-ask-password() { echo "$TYPED"; }
