@@ -53,6 +53,10 @@ resources:
   requests: { cpu: 500m }
   limits: { memory: 2Gi }
 
+# The user and the group of all pods. `auto` leaves the choice to the cluster, as OpenShift demands.
+uid: 100
+gid: 1000
+
 podLabels: {} # such as azure.workload.identity/use: "true"
 # Further volumes of the servers, such as the settings of an HSM or the CA of a transit seal.
 volumes: []

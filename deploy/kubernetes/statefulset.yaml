@@ -53,6 +53,7 @@ spec:
         - name: vault
           image: holdfast
           args: [server, -config=/vault/config/vault.hcl]
+          workingDir: /home/vault
           env:
             - name: VAULT_RAFT_NODE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -69,6 +70,7 @@ spec:
             # After a passing error of its disk, the node needs a restart.
             - { name: HOLDFAST_EXIT_AFTER_DISK_ERROR, value: "true" }
             # For commands within the pod: kubectl exec -it vault-0 -- vault status
+            - { name: HOME, value: /home/vault }
             - { name: VAULT_ADDR, value: "https://127.0.0.1:8200" }
             - { name: VAULT_CACERT, value: /vault/tls/ca.crt }
           ports:
@@ -105,10 +107,13 @@ spec:
             - { name: config, mountPath: /vault/config, readOnly: true }
             - { name: tls, mountPath: /vault/tls, readOnly: true }
             - { name: tmp, mountPath: /tmp }
+            - { name: logs, mountPath: /vault/audit }
+            - { name: vault-home, mountPath: /home/vault }
       volumes:
         - { name: config, configMap: { name: vault-config } }
         - { name: tls, secret: { secretName: vault-tls, defaultMode: 0440 } }
-        - { name: tmp, emptyDir: { medium: Memory, sizeLimit: 16Mi } }
+        - { name: tmp, emptyDir: {} }
+        - { name: vault-home, emptyDir: {} }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

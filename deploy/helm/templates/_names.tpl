@@ -31,11 +31,25 @@ resources: { requests: { storage: {{ .size }} } }
 {{- $bytes }}
 {{- end }}
 
+{{- /* The number of a user or a group; empty for `auto`. Unlike toString, toJson prints a large number without an exponent. */}}
+{{- define "id" -}}
+{{- $id := toJson . | trimAll "\"" }}
+{{- if regexMatch "^[0-9]+$" $id }}
+{{- $id }}
+{{- else if ne $id "auto" }}
+{{- fail (printf "uid and gid must be numbers or auto, not %s" $id) }}
+{{- end }}
+{{- end }}
+
 {{- define "pod" -}}
 runAsNonRoot: true
-runAsUser: 100
-runAsGroup: 1000
-fsGroup: 1000
+{{- with include "id" (dig "uid" 100 .Values.AsMap) }}
+runAsUser: {{ . }}
+{{- end }}
+{{- with include "id" (dig "gid" 1000 .Values.AsMap) }}
+runAsGroup: {{ . }}
+fsGroup: {{ . }}
+{{- end }}
 fsGroupChangePolicy: OnRootMismatch
 seccompProfile: { type: RuntimeDefault }
 {{- end }}

@@ -92,7 +92,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # A job cannot be changed, so other settings give another job.
-  name: {{ $.Release.Name }}-bind-{{ list $.Chart.Version (include "image" $) $.Values.imagePullSecrets | toJson | sha256sum | trunc 4 }}
+  name: {{ $.Release.Name }}-bind-{{ list $.Chart.Version (include "image" $) (include "pod" $) $.Values.imagePullSecrets | toJson | sha256sum | trunc 4 }}
   labels:
     app.kubernetes.io/name: vault-backup
 spec:

@@ -72,11 +72,34 @@ spec:
               {{- include "server" . | nindent 14 }}
       securityContext:
         {{- include "pod" . | nindent 8 }}
+      {{- if .Values.restore }}
+      # Pods that cannot resolve each other's names would each restore a cluster. So a server starts only when DNS has its
+      # address, and the caches, which usually keep an answer for 30 seconds, have forgotten the earlier ones.
+      initContainers:
+        - name: wait-for-dns
+          image: {{ include "image" . }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args:
+            - sh
+            - -c
+            - |
+              echo "waiting until DNS has the address $POD_IP for {{ .Release.Name }}-internal"
+              until getent ahosts {{ .Release.Name }}-internal | grep -q "^$POD_IP "; do sleep 1; done
+              sleep 30
+          env:
+            - name: POD_IP
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
+          securityContext:
+            {{- include "container" . | nindent 12 }}
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+      {{- end }}
       containers:
         - name: vault
           image: {{ include "image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [server, -config=/vault/config/vault.hcl{{ with .Values.restore }}, {{ printf "-restore=%s" . | quote }}{{ end }}]
+          workingDir: /home/vault
           env:
             - name: VAULT_RAFT_NODE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -93,6 +116,7 @@ spec:
             # After a passing error of its disk, the node needs a restart.
             - { name: HOLDFAST_EXIT_AFTER_DISK_ERROR, value: "true" }
             # For commands within the pod: kubectl exec -it vault-0 -- vault status
+            - { name: HOME, value: /home/vault }
             - { name: VAULT_ADDR, value: "https://127.0.0.1:8200" }
             - { name: VAULT_CACERT, value: /vault/tls/ca.crt }
           {{- with .Values.environmentSecret }}
@@ -131,13 +155,22 @@ spec:
             - { name: config, mountPath: /vault/config, readOnly: true }
             - { name: tls, mountPath: /vault/tls, readOnly: true }
             - { name: tmp, mountPath: /tmp }
+            {{- /* Vault's chart has these paths. A mount from the values replaces ours. */}}
+            {{- $paths := dict "/home/vault" "vault-home" "/vault/audit" "logs" }}
+            {{- range .Values.volumeMounts }}
+            {{- $paths = omit $paths (clean .mountPath) }}
+            {{- end }}
+            {{- range $path, $name := $paths }}
+            - { name: {{ $name }}, mountPath: {{ $path }} }
+            {{- end }}
             {{- with .Values.volumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
         - { name: config, configMap: { name: {{ .Release.Name }}-config } }
         - { name: tls, secret: { secretName: {{ .Values.tlsSecret }}, defaultMode: 0440 } }
-        - { name: tmp, emptyDir: { medium: Memory, sizeLimit: 16Mi } }
+        - { name: tmp, emptyDir: {} }
+        - { name: vault-home, emptyDir: {} }
         {{- with .Values.volumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

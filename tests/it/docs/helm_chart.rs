@@ -331,6 +331,23 @@ fn the_backup_job_deletes_only_its_snapshots_of_this_cluster() {
 }
 
 #[test]
+fn the_values_or_the_cluster_choose_the_user() {
+    let Some(helm) = find_program("helm") else { return };
+    assert_contains_all(&rendered(&helm, &[]), &["runAsUser: 100\n", "fsGroup: 1000\n"]);
+    assert_contains_all(&rendered(&helm, &["uid=1000730000", "gid=0"]), &["runAsUser: 1000730000\n", "fsGroup: 0\n"]);
+    let objects = rendered(&helm, &["uid=auto", "gid=auto"]);
+    assert!(["runAsUser:", "runAsGroup:", "fsGroup:"].iter().all(|key| !objects.contains(key)), "{objects}");
+}
+
+#[test]
+fn each_server_has_one_home() {
+    let Some(helm) = find_program("helm") else { return };
+    for settings in [&[][..], &["volumeMounts[0].mountPath=/home/vault"]] {
+        assert_eq!(rendered(&helm, settings).matches("mountPath: /home/vault").count(), 1, "{settings:?}");
+    }
+}
+
+#[test]
 fn the_audit_log_fits_its_volume() {
     let Some(helm) = find_program("helm") else { return };
     for (size, bytes) in [("1.5Gi", 96 << 20), ("800M", 50_000_000), ("1600000000", 100_000_000)] {
