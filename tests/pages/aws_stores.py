@@ -7,6 +7,7 @@ import sys
 import urllib.parse
 
 objects: dict[str, bytes] = {}
+uploads: dict[str, dict[int, bytes]] = {}
 
 
 def listing(bucket: str, query: dict[str, str]) -> str:
@@ -29,11 +30,21 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         path, _, query = self.path.partition("?")
         path = urllib.parse.unquote(path).strip("/")
+        fields = dict(urllib.parse.parse_qsl(query, keep_blank_values=True))
         if "X-Amz-Target" in self.headers:
             request, key = json.loads(body), "arn:aws:kms:eu-west-1:123456789012:key/1"
             text = request.get("Plaintext") or request.get("CiphertextBlob")
             answer = {"KeyId": key, "KeyMetadata": {"KeyId": "1", "Arn": key, "Enabled": True}, "Plaintext": text, "CiphertextBlob": text}
             self.reply(200, json.dumps(answer).encode())
+        elif self.command == "POST" and "uploads" in fields:
+            uploads[path] = {}
+            self.reply(200, b"<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
+        elif "partNumber" in fields:
+            uploads[path][int(fields["partNumber"])] = body
+            self.reply(200, b"")
+        elif self.command == "POST":
+            objects[path] = b"".join(part for _, part in sorted(uploads.pop(path).items()))
+            self.reply(200, b"<CompleteMultipartUploadResult><ETag>1</ETag></CompleteMultipartUploadResult>")
         elif self.command == "PUT":
             objects[path] = body
             self.reply(200, b"")
@@ -41,7 +52,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
             objects.pop(path, None)
             self.reply(204, b"")
         elif "/" not in path:
-            self.reply(200, listing(path, dict(urllib.parse.parse_qsl(query))).encode())
+            self.reply(200, listing(path, fields).encode())
+        elif path in objects and "Range" in self.headers:
+            first, last = map(int, self.headers["Range"].removeprefix("bytes=").split("-"))
+            self.reply(206, objects[path][first : last + 1])
         elif path in objects:
             self.reply(200, objects[path])
         else:
