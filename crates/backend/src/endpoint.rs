@@ -1,15 +1,11 @@
 //! The endpoints of secret engines and auth methods, as rows such as `Endpoint { path, about, fields, verbs:
 //! &[update("Writes a new version.", serve!(write, param(0)))] }`.
 
-use std::borrow::Cow;
-
 use futures_util::future::BoxFuture;
-use serde_json::Value;
 
+use crate::logical::blanks::resolve_blanks;
 use crate::logical::endpoint::{self, OperationHandler};
-use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Operation, Request, Result};
-use crate::policy::parameters::names_of_field;
 use crate::{Backend, Call, Effect};
 
 pub type Endpoint = endpoint::Endpoint<Serve>;
@@ -114,7 +110,7 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
         refuse_dropped_fields(request, &admitted)?;
     }
     if endpoint.find_handler(Operation::Read).is_some() {
-        clear_null_collections(endpoint.fields, &mut admitted);
+        resolve_blanks(endpoint.fields, &mut admitted)?;
     }
     let call = Call { request: &admitted, txn: &mut *call.txn, params, ..call };
     Ok(match contract.run_with_field_check(&admitted, (served.serve.run)(call)).await? {
@@ -130,32 +126,6 @@ pub fn refuse_dropped_fields(request: &Request, admitted: &Request) -> Result<()
     match request.data.keys().find(|name| !admitted.data.contains_key(*name)) {
         Some(name) => Err(Error::field(&format!("{name:.64}"), "is not a field of this path")),
         None => Ok(()),
-    }
-}
-
-/// Replaces `null` by an empty list or map in a write of a stored object, as Vault does: Go clients send `null` to clear
-/// such a field. In a patch, and for a required field, `null` keeps its own meaning.
-pub fn clear_null_collections(fields: &[Field], request: &mut Cow<'_, Request>) {
-    if !matches!(request.operation, Operation::Create | Operation::Update) {
-        return;
-    }
-    for field in fields.iter().filter(|field| !field.required && field.name != "*") {
-        let empty = match field.kind {
-            FieldKind::List => Value::Array(Vec::new()),
-            FieldKind::Map => Value::Object(serde_json::Map::new()),
-            _ => continue,
-        };
-        let is_null = |name: &str| request.data.get(name).map(Value::is_null);
-        // A list whose default is `*` cannot be empty.
-        if is_null(field.name) != Some(true) || field.default == Some("*") {
-            continue;
-        }
-        // A value under another name of the field may be a restriction, so `null` must not override it.
-        if names_of_field(field.name, fields).into_iter().any(|name| is_null(name) == Some(false)) {
-            request.to_mut().data.remove(field.name);
-        } else {
-            request.to_mut().data.insert(field.name.to_string(), empty);
-        }
     }
 }
 

@@ -38,18 +38,6 @@ pub fn check_write_path(path: &str) -> Result<&str> {
     Ok(path)
 }
 
-/// Returns the name of an object that restricts access, unless the request has an empty text for it. A script sends that
-/// for a variable that is not set, and Vault refuses it.
-///
-/// # Errors
-/// If the text is empty.
-pub fn check_map_not_blank<'a>(request: &Request, field: &'a str) -> Result<&'a str> {
-    match request.field(field).and_then(Value::as_str).is_some_and(|text| text.trim().is_empty()) {
-        true => Err(Error::field(field, "expected an object; send {} to remove the restriction")),
-        false => Ok(field),
-    }
-}
-
 /// Returns a duration that may be negative, in whole seconds. Fractions are cut off.
 pub fn parse_signed_seconds(request: &Request, field: &str) -> Result<Option<i64>> {
     let Some(text) = request.text(field)? else { return Ok(None) };

@@ -139,7 +139,6 @@ impl TokenParams {
     /// # Errors
     /// If a field is malformed, or if the settings contradict each other.
     pub fn apply_fields(&mut self, request: &Request) -> Result<()> {
-        let is_cleared = |field: &str| request.field(field).is_some_and(|value| value == "");
         if let Some(given) = request.cidrs("token_bound_cidrs")? {
             self.bound_cidrs = given;
         }
@@ -149,7 +148,7 @@ impl TokenParams {
             ("token_period", &mut self.period),
             ("token_ttl", &mut self.ttl),
         ] {
-            if let Some(given) = request.duration(field)?.or(is_cleared(field).then_some(Duration::ZERO)) {
+            if let Some(given) = request.duration(field)? {
                 *duration = given;
             }
         }
@@ -165,7 +164,7 @@ impl TokenParams {
             check_metadata("alias_metadata", &metadata)?;
             self.alias_metadata = metadata;
         }
-        if let Some(uses) = request.integer("token_num_uses")?.or(is_cleared("token_num_uses").then_some(0)) {
+        if let Some(uses) = request.integer("token_num_uses")? {
             self.num_uses = u64::try_from(uses).map_err(|_| Error::invalid("'token_num_uses' cannot be negative"))?;
         }
         if let Some(policies) = request.list("token_policies")? {

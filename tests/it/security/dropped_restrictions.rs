@@ -128,6 +128,29 @@ async fn empty_values_fail_closed() {
 }
 
 #[tokio::test]
+async fn blanks_lift_no_restriction() {
+    let tree = Tree::start().await;
+    let lines = r#"POST sys/mounts/ssh {"type":"ssh"} => 204
+        POST ssh/roles/r {"key_type":"ca","allow_user_certificates":true,"allowed_user_key_lengths":""} => 400 expected an object
+        POST ssh/roles/r {"key_type":"otp","default_user":"a","exclude_cidr_list":","} => 400 only blank
+        POST identity/mfa/login-enforcement/e {"identity_group_ids":","} => 400 only blank
+        POST sys/auth/gcp {"type":"gcp"} => 204
+        POST auth/gcp/role/r {"type":"gce","bound_projects":"p","bound_labels":","} => 400 only blank
+        POST sys/auth/kubernetes {"type":"kubernetes"} => 204
+        POST auth/kubernetes/config {"kubernetes_host":"http://127.0.0.1:1","pem_keys":","} => 400 pem_keys
+        POST sys/mounts/pki {"type":"pki"} => 204
+        POST pki/roles/r {"allow_localhost":null} => 200 "allow_localhost":false
+        POST auth/token/roles/r {"token_period":"1h"} => 204
+        POST auth/token/roles/r {"token_period":""} => 204
+        GET auth/token/roles/r => 200 "token_period":0"#;
+    tree.check(&tree.root, lines).await;
+    let policy = r#"path "auth/token/roles/r" { policy = "write" denied_parameters { token_num_uses = [0] } }"#;
+    let lines = r#"POST auth/token/roles/r {"token_num_uses":1} => 204
+        POST auth/token/roles/r {"token_num_uses":""} => 403"#;
+    tree.check(&tree.node.token_with_policy("roles", policy).await, lines).await;
+}
+
+#[tokio::test]
 async fn a_dry_run_is_never_ignored() {
     let tree = Tree::start().await;
     let lines = r#"POST sys/storage/raft/snapshot-auto/adopt/a {"dry-run":true} => 400 expected dry_run

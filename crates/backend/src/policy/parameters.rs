@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use super::lists::ListRules;
 use super::parameter_values::ValueMatcher;
 use crate::logical::Operation;
+use crate::logical::blanks::meaning_of_blank;
 use crate::logical::route::{Field, FieldKind};
 use crate::logical::snapshot::{DRY_RUN, FORCE, OVERWRITE, READ_PARAMETER, read_parameter};
 
@@ -135,12 +136,16 @@ impl Parameters {
             return Some(false);
         }
         let field = fields.iter().find(|field| field.name == name);
+        let meant = field.and_then(|field| meaning_of_blank(field, value, fields));
         // A rule may forbid one name of a field in order to limit the values under the other name.
         let has_own_limit = is_named || self.denied.contains_key(name);
         for key in names_of_field(name, fields) {
             let is_denied = match self.denied.get(key) {
                 Some(listed) if listed.is_empty() => key == name || !has_own_limit,
-                Some(listed) => matcher.is_denied(listed, value, field)?,
+                Some(listed) => {
+                    matcher.is_denied(listed, value, field)?
+                        || meant.as_ref().map_or(Some(false), |meant| matcher.is_denied(listed, meant, field))?
+                }
                 None => false,
             };
             let is_allowed = match self.allowed.get(key).filter(|_| key == name || !is_named) {

@@ -11,7 +11,8 @@ use crate::api::BuiltinEndpoint;
 use crate::api::marks::Marks;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
-use holdfast_backend::endpoint::{clear_null_collections, refuse_dropped_fields};
+use holdfast_backend::endpoint::refuse_dropped_fields;
+use holdfast_backend::logical::blanks::resolve_blanks;
 use holdfast_backend::logical::endpoint::{self, OperationHandler};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::aliases::find_denial;
@@ -222,7 +223,7 @@ pub(crate) async fn call_builtin(
     }
     // Identity also changes its objects at paths without a read, by an id in the body.
     if endpoint.find_handler(Operation::Read).is_some() || matches!(found, BuiltinEndpoint::Identity(_)) {
-        clear_null_collections(endpoint.fields, &mut admitted);
+        resolve_blanks(endpoint.fields, &mut admitted)?;
     }
     let mut context = EndpointContext {
         unsealed,

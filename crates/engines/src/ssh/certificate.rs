@@ -130,6 +130,11 @@ async fn build_certificate(call: &mut Call<'_>, role: &Role, key: KeyData) -> Re
         &role.allowed_critical_options,
         true,
     )?;
+    if let Some(name) = role.unfilled_extension.as_ref().filter(|_| !is_host)
+        && parse_string_map(request, "extensions")?.is_none_or(|asked| asked.is_empty())
+    {
+        return Err(Error::invalid(format!("the caller's entity has no usable value for the extension {name:?}")));
+    }
     // Only user certificates have extensions.
     let extensions = match is_host {
         true => BTreeMap::new(),
@@ -234,7 +239,7 @@ fn resolve_options(
 ) -> Result<BTreeMap<String, String>> {
     let Some(asked) = asked.filter(|asked| !asked.is_empty()) else { return Ok(usual.clone()) };
     let listed: Vec<&str> = split_list(list).collect();
-    let is_open = if empty_allows { listed.is_empty() } else { super::role::allows_all(list) };
+    let is_open = if empty_allows { list.is_empty() } else { super::role::allows_all(list) };
     let fits = |name: &str| is_open || listed.contains(&name);
     let refused: Vec<&str> = asked.keys().map(String::as_str).filter(|name| !fits(name)).collect();
     match refused.is_empty() {

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use super::routes::PORT;
 use holdfast_backend::Call;
-use holdfast_backend::fields::check_map_not_blank;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::policy::template::{self, AllowedChars, TemplateBudget};
 use holdfast_base::cidr::Cidr;
@@ -53,6 +52,9 @@ pub(super) struct Role {
     /// Whether `allowed_users` also restricts the default users. This is decided before templates can empty the list.
     #[serde(skip)]
     pub restricts_default_users: bool,
+    /// A default extension for whose template the client's entity has no usable value.
+    #[serde(skip)]
+    pub unfilled_extension: Option<String>,
 }
 
 /// Signature algorithms of RSA issuers. Hosts refuse `ssh-rsa`, which stands for SHA-1, so SHA-256 is used for it, too.
@@ -67,7 +69,9 @@ impl Role {
         let text = |field: &str| Ok::<_, Error>(request.text(field)?.unwrap_or_default());
         // A text keeps its spaces, because tools such as Terraform compare it with what they wrote.
         let listed = |field: &str| {
-            let joined = request.list(field)?.unwrap_or_default().join(",");
+            let entries = request.list(field)?.unwrap_or_default();
+            // A list of blanks must not become the empty list, which can allow everything.
+            let joined = if entries == [""] { ",".to_string() } else { entries.join(",") };
             let written = request.data.get(field).and_then(Value::as_str).filter(|_| !joined.is_empty());
             Ok::<_, Error>(written.map_or(joined, String::from))
         };
@@ -103,9 +107,7 @@ impl Role {
             allowed_extensions: listed("allowed_extensions")?,
             allowed_user_key_lengths: parse_key_lengths(request)?,
             allowed_users_template: flag("allowed_users_template")?,
-            default_critical_options: check_map_not_blank(request, "default_critical_options")
-                .and_then(|field| parse_string_map(request, field))?
-                .unwrap_or_default(),
+            default_critical_options: parse_string_map(request, "default_critical_options")?.unwrap_or_default(),
             default_extensions: parse_string_map(request, "default_extensions")?.unwrap_or_default(),
             default_extensions_template: flag("default_extensions_template")?,
             default_user_template: flag("default_user_template")?,
@@ -115,7 +117,14 @@ impl Role {
             not_before_duration: seconds("not_before_duration")?.unwrap_or(30),
             ttl: seconds("ttl")?.unwrap_or(0),
             restricts_default_users: false,
+            unfilled_extension: None,
         };
+        if !role.exclude_cidr_list.is_empty() && split_list(&role.exclude_cidr_list).next().is_none() {
+            return Err(Error::field(
+                "exclude_cidr_list",
+                "has only blank entries; send an empty text to exclude no host",
+            ));
+        }
         // An invalid block would exclude no host.
         for block in split_list(&role.exclude_cidr_list) {
             Cidr::parse(block).map_err(|error| Error::field("exclude_cidr_list", &error.to_string()))?;
@@ -182,8 +191,14 @@ impl Role {
             self.allow_empty_principals &= !self.default_users().is_empty();
         }
         if self.default_extensions_template {
-            let extensions = std::mem::take(&mut self.default_extensions).into_iter();
-            self.default_extensions = extensions.filter_map(|(name, text)| Some((name, fill(&text)?))).collect();
+            // As in Vault, a client without an entity gets the other extensions.
+            let has_entity = (call.identity)("identity.entity.name").is_some();
+            for (name, text) in std::mem::take(&mut self.default_extensions) {
+                match fill(&text) {
+                    Some(value) => drop(self.default_extensions.insert(name, value)),
+                    None => self.unfilled_extension = has_entity.then_some(name),
+                }
+            }
         }
         budget.check().map_err(|error| Error::invalid(format!("in the templates of the role, {error}")))?;
         Ok(self)

@@ -237,6 +237,14 @@ fn templates_of_a_role_are_filled_for_the_client() {
     for name in ["bob", "{{identity.entity.id}}"] {
         assert!(error_message(sign(name)).contains("not a valid value"), "{name}");
     }
+    let unfilled = json!({
+        "default_user": "a", "default_extensions": { "login": "{{identity.entity.id}}" },
+        "default_extensions_template": true, "allowed_critical_options": ",",
+    });
+    mount.update("roles/own", role(unfilled)).expect("a role");
+    assert!(error_message(mount.update("sign/own", json!({ "public_key": KEY }))).contains("no usable value"));
+    let forced = json!({ "public_key": KEY, "critical_options": { "force-command": "ls" } });
+    assert!(error_message(mount.update("sign/own", forced)).contains("not on allowed list"));
     for (lengths, is_taken) in [
         (json!({ "rsa": [3072, 4096] }), false),
         (json!({ "ed25519": 0 }), true),

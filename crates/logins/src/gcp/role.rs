@@ -162,6 +162,12 @@ impl Role {
             _ => request.list("bound_labels")?,
         };
         if let Some(labels) = labels {
+            if !labels.is_empty() && labels.iter().all(|label| label.trim().is_empty()) {
+                return Err(Error::field(
+                    "bound_labels",
+                    "has only blank entries; send an empty text to remove them all",
+                ));
+            }
             self.labels = parse_labels("bound_labels", trimmed(labels))?;
         }
         self.add_group_aliases = request.flag("add_group_aliases")?.unwrap_or(self.add_group_aliases);

@@ -192,8 +192,7 @@ fn apply_fields(role: &mut Role, request: &Request) -> Result<()> {
             Value::Array(values) => values,
             value => vec![value],
         };
-        let claims =
-            request.map(holdfast_backend::fields::check_map_not_blank(request, "bound_claims")?)?.unwrap_or_default();
+        let claims = request.map("bound_claims")?.unwrap_or_default();
         let in_lists = claims.iter().filter(|(_, value)| value.as_array().is_some_and(|values| values.len() == 1));
         role.claims_in_lists = in_lists.map(|(name, _)| name.clone()).collect();
         role.bound_claims = claims.into_iter().map(|(name, value)| (name, values(value))).collect();

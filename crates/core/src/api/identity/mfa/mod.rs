@@ -239,6 +239,9 @@ pub(super) async fn write_enforcement(core: &Core, context: &mut EndpointContext
     let mut one = all.get(context.param()).cloned().unwrap_or_else(fresh);
     for (field, list) in one.named_lists_mut() {
         if let Some(given) = context.request.list(field)? {
+            if !given.is_empty() && given.iter().all(|name| name.trim().is_empty()) {
+                return Err(Error::field(field, "has only blank entries, which would ask nobody for a second factor"));
+            }
             *list = given;
         }
     }

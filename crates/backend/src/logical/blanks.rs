@@ -1,0 +1,79 @@
+//! The meaning of `null` and of an empty text in the write of a stored object. Go clients send `null` to clear a
+//! collection, and a script sends an empty text for a variable that is not set.
+
+use std::borrow::Cow;
+
+use serde_json::{Map, Value};
+
+use super::route::{Field, FieldKind};
+use super::{Error, Operation, Request, Result};
+use crate::policy::parameters::names_of_field;
+
+/// Objects whose kind is not [`FieldKind::Map`], because their values are not only texts.
+const NESTED_OBJECTS: &[&str] = &["allowed_user_key_lengths", "bound_claims", "provider_config"];
+
+/// Objects that are no restrictions. Released programs may clear them with an empty text, which Vault refuses.
+const CLEARABLE_OBJECTS: &[&str] = &[
+    "credential_config",
+    "custom_endpoint",
+    "custom_metadata",
+    "default_extensions",
+    "iam_tags",
+    "metadata",
+    "options",
+];
+
+/// Replaces each blank value by the value that it stands for.
+///
+/// # Errors
+/// 400 for a blank text in place of an object.
+pub fn resolve_blanks(fields: &[Field], request: &mut Cow<'_, Request>) -> Result<()> {
+    if !request.operation.writes() {
+        return Ok(());
+    }
+    for field in fields.iter().filter(|field| field.name != "*") {
+        let Some(given) = request.data.get(field.name) else { continue };
+        if refuses_blank_text(field) && given.as_str().is_some_and(|text| text.trim().is_empty()) {
+            return Err(Error::field(field.name, "expected an object; send {} to remove all its entries"));
+        }
+        // In a patch, and for a required field, `null` keeps its own meaning.
+        if given.is_null() && (field.required || request.operation == Operation::Patch) {
+            continue;
+        }
+        let Some(meant) = meaning_of_blank(field, given, fields) else { continue };
+        // A value under another name of the field may be a restriction, so `null` must not override it.
+        let has_value = |name: &str| request.data.get(name).is_some_and(|value| !value.is_null());
+        if given.is_null() && names_of_field(field.name, fields).into_iter().any(has_value) {
+            request.to_mut().data.remove(field.name);
+        } else {
+            request.to_mut().data.insert(field.name.to_string(), meant);
+        }
+    }
+    Ok(())
+}
+
+fn refuses_blank_text(field: &Field) -> bool {
+    let is_object = field.kind == FieldKind::Map || NESTED_OBJECTS.contains(&field.name);
+    is_object && field.unsupported.is_none() && !CLEARABLE_OBJECTS.contains(&field.name)
+}
+
+/// Returns the value that the endpoint gets instead of `given`; `None` if it gets `given` itself.
+pub(crate) fn meaning_of_blank(field: &Field, given: &Value, fields: &[Field]) -> Option<Value> {
+    match field.kind {
+        // A list whose default is `*` cannot be empty.
+        FieldKind::List if given.is_null() && field.default != Some("*") => Some(Value::Array(Vec::new())),
+        FieldKind::Map if given.is_null() => Some(Value::Object(Map::new())),
+        FieldKind::Flag if given == "" || given.is_null() && allows_by_default(field) => Some(Value::Bool(false)),
+        FieldKind::Integer | FieldKind::Duration if given == "" && is_reset_by_blank(field, fields) => Some(0.into()),
+        _ => None,
+    }
+}
+
+fn allows_by_default(field: &Field) -> bool {
+    field.name.starts_with("allow_") && field.default == Some("true")
+}
+
+/// Vault reads every empty number as 0. Here, the others count as not given, because 0 would lift most of these limits.
+fn is_reset_by_blank(field: &Field, fields: &[Field]) -> bool {
+    field.name.ends_with("_leeway") || names_of_field(field.name, fields).iter().any(|name| name.starts_with("token_"))
+}
