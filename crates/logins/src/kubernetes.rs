@@ -251,11 +251,12 @@ async fn read_config(call: Call<'_>) -> Result<Response> {
 async fn write_config(call: Call<'_>) -> Result<Response> {
     let request = call.request;
     let text = |field: &str| Ok::<_, Error>(request.text(field)?.unwrap_or_default());
+    let given_keys = request.list("pem_keys")?.unwrap_or_default();
     let config = Config {
         kubernetes_host: text("kubernetes_host")?.trim().to_string(),
         kubernetes_ca_cert: text("kubernetes_ca_cert")?,
         token_reviewer_jwt: text("token_reviewer_jwt")?.trim().to_string(),
-        pem_keys: request.list("pem_keys")?.unwrap_or_default().into_iter().filter(|key| !key.is_empty()).collect(),
+        pem_keys: given_keys.iter().filter(|key| !key.is_empty()).cloned().collect(),
         disable_local_ca_jwt: request.flag("disable_local_ca_jwt")?.unwrap_or(false),
         disable_iss_validation: request.flag("disable_iss_validation")?.unwrap_or(true),
         issuer: text("issuer")?,
@@ -264,7 +265,8 @@ async fn write_config(call: Call<'_>) -> Result<Response> {
     if config.host().is_empty() {
         return Err(Error::invalid("no host provided"));
     }
-    if !config.pem_keys.iter().all(|pem| crate::jwt::is_public_key_pem(pem)) {
+    let has_only_blanks = config.pem_keys.is_empty() && !given_keys.is_empty();
+    if has_only_blanks || !config.pem_keys.iter().all(|pem| crate::jwt::is_public_key_pem(pem)) {
         return Err(Error::field("pem_keys", "expected public keys or certificates in PEM"));
     }
     record::put(call.txn, CONFIG, &config);
@@ -486,7 +488,7 @@ async fn review_token(question: &Value, outside: ExternalContext<'_>) -> Result<
             )));
         }
     }
-    if review["status"]["authenticated"] != true {
+    if !is_authenticated(&review["status"]) {
         tracing::info!(
             mount = outside.mount,
             reason = review["status"]["error"].as_str().unwrap_or_default(),
@@ -617,9 +619,13 @@ impl LabelSelector {
     }
 }
 
+fn is_authenticated(status: &Value) -> bool {
+    status["authenticated"] == true && (status["error"].is_null() || status["error"] == "")
+}
+
 /// The service account in a review's `status`, if the token is valid and belongs to a service account.
 fn parse_service_account(status: &Value) -> Option<ServiceAccount> {
-    if status["authenticated"] != true {
+    if !is_authenticated(status) {
         return None;
     }
     let mut parts = status["user"]["username"].as_str()?.strip_prefix("system:serviceaccount:")?.splitn(2, ':');
@@ -681,6 +687,15 @@ mod tests {
             if let Ok(login) = login {
                 assert_eq!((login.display_name.as_str(), login.alias.unwrap().name.as_str()), ("shop-web", "u-1"));
             }
+        }
+    }
+
+    #[test]
+    fn a_review_with_an_error_admits_nobody() {
+        let mut mount = mount(json!({"bound_service_account_names": "*", "bound_service_account_namespaces": "*"}));
+        for (error, is_admitted) in [("", true), ("expired", false)] {
+            mount.external_reply.as_mut().unwrap()["error"] = json!(error);
+            assert_eq!(mount.login("login", json!({"role": "web", "jwt": "x"})).is_ok(), is_admitted);
         }
     }
 

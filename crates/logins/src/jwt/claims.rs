@@ -51,10 +51,13 @@ pub(super) fn check(claims: &Map<String, Value>, role: &Role, issuer: &str, now:
 }
 
 fn check_time(claims: &Map<String, Value>, role: &Role, now: UnixTime) -> Result<()> {
-    let moment = |name: &str| claims.get(name).and_then(Value::as_f64).map(|seconds| seconds as i64);
+    let moment = |name: &str| match claims.get(name).filter(|value| !value.is_null()).map(Value::as_f64) {
+        Some(None) => Err(invalid_claims(&format!("claim {name:?} is not a number"))),
+        seconds => Ok(seconds.flatten().map(|seconds| seconds as i64)),
+    };
     let seconds = |own: Option<Duration>, usual: Duration| own.unwrap_or(usual).as_secs() as i64;
     let skew = seconds(role.clock_skew_leeway, SKEW);
-    let (issued, begins, ends) = (moment("iat"), moment("nbf"), moment("exp"));
+    let (issued, begins, ends) = (moment("iat")?, moment("nbf")?, moment("exp")?);
     if issued.or(begins).or(ends).is_none() {
         return Err(invalid_claims("no issued at (iat), not before (nbf), or expiration time (exp) claims in token"));
     }

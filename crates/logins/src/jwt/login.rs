@@ -105,6 +105,10 @@ pub(super) fn build_login(claims: &Map<String, Value>, role: Role, name: String)
         // Some providers send the claim only for members of chosen groups, and operators rely on that.
         claim => match claims::find_claim(claims, claim) {
             None | Some(Value::Null) => return Err(invalid_claims(&format!("claim {claim:?} not found in token"))),
+            // A skipped group would lose its `deny` and its second factor.
+            Some(Value::Array(groups)) if !groups.iter().all(Value::is_string) => {
+                return Err(invalid_claims(&format!("claim {claim:?} has a group that is not a text")));
+            }
             found @ Some(Value::String(_) | Value::Array(_)) => claims::claim_strings(found),
             Some(_) => return Err(invalid_claims(&format!("claim {claim:?} is neither a text nor a list"))),
         },

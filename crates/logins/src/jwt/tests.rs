@@ -134,6 +134,17 @@ fn a_token_without_groups_or_from_the_future_is_refused() {
     assert!(log_in(&mut mount, &issuer.sign(changed)).unwrap_err().contains("(iat)"));
 }
 
+#[test]
+fn a_malformed_claim_does_not_count_as_absent() {
+    let issuer = Issuer::new();
+    let mut mount = mount(&issuer, role());
+    for (name, value) in [("nbf", json!("9999999999")), ("exp", json!("1")), ("groups", json!(["dev", 7]))] {
+        let mut changed = claims(&mount);
+        changed[name] = value;
+        assert!(log_in(&mut mount, &issuer.sign(changed)).unwrap_err().contains(name), "{name}");
+    }
+}
+
 /// Everybody knows the public key, so everybody could sign a token with it by HMAC.
 #[test]
 fn a_public_key_is_never_taken_for_a_shared_secret() {

@@ -53,6 +53,9 @@ struct UserLookup {
     /// Whether a search has shown that no single user has the name.
     #[serde(default)]
     is_unknown: bool,
+    /// Whether the search before the check of the password has found an entry without `userattr`.
+    #[serde(default)]
+    lacks_name: bool,
     groups: Vec<String>,
 }
 
@@ -81,6 +84,12 @@ pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
             true => Effect::RefuseUnknown { name: tried, error },
             false => Effect::Refuse { name: tried, error },
         });
+    }
+    // A filter may find the entry by several names, and each name would get its own entity, without a second factor.
+    if answer.lacks_name && !config.username_as_alias {
+        return Err(Error::invalid(
+            "the user's LDAP entry has no readable userattr for the alias: correct userattr, or set username_as_alias",
+        ));
     }
     let mut remembered = BTreeMap::from([(USERNAME.to_string(), name.clone())]);
     if config.binddn.is_empty() {
@@ -240,6 +249,7 @@ async fn check_user(
     Ok(UserLookup {
         holds: true,
         name: user.values.into_iter().next().unwrap_or_default(),
+        lacks_name: by_search && found.is_empty(),
         found,
         is_unknown: false,
         groups,

@@ -30,6 +30,18 @@ fn mount_with_binddn() -> TestMount<Ldap> {
     mount
 }
 
+#[tokio::test]
+async fn an_entry_without_a_name_gets_no_alias() {
+    let runtime = runtime_with_directory(|asked| match asked.tag {
+        SEARCH => vec![encode_entry("uid=ann,ou=people", "cn", ""), encode_result(asked, 0)],
+        _ => vec![encode_result(asked, 0)],
+    });
+    let mut mount = mount_with_binddn();
+    assert!(log_in(&mut mount, &runtime).await.unwrap_err().to_string().contains("userattr"));
+    mount.update("config", json!({"username_as_alias": true})).unwrap();
+    assert_eq!(log_in(&mut mount, &runtime).await.unwrap().alias.unwrap().name, "ann");
+}
+
 #[test]
 fn an_empty_password_is_never_sent() {
     let mut mount = TestMount::new(Ldap);
