@@ -8,6 +8,7 @@ mod crl_source;
 mod crl_store;
 mod import;
 mod login;
+mod name_constraints;
 mod ocsp;
 mod role;
 mod routes;

@@ -108,7 +108,11 @@ fn a_list_of_blanks_lifts_no_limit() {
 
 #[test]
 fn the_limits_of_the_trusted_ca_hold() {
-    let changes: [fn(&mut CertificateParams); 5] = [
+    let changes: [fn(&mut CertificateParams); 6] = [
+        |ca| {
+            ca.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0])];
+            ca.custom_extensions[0].set_criticality(true);
+        },
         |ca| ca.not_after = date_time_ymd(2020, 1, 1),
         |ca| ca.not_before = date_time_ymd(2200, 1, 1),
         |ca| ca.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
@@ -123,6 +127,27 @@ fn the_limits_of_the_trusted_ca_hold() {
         let client = client_params("a").signed_by(&KeyPair::generate().unwrap(), &lower).unwrap();
         mount.client.certificates = Arc::new([client.der().to_vec(), lower.der().to_vec()]);
         assert_eq!(mount.login("login", json!({})).is_ok(), change.is_none(), "{number}");
+    }
+}
+
+#[test]
+fn a_ca_constrains_addresses_and_hosts_together() {
+    use rcgen::GeneralSubtree::{DnsName, Rfc822Name};
+    let mut params = authority_params("root");
+    params.name_constraints = Some(rcgen::NameConstraints {
+        permitted_subtrees: vec![Rfc822Name("shop.test".into()), DnsName("a.example".into())],
+        excluded_subtrees: vec![Rfc822Name("bob@shop.test".into())],
+    });
+    let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    for (host, address, is_admitted) in [
+        ("a", "ann@shop.test", true),
+        ("b", "ann@shop.test", false),
+        ("a", "bob@shop.test", false),
+        ("a", "ann@bank.test", false),
+    ] {
+        let mut client = client_params(host);
+        client.subject_alt_names.push(rcgen::SanType::Rfc822Name(address.try_into().unwrap()));
+        assert_eq!(log_in(&mut mount(&ca, json!({})), &ca, client).is_ok(), is_admitted, "{host} {address}");
     }
 }
 

@@ -8,11 +8,12 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime as Moment};
 use sha2::{Digest, Sha256};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
 use super::client_cert::ClientCert;
 use super::crl_der::{SignedCrl, authority_key_id, subject_key_id};
 use super::crl_store::CrlSet;
+use super::name_constraints;
 use holdfast_backend::MountCache;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
@@ -46,6 +47,12 @@ pub(super) fn check_pem(pem: &str) -> Result<()> {
 
 fn is_valid_at(read: &X509Certificate<'_>, now: UnixTime) -> bool {
     (read.validity().not_before.timestamp()..=read.validity().not_after.timestamp()).contains(&now.seconds())
+}
+
+/// Such an extension may restrict the CA in a way that this server cannot honour (RFC 5280, section 4.2).
+fn has_unknown_critical_extension(ca: &X509Certificate<'_>) -> bool {
+    let mut critical = ca.extensions().iter().filter(|extension| extension.critical);
+    critical.any(|extension| matches!(extension.parsed_extension(), ParsedExtension::UnsupportedExtension { .. }))
 }
 
 /// Whether a CA in `pem` signed a list; `None` if no CA there has the name of the list's `issuer`.
@@ -130,6 +137,9 @@ impl TrustStore {
         {
             if trusts_cas && read.is_ca() {
                 roots.add(der.clone()).map_err(|error| unfit(error.to_string()))?;
+                if let Some(anchor) = roots.roots.last_mut() {
+                    name_constraints::remove_from_anchor(anchor, read);
+                }
                 positions.push(trusted.len());
             }
             trusted.push(der.clone());
@@ -149,11 +159,17 @@ impl TrustStore {
                 _ => return Err(webpki::Error::UnknownIssuer),
             }
         }
+        let below: Vec<_> =
+            path.intermediate_certificates().map(|ca| ca.der()).chain([path.end_entity().der()]).collect();
         let allows_path = |ca: &X509Certificate<'_>| {
             let length_max = ca.basic_constraints().ok().flatten().and_then(|basic| basic.value.path_len_constraint);
             let usage = ca.extended_key_usage().ok().flatten();
             is_valid_at(ca, now)
                 && may_sign(ca)
+                && !has_unknown_critical_extension(ca)
+                && below.iter().all(|der| {
+                    X509Certificate::from_der(der).is_ok_and(|(_, read)| name_constraints::permits_names(ca, &read))
+                })
                 && length_max.is_none_or(|most| length <= most)
                 && usage.is_none_or(|usage| usage.value.client_auth || usage.value.any)
         };
@@ -186,6 +202,9 @@ impl TrustStore {
                 KeyUsage::client_auth(),
                 None,
                 Some(&check),
+            )
+            .inspect_err(
+                |reason| tracing::debug!(%reason, "a role of the cert method does not trust the client's chain"),
             )
             .is_ok()
         })
