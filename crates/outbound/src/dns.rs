@@ -1,6 +1,7 @@
 //! Queries to name servers, for the records that the system's resolver does not return. They use TCP, which every name
 //! server must support (RFC 7766), and which does not cut a long list short. The caller sets the deadline.
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use simple_dns::rdata::RData;
@@ -34,6 +35,23 @@ pub async fn look_up_txt(runtime: &Runtime, server: &str, name: &str) -> Result<
     let records = query(runtime, server, labels, TYPE::TXT).await;
     let records = records.map_err(|error| format!("could not ask the resolver {server}: {error}"))?;
     Ok(records.ok_or_else(|| format!("{name} does not exist"))?.into_iter().filter_map(txt_bytes).collect())
+}
+
+/// Returns the IPv4 and then the IPv6 addresses of a name, which may come from a client.
+pub async fn look_up_addresses(runtime: &Runtime, server: &str, name: &str) -> Result<Vec<IpAddr>, String> {
+    let labels = literal_name(name.trim_end_matches('.')).ok_or_else(|| format!("{name} is not a DNS name"))?;
+    let (mut addresses, mut failure) = (Vec::new(), format!("the resolver {server} has no address for {name}"));
+    for kind in [TYPE::A, TYPE::AAAA] {
+        match query(runtime, server, labels.clone(), kind).await {
+            Ok(records) => addresses.extend(records.into_iter().flatten().filter_map(|record| match record {
+                RData::A(record) => Some(IpAddr::V4(record.address.into())),
+                RData::AAAA(record) => Some(IpAddr::V6(record.address.into())),
+                _ => None,
+            })),
+            Err(error) => failure = format!("could not ask the resolver {server}: {error}"),
+        }
+    }
+    if addresses.is_empty() { Err(failure) } else { Ok(addresses) }
 }
 
 /// Asks a recursive name server (`HOST:PORT`).

@@ -89,7 +89,12 @@ pub(in super::super) async fn validate(question: &Value, outside: ExternalContex
     let text = |name: &str| question[name].as_str().unwrap_or_default();
     let (name, expected) = (text("name"), text("expected"));
     let mut failure = String::new();
-    let runtime = allowed_addresses::restrict_network(outside.runtime, &question["permitted"], &question["excluded"]);
+    let runtime = allowed_addresses::restrict_network(
+        outside.runtime,
+        text("resolver"),
+        &question["permitted"],
+        &question["excluded"],
+    );
     for pause in PAUSES {
         tokio::time::sleep(pause).await;
         let attempt = async {
