@@ -101,7 +101,9 @@ struct VerbatimParts {
 }
 
 /// Returns a role that allows every name, with the key usages of the request.
-fn unrestricted_role(request: &Request, role: Role) -> Result<Role> {
+fn unrestricted_role(request: &Request, mut role: Role) -> Result<Role> {
+    // Vault takes no usage from the role here, so a role from there must not add those of a CA.
+    role.key_usage.retain(|usage| !["certsign", "crlsign"].contains(&usage.trim().to_ascii_lowercase().as_str()));
     let mut fields = Map::new();
     for (name, value) in [
         ("key_usage", json!(role.key_usage)),

@@ -24,6 +24,10 @@ const CUSTOM_ID_BYTES_MAX: usize = 512;
 const BOUND_ORPHAN: &str = "This orphan is derived from an entity of a namespace above. It stops working if that entity is \
                             disabled or deleted.";
 
+/// Vault binds such a token to no network.
+const INHERITED_NETWORKS: &str =
+    "The role has no token_bound_cidrs, so this token works only in the networks of its creator.";
+
 /// Serves `create`, `create-orphan` and `create/{role_name}`.
 pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orphan: bool) -> Result<Response> {
     let role_name = context.params.first().copied();
@@ -61,6 +65,9 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
     // again.
     if life.is_zero() {
         entry.bound_cidrs.clear();
+    }
+    if !entry.bound_cidrs.is_empty() && role.as_ref().is_some_and(|role| role.bound_cidrs.is_empty()) {
+        warnings.push(INHERITED_NETWORKS.to_string());
     }
     if !context.authorized.caller()?.entry.is_root() {
         let (path, mount) = (&context.request.path, &context.authorized.mount);
