@@ -45,6 +45,48 @@ fn aliases_of_a_real_vault_match_as_before() {
 }
 
 #[test]
+fn a_policy_of_a_real_vault_keeps_its_slashes() {
+    let Some(vault) = find_program("vault") else { return };
+    let ((old, peer), issuer) = (start_peer(&vault), Issuer::start());
+    let api = Api(old.active(), &old.root);
+    api.post("sys/mounts/kv", json!({ "type": "kv" }));
+    api.post("kv/shop/web/db", json!({ "password": "sesame" }));
+    api.post("sys/auth/jwt", json!({ "type": "jwt" }));
+    api.post("auth/jwt/config", json!({ "jwt_validation_pubkeys": [issuer.public_key()] }));
+    let role = json!({
+        "role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault", "token_policies": "job",
+        "claim_mappings": { "project_path": "project_path" },
+    });
+    api.post("auth/jwt/role/job", role);
+    let mount = api.0.get("sys/auth/jwt", api.1).ok();
+    let text = r#"path "kv/{{identity.entity.aliases.ACCESSOR.metadata.project_path}}/*" { capabilities = ["read"] }"#;
+    let policy =
+        json!({ "policy": text.replace("ACCESSOR", mount["data"]["accessor"].as_str().expect("an accessor")) });
+    api.post("sys/policies/acl/job", policy.clone());
+    let jwt = issuer
+        .sign(&json!({ "sub": "job", "aud": "vault", "project_path": "shop/web", "iat": 1, "exp": 4_000_000_000_u64 }));
+    let token = api.token("auth/jwt/login", json!({ "role": "job", "jwt": jwt }));
+    let file = old.folder.path().join("old.snap");
+    std::fs::write(&file, api.0.get("sys/storage/raft/snapshot", &old.root).body).expect("a file");
+    drop(peer);
+
+    let (new, _) = take_over(&file, &old.shares[1..], "");
+    let api = Api(new.active(), &old.root);
+    assert_eq!(api.0.get("kv/shop/web/db", &token).status, 200);
+    let status_after_write = |is_new: bool| {
+        if is_new {
+            api.0.http("DELETE", "sys/policies/acl/job", api.1, &json!({})).ok();
+        }
+        api.post("sys/policies/acl/job", policy.clone());
+        api.0.get("kv/shop/web/db", &token).status
+    };
+    assert_eq!(status_after_write(true), 200, "the move sets the cluster's default");
+    api.post("sys/config/policies", json!({ "allow_slashes_in_identity_templates": false }));
+    assert_eq!(status_after_write(false), 200, "a write keeps the policy's setting");
+    assert_eq!(status_after_write(true), 403);
+}
+
+#[test]
 fn batch_tokens_of_a_real_vault_end_with_their_method() {
     let Some(vault) = find_program("vault") else { return };
     let (old, peer) = start_peer(&vault);

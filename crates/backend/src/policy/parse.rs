@@ -45,6 +45,14 @@ pub struct PathRule {
 #[error("failed to parse policy: {0}")]
 pub struct ParseError(String);
 
+/// Returns whether slashes in the values of templates matter for the text of a policy. The rules for the caller's own
+/// entity do not count, because the built-in policies have them.
+pub fn depends_on_slashes(text: &str) -> bool {
+    const BUILT_IN: [&str; 2] = ["identity/entity/", "agent-registry/"];
+    let depends = |rule: &PathRule| rule.templated && !BUILT_IN.iter().any(|prefix| rule.path.starts_with(prefix));
+    text.contains("{{") && Policy::parse_stored("", text).is_ok_and(|policy| policy.rules.iter().any(depends))
+}
+
 impl Policy {
     /// Parses a policy; `name` must be folded.
     ///

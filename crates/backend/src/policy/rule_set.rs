@@ -246,7 +246,8 @@ impl NearMiss {
             NearMiss::Outranked => "The rule matches, but only the rule with the highest priority applies.",
             NearMiss::Expired => "The rule has expired.",
             NearMiss::Template => {
-                "A template of the rule has no value for this caller, or one with \"/\", \"*\" or \"+\"."
+                "A template of the rule has no value for this caller, or one with \"/\", \"*\" or \"+\". The \
+                 policy's setting allow_slashes_in_identity_templates permits \"/\"."
             }
             NearMiss::OnlyBelow => "The rule matches only the paths below this path.",
             NearMiss::OnlyAbove => "The rule matches no paths below its own: that needs \"/*\" at its end.",

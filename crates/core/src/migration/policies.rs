@@ -6,11 +6,13 @@
 use super::{Conversion, required};
 use holdfast_backend::import::{ImportError, ImportResult, Object, Product};
 use holdfast_backend::passwords;
+use holdfast_backend::policy::parse::depends_on_slashes;
 use holdfast_backend::policy::password::PasswordPolicy;
 use holdfast_backend::policy::{Policy, builtin, name};
 use holdfast_base::hcl;
 use holdfast_node::record_writer::RecordWriter;
-use holdfast_node::state::policies::{self, StoredPolicy};
+use holdfast_node::state::policies::{self, PolicyDefaults, StoredPolicy};
+use holdfast_node::state::settings;
 
 pub(super) const ACL_PATH: &str = "sys/policies/acl/";
 const PASSWORD_PATH: &str = "sys/policies/password/";
@@ -22,6 +24,10 @@ impl Conversion<'_> {
     pub(super) fn import_policies(&mut self) -> ImportResult<()> {
         let default = StoredPolicy::new(name::DEFAULT, builtin::DEFAULT_TEXT, self.now);
         self.output.put_record(policies::key(name::DEFAULT), &default);
+        if self.product == Product::Vault && self.namespace.record.id().is_root() {
+            let defaults = PolicyDefaults { slashes_in_templates: true };
+            self.output.put_record(settings::key(PolicyDefaults::SETTING), &defaults);
+        }
         self.for_each("sys/policy/", ACL_PATH, |this, name, stored| {
             required(&format!("the policy {name:?}"), this.import_policy(&name::normalize(name), stored))
         })?;
@@ -70,7 +76,8 @@ impl Conversion<'_> {
             modified: old.time("Modified")?.unwrap_or(self.now),
             cas_required: old.flag("CASRequired")?,
             expires: old.time("Expiration")?,
-            slashes_in_templates: old.flag("AllowSlashesInIdentityTemplates")?,
+            slashes_in_templates: old.flag("AllowSlashesInIdentityTemplates")?
+                || self.product == Product::Vault && depends_on_slashes(&text),
             wildcards_in_templates: old.flag("AllowWildcardsInIdentityTemplates")?,
             ..StoredPolicy::new(name, &text, self.now)
         };

@@ -12,6 +12,7 @@ use holdfast_base::records::codec::{self, AddedFields, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
+use holdfast_raft::barrier::BarrierTxn;
 
 /// Record of a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +80,25 @@ impl StoredPolicy {
     /// Returns whether the policy has expired.
     pub fn is_expired(&self, now: UnixTime) -> bool {
         self.expires.is_some_and(|expires| expires <= now)
+    }
+}
+
+/// The cluster's defaults for new policies.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct PolicyDefaults {
+    pub slashes_in_templates: bool,
+}
+
+impl Record for PolicyDefaults {
+    const NAME: &'static str = "defaults of policies";
+    const SINCE: u32 = 7;
+}
+
+impl PolicyDefaults {
+    pub const SETTING: &str = "policy-defaults";
+
+    pub async fn read(txn: &mut BarrierTxn) -> Result<PolicyDefaults> {
+        Ok(super::settings::get(txn, PolicyDefaults::SETTING).await?.unwrap_or_default())
     }
 }
 

@@ -27,6 +27,7 @@ pub const CLASSES: RecordClasses = &[
     ("revoke-prefix-logins/", Outside),
     ("revoke-prefix/", Data),
     ("cors", Data),
+    ("policy-defaults", Data),
     ("ui-headers", Data),
     ("quotas", Data),
     ("rate-limit/", Data),

@@ -29,6 +29,7 @@ mod password_policies;
 mod plugins;
 pub(crate) mod policies;
 mod policy_analysis;
+mod policy_defaults;
 mod public;
 mod quotas;
 pub(crate) mod raft_snapshot;
@@ -80,6 +81,7 @@ static TABLES: &[&[Endpoint]] = &[
     tools::ENDPOINTS,
     cors::ENDPOINTS,
     group_policies::ENDPOINTS,
+    policy_defaults::ENDPOINTS,
     audit::ENDPOINTS,
     quotas::ENDPOINTS,
     tenants::ENDPOINTS,

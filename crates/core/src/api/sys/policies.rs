@@ -13,13 +13,13 @@ use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::aliases::find_denial;
-use holdfast_backend::policy::parse::REPEATED_KEYS_SINCE;
+use holdfast_backend::policy::parse::{REPEATED_KEYS_SINCE, depends_on_slashes};
 use holdfast_backend::policy::{self, Policy, lists};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::telemetry::Metric;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_node::state::policies::{PolicyRecord, StoredPolicy, expiry_key_in, key};
+use holdfast_node::state::policies::{PolicyDefaults, PolicyRecord, StoredPolicy, expiry_key_in, key};
 use holdfast_node::state::views::VersionedRecord;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -287,7 +287,15 @@ async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules
         return Err(Error::invalid("check-and-set parameter required for this call"));
     }
     check_cas(cas, present)?;
-    let new = with_text(core, new, text)?;
+    let mut new = with_text(core, new, text)?;
+    // Vault's tools do not know these settings, so their writes must not reset them.
+    new.wildcards_in_templates = present.is_some_and(|present| present.wildcards_in_templates);
+    new.slashes_in_templates = match present {
+        Some(present) if present.slashes_in_templates || depends_on_slashes(&present.text) => {
+            present.slashes_in_templates
+        }
+        _ => depends_on_slashes(&new.text) && PolicyDefaults::read(txn).await?.slashes_in_templates,
+    };
     let response = Response { warnings: scan_warning(&new), ..Response::default() };
     store_policy(txn, request, new, found.as_ref())?;
     Ok(if is_old { response.warn("'rules' is deprecated, please use 'policy' instead") } else { response })

@@ -23,7 +23,7 @@ use super::servers::namespaces::is_holdfast;
 use super::servers::objects::{Mount, MountTable, Object};
 use super::servers::report::{FindingKind, Report};
 use super::servers::server::{Cause, RequestError, Side};
-use super::servers::{Data, EXIT_FINDINGS, Servers, SharedFlags, queue, text};
+use super::servers::{Data, EXIT_FINDINGS, Servers, SharedFlags, queue};
 use crate::cli::commands::exact_args;
 use crate::cli::context::Context;
 use crate::cli::{Failure, Outcome};
@@ -142,8 +142,7 @@ impl Copier {
     /// Copies this namespace and all below it. A stage ends in all of them before the next one begins, because objects
     /// name and restrict those of other namespaces.
     async fn copy_tree(self, old: MountTable, new: MountTable) -> Result<(), Failure> {
-        let version = old.get("sys/").map_or("", |mount| text(&mount.data, "running_plugin_version"));
-        let is_vault = !version.ends_with("bao") && !version.ends_with("holdfast");
+        let is_vault = super::servers::objects::is_vault(&old);
         let (mut waiting, mut namespaces) = (VecDeque::from([(self, old, new)]), Vec::new());
         while let Some((mut copier, old, new)) = waiting.pop_front() {
             for mount in old.values().filter(|_| is_vault) {

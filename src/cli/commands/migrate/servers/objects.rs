@@ -11,6 +11,7 @@ use super::server::{ListResponse, RequestError, Server, Side};
 use super::{Data, Servers, number, text};
 use crate::cli::Failure;
 use crate::client::ApiRequest;
+use holdfast_backend::policy::parse::depends_on_slashes;
 use holdfast_base::runtime::UnixTime;
 use holdfast_outbound::error_text::ApiMessage;
 
@@ -324,6 +325,12 @@ impl Object {
                     Err(error) => return Err(error),
                 }
             }
+            // Vault allows slashes without such a setting.
+            Class::Policy if depends_on_slashes(text(&data, "policy")) => {
+                if is_vault(&Mount::read_tables(server).await.map_err(|(_, error)| error)?) {
+                    data.entry("allow_slashes_in_identity_templates").or_insert(Value::Bool(true));
+                }
+            }
             Class::GitHubMapping if data.is_empty() => return Ok(None),
             // The old server shows each field of the request that wrote the mapping, but uses only this one.
             Class::GitHubMapping => data.retain(|name, _| name == "value"),
@@ -385,6 +392,11 @@ impl Object {
         let slash = if folder.is_empty() { "" } else { "/" };
         format!("{}{folder}{slash}{name}", self.mount.path)
     }
+}
+
+pub fn is_vault(mounts: &MountTable) -> bool {
+    let version = mounts.get("sys/").map_or("", |mount| text(&mount.data, "running_plugin_version"));
+    !version.ends_with("bao") && !version.ends_with("holdfast")
 }
 
 /// Returns whether the last part of a lease's id is the hash of a token. That of a secret is shorter.
