@@ -49,6 +49,7 @@ pub struct AgentContext {
     /// Stops the agent, and reports that it is stopping.
     pub stop: StopSignal,
     token_refused: Arc<Notify>,
+    logins: Arc<auto_auth::metrics::LoginMetrics>,
 }
 
 /// The token from a login of the agent.

@@ -35,8 +35,16 @@ pub async fn run(start: StartParams) -> u8 {
     let (sinks, written) = watch::channel(None);
     let doubt = Arc::new(Notify::new());
     let environment = Arc::new(environment);
-    let shared =
-        AgentContext { runtime, client, environment, tokens: known, reloads, stop: stop.clone(), token_refused: doubt };
+    let shared = AgentContext {
+        runtime,
+        client,
+        environment,
+        tokens: known,
+        reloads,
+        stop: stop.clone(),
+        token_refused: doubt,
+        logins: Arc::default(),
+    };
     let config = Arc::new(config);
 
     let proxy = Proxy::new(shared.clone(), Arc::clone(&config));

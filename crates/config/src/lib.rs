@@ -427,7 +427,7 @@ async fn list_config_files(disk: &Disk, path: &Path) -> Vec<PathBuf> {
 }
 
 fn parse_source(file: String, text: &str) -> Result<Source, ConfigError> {
-    match holdfast_base::hcl::parse_with_rest(text) {
+    match holdfast_base::hcl::parse_file(text) {
         Ok((body, rest)) => {
             let warning = rest.map(|rest| {
                 format!(

@@ -3,6 +3,7 @@
 
 mod encrypt;
 mod method;
+pub(super) mod metrics;
 pub(super) mod sink;
 mod watcher;
 
@@ -73,6 +74,7 @@ pub(super) async fn run(
                 }
             } => answer,
         };
+        shared.logins.record(answer.is_ok());
         let granted = match answer {
             Ok(granted) => granted,
             Err(error) if method.exit_on_err => return Err(format!("the agent could not log in: {error}")),
@@ -146,6 +148,7 @@ pub(super) async fn run(
             RenewalEnd::NewCredentials => tracing::info!("the agent has new credentials, logging in again"),
             RenewalEnd::Refused => {
                 tracing::warn!(accessor = auth.accessor, "the server refused the agent's token, logging in again");
+                shared.logins.record(false);
                 outlets.tokens.send_replace(None);
                 // If the server refuses each new token, the agent pauses between logins.
                 refused = if began.elapsed() < method.max_backoff { refused + 1 } else { 0 };

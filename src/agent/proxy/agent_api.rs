@@ -65,11 +65,13 @@ impl Proxy {
     fn serve_metrics(&self, query: &str) -> Response<ProxyBody> {
         let kept = self.cache.as_ref().map_or((0, 0), |store| store.lock().size());
         match query.split('&').find_map(|pair| pair.strip_prefix("format=")) {
-            Some("prometheus") => {
-                build_response(StatusCode::OK, "text/plain; version=0.0.4", self.metrics.to_prometheus(kept))
-            }
+            Some("prometheus") => build_response(
+                StatusCode::OK,
+                "text/plain; version=0.0.4",
+                self.metrics.to_prometheus(kept, &self.shared.logins),
+            ),
             None | Some("") => {
-                let figures = self.metrics.to_json(self.shared.runtime.clock.now(), kept);
+                let figures = self.metrics.to_json(self.shared.runtime.clock.now(), kept, &self.shared.logins);
                 build_response(StatusCode::OK, "application/json", figures.to_string())
             }
             Some(_) => error_response(StatusCode::BAD_REQUEST, "format: must be prometheus, or absent for JSON"),

@@ -9,6 +9,8 @@ mod json;
 mod parse;
 mod scan;
 
+use scan::Grammar;
+
 /// An object, with its items in the order of the text.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Body {
@@ -88,9 +90,22 @@ pub fn parse(text: &str) -> Result<Body, SyntaxError> {
 /// # Errors
 /// Like [`parse`].
 pub fn parse_with_rest(text: &str) -> Result<(Body, Option<SyntaxError>), SyntaxError> {
+    parse_in(text, Grammar::Basic)
+}
+
+/// Like [`parse_with_rest`], for a configuration file. It reads strings and here-documents exactly as Vault does. A file
+/// that is invalid in that grammar is read as in earlier releases.
+///
+/// # Errors
+/// Like [`parse`].
+pub fn parse_file(text: &str) -> Result<(Body, Option<SyntaxError>), SyntaxError> {
+    parse_in(text, Grammar::Full).or_else(|error| parse_with_rest(text).map_err(|_| error))
+}
+
+fn parse_in(text: &str, grammar: Grammar) -> Result<(Body, Option<SyntaxError>), SyntaxError> {
     let text = crate::text::normalize_line_ends(text.strip_prefix('\u{feff}').unwrap_or(text));
     let text = text.as_ref();
-    if text.trim_start().starts_with('{') { json::parse(text) } else { Ok((parse::parse(text)?, None)) }
+    if text.trim_start().starts_with('{') { json::parse(text) } else { Ok((parse::parse(text, grammar)?, None)) }
 }
 
 impl Body {

@@ -1,10 +1,11 @@
 //! Parses HCL into the tree.
 
-use super::scan::Scanner;
+use super::scan::{Grammar, Scanner};
 use super::{Body, Item, MAX_DEPTH, Node, SyntaxError, Value};
 
-pub(super) fn parse(text: &str) -> Result<Body, SyntaxError> {
+pub(super) fn parse(text: &str, grammar: Grammar) -> Result<Body, SyntaxError> {
     let mut scanner = Scanner::new(text);
+    scanner.grammar = grammar;
     parse_body(&mut scanner, 0)
 }
 
@@ -83,6 +84,7 @@ fn parse_value(scanner: &mut Scanner<'_>, depth: usize) -> Result<Node, SyntaxEr
             scanner.next();
             Value::List(parse_list(scanner, depth)?)
         }
+        Some('.') if scanner.grammar == Grammar::Full => scanner.scan_number()?,
         Some('<') => parse_heredoc(scanner)?,
         Some(c) if c.is_ascii_digit() || c == '-' => scanner.scan_number()?,
         Some(c) if c.is_alphabetic() || c == '_' => {
@@ -134,6 +136,9 @@ fn parse_heredoc(scanner: &mut Scanner<'_>) -> Result<Value, SyntaxError> {
     let mut lines = Vec::new();
     loop {
         let line = scanner.take_while(|c| c != '\n');
+        if scanner.grammar == Grammar::Full && line.trim_start() == word {
+            return Ok(Value::Text(join_heredoc(&lines, &line[..line.len() - word.len()], indented)));
+        }
         if line.trim() == word && (indented || line.starts_with(word)) {
             let margin = &line[..line.len() - line.trim_start().len()];
             let cut = |line: &&str| line.strip_prefix(margin).unwrap_or(line).to_string();
@@ -145,6 +150,13 @@ fn parse_heredoc(scanner: &mut Scanner<'_>) -> Result<Value, SyntaxError> {
             return Err(start.error("heredoc not terminated"));
         }
     }
+}
+
+/// `margin` is the indentation of the closing line. With `<<-` it is removed only if every line has it, including the
+/// empty ones. With `<<` it ends the text.
+fn join_heredoc(lines: &[&str], margin: &str, indented: bool) -> String {
+    let cut = if indented && lines.iter().all(|line| line.starts_with(margin)) { margin.len() } else { 0 };
+    lines.iter().flat_map(|line| [&line[cut..], "\n"]).chain((!indented).then_some(margin)).collect()
 }
 
 fn skip_space(scanner: &mut Scanner<'_>) -> Result<(), SyntaxError> {

@@ -2,8 +2,17 @@
 
 use super::{SyntaxError, Value};
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Grammar {
+    /// The grammar of JSON and of policies. It never changes, because nodes of all releases must agree on a stored policy.
+    Basic,
+    /// Also has `${...}` and escaped bytes in strings, and Vault's rules for the indentation of here-documents.
+    Full,
+}
+
 #[derive(Clone)]
 pub(super) struct Scanner<'a> {
+    pub grammar: Grammar,
     rest: &'a str,
     line: usize,
     column: usize,
@@ -11,7 +20,7 @@ pub(super) struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     pub fn new(text: &'a str) -> Scanner<'a> {
-        Scanner { rest: text, line: 1, column: 1 }
+        Scanner { grammar: Grammar::Basic, rest: text, line: 1, column: 1 }
     }
 
     pub fn line(&self) -> usize {
@@ -70,15 +79,46 @@ impl<'a> Scanner<'a> {
 
     /// Parses a string after its opening quote. Accepts the escapes of both HCL and JSON.
     pub fn scan_string(&mut self) -> Result<String, SyntaxError> {
-        let mut text = String::new();
+        let (mut bytes, is_full) = (Vec::new(), self.grammar == Grammar::Full);
         loop {
             match self.next() {
                 None | Some('\n') => return Err(self.error("literal not terminated")),
-                Some('"') => return Ok(text),
-                Some('\\') => text.push(self.scan_escape()?),
-                Some(c) => text.push(c),
+                Some('"') => {
+                    return String::from_utf8(bytes).map_err(|_| self.error("the escaped bytes are not UTF-8"));
+                }
+                Some('$') if is_full && self.peek() == Some('{') => {
+                    bytes.push(b'$');
+                    bytes.extend(self.scan_braces()?.bytes());
+                }
+                Some('\\') if is_full && matches!(self.peek(), Some('x' | '0'..='7')) => bytes.push(self.scan_byte()?),
+                Some(c) => {
+                    let c = if c == '\\' { self.scan_escape()? } else { c };
+                    bytes.extend(c.encode_utf8(&mut [0; 4]).bytes());
+                }
             }
         }
+    }
+
+    /// Returns the text through the matching brace. Quotes, backslashes and line ends have no meaning there.
+    fn scan_braces(&mut self) -> Result<&'a str, SyntaxError> {
+        let (start, mut depth) = (self.clone(), 0_usize);
+        loop {
+            match self.next().ok_or_else(|| start.error("literal not terminated: ${ lacks its closing brace"))? {
+                '{' => depth += 1,
+                '}' if depth == 1 => return Ok(&start.rest[..start.rest.len() - self.rest.len()]),
+                '}' => depth -= 1,
+                _ => {}
+            }
+        }
+    }
+
+    /// Parses `x` and two hexadecimal digits, or three octal digits.
+    fn scan_byte(&mut self) -> Result<u8, SyntaxError> {
+        let code = match self.consume('x') {
+            true => Some(self.scan_hex(2)?),
+            false => (0..3).try_fold(0, |code, _| Some(code * 8 + self.next()?.to_digit(8)?)),
+        };
+        code.and_then(|code| u8::try_from(code).ok()).ok_or_else(|| self.error("expected three octal digits up to 377"))
     }
 
     fn scan_escape(&mut self) -> Result<char, SyntaxError> {
@@ -130,7 +170,7 @@ impl<'a> Scanner<'a> {
         let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
         let value = match digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
             Some(hex) => i64::from_str_radix(hex, 16).ok().map(|number| Value::Int(sign * number)),
-            None if !digits.starts_with(|c: char| c.is_ascii_digit()) => None,
+            None if !digits.starts_with(|c: char| c.is_ascii_digit()) && !text.starts_with('.') => None,
             None => text
                 .parse()
                 .map(Value::Int)

@@ -59,6 +59,26 @@ fn escapes_and_here_documents() {
 }
 
 #[test]
+fn files_have_the_strings_of_vault() {
+    for (source, expected) in [
+        ("<<END\n  a\n  END\n", "  a\n  "),
+        ("<<-END\n  a:\n b\n  END\n", "  a:\n b\n"),
+        (r#""${A:-"b"}\n""#, "${A:-\"b\"}\n"),
+        (r#""\xc3\251""#, "é"),
+        (".5", "0.5"),
+    ] {
+        assert_eq!(text(&parse_file(&format!("a = {source}")).unwrap().0, "a"), expected);
+    }
+}
+
+#[test]
+fn files_of_earlier_releases_stay_valid() {
+    for source in ["a = \"${\"", "b { a = \"${\" }\nc = \"d\"", "a = <<END\n  END\nb\nEND\n"] {
+        assert_eq!(parse_file(source).unwrap().0, parse(source).unwrap());
+    }
+}
+
+#[test]
 fn errors_name_their_position() {
     for (source, error) in [
         ("path \"a\" {", "At 1:11: object expected closing brace, got the end of the text"),
@@ -109,6 +129,7 @@ proptest! {
         let source = pieces.concat();
         let _ = parse(&source);
         let _ = parse(&format!("{{{source}"));
+        let _ = parse_file(&format!("a = \"${source}"));
     }
 
     #[test]

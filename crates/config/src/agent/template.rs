@@ -128,7 +128,7 @@ pub(super) fn read_templates(top: &Section<'_>, notes: &mut ConfigWarnings) -> R
                 .path("destination")?
                 .ok_or_else(|| section.block_error("\"destination\" is missing"))?,
             create_dest_dirs: flag("create_dest_dirs", true)?,
-            perms: section.permissions("perms")?.filter(|mode| *mode != 0),
+            perms: read_permissions(&section, notes)?,
             user: section.text("user")?.or(section.text("uid")?),
             group: section.text("group")?.or(section.text("gid")?),
             command: read_command(&section, notes)?,
@@ -140,6 +140,15 @@ pub(super) fn read_templates(top: &Section<'_>, notes: &mut ConfigWarnings) -> R
         templates.push(template);
     }
     Ok(templates)
+}
+
+/// Reads `perms`, or else `mode`, which is its name in a sink. Earlier releases started with any `mode`.
+fn read_permissions(section: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Option<u32>, ConfigError> {
+    let mode = section.permissions("mode").unwrap_or_else(|error| {
+        notes.warnings.push(format!("{error}; the key has no effect"));
+        None
+    });
+    Ok(section.permissions("perms")?.or(mode).filter(|mode| *mode != 0))
 }
 
 fn read_text(section: &Section<'_>) -> Result<TemplateText, ConfigError> {

@@ -235,3 +235,13 @@ fn rare_keys_of_templates_and_caches_have_an_effect() {
     let Template { user, group, text, .. } = &config.templates[0];
     assert_eq!((user.as_deref(), group.as_deref(), text.error_fatal), (Some("12"), Some("34"), false));
 }
+
+#[test]
+fn mode_in_a_template_sets_the_permissions() {
+    for (keys, expected) in
+        [(r#"mode = "0600""#, Some(0o600)), (r#"mode = "0644" perms = "0400""#, Some(0o400)), (r#"mode = "rw""#, None)]
+    {
+        let config = parse(&format!("{GUIDE}\ntemplate {{ contents = \"a\" destination = \"/a\" {keys} }}")).unwrap();
+        assert_eq!(config.templates.last().unwrap().perms, expected, "{keys}");
+    }
+}
