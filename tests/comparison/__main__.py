@@ -11,14 +11,19 @@ from pathlib import Path
 
 import cases
 import commands
+import directory
 import excuses
 import functions
 import material
 import mocks
 import values
+from agents import compare_agents
 from audit import AuditComparison
+from blanks import blank_cases
+from callers import Callers
 from cases import Case
 from compare import Comparison, Difference
+from grants import GrantComparison, compare_grants
 from metrics import compare_metrics
 from move import compare_move
 from namespaces import Neighbours
@@ -28,6 +33,7 @@ from rows import Row, fetch_document, mount_origins, shared_rows, unmounted_type
 from runner import Recording, Runner
 from samples import FOLDER, MOUNTS, Sample, matches, parse_steps, reason_to_omit, samples_of, select_scope
 from servers import Server, isolate_network
+from subjects import read_subjects
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -42,6 +48,10 @@ def parse_arguments() -> argparse.Namespace:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--namespace", action="store_true", help="send the requests for Holdfast to a child namespace")
     mode.add_argument("--move", action="store_true", help="create the objects in Vault, take its snapshot over, and compare then")
+    mode.add_argument("--blanks", action="store_true", help="only overwrite each stored field with blank values")
+    mode.add_argument("--grants", type=int, metavar="COUNT", help="only use the roles of subjects/, with this many random cases for each")
+    mode.add_argument("--agents", action="store_true", help="only compare what both agents make of a generated file")
+    parser.add_argument("--cells", type=float, default=1, metavar="SHARE", help="with --grants: the share of the listed cases (default: 1)")
     parser.add_argument("--show", action="store_true", help="print all answers")
     parser.add_argument("--excuses", action="store_true", help="print each excuse with the differences that it covers")
     return parser.parse_args()
@@ -93,7 +103,9 @@ class Driver:
             return
         for row, sample in samples:
             try:
-                self.compare_sample(row, sample)
+                if not self.arguments.blanks:
+                    self.compare_sample(row, sample)
+                self.compare_blanks(row, sample)
             except RuntimeError as error:
                 self.report.problems.append(f"{row.path}: {error}")
 
@@ -108,6 +120,13 @@ class Driver:
             inherited = known + [difference for text in case.inputs for difference in by_input.get(text, [])]
             by_input[" ".join(case.inputs)] = self.compare_case(case, inherited) or []
         self.report.print_differences(f"{row.path} {sample.variant}".strip())
+
+    def compare_blanks(self, row: Row, sample: Sample) -> None:
+        for case in blank_cases(row, sample):
+            if matches(case.field, self.arguments.fields) and (not self.arguments.fixed or values.is_in_fixed_part(row.path, case.field)):
+                self.report.cases += len(case.blanks)
+                for finding in case.findings(self.vault.recall_or_run(case, self.arguments.recordings), self.own.run(case)):
+                    self.report.judge(finding)
 
     def compare_probe(self, vault: Server, own: Server) -> None:
         steps = parse_steps(tomllib.loads((FOLDER / "probe.toml").read_text())["steps"])
@@ -160,6 +179,19 @@ class Driver:
         return found
 
 
+def compare_subjects(arguments: argparse.Namespace, rows: dict[str, Row], runners: list[Runner], report: Report) -> bool:
+    subjects = [subject for subject in read_subjects() if matches(subject.name, arguments.rows)]
+    if not subjects:
+        sys.exit(f"No file in subjects/ matches {' '.join(arguments.rows)}.")
+    directory.start()
+    for subject in subjects:
+        comparison = GrantComparison(subject, runners, report, arguments.show)
+        compare_grants(comparison, rows[subject.row], arguments.seed, arguments.grants, arguments.cells)
+    if arguments.excuses:
+        report.print_excuses()
+    return report.finish([rows[subject.row] for subject in subjects])
+
+
 def main() -> bool:
     arguments = parse_arguments()
     isolate_network()
@@ -175,9 +207,12 @@ def main() -> bool:
         for server in servers:
             stack.callback(server.stop)
         vault, control, own, *probed = servers
-        vault.start(with_raft=arguments.move)
         own.start()
-        has_all_outputs = not arguments.move and not arguments.namespace
+        if arguments.agents:
+            compare_agents(arguments.vault, own, arguments.seed, report)
+            return report.finish([])
+        vault.start(with_raft=arguments.move)
+        has_all_outputs = not (arguments.move or arguments.namespace or arguments.blanks) and arguments.grants is None
         if has_all_outputs:
             vault.enable_audit()
             own.enable_audit()
@@ -190,6 +225,9 @@ def main() -> bool:
             server.set_open_paths(documents[0])
         report.problems += [f"mounts.toml lacks the type {name}" for name in unmounted_types(own, mounts)]
         mount_origins(vault)
+        if arguments.grants is not None:
+            calls = functions.by_name(signer) | Callers(keys, signer).functions()
+            return compare_subjects(arguments, shared, [Runner(server, vault, keys, calls) for server in (vault, own)], report)
         rows = [row for path, row in shared.items() if matches(path, arguments.rows)]
         has_probe = has_all_outputs and matches("probe", arguments.rows)
         scripts = commands.select_scripts(arguments.rows, arguments.fixed) if has_all_outputs else []
@@ -207,7 +245,7 @@ def main() -> bool:
             commands.compare_commands(scripts, arguments.vault, arguments.holdfast, Path(folder), keys, report)
         report.problems += neighbours.find_problems() if neighbours else []
         report.problems += [f"Holdfast's log: {line}" for line in own.log().splitlines() if "panic" in line]
-    if arguments.fields == "*" and not arguments.fixed and not arguments.move:
+    if arguments.fields == "*" and not (arguments.fixed or arguments.move or arguments.blanks):
         report.list_unvaried_fields(rows)
     if arguments.excuses:
         report.print_excuses()

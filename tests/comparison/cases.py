@@ -63,6 +63,10 @@ class Case:
         return self.path if self.sample.read is None and self.row.has_read else self.sample.read
 
     @cached_property
+    def can_update(self) -> bool:
+        return bool(self.read_path) and (self.read_path == self.path or self.sample.update is not None)
+
+    @cached_property
     def creation(self) -> list[Step]:
         return [*parse_steps(self.sample.before), Step("write", "POST", self.path, self.body, self.sample.token)]
 
@@ -73,7 +77,7 @@ class Case:
     @cached_property
     def steps(self) -> list[Step]:
         steps = self.creation + self.checks
-        if self.with_updates and self.read_path and (self.read_path == self.path or self.sample.update is not None):
+        if self.with_updates and self.can_update:
             for label, method, body in self.updates():
                 steps += [Step(label, method, self.path, body), Step(f"read_after_{label}", "GET", self.read_path)]
         if not self.change and self.row.needs_token:

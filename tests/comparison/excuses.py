@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from samples import FOLDER, matches
 
-KINDS = ("field", "audit", "metric", "command", "request")
+KINDS = ("field", "blank", "grant", "audit", "metric", "command", "request")
 WORD = re.compile(r"[\w/-]+")
 
 
@@ -32,10 +32,14 @@ class Excuse:
     fields: str = "FIELD"
     peer: str = "*"
     own: str = "*"
+    allows: str = ""
+    refuses: str = ""
 
     def __post_init__(self) -> None:
         if self.kind not in KINDS:
             raise ValueError(f"the kind of this entry is none of {', '.join(KINDS)}: {self.why}")
+        if self.kind in ("blank", "grant") and not (self.allows or self.refuses):
+            raise ValueError(f"this entry says neither what it `allows` nor what it `refuses`: {self.why}")
         if self.kind == "field" and not self.names_field():
             raise ValueError(f"this entry names no field in `inputs` or `at`: {self.why}")
 
@@ -53,10 +57,19 @@ class Excuse:
             finding.kind == self.kind
             and matches(finding.scope, self.scope)
             and matches(finding.at, [place.replace("FIELD", name) for place in self.at for name in self.fields.split()])
-            and any(matches(text, self.inputs) for text in finding.inputs or [""])
+            and self.covers_inputs(finding)
             and matches(finding.peer, [self.peer])
             and self.allows_own(finding)
         )
+
+    def covers_inputs(self, finding: Finding) -> bool:
+        if self.kind != "grant":
+            return any(matches(text, self.inputs) for text in finding.inputs or [""])
+        causes = [cause.split(" & ") for cause in self.inputs]
+        if finding.own == "granted":
+            # No wildcard may cover a use that only Holdfast grants.
+            return bool(self.allows) and any(set(cause) <= set(finding.inputs) for cause in causes)
+        return any(all(any(matches(text, [part]) for text in finding.inputs) for part in cause) for cause in causes)
 
     def allows_own(self, finding: Finding) -> bool:
         if self.own == "INPUT":

@@ -1,4 +1,4 @@
-"""Stands in for GitHub, Kubernetes, AWS and an OpenID provider, with one fixed answer for each request."""
+"""Stands in for GitHub, Kubernetes, AWS and an OpenID provider, with a fixed answer for each request unless a case sets another."""
 
 import json
 import threading
@@ -34,12 +34,14 @@ DOCUMENTS = {
         "id_token_signing_alg_values_supported": ["RS256"],
     },
 }
+# The answers of the present case, by path, AWS action or LDAP lookup. A number is a status.
+ANSWERS: dict[str, Json] = {}
 
 
 def aws_answer(form: dict[str, list[str]]) -> str:
     action = form["Action"][0]
     expiry = datetime.now(UTC) + timedelta(seconds=int(form.get("DurationSeconds", ["3600"])[0]))
-    result = AWS_RESULTS.get(action, "").replace("EXPIRY", f"{expiry:%Y-%m-%dT%H:%M:%SZ}")
+    result = (AWS_RESULTS | ANSWERS).get(action, "").replace("EXPIRY", f"{expiry:%Y-%m-%dT%H:%M:%SZ}")
     return (
         f'<{action}Response xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><{action}Result>{result}</{action}Result></{action}Response>'
     )
@@ -52,10 +54,12 @@ def start(jwk: Json) -> None:
         def do_GET(self) -> None:
             form = parse_qs(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode(errors="replace"))
             path = self.path.partition("?")[0]
-            if "Action" in form:
+            if isinstance(status := ANSWERS.get(form.get("Action", [path])[0]), int):
+                self.reply(status, "application/json", "{}")
+            elif "Action" in form:
                 self.reply(200, "text/xml", aws_answer(form))
             else:
-                self.reply(200 if path in documents else 404, "application/json", json.dumps(documents.get(path, {})))
+                self.reply(200 if path in documents else 404, "application/json", json.dumps((documents | ANSWERS).get(path, {})))
 
         do_POST = do_GET
 

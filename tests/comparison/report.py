@@ -53,6 +53,8 @@ class Report:
         return None if difference.is_crash else self.excuse_for(finding)
 
     def excuse_for(self, finding: Finding) -> Excuse | None:
+        if finding.own == "crash":
+            return None
         return next((excuse for excuse in self.excuses if excuse.covers(finding)), None)
 
     def judge(self, finding: Finding) -> None:
@@ -62,7 +64,7 @@ class Report:
         elif finding.kind == "audit":
             self.findings[finding.kind, finding.at.split(" ", 2)[2], finding.peer, finding.own].append(finding)
         else:
-            self.findings[finding.kind, finding.scope, finding.at, finding.peer, finding.own].append(finding)
+            self.findings[finding.kind, finding.scope, *finding.inputs, finding.at, finding.peer, finding.own].append(finding)
 
     def print_excuses(self) -> None:
         for why, differences in self.covered.items():

@@ -58,10 +58,17 @@ class Server:
         folder.mkdir()
         self.identity = folder / "tls.pem"
         self.identity.write_text(f"{material['leaf']}\n{material['leaf_key']}\n")
-        context = ssl.create_default_context(cadata=f"{material['root']}\n{material['intermediate']}")
-        context.load_cert_chain(self.identity)
+        self.tls_context = ssl.create_default_context(cadata=f"{material['root']}\n{material['intermediate']}")
+        self.tls_context.load_cert_chain(self.identity)
         self.plain = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_SECONDS)
-        self.tls = http.client.HTTPSConnection("127.0.0.1", port + 2, timeout=TIMEOUT_SECONDS, context=context)
+        self.tls = http.client.HTTPSConnection("127.0.0.1", port + 2, timeout=TIMEOUT_SECONDS, context=self.tls_context)
+        # The token of the last login with a certificate. Its renewal needs the certificate too.
+        self.tls_token = ""
+
+    def present_certificate(self, chain_and_key: str) -> None:
+        file = self.folder / "client.pem"
+        file.write_text(chain_and_key)
+        self.tls_context.load_cert_chain(file)
 
     def start(self, with_raft: bool = False) -> None:
         self.spawn(with_raft)
@@ -169,7 +176,8 @@ class Server:
             headers["X-Vault-Namespace"] = self.namespace
         if path == "sys/wrapping/wrap":
             headers["X-Vault-Wrap-TTL"] = "1h"
-        connection = self.tls if path.startswith("auth/cert") and path.endswith("/login") else self.plain
+        is_cert_login = path.startswith("auth/cert") and path.endswith("/login")
+        connection = self.tls if is_cert_login or token and token == self.tls_token else self.plain
         if connection.sock and select.select([connection.sock], [], [], 0)[0]:
             # The server has closed the idle connection.
             connection.close()
@@ -184,6 +192,8 @@ class Server:
             self.leaks.append(f"{method} {path}")
         if response.status == 400 and b"acme:error:badNonce" in content:
             raise BadNonceError(f"{self.program} refuses its own nonce at {path}")
+        if is_cert_login and response.status == 200:
+            self.tls_token = (json.loads(content).get("auth") or {}).get("client_token", "")
         if connection is self.tls:
             connection.close()
         try:

@@ -16,6 +16,16 @@ fn every_sample_answers_the_same_in_a_namespace() {
 }
 
 #[test]
+fn roles_grant_what_they_grant_in_vault() {
+    compare(&["--grants", "10", "--cells", "0.25"]);
+}
+
+#[test]
+fn both_agents_render_and_count_alike() {
+    compare(&["--agents"]);
+}
+
+#[test]
 fn a_move_reports_what_it_changes() {
     let fields = "disable_* token_no_default_policy client_tls_cert pause_duration revocation_signature_algorithm";
     let rows = ["auth/*/config", "auth/token/roles/*", "pki/config/auto-tidy", "pki/issuer/{issuer_ref}"];

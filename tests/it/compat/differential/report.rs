@@ -79,11 +79,16 @@ fn write_generated_differences(out: &mut String, book: &Book) {
         }
         let mut seen = BTreeSet::new();
         for known @ Difference { scope, why, .. } in entries {
-            let line = match kind {
+            let mut line = match kind {
                 Output::Audit => format!("- {why}"),
-                Output::Field if known.is_everywhere() => format!("- All endpoints: {why}"),
+                Output::Field | Output::Blank | Output::Grant if known.is_everywhere() => {
+                    format!("- All endpoints: {why}")
+                }
                 _ => format!("- `{}`: {why}", scope.join("`, `")),
             };
+            for (label, effect) in [("Allows", &known.allows), ("Refuses", &known.refuses)] {
+                line.extend(effect.iter().map(|effect| format!(" **{label}** {effect}.")));
+            }
             if seen.insert(line.clone()) {
                 let _ = writeln!(out, "{line}");
             }
@@ -175,11 +180,14 @@ The test also sends all requests to Vault 2.0.1. Where Vault and OpenBao differ,
 - Rules on parameters also judge other spellings of a value, each element behind an allowed pattern, and older names of a field. An
   empty list in `denied_parameters` holds beside another block with values. A number in a rule matches that number; in Vault it matches nothing.
 - `null` for a text, a number or a flag counts as not given, also for `required_parameters`. Vault reads it as empty, 0 or false; here
-  only the patch of a PKI role does.
+  only the patch of a PKI role does, and an `allow_...` flag that is on by default.
+- `pki/root/generate/existing` ignores `key_type`, which Vault refuses. `ssh/issue` creates RSA keys of 2048 bits unless `key_bits` is set.
 - A rule is refused if it has a single value twice in JSON, or a label at a block of parameters.
 ";
 
-const GENERATED: [(Output, &str); 4] = [
+const GENERATED: [(Output, &str); 6] = [
+    (Output::Grant, "\n## Differences in what a role grants\n\n"),
+    (Output::Blank, "\n## Differences in blank values\n\n"),
     (Output::Field, FIELDS),
     (
         Output::Audit,

@@ -149,6 +149,8 @@ pub struct Difference {
     #[serde(default)]
     pub verdict: Kind,
     pub why: String,
+    pub allows: Option<String>,
+    pub refuses: Option<String>,
 }
 
 /// The output that differs. These tests check requests, and `tests/comparison/` checks the others.
@@ -157,6 +159,8 @@ pub struct Difference {
 pub enum Output {
     Request,
     Field,
+    Blank,
+    Grant,
     Audit,
     Metric,
     Command,
