@@ -3,9 +3,9 @@
 
 use futures_util::future::BoxFuture;
 
-use crate::logical::blanks::resolve_blanks;
 use crate::logical::endpoint::{self, OperationHandler};
 use crate::logical::{Error, Operation, Request, Result};
+use crate::policy::blanks::resolve_blanks;
 use crate::{Backend, Call, Effect};
 
 pub type Endpoint = endpoint::Endpoint<Serve>;

@@ -1,7 +1,6 @@
 //! Requests and answers as plain values, without HTTP and without the state of a running node. Policies, engines and
 //! the core use them.
 
-pub mod blanks;
 pub mod contract;
 pub mod data_text;
 mod defaults;

@@ -2,6 +2,7 @@
 
 pub mod acl;
 pub mod aliases;
+pub mod blanks;
 pub mod builtin;
 pub mod capability;
 pub mod decision;

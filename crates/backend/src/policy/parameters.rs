@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use super::blanks::meaning_of_blank;
 use super::lists::ListRules;
 use super::parameter_values::ValueMatcher;
 use crate::logical::Operation;
-use crate::logical::blanks::meaning_of_blank;
 use crate::logical::route::{Field, FieldKind};
 use crate::logical::snapshot::{DRY_RUN, FORCE, OVERWRITE, READ_PARAMETER, read_parameter};
 

@@ -1,13 +1,14 @@
 //! The meaning of `null` and of an empty text in the write of a stored object. Go clients send `null` to clear a
-//! collection, and a script sends an empty text for a variable that is not set.
+//! collection, and a script sends an empty text for a variable that is not set. Endpoints and the rules on
+//! parameters must agree on that meaning.
 
 use std::borrow::Cow;
 
 use serde_json::{Map, Value};
 
-use super::route::{Field, FieldKind};
-use super::{Error, Operation, Request, Result};
-use crate::policy::parameters::names_of_field;
+use super::parameters::names_of_field;
+use crate::logical::route::{Field, FieldKind};
+use crate::logical::{Error, Operation, Request, Result};
 
 /// Objects whose kind is not [`FieldKind::Map`], because their values are not only texts.
 const NESTED_OBJECTS: &[&str] = &["allowed_user_key_lengths", "bound_claims", "provider_config"];
@@ -58,7 +59,7 @@ fn refuses_blank_text(field: &Field) -> bool {
 }
 
 /// Returns the value that the endpoint gets instead of `given`; `None` if it gets `given` itself.
-pub(crate) fn meaning_of_blank(field: &Field, given: &Value, fields: &[Field]) -> Option<Value> {
+pub(super) fn meaning_of_blank(field: &Field, given: &Value, fields: &[Field]) -> Option<Value> {
     match field.kind {
         // A list whose default is `*` cannot be empty.
         FieldKind::List if given.is_null() && field.default != Some("*") => Some(Value::Array(Vec::new())),
