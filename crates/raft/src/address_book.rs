@@ -248,6 +248,11 @@ impl AddressBook {
         })
     }
 
+    /// Returns whether [`AddressBook::check_start`] would fail.
+    pub(crate) fn would_refuse(&self, incarnation: Incarnation, start: StartInfo, last_log: Option<LogId>) -> bool {
+        self.entries().by_incarnation.get(&incarnation).is_some_and(|entry| entry.check_start(start, last_log).is_err())
+    }
+
     /// Checks and stores the start and the end of the log that a member reports in its authenticated hello.
     ///
     /// # Errors

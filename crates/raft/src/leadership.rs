@@ -228,7 +228,7 @@ impl Raft {
                 stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
             conditions::report(&self, NodeCondition::DiskStuck, is_state_stuck || self.is_log_stuck());
             self.transport().set_conditions(conditions::beyond_fitness(&self));
-            self.transport().set_has_quorum(self.has_leader());
+            self.transport().set_leader(self.leader().filter(|_| self.has_leader()));
             if self.is_leader() {
                 leaderless = Duration::ZERO;
                 // openraft lets a leader continue after its demotion.

@@ -66,6 +66,25 @@ fn copies_of_running_nodes_leave_no_trace() {
 }
 
 #[test]
+fn an_old_copy_of_a_stopped_node_does_not_lock_its_original_out() {
+    let (mut cluster, mut copies) = (Cluster::start_ready(3), Cluster::prepare(1, &Default::default()));
+    let (leader, original) = (cluster.active_index(), cluster.standby_index());
+    let follower = 3 - leader - original;
+    copy_disk(&cluster.nodes[original], &copies.nodes[0].data_dir());
+    for value in ["after the copy", "acknowledged"] {
+        write(&cluster, leader, value);
+        assert_served(&cluster, &[original], value);
+    }
+    cluster.nodes[original].terminate();
+    copies.nodes[0].start();
+    wait_for_reason(&copies.nodes[0], "this node has acknowledged");
+    drop(copies);
+    start_and_unseal(&mut cluster, &[original]);
+    cluster.nodes[leader].kill();
+    write(&cluster, follower, "by the follower and the original");
+}
+
+#[test]
 fn an_abandoned_recovery_yields_to_the_serving_majority() {
     let mut cluster = Cluster::start_ready(3);
     write(&cluster, 0, "old");

@@ -219,7 +219,7 @@ impl Transport {
         }
         let has_log = self.peer_table().last_log.is_some();
         let is_restoring = self.peer_table().is_restoring;
-        let has_quorum = self.peer_table().has_quorum;
+        let has_quorum = self.peer_table().leader.is_some();
         let rules = AdmissionContext {
             has_quorum,
             identity: &self.0.identity,

@@ -165,12 +165,18 @@ impl Transport {
         let unreachable = |reason: String| DialError::Unreachable { address: address.to_string(), reason };
         let introduction = self.introduction(purpose);
         let sent_fitness = introduction.fitness;
+        let exchange = self.exchange_hello(address, (purpose, introduction), expected.map(|(_, key)| key)).await;
+        // The advice in a refusal is true only while its sender runs.
         let (stream, input, key, encoded) =
-            self.exchange_hello(address, (purpose, introduction), expected.map(|(_, key)| key)).await?;
+            exchange.inspect_err(|_| drop(self.peer_table().refusals.remove(address)))?;
         let (answer, knows) = admission::decode_versioned(&encoded).map_err(|error| unreachable(error.to_string()))?;
         // At a mere `retry_join` target, the copy of a member may answer. It cannot overrule the members that have admitted this node.
         let is_binding = expected.is_some() || self.peer_table().peers.is_empty();
-        if is_binding && RefusalCode::decode(&encoded) == RefusalCode::OutdatedDirectory {
+        let is_outdated = RefusalCode::decode(&encoded) == RefusalCode::OutdatedDirectory;
+        if !is_binding && (is_outdated || matches!(answer, HelloReply::LogLost(_))) {
+            return Err(DialError::Refused(answer.to_string()));
+        }
+        if is_outdated {
             self.mark_outdated(key).await;
         }
         if let (HelloReply::Admitted(theirs), ConnectionPurpose::Member) = (&answer, purpose) {

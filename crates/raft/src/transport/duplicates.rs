@@ -1,18 +1,22 @@
 //! A copy of a data directory cannot displace a member that runs (protocol.md, section 1). A copy always starts later than
 //! its original, so it has the higher start counter. Before this node admits a new process, it looks for the previous one.
+//! It also asks the leader, which alone knows the entries that the member has acknowledged.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join, join_all};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::admission::{self, HelloReply, Introduction};
-use super::kind::MessageKind;
+use super::kind::{MessageKind, MessageType};
 use super::{ConnectionPurpose, Transport};
+use crate::address_book::StartInfo;
 use crate::grant::PublicKey;
-use crate::types::Incarnation;
+use crate::join::{decode, encode};
+use crate::types::{Incarnation, LogId};
 
 /// Maximum number of processes whose searches are kept.
 const SEARCHES_MAX: usize = 64;
@@ -20,9 +24,19 @@ const SEARCHES_MAX: usize = 64;
 /// Number of handshake deadlines for which a fruitless search counts. On a slow network, only a later hello gets its result.
 const VALID_HANDSHAKES: u32 = 5;
 
-/// The start of each search and whether it has found another process, by the incarnation and the nonce of the new process.
+/// What a new process says about itself: its incarnation, its start, and the end of its log.
+type NewProcess = (Incarnation, StartInfo, Option<LogId>);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Finding {
+    Nothing,
+    Duplicate,
+    RefusedByLeader,
+}
+
+/// The start of each search and its finding, by the incarnation and the nonce of the new process.
 /// A duplicate stays one until it ends. Otherwise it would take the original's place during any restart.
-pub(super) type Searches = BTreeMap<(Incarnation, u64), (Instant, watch::Receiver<Option<bool>>)>;
+pub(super) type Searches = BTreeMap<(Incarnation, u64), (Instant, watch::Receiver<Option<Finding>>)>;
 
 impl Transport {
     /// Checks that no other process of a member runs. It stores nothing about a process that it refuses.
@@ -34,13 +48,14 @@ impl Transport {
             && book.would_replace_process(member, theirs.start, theirs.last_log);
         let known = self.admitted_address(member).or_else(|| book.address(member));
         let Some(address) = known.filter(|_| is_new && is_member()) else { return Ok(()) };
-        let mut search = self.start_search((member, theirs.start.nonce), key, address.clone());
+        let mut search = self.start_search((member, theirs.start, theirs.last_log), key, address.clone());
         // The peer's own deadline is running.
         let _ = tokio::time::timeout(self.0.config.handshake / 4, search.wait_for(Option::is_some)).await;
-        let is_duplicate = *search.borrow();
-        match is_duplicate {
-            Some(false) => Ok(()),
-            Some(true) => Err(HelloReply::Refused(format!(
+        let finding = *search.borrow();
+        match finding {
+            Some(Finding::Nothing) => Ok(()),
+            Some(Finding::RefusedByLeader) => Err(HelloReply::Retry("the leader does not admit this process".into())),
+            Some(Finding::Duplicate) => Err(HelloReply::Refused(format!(
                 "this process has a copy of the data directory of the member at {address}, which was running: stop this process"
             ))),
             None => Err(HelloReply::Retry(format!("looking for the member's previous process at {address}"))),
@@ -52,14 +67,10 @@ impl Transport {
         self.peer_table().peers.get(&member)?.address.clone()
     }
 
-    fn start_search(
-        &self,
-        process: (Incarnation, u64),
-        key: PublicKey,
-        address: String,
-    ) -> watch::Receiver<Option<bool>> {
+    fn start_search(&self, new: NewProcess, key: PublicKey, address: String) -> watch::Receiver<Option<Finding>> {
+        let process = (new.0, new.1.nonce);
         let (searches, lifetime) = (&mut self.peer_table().searches, self.0.config.handshake * VALID_HANDSHAKES);
-        searches.retain(|_, (began, found)| *found.borrow() == Some(true) || began.elapsed() < lifetime);
+        searches.retain(|_, (began, found)| *found.borrow() == Some(Finding::Duplicate) || began.elapsed() < lifetime);
         if let Some((_, found)) = searches.get(&process) {
             return found.clone();
         }
@@ -67,11 +78,41 @@ impl Transport {
             searches.pop_first();
         }
         let (transport, (result, found)) = (self.clone(), watch::channel(None));
-        tokio::spawn(
-            async move { result.send_replace(Some(transport.has_other_process(process, key, &address).await)) },
-        );
+        tokio::spawn(async move {
+            let questions =
+                join(transport.has_other_process(process, key, &address), transport.is_refused_by_leader(new));
+            result.send_replace(Some(match questions.await {
+                (true, _) => Finding::Duplicate,
+                (false, true) => Finding::RefusedByLeader,
+                (false, false) => Finding::Nothing,
+            }));
+        });
         searches.insert(process, (Instant::now(), found.clone()));
         found
+    }
+
+    /// Without an answer, this node decides alone: a lost leader must not keep out the voter that its successor needs.
+    // The future is boxed because its call may open a connection, which may start a search.
+    fn is_refused_by_leader(&self, new: NewProcess) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let leader =
+                self.peer_table().leader.filter(|leader| ![new.0, self.0.identity.incarnation()].contains(leader));
+            let Some(leader) = leader else { return false };
+            let answer = self.call_by_type(leader, MessageType::CheckStart, encode(&new), self.0.config.suspect_after);
+            answer.await.is_ok_and(|body| matches!(decode(&body), Ok(true)))
+        })
+    }
+
+    pub(super) fn serve_start_checks(&self) {
+        let book = self.0.book.clone();
+        self.register_by_type(
+            MessageType::CheckStart,
+            Arc::new(move |_, body| {
+                let answer =
+                    decode(&body).map(|(member, start, last_log)| encode(&book.would_refuse(member, start, last_log)));
+                Box::pin(std::future::ready(answer))
+            }),
+        );
     }
 
     async fn has_other_process(&self, (member, nonce): (Incarnation, u64), key: PublicKey, address: &str) -> bool {

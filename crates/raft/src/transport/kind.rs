@@ -93,6 +93,8 @@ messages! {
     CountedReads = 36,
     /// Asks a node that is not a member of this cluster what it belongs to, and since when that cluster serves.
     Relatives = 43,
+    /// Asks the leader whether it would admit a new process of a member.
+    CheckStart = 44,
     /// Exchanges the ids of restored copies that the cluster has not recorded.
     Copies = 51,
     /// Seals the receiver without the log, or asks for its pending seals.

@@ -278,6 +278,7 @@ impl Transport {
         }));
         transport.load_divergence().await?;
         transport.register(MessageKind::Fitness, peers::fitness_handler(&transport));
+        transport.serve_start_checks();
         let listening =
             listeners.into_iter().map(|listener| tokio::spawn(transport.clone().listen(listener)).abort_handle());
         transport.listener_tasks().extend(listening);

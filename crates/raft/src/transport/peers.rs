@@ -84,8 +84,8 @@ pub(super) struct PeerTable {
     /// Whether files of a snapshot of this node have changed since it was taken.
     pub(super) has_damaged_snapshot: bool,
     pub(super) searches: super::duplicates::Searches,
-    /// Whether this node leads or follows a quorum.
-    pub(super) has_quorum: bool,
+    /// The leader, while it has a quorum.
+    pub(super) leader: Option<Incarnation>,
     fitness: FitnessReport,
     /// The further conditions. They follow the report in its message, where older releases ignore them.
     conditions: Conditions,
@@ -123,7 +123,7 @@ impl PeerTable {
             cluster_version: crate::version::FIRST,
             sent_snapshots: BTreeMap::new(),
             has_damaged_snapshot: false,
-            has_quorum: false,
+            leader: None,
             conditions: Conditions::default(),
             searches: BTreeMap::new(),
             // A node counts as sealed until it reports something else.
@@ -267,8 +267,8 @@ impl Transport {
         self.peer_table().peers.get(&peer).and_then(all).unwrap_or_default()
     }
 
-    pub(crate) fn set_has_quorum(&self, has_quorum: bool) {
-        self.peer_table().has_quorum = has_quorum;
+    pub(crate) fn set_leader(&self, leader: Option<Incarnation>) {
+        self.peer_table().leader = leader;
     }
 
     /// Sends this node's report to all peers if `change` returns true.
