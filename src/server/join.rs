@@ -65,6 +65,10 @@ const SETBACKS_MAX: u32 = 8;
 /// address has changed forms again.
 pub(super) async fn run_join_loop(node: Node, runtime: Runtime, configured: JoinTargets) {
     let throttle = LogThrottle::default();
+    let own_address = node.raft.transport().advertised_address();
+    for address in configured.current().targets.iter().flat_map(|target| cluster_addresses(&own_address, target)) {
+        holdfast_node::relatives::freeze::add_target(&node, &address);
+    }
     let mut met: Option<Duration> = None;
     if node.is_in_cluster() {
         met = Some(runtime.clock.boot());

@@ -203,7 +203,10 @@ impl Node {
 
     /// Returns whether this node is active in `term`.
     pub fn is_active_in(&self, term: u64) -> bool {
-        self.role.term() == term && self.raft.leader_term() == Some(term) && self.cached_secrets().is_some()
+        !relatives::freeze::has_just_woken(self)
+            && self.role.term() == term
+            && self.raft.leader_term() == Some(term)
+            && self.cached_secrets().is_some()
     }
 
     /// # Errors

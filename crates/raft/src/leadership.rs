@@ -253,9 +253,9 @@ impl Raft {
                 if lacks_quorum || leaderless > self.election_delay(turn) {
                     silences = LeaderSilences::default();
                     if stood.allows(&self.inner().runtime.clock, "") {
+                        let kind = if self.transport().fitness().sealed { "sealed" } else { "impaired" };
                         tracing::info!(
-                            "no leader for {leaderless:?}: this sealed node starts an election, to lead until an unsealed \
-                             node can"
+                            "no leader for {leaderless:?}: this {kind} node starts an election, to lead until a sound node can"
                         );
                     }
                     let _ = self.inner().openraft.trigger().elect(true).await;

@@ -126,7 +126,11 @@ fn a_frozen_original_yields_to_its_restored_successor() {
         (frozen.elapsed().as_secs() > 30 && cluster.nodes[1].health() == 200).then_some(())
     });
     cluster.nodes[0].signal(rustix::process::Signal::CONT);
-    poll_until("one node stops", 60, || cluster.nodes.iter().find(|node| node.health() == 530));
+    poll_until("one node stops", 60, || {
+        assert_ne!(cluster.nodes[0].get("auth/token/lookup-self", &cluster.token).status, 200, "the original serves");
+        cluster.nodes.iter().find(|node| node.health() == 530)
+    });
+    wait_for_reason(&cluster.nodes[0], "Its data is unchanged");
     assert_eq!([cluster.nodes[0].health(), cluster.nodes[1].health()], [530, 200]);
 }
 

@@ -110,7 +110,8 @@ impl Sampler {
             Some(_) => Role::Leader,
             None => Role::Standby,
         };
-        let leader = members.iter().find(|member| member.leader && raft.has_leader());
+        // A cluster that has stopped for another one still has a leader, but its data gets no newer.
+        let leader = members.iter().find(|member| member.leader && raft.has_leader() && !core.node.is_self_removed());
         let describe = |member: &MemberStatus| Member {
             node_id: member.label.clone(),
             incarnation: member.incarnation,

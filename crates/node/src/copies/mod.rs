@@ -179,8 +179,11 @@ impl Node {
 
     /// Sets the relative beside which this cluster was started by mistake.
     pub(crate) fn set_stopped_by(&self, relative: Option<&str>) {
+        // At the start after `raft recover`, the entry that ends the stop is not applied yet.
+        let (_, last, applied) = self.raft.term_and_indexes();
+        let is_current = self.cached_secrets().is_some() || self.raft.has_leader() || applied >= last.max(1);
         let mut state = self.copies.state();
-        if let Some(relative) = relative.filter(|_| !state.is_mistake) {
+        if let Some(relative) = relative.filter(|_| !state.is_mistake && is_current) {
             tracing::error!(relative, "{MISTAKE}");
         }
         state.is_mistake = relative.is_some();

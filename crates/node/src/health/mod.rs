@@ -66,6 +66,7 @@ impl Node {
             cluster_name: secrets.as_ref().map_or_else(String::new, |secrets| secrets.cluster.cluster_name.clone()),
             cluster_id: secrets.as_ref().map_or_else(String::new, |secrets| secrets.cluster.cluster_id.clone()),
             reason: fault
+                .or_else(|| self.is_self_removed().then(|| self.removal_message().into()))
                 .or_else(
                     || if is_proven { None } else { self.admission_refusal().or_else(|| self.quorum_loss_reason()) },
                 )

@@ -133,7 +133,7 @@ pub(crate) async fn run(node: &Node) {
             () = record_results => {}
             () = pause => {}
         }
-        crate::relatives::detect_freeze(node);
+        crate::relatives::freeze::detect_freeze(node);
         if node.cached_secrets().is_none() || node.raft.fault().is_some() {
             running.clear();
             node.relatives.set_last_service(None);

@@ -6,6 +6,7 @@
 
 mod claim;
 pub mod founder;
+pub mod freeze;
 pub(crate) mod removed;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ use tokio::sync::Notify;
 
 use self::claim::{COUNTS_ALL_BREAKS, Claim, Decision};
 use self::founder::FoundingState;
+use self::freeze::{Awake, detect_freeze};
 use self::removed::RemovedMembers;
 use crate::Node;
 use crate::state::UnsealedKeys;
@@ -57,7 +59,7 @@ type Nonce = [u8; 16];
 
 /// The signal reports a new stranger.
 #[derive(Default)]
-pub(crate) struct Relatives(Mutex<RelativesState>, Notify);
+pub(crate) struct Relatives(Mutex<RelativesState>, Notify, Awake);
 
 #[derive(Default)]
 struct RelativesState {
@@ -69,6 +71,10 @@ struct RelativesState {
     unrecorded_break: Option<UnixTime>,
     /// Boot time at which the process was last seen running.
     last_awake: Option<Duration>,
+    /// Cluster addresses of all other targets.
+    targets: BTreeSet<String>,
+    /// Whether the targets were not asked since the last freeze.
+    has_frozen: bool,
     founding: FoundingState,
     removed: RemovedMembers,
 }
@@ -106,15 +112,6 @@ impl Relatives {
     /// `None` means that this node is sealed, so that it cannot know of a break.
     pub(crate) fn set_last_service(&self, at: Option<Duration>) {
         self.0.lock().last_service = at;
-    }
-}
-
-/// Counts a long time since the last call as a break. A sole voter that was frozen stays active, so no activation notices it.
-pub(crate) fn detect_freeze(node: &Node) {
-    let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
-    if state.last_awake.replace(now).is_some_and(|at| now.saturating_sub(at) >= BREAK) {
-        state.unrecorded_break = Some(node.runtime.clock.now());
-        node.relatives.1.notify_one();
     }
 }
 
@@ -193,7 +190,9 @@ async fn fetch_claim(node: &Node, key: PublicKey, mut address: String) -> Option
 
 async fn own_claim(node: &Node, unsealed: &UnsealedKeys, record: &ServiceRecord) -> Result<Claim> {
     let mut replaced = node.replaced_cluster_ids().await?;
-    let has_yielded = node.raft.disk().read(&node.raft.data_dir().join(YIELDED_FILE)).await.is_ok();
+    // Only a node that knows that it has not yielded may win by its successor's break.
+    let has_yielded =
+        !matches!(node.raft.disk().read_if_exists(&node.raft.data_dir().join(YIELDED_FILE)).await, Ok(None));
     replaced
         .extend((node.raft.cluster_version() >= ALL_BREAKS_VERSION && !has_yielded).then(|| COUNTS_ALL_BREAKS.into()));
     Ok(Claim {
@@ -240,9 +239,10 @@ async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<S
 
 /// Runs before a node becomes active. After a break, it asks the relatives before the cluster serves again.
 pub(crate) async fn check_before_service(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
+    detect_freeze(node);
     let has_break = {
         let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
-        let has_break = state.last_service.is_none_or(|at| now.saturating_sub(at) >= BREAK);
+        let has_break = state.has_frozen || state.last_service.is_none_or(|at| now.saturating_sub(at) >= BREAK);
         state.unrecorded_break = has_break.then(|| node.runtime.clock.now());
         has_break
     };
@@ -284,6 +284,7 @@ async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_str
         return Ok(());
     };
     let mut strangers = if asks_strangers { node.relatives.0.lock().strangers.clone() } else { BTreeSet::new() };
+    strangers.extend(freeze::unasked_targets(node));
     strangers.extend(removed.iter().map(|(_, address)| address.clone()));
     plant!("relatives-not-asked", let strangers = BTreeSet::<String>::new());
     let public = unsealed.secrets.cluster_key.public();
@@ -293,6 +294,7 @@ async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_str
     if node.relatives.0.lock().unrecorded_break != known_break {
         return Err(Error::Conflict);
     }
+    node.relatives.0.lock().has_frozen = false;
     let mut successor = None;
     for theirs in claims.into_iter().flatten() {
         let own = own_claim(node, unsealed, &record).await?;
@@ -321,12 +323,12 @@ async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_str
         node.state.commit(txn).await?;
         node.load_lineage().await
     };
-    let is_stored = store.await;
+    let result = store.await;
     // A cluster with full disks must stop too.
     if let Some(founding) = successor {
         node.obey_successor(&founding).await;
     }
-    is_stored?;
+    result?;
     set_asked();
     node.relatives.0.lock().unrecorded_break.take_if(|end| Some(*end) == known_break);
     Ok(())

@@ -1,0 +1,48 @@
+//! Notices that this process was frozen, as in a suspended machine. An operator may have restored its cluster elsewhere meanwhile.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::{BREAK, RELATIVES_MAX};
+use crate::Node;
+
+/// The second of the boot clock until which a sole voter with targets may serve; 0 on other nodes, which lose their quorum
+/// during a freeze. The requests that have waited in the kernel arrive before any timer, so each of them reads this value.
+#[derive(Default)]
+pub(super) struct Awake(AtomicU64);
+
+/// Remembers the cluster address of a `retry_join` target, at which a successor may appear.
+pub fn add_target(node: &Node, address: &str) {
+    let is_own = address == node.raft.transport().advertised_address();
+    let targets = &mut node.relatives.0.lock().targets;
+    if !is_own && targets.len() < RELATIVES_MAX {
+        targets.insert(address.to_string());
+    }
+}
+
+/// Returns whether a sole voter has woken up, and [`detect_freeze`] has not run since.
+pub(crate) fn has_just_woken(node: &Node) -> bool {
+    let until = node.relatives.2.0.load(Ordering::SeqCst);
+    until != 0 && node.runtime.clock.boot().as_secs() > until
+}
+
+/// Counts a long time since the last call as a break. A sole voter then becomes active anew, and so asks its targets first.
+pub(crate) fn detect_freeze(node: &Node) {
+    let is_sole_voter = node.raft.is_alone();
+    let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
+    let needs_guard = is_sole_voter && !state.targets.is_empty();
+    if state.last_awake.replace(now).is_some_and(|at| now.saturating_sub(at) >= BREAK) {
+        (state.unrecorded_break, state.has_frozen) = (Some(node.runtime.clock.now()), true);
+        node.relatives.1.notify_one();
+        if needs_guard {
+            node.role.clear_active();
+        }
+    }
+    node.relatives.2.0.store(if needs_guard { (now + BREAK).as_secs() } else { 0 }, Ordering::SeqCst);
+}
+
+/// Returns all targets after a freeze: a target that was silent before may have the successor now.
+pub(super) fn unasked_targets(node: &Node) -> BTreeSet<String> {
+    let state = node.relatives.0.lock();
+    if state.has_frozen { state.targets.clone() } else { BTreeSet::new() }
+}
