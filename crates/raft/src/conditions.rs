@@ -43,6 +43,8 @@ pub struct NodeVerdict {
     /// A sentence about the node.
     pub summary: &'static str,
     pub rank: Rank,
+    /// Whether a standby may still answer reads from its own data.
+    pub reads: bool,
     pub remedy: &'static str,
 }
 
@@ -67,43 +69,59 @@ impl NodeCondition {
 
     pub fn verdict(self) -> NodeVerdict {
         use Rank::{Impaired, LastResort, Never};
-        let (name, rank, summary, remedy) = match self {
-            NodeCondition::DiskError => {
-                ("disk_error", Never, "its storage has failed", "restart this node when its disk works")
+        let (name, rank, reads, summary, remedy) = match self {
+            Self::DiskError => {
+                ("disk_error", Never, false, "its storage has failed", "restart this node when its disk works")
             }
-            NodeCondition::Faulted => (
+            Self::Faulted => (
                 "faulted",
                 Never,
+                false,
                 "its storage has failed, or its data has diverged",
                 "follow the `reason` in its `sys/health`",
             ),
-            NodeCondition::Sealed => ("sealed", LastResort, "it is sealed", "unseal it"),
-            NodeCondition::LogDeleted => (
+            Self::Sealed => ("sealed", LastResort, false, "it is sealed", "unseal it"),
+            Self::LogDeleted => (
                 "log_deleted",
                 LastResort,
+                true,
                 "a file of its Raft log was deleted",
                 "save a snapshot before this node stops",
             ),
-            NodeCondition::DiskFull => {
-                ("disk_full", LastResort, "its disk is full", "enlarge the disk, or delete secrets or revoke leases")
+            Self::DiskFull => (
+                "disk_full",
+                LastResort,
+                true,
+                "its disk is full",
+                "enlarge the disk, or delete secrets or revoke leases",
+            ),
+            Self::NoAudit => (
+                "no_audit",
+                LastResort,
+                false,
+                "none of its audit devices accepts entries",
+                "repair one of the devices",
+            ),
+            Self::DiskStuck => {
+                ("disk_stuck", LastResort, false, "it does not store new entries", "repair its disk, or stop the node")
             }
-            NodeCondition::NoAudit => {
-                ("no_audit", LastResort, "none of its audit devices accepts entries", "repair one of the devices")
-            }
-            NodeCondition::DiskStuck => {
-                ("disk_stuck", LastResort, "it does not store new entries", "repair its disk, or stop the node")
-            }
-            NodeCondition::Unreachable => {
-                ("unreachable", LastResort, "no voter reaches its cluster port", "open that port in the firewalls")
-            }
-            NodeCondition::WrongClock => {
-                ("wrong_clock", Impaired, "most members have another time", "correct its clock")
-            }
-            NodeCondition::DamagedSnapshot => {
-                ("damaged_snapshot", Impaired, "a file of its Raft snapshot is damaged", REJOIN)
-            }
+            Self::Unreachable => (
+                "unreachable",
+                LastResort,
+                true,
+                "no voter reaches its cluster port",
+                "open that port in the firewalls",
+            ),
+            Self::WrongClock => ("wrong_clock", Impaired, false, "most members have another time", "correct its clock"),
+            Self::DamagedSnapshot => (
+                "damaged_snapshot",
+                Impaired,
+                true,
+                "a file of its Raft snapshot is damaged",
+                "save a snapshot; once a node without a condition is active, replace this node",
+            ),
         };
-        NodeVerdict { name, summary, rank, remedy }
+        NodeVerdict { name, summary, rank, reads, remedy }
     }
 
     fn bit(self) -> u32 {
@@ -155,6 +173,13 @@ pub fn is_reported(raft: &Raft, condition: NodeCondition) -> bool {
     Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed)).contains(condition)
 }
 
+/// Returns whether a standby may answer reads itself. A request needs the keys and an audit device anyway, so this call
+/// saves their locks.
+pub fn allow_reads(raft: &Raft) -> bool {
+    let reported = Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed));
+    reported.with(NodeCondition::Faulted, raft.fault().is_some()).iter().all(|condition| condition.verdict().reads)
+}
+
 pub fn of_this_node(raft: &Raft) -> Conditions {
     let (faulted, full) = (raft.fault().is_some(), !raft.inner().log.has_space());
     beyond_fitness(raft).with_fitness(Fitness { faulted, full, ..raft.transport().fitness() })
@@ -186,8 +211,8 @@ mod tests {
     #[test]
     fn the_manual_has_the_table() {
         let row = |condition: &NodeCondition| {
-            let NodeVerdict { name, summary, rank, remedy } = condition.verdict();
-            format!("| `{name}` | {summary} | {} | {remedy} |\n", rank as u8)
+            let NodeVerdict { name, summary, rank, reads, remedy } = condition.verdict();
+            format!("| `{name}` | {summary} | {} | {} | {remedy} |\n", rank as u8, if reads { "yes" } else { "no" })
         };
         let table: String = NodeCondition::ALL.iter().map(row).collect();
         assert!(

@@ -1,7 +1,6 @@
 //! The journal's messages between members. They need no leader and no keys.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +12,6 @@ use crate::Core;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::LogThrottle;
-use holdfast_node::lease::expiry_clock::restart_clock;
 use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::MessageType;
 use holdfast_raft::types::Incarnation;
@@ -81,7 +79,7 @@ pub(super) async fn probe_members(core: Core) {
         tokio::time::sleep(PROBE_INTERVAL).await;
         // A standby must have seen the time before a jump, or it would believe the jump when it takes over.
         core.lease_time();
-        let seconds = core.leases.skew.verdict().majority_ms / 1000;
+        let seconds = core.access.time.skew().majority_ms / 1000;
         wrong_rounds = if seconds == 0 { 0 } else { wrong_rounds.wrapping_add(1) };
         plant!("clock-believed-at-once", wrong_rounds = 0);
         if wrong_rounds >= WRONG_ROUNDS && throttle.allows(&core.runtime.clock, "") {
@@ -94,7 +92,7 @@ pub(super) async fn probe_members(core: Core) {
 
 /// Before a node that has just started deletes anything, it compares its clock with the others.
 pub(crate) async fn confirm_clock(core: &Core) {
-    if !core.leases.is_clock_confirmed.load(Ordering::Relaxed) {
+    if !core.access.time.is_confirmed() {
         futures_util::future::join_all(start_probes(core)).await;
     }
 }
@@ -131,9 +129,6 @@ async fn probe(core: Core, member: Incarnation, node_id: String) {
 }
 
 fn record_offset(core: &Core, member: Incarnation, offset_ms: Option<i64>) {
-    let (members, leases) = (Vec::from_iter(core.raft.member_map().into_keys()), &core.leases);
-    let verdict = leases.skew.record((&members, core.raft.leader()), member, offset_ms);
-    if verdict.is_agreed && !leases.is_clock_confirmed.swap(true, Ordering::Relaxed) {
-        restart_clock(&leases.clock);
-    }
+    let members = Vec::from_iter(core.raft.member_map().into_keys());
+    core.access.time.record_offset((&members, core.raft.leader()), member, offset_ms);
 }

@@ -35,6 +35,7 @@ use holdfast_node::identity::Group;
 use holdfast_node::identity::cache::EntityCache;
 use holdfast_node::identity::lower_groups::LowerGroups;
 use holdfast_node::identity::resolve::Identity;
+use holdfast_node::lease::expiry_clock::ClusterTime;
 use holdfast_node::mounts::Mounts;
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::namespace::Namespace;
@@ -171,6 +172,7 @@ pub(crate) struct AccessRequest<'a> {
 pub struct AccessControl {
     pub(in crate::request) runtime: Runtime,
     pub(in crate::request) state: SharedState,
+    pub(crate) time: ClusterTime,
     pub(crate) entities: Arc<EntityCache>,
     tokens: View<Entry>,
     pub(crate) policies: View<PolicyRecord>,
@@ -202,6 +204,7 @@ impl AccessControl {
         let policies = measured_view(PolicyRecord::decode, measure_policy, runtime.limits.view_bytes);
         let acls = AclCache(Mutex::new(WeightedCache::new(runtime.limits.acl_rules)));
         AccessControl {
+            time: ClusterTime::new(runtime.clock.clone()),
             runtime,
             state,
             entities,
@@ -435,10 +438,9 @@ impl AccessControl {
         Ok(Some((depth, sources)))
     }
 
-    /// Returns whether a token has expired by this node's clock.
     fn is_expired(&self, entry: &Entry) -> bool {
         plant!("late-expiry", return false);
-        entry.is_expired(self.runtime.clock.now())
+        entry.is_expired(self.time.for_access())
     }
 
     /// Checks the request against the caller's policies.
@@ -598,7 +600,7 @@ impl AccessControl {
             None => identity.template_value(name),
             Some(level) => identity.template_value_below(&lower.get(level)?.groups, name),
         };
-        Ok(self.acls.get(home, prefix, &key, &revisions, self.runtime.clock.now(), &layers, &value))
+        Ok(self.acls.get(home, prefix, &key, &revisions, self.time.for_access(), &layers, &value))
     }
 
     /// Returns the policies that exist, and adds a revision for each name.

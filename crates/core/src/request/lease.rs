@@ -17,8 +17,6 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::{mark, plant};
-use holdfast_node::lease::clock_skew::ClockSkew;
-use holdfast_node::lease::expiry_clock::{ExpiryClock, deletion_time, time_in_cluster};
 use holdfast_node::lease::locks::LeaseLocks;
 use holdfast_node::lease::{self, Lease, store};
 use holdfast_node::mounts::engine_memory::run_with_timeout;
@@ -31,11 +29,6 @@ use holdfast_raft::barrier::BarrierTxn;
 pub(crate) struct LeaseState {
     /// Leases that are being renewed or ended now.
     pub(crate) locks: LeaseLocks,
-    /// Clock by which leases and tokens expire.
-    pub(crate) clock: ExpiryClock,
-    pub(crate) skew: ClockSkew,
-    /// Whether a quorum has agreed on the time since this node started.
-    pub(crate) is_clock_confirmed: std::sync::atomic::AtomicBool,
     /// Wakes the job that ends leases.
     pub(crate) urgent: Notify,
     /// Whether a lease that could not be revoked was written or deleted.
@@ -140,12 +133,12 @@ impl Core {
     /// Returns the time for the start and the end of leases. Jumps of the system clock do not shorten or prolong a
     /// lease.
     pub(crate) fn lease_time(&self) -> UnixTime {
-        time_in_cluster(&self.leases.clock, &self.runtime.clock, &self.leases.skew)
+        self.access.time.for_leases()
     }
 
     /// Returns the time up to which jobs delete tokens, leases and policies.
     pub(crate) fn deletion_time(&self) -> UnixTime {
-        deletion_time(&self.leases.clock, &self.runtime.clock, &self.leases.skew)
+        self.access.time.for_deletion()
     }
 
     /// Renews a lease for `increment`; zero means its first duration. The engine extends the secret before the new

@@ -241,7 +241,7 @@ impl Core {
         let id = given.or_else(own).ok_or_else(|| Error::invalid("missing \"token\" value in input"))?;
         let salt = &unsealed.secrets.salt;
         let hash = self.access.token_hash(unsealed, token::jwt::decode(salt, &id).as_deref().unwrap_or(&id)).await?;
-        let is_alive = |entry: &Entry| !entry.is_expired(self.runtime.clock.now()) && !entry.is_used_up();
+        let is_alive = |entry: &Entry| !entry.is_expired(self.access.time.for_access()) && !entry.is_used_up();
         let prefixes = self.access.revoked_prefixes(unsealed).await?;
         let found = token_store::get(txn, &hash).await?.filter(|entry| !prefixes.covers_token(entry));
         let entry = found.filter(|entry| entry.wraps.is_some() && is_alive(entry)).ok_or_else(invalid_token)?;

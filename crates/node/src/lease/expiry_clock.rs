@@ -4,12 +4,14 @@
 //! expire at once, and that cannot be undone. So a jump counts only after it has lasted for five minutes. Until then,
 //! time continues from before the jump.
 
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use super::clock_skew::ClockSkew;
+use super::clock_skew::{ClockSkew, SkewVerdict};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Clock, UnixTime};
 use holdfast_base::sync::Mutex;
+use holdfast_raft::types::Incarnation;
 
 /// Smaller differences are ordinary corrections of the clock.
 const LEAP: Duration = Duration::from_secs(10);
@@ -29,27 +31,68 @@ struct ClockReading {
     jumped: Option<Duration>,
 }
 
-/// Like [`ExpiryClock::now`], but never far from most members: the system clock may have been wrong from the start.
-pub fn time_in_cluster(steady: &ExpiryClock, clock: &Clock, skew: &ClockSkew) -> UnixTime {
-    steady.time_from_readings(shifted(clock, skew.verdict().majority_ms), clock.boot())
+/// The one source of the times by which tokens and leases expire. It knows this node's clock and those of the other members.
+pub struct ClusterTime {
+    clock: Clock,
+    steady: ExpiryClock,
+    skew: ClockSkew,
+    /// A copy of [`SkewVerdict::majority_ms`], which each request reads without a lock.
+    majority_ms: AtomicI64,
+    is_confirmed: AtomicBool,
 }
 
-/// Returns the time up to which jobs delete what has expired. That cannot be undone, so a quorum must have reached it.
-pub fn deletion_time(steady: &ExpiryClock, clock: &Clock, skew: &ClockSkew) -> UnixTime {
-    match skew.verdict().confirmed_ms {
-        0 => time_in_cluster(steady, clock, skew),
-        behind_ms => time_in_cluster(steady, clock, skew).min(shifted(clock, behind_ms)),
+impl ClusterTime {
+    pub fn new(clock: Clock) -> ClusterTime {
+        let (steady, skew, majority_ms, is_confirmed) = Default::default();
+        ClusterTime { clock, steady, skew, majority_ms, is_confirmed }
     }
-}
 
-/// Forgets the earlier readings, which may be from a clock that was wrong at the start.
-pub fn restart_clock(steady: &ExpiryClock) {
-    *steady.0.lock() = None;
-}
+    /// Returns the time by which a token is refused: the later of this node's and that of most members.
+    pub fn for_access(&self) -> UnixTime {
+        self.shifted(self.majority_ms.load(Ordering::Relaxed).max(0))
+    }
 
-fn shifted(clock: &Clock, offset_ms: i64) -> UnixTime {
-    plant!("clock-believed-at-once", let offset_ms = 0_i64);
-    UnixTime(clock.now().0.saturating_add(offset_ms.saturating_mul(1_000_000)))
+    /// Like [`ExpiryClock::now`], but never far from most members: the system clock may have been wrong from the start.
+    pub fn for_leases(&self) -> UnixTime {
+        self.steady.time_from_readings(self.shifted(self.majority_ms.load(Ordering::Relaxed)), self.clock.boot())
+    }
+
+    /// Returns the time up to which jobs delete what has expired. That cannot be undone, so a quorum must have reached it.
+    pub fn for_deletion(&self) -> UnixTime {
+        match self.skew().confirmed_ms {
+            0 => self.for_leases(),
+            behind_ms => self.for_leases().min(self.shifted(behind_ms)),
+        }
+    }
+
+    pub fn skew(&self) -> SkewVerdict {
+        self.skew.verdict()
+    }
+
+    /// Returns whether a quorum has agreed on the time since this node started.
+    pub fn is_confirmed(&self) -> bool {
+        self.is_confirmed.load(Ordering::Relaxed)
+    }
+
+    /// Takes the arguments of [`ClockSkew::record`].
+    pub fn record_offset(
+        &self,
+        cluster: (&[Incarnation], Option<Incarnation>),
+        member: Incarnation,
+        offset_ms: Option<i64>,
+    ) {
+        let verdict = self.skew.record(cluster, member, offset_ms);
+        self.majority_ms.store(verdict.majority_ms, Ordering::Relaxed);
+        if verdict.is_agreed && !self.is_confirmed.swap(true, Ordering::Relaxed) {
+            // The earlier readings may be from a clock that was wrong at the start.
+            *self.steady.0.lock() = None;
+        }
+    }
+
+    fn shifted(&self, offset_ms: i64) -> UnixTime {
+        plant!("clock-believed-at-once", let offset_ms = 0_i64);
+        UnixTime(self.clock.now().0.saturating_add(offset_ms.saturating_mul(1_000_000)))
+    }
 }
 
 impl ExpiryClock {
@@ -85,6 +128,16 @@ impl ExpiryClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_whose_clock_is_behind_refuses_tokens_by_the_time_of_the_majority() {
+        let (clock, hour) = (holdfast_base::runtime::Runtime::real().clock, Duration::from_secs(3600));
+        let (time, before) = (ClusterTime::new(clock.clone()), clock.now());
+        time.record_offset((&[1, 2, 3], None), 2, Some(3_600_000));
+        assert!(time.for_access() < before.plus(hour));
+        time.record_offset((&[1, 2, 3], None), 3, Some(3_600_000));
+        assert!(time.for_access() >= before.plus(hour));
+    }
 
     #[test]
     fn a_jump_counts_after_five_minutes() {

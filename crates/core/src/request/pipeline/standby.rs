@@ -17,7 +17,7 @@ use holdfast_backend::logical::{Error, Operation, Request, Result};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::RequestStep;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_raft::conditions::{self, NodeCondition};
+use holdfast_raft::conditions;
 
 /// Maximum wait for the read index. After that, the active node serves the request.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -77,9 +77,8 @@ async fn require_any_node(
     unsealed: &UnsealedKeys,
 ) -> Result<()> {
     // An older leader could refuse a follow-up request if it has not yet applied the write that this answer shows.
-    let is_able = core.settings.standby_reads && core.raft.cluster_version() >= 2 && core.raft.fault().is_none();
-    // With a wrong clock, this node would accept expired tokens.
-    let is_able = is_able && !conditions::is_reported(&core.raft, NodeCondition::WrongClock);
+    let is_able =
+        core.settings.standby_reads && core.raft.cluster_version() >= 2 && conditions::allow_reads(&core.raft);
     let is_plain = request.token.is_some() && request.wrap_ttl.is_none() && state.target.source.is_live();
     // The active node audits all refusals, and may know a namespace that this node does not know yet.
     match is_able && is_plain && state.route(core, unsealed, request).await?.is_some() && state.target.is_for_any_node()
@@ -116,5 +115,5 @@ pub(super) fn check_may_serve(core: &Core, access: &Access) -> Result<()> {
         !takes_use && authorized.operation != Operation::Create
     });
     // With a clock that is behind, this node would accept expired tokens.
-    if is_ours && !core.leases.skew.verdict().is_behind_leader { Ok(()) } else { Err(Error::Standby) }
+    if is_ours && !core.access.time.skew().is_behind_leader { Ok(()) } else { Err(Error::Standby) }
 }
