@@ -7,6 +7,7 @@ mod build;
 mod dev;
 pub mod diagnose;
 mod disk_errors;
+mod failed_start;
 mod join;
 pub(crate) mod local_access;
 mod metrics_export;
@@ -134,7 +135,14 @@ impl Node {
         open: fn(&holdfast_http::Server),
         on_wait: fn(),
     ) -> BoxFuture<'static, std::result::Result<Node, ServerError>> {
-        Box::pin(Node::assemble(config, runtime, tuning, metrics, open, on_wait))
+        Box::pin(async move {
+            let data_dir = config.storage.path.clone();
+            let started = Node::assemble(config, runtime.clone(), tuning, metrics, open, on_wait).await;
+            if let (Err(error), Some(data_dir)) = (&started, data_dir) {
+                failed_start::record(&runtime, &data_dir, error).await;
+            }
+            started
+        })
     }
 
     async fn assemble(

@@ -13,6 +13,7 @@ use holdfast_backend::logical::{Client, ListenerAccess};
 use holdfast_base::runtime::net::{Peer, SocketFile};
 use holdfast_base::runtime::{Listener, Runtime, Stream};
 use holdfast_base::sync::Mutex;
+use holdfast_base::telemetry::dependencies::{self, Part};
 use holdfast_base::telemetry::{LogThrottle, Metric, Metrics};
 use holdfast_config::listener::{self, ForwardedFor, ProxyProtocol, ServedPaths};
 use holdfast_core::journal::event::HandshakeFailure;
@@ -143,6 +144,7 @@ struct RunningListener {
     address: Address,
     local: Option<SocketAddr>,
     tls: Option<Tls>,
+    metrics: Metrics,
     app: App,
     proxy: Option<ProxyProtocol>,
     access: ListenerAccess,
@@ -241,7 +243,7 @@ impl Server {
             positions.iter().filter_map(|position| self.listeners.get(*position)).map(|running| async move {
                 let Some(tls) = &running.tls else { return };
                 let renewed = || running.record_certificate_expiry();
-                match tls.watch(&running.address.to_string(), renewed).await {}
+                match tls.watch(&running.address.to_string(), &running.metrics, renewed).await {}
             });
         futures_util::future::join_all(watchers.collect::<Vec<_>>()).await;
         std::future::pending().await
@@ -343,6 +345,7 @@ async fn bind_listener(
         local: listener.local_addr(),
         address: options.address,
         tls,
+        metrics: metrics.clone(),
         app: App::new(service, options.console, options.metrics_path),
         proxy: options.proxy,
         access: options.access,
@@ -381,6 +384,7 @@ async fn accept_loop(
             Ok((place, stream, peer)) => spawn_connection(&running, &connections, place, stream, peer),
             Err(error) => {
                 running.app.service.count_failed_handshake(HandshakeFailure::NotAccepted);
+                dependencies::report(&running.metrics, Part::Listener, &running.address.to_string(), &error);
                 tracing::warn!(target: "http", listener = %running.address, %error, "could not accept a connection, will retry");
                 tokio::select! {
                     biased;

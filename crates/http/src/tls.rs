@@ -18,6 +18,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use holdfast_base::runtime::{Clock, Disk};
 use holdfast_base::sync::RwLock;
+use holdfast_base::telemetry::Metrics;
+use holdfast_base::telemetry::dependencies::{self, Part};
 use holdfast_base::x509::{accept_version1, as_version3, is_ca_used_as_leaf, is_unsupported_version};
 use holdfast_config::listener::{self, ClientAuth, TlsVersion};
 use holdfast_core::journal::event::HandshakeFailure;
@@ -111,7 +113,7 @@ impl Tls {
     }
 
     /// Loads the files whenever their certificates change, and then calls `renewed`. `listener` is for the log.
-    pub(crate) async fn watch(&self, listener: &str, renewed: impl Fn()) -> Infallible {
+    pub(crate) async fn watch(&self, listener: &str, metrics: &Metrics, renewed: impl Fn()) -> Infallible {
         let (mut seen, mut logged) = (None, None);
         loop {
             tokio::time::sleep(WATCH_PERIOD).await;
@@ -126,7 +128,7 @@ impl Tls {
                 }
                 _ => {}
             }
-            logged = result.err();
+            logged = result.err().inspect(|error| dependencies::report(metrics, Part::TlsFiles, listener, error));
         }
     }
 

@@ -17,6 +17,8 @@ use super::{DEADLINE, LEAVE, ROLE_POLL};
 use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::telemetry::LogThrottle;
+use holdfast_base::telemetry::Metrics;
+use holdfast_base::telemetry::dependencies::{self, Part};
 use holdfast_base::text;
 use holdfast_config::HostPort;
 use holdfast_config::consul::{ConsulRegistration, ConsulToken};
@@ -169,7 +171,7 @@ impl Service {
     }
 
     /// Keeps the service and its check up to date until the node stops.
-    pub(super) async fn keep_current(self: Arc<Self>, status: impl Fn() -> Status) {
+    pub(super) async fn keep_current(self: Arc<Self>, metrics: Metrics, status: impl Fn() -> Status) {
         let ConsulRegistration { check_timeout, reconcile_timeout, .. } = self.settings;
         let (renewal, throttle) = (check_timeout / RENEWALS, LogThrottle::default());
         let (mut published, mut has_failed) = (None::<Registration>, false);
@@ -195,6 +197,9 @@ impl Service {
                     tracing::warn!(agent, id, "service_registration: could not update Consul, will retry: {problem}");
                 }
                 _ => {}
+            }
+            if let Err(problem) = &sent {
+                dependencies::report(&metrics, Part::Consul, agent, problem);
             }
             // After any failure the service is registered again: a restarted agent may have forgotten it.
             (has_failed, published) = (sent.is_err(), sent.ok());
@@ -280,7 +285,8 @@ mod tests {
             let config = holdfast_config::load_dev(&runtime.disk, &[file], &BTreeMap::new(), &[], "127.0.0.1:1").await;
             let config = config.unwrap();
             let service = Service::new(&config.consul.unwrap(), &config.api_addr.at, &runtime);
-            tokio::spawn(Arc::new(service).keep_current(move || *current.lock()));
+            let metrics = Metrics::new(service.agent.runtime.clock.clone());
+            tokio::spawn(Arc::new(service).keep_current(metrics, move || *current.lock()));
             World { agent, answer, status }
         }
 

@@ -47,9 +47,9 @@ impl Registration {
             return Some(Registration { registry: Registry::Kubernetes(pod), task });
         };
         let service = Arc::new(consul::Service::new(settings, &config.api_addr.at, &core.runtime));
-        let (core, is_draining) = (core.clone(), Arc::clone(is_draining));
+        let (core, metrics, is_draining) = (core.clone(), core.metrics.clone(), Arc::clone(is_draining));
         let status = move || consul::Status::new(&core.node.health(), is_draining.load(Ordering::Relaxed));
-        let task = tokio::spawn(Arc::clone(&service).keep_current(status));
+        let task = tokio::spawn(Arc::clone(&service).keep_current(metrics, status));
         Some(Registration { registry: Registry::Consul(service), task })
     }
 

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use crate::runtime::{Clock, UnixTime};
 use crate::sync::{Mutex, RwLock};
 
+use super::dependencies::Failures;
 use super::export::Exporter;
 use super::naming::MetricNaming;
 use super::otlp::Tracer;
@@ -32,6 +33,7 @@ struct Registry {
     exporters: OnceLock<Vec<Exporter>>,
     /// Receives traces of requests.
     tracer: OnceLock<Tracer>,
+    dependency_failures: Mutex<Failures>,
     began: UnixTime,
 }
 
@@ -93,6 +95,7 @@ impl Metrics {
             naming: OnceLock::new(),
             exporters: OnceLock::new(),
             tracer: OnceLock::new(),
+            dependency_failures: Mutex::default(),
             began,
         }));
         metrics.set(Metric::ProcessStart, began.0 as f64 / 1e9);
@@ -263,6 +266,10 @@ impl Metrics {
     /// Returns the start time of the counters.
     pub(super) fn start_time(&self) -> UnixTime {
         self.0.began
+    }
+
+    pub(super) fn dependency_failures(&self) -> &Mutex<Failures> {
+        &self.0.dependency_failures
     }
 
     pub(super) fn clock(&self) -> &Clock {

@@ -4,8 +4,10 @@
 //! process. [`naming`] decides on their names, [`render`] prints them, [`export`] and [`otlp`] convert them for
 //! sending. [`request_times`] records the steps of a request, [`profile`] the use of the processors. [`log`] converts `tracing`
 //! events to lines, [`log_file`] writes and rotates them, [`follow`] sends them to clients, and [`log_throttle`] limits lines
-//! that repeat. [`log_settings`] has the level, the format and the file of the log.
+//! that repeat. [`log_settings`] has the level, the format and the file of the log. [`dependencies`] collects the failures
+//! of disks and other services.
 
+pub mod dependencies;
 pub mod export;
 pub mod follow;
 pub mod log;

@@ -265,6 +265,7 @@ fn validate(mut record: Record) -> Option<Record> {
         Event::PeerLost { peer, silent_ms } => (vec![peer], silent_ms.unwrap_or(0)),
         Event::PeerFound { peer } | Event::PeerHealth { peer, .. } => (vec![peer], 0),
         Event::KmsFailed { seal, remedy } => (vec![seal, remedy], 0),
+        Event::DependencyFailed { part, reason } | Event::StartFailed { part, reason } => (vec![part, reason], 0),
         Event::ProbeFailed { peer, waited_ms } => (vec![peer], *waited_ms),
         Event::KmsRecovered { seal } => (vec![seal], 0),
         Event::Command { name, took_ms, .. } => (vec![name], *took_ms),

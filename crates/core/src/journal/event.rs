@@ -20,6 +20,9 @@ pub const LOCKOUT: &str = "lockout";
 /// Longest time that one [`Activity`] covers.
 pub const ACTIVITY_MS: u64 = 60_000;
 
+/// Least time between two equal records of [`Event::DependencyFailed`].
+pub const DEPENDENCY_MS: u64 = 10_000;
+
 /// An event with its time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
@@ -166,6 +169,16 @@ pub enum Event {
         name: String,
         reason: RefusalReason,
     },
+    /// The first failure of its kind in [`DEPENDENCY_MS`]. Both fields are labels of `telemetry::dependencies`.
+    DependencyFailed {
+        part: String,
+        reason: String,
+    },
+    /// The only record of a process that could not start. The fields are those of `DependencyFailed`.
+    StartFailed {
+        part: String,
+        reason: String,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -178,6 +191,20 @@ pub enum RefusalReason {
     Denied,
     /// Status 429.
     Quota,
+    /// Status 400 or 403 for a login.
+    Login(LoginRefusal),
+}
+
+/// The check that a login has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LoginRefusal {
+    Issuer,
+    Audience,
+    Expiry,
+    Signature,
+    Claim,
+    Address,
 }
 
 /// A node and its configuration at the start of a process.

@@ -51,6 +51,7 @@ pub async fn export(disk: &Disk, data_dir: &Path) -> io::Result<Vec<u8>> {
     // The pages are read first: a minute that ends meanwhile is then in the ring.
     let pages = read_pages(&file).await?;
     let mut export = HEADER.to_vec();
+    super::failed_starts::append_to(&mut export, disk, data_dir).await;
     for sequence in list_blocks(&file).await? {
         let block = file.read_at(block_offset(sequence), BLOCK_BYTES).await?;
         frames(&block[BLOCK_HEAD_BYTES..], sequence).for_each(|record| push_frame(&mut export, 0, record));

@@ -7,6 +7,8 @@
 //! | `outcomes.rs` | the times of clients' errors, and the metrics on them |
 //! | `recorder.rs` | the records that are not on disk yet, and the measurements of the current minute |
 //! | `sampler.rs` | compares the node's state four times a second, and records the changes |
+//! | `dependencies.rs` | records the failures of disks and other services |
+//! | `failed_starts.rs` | the records of processes that could not start |
 //! | `peers.rs` | measures round trips and clocks, and fetches the journals of other members |
 //! | `writer.rs` | the only tasks that wait for the disk |
 //! | `file.rs` | the format on disk |
@@ -16,7 +18,9 @@
 pub mod bundle;
 pub mod counters;
 pub mod data_age;
+mod dependencies;
 pub mod event;
+pub mod failed_starts;
 pub mod file;
 mod outcomes;
 pub(crate) mod peers;

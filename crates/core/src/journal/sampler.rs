@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::dependencies::DependencyRecorder;
 use super::event::{AuditDevice, Event, Member, Role, SLOT_MS};
 use super::outcomes::ClientCounts;
 use super::recorder::millis;
@@ -52,6 +53,7 @@ pub(super) async fn run(core: Core) {
             sampler.sample_peers(&core, &members);
             sampler.sample_quorum(&core, &members);
             sampler.sample_sites(&core);
+            sampler.dependencies.record_failures(&core, &members);
         }
         // Every second sample becomes the sign of life on disk.
         writes_now = !writes_now;
@@ -79,6 +81,7 @@ struct Sampler {
     is_quorum_lost: bool,
     kms_failures: BTreeMap<String, RetryClass>,
     peers: BTreeMap<String, PeerSample>,
+    dependencies: DependencyRecorder,
 }
 
 struct PeerSample {

@@ -26,6 +26,7 @@ use holdfast_base::records::codec;
 use holdfast_base::runtime::answer_memory::AnswerMemory;
 use holdfast_base::runtime::delay::{DelayPoint, delay, hold_point};
 use holdfast_base::runtime::failpoint::{mark, mark_if};
+use holdfast_base::telemetry::dependencies::{self, Part};
 use holdfast_node::mounts::engine_memory::run_with_timeout;
 use holdfast_node::mounts::intents::{IntentGuard, StoredIntent, apply_writes, encode, retain_conditions};
 use holdfast_node::mounts::table::{Mount, MountClass};
@@ -56,6 +57,15 @@ pub(crate) enum NextStep {
 }
 
 impl Core {
+    /// Counts the result of a backend's call to another service, and reports a failure of that service.
+    fn record_service_call<T>(&self, mount: &Mount, result: &Result<T>) {
+        self.journal.answers.count_service_call(result);
+        if let Err(error @ (Error::Unavailable(_) | Error::Unknown(_) | Error::Internal(_))) = result {
+            let part = if mount.class == MountClass::Auth { Part::IdentityProvider } else { Part::AccountService };
+            dependencies::report(&self.metrics, part, &mount.path, error);
+        }
+    }
+
     /// Lets the mount's backend ask another service. The caller keeps the account as long as the answer.
     pub(crate) async fn query_external(
         &self,
@@ -73,7 +83,7 @@ impl Core {
             ExternalContext { runtime: open.as_ref().unwrap_or(runtime), data: &mut *context.data, ..context };
         let memory = kept.answer_memory();
         let answer = run_with_timeout(mount, memory.clone().scope(backend.ask(question, context))).await;
-        self.journal.answers.count_service_call(&answer);
+        self.record_service_call(mount, &answer);
         Ok((answer?, memory))
     }
 
@@ -178,7 +188,7 @@ impl Core {
             let late = |_| Err(Error::Unknown(format!("{} got no answer in time", mount.path)));
             tokio::time::timeout(limits::OUTSIDE, kept.answer_memory().scope(act)).await.unwrap_or_else(late)
         };
-        self.journal.answers.count_service_call(&done);
+        self.record_service_call(mount, &done);
         self.runtime.trace.event("outside", format_args!("intent carried out"));
         holdfast_base::runtime::failpoint::panic_at("intent carried out");
         delay(DelayPoint::Outside).await;

@@ -24,6 +24,7 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::path_advice;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 use holdfast_base::sync::Mutex;
+use holdfast_base::telemetry::dependencies::{self, Part};
 use holdfast_base::telemetry::{LogThrottle, Metric, MetricId};
 use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
@@ -247,6 +248,7 @@ impl ScheduleJob<'_> {
     /// Returns the status after a failure.
     fn note_failure(&self, name: &str, start: UnixTime, error: String, before: Status) -> Status {
         self.core.metrics.add_with_labels(Metric::SnapshotErrors, &[name], 1);
+        dependencies::report(&self.core.metrics, Part::BackupStore, name, &error);
         if self.throttle.allows(&self.core.runtime.clock, name) {
             tracing::error!(schedule = name, %error, "automated snapshot failed");
         }

@@ -57,7 +57,7 @@ pub(crate) use confirm_leadership::is_majority;
 pub use copies::CopyHook;
 pub use dial::{DialError, JoinReply, ask_about_cluster, set_restoring};
 pub use kind::{MessageKind, MessageType};
-pub use link::has_outgoing_connection;
+pub use link::{has_outgoing_connection, last_dial_error};
 pub use mux::CallError;
 pub use peers::PeerStatus;
 pub use raft_server::RpcActivity;

@@ -6,12 +6,30 @@ use std::time::Duration;
 use crate::Core;
 use crate::api::BuiltinEndpoint;
 use crate::api::marks::Subject;
-use crate::journal::event::RefusalReason;
+use crate::journal::event::{LoginRefusal, RefusalReason};
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::target::Target;
 use holdfast_backend::logical::endpoint::Endpoint;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_node::mounts::table::MountClass;
+
+/// Words in the errors of logins, and the checks that they name. The first row that fits counts.
+const LOGIN_CHECKS: [(&str, LoginRefusal); 6] = [
+    ("issuer", LoginRefusal::Issuer),
+    ("audience", LoginRefusal::Audience),
+    ("expired", LoginRefusal::Expiry),
+    ("signature", LoginRefusal::Signature),
+    ("claim", LoginRefusal::Claim),
+    ("address", LoginRefusal::Address),
+];
+
+/// Segments in the paths of rows that change an object which is read at another path.
+const SETTING_SEGMENTS: [&str; 5] = ["config", "rotate", "trim", "password", "policies"];
+
+fn failed_login_check(error: &Error) -> Option<LoginRefusal> {
+    let text = error.to_string();
+    LOGIN_CHECKS.into_iter().find(|(word, _)| text.contains(word)).map(|(_, check)| check)
+}
 
 pub(super) fn record_refusal(core: &Core, target: &Target, error: &Error) {
     let reason = match error {
@@ -22,7 +40,8 @@ pub(super) fn record_refusal(core: &Core, target: &Target, error: &Error) {
         _ => return,
     };
     if let Some(name) = name_of_row(target) {
-        core.journal.record_refusal(name, reason);
+        let check = if target.is_login() && reason != RefusalReason::Quota { failed_login_check(error) } else { None };
+        core.journal.record_refusal(name, check.map_or(reason, RefusalReason::Login));
     }
 }
 
@@ -102,4 +121,5 @@ fn name_of_row(target: &Target) -> Option<String> {
 /// Returns whether a write of the row stores an object, which a read returns.
 fn is_setting<S>(row: &Endpoint<S>) -> bool {
     row.verbs.iter().any(|served| served.verb.operation == Operation::Read)
+        || row.path.split('/').any(|segment| SETTING_SEGMENTS.contains(&segment))
 }

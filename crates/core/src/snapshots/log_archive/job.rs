@@ -20,6 +20,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::MetricId;
+use holdfast_base::telemetry::dependencies::{self, Part};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -272,6 +273,9 @@ fn record_result<T>(core: &Core, activity: &'static str, result: Result<T>) -> O
         Ok(_) => health.errors.remove(activity),
         Err(error) => health.errors.insert(activity, error.to_string()),
     };
+    if let Some(error) = result.as_ref().err().filter(|error| !matches!(error, Error::Standby | Error::Sealed)) {
+        dependencies::report(&core.metrics, Part::BackupStore, "log archive", error);
+    }
     match (&result, before) {
         (Ok(_), Some(_)) => tracing::info!("log archive: {activity} works again"),
         (Err(Error::Standby | Error::Sealed), _) | (Err(_), Some(_)) | (Ok(_), None) => {}

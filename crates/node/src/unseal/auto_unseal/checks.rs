@@ -11,6 +11,7 @@ use crate::unseal::auto_unseal::key_copies::{check_independent, update_key_copie
 use crate::unseal::auto_unseal::{CheckSchedule, Seal, lock};
 use crate::unseal::local_access::lacks_recovery_keys;
 use holdfast_backend::logical::Result;
+use holdfast_base::telemetry::dependencies::{self, Part};
 use holdfast_base::telemetry::{LogThrottle, Metric, MetricId};
 
 /// Time between two tests whether a check is due, because there is no notification when the node becomes active.
@@ -132,6 +133,9 @@ async fn check_seals(node: &Node, auto: Option<&AutoSeal>) -> Duration {
         pause = pause.min(renew_in.map_or(CHECK_MAX, |again| again.max(TEND_MIN)));
         if let Some(working) = working {
             pause = pause.min(if failure.is_some() { failing } else { working });
+        }
+        if let Some(error) = &failure {
+            dependencies::report(&node.metrics, Part::Kms, &seal.name, error);
         }
         match (node.seals.record_check(&node.runtime.clock, &seal.name, failure.clone()), failure) {
             (true, None) => tracing::info!(seal = seal.name, "seal: works again"),

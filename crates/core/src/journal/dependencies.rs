@@ -1,0 +1,62 @@
+//! The one place that records the failures of dependencies: in the log, in a metric and in the journal.
+
+use std::collections::BTreeMap;
+
+use super::event::{DEPENDENCY_MS, Event};
+use crate::Core;
+use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::{LogThrottle, MetricId};
+use holdfast_raft::conditions::{self, NodeCondition};
+use holdfast_raft::transport::last_dial_error;
+use holdfast_raft::{MemberStatus, divergence};
+
+#[derive(Default)]
+pub(super) struct DependencyRecorder {
+    /// The uptime of the last record of each part and reason.
+    recorded_ms: BTreeMap<(Part, &'static str), u64>,
+    throttle: LogThrottle,
+}
+
+impl DependencyRecorder {
+    pub(super) fn record_failures(&mut self, core: &Core, members: &[MemberStatus]) {
+        report_conditions(core);
+        for member in members {
+            if let Some(error) = last_dial_error(core.raft.transport(), member.incarnation) {
+                dependencies::report(&core.metrics, Part::Member, &format!("{} at {error}", member.label), &error);
+            }
+        }
+        let now = core.journal.uptime_ms();
+        self.recorded_ms.retain(|_, at| now < *at + DEPENDENCY_MS);
+        for ((part, reason), subject) in dependencies::take(&core.metrics) {
+            if *self.recorded_ms.entry((part, reason)).or_insert(now) == now {
+                core.metrics.by_id(MetricId::DependencyFailures).add_with_labels(&[part.label(), reason], 1);
+                core.journal.record(Event::DependencyFailed { part: part.label().into(), reason: reason.into() });
+                if self.throttle.allows(&core.runtime.clock, &format!("{part:?} {reason}")) {
+                    tracing::info!(
+                        part = part.label(),
+                        reason,
+                        subject,
+                        "a dependency fails: what needs it fails or waits"
+                    );
+                }
+            }
+        }
+    }
+}
+
+fn report_conditions(core: &Core) {
+    for condition in conditions::of_this_node(&core.raft).iter() {
+        let (part, error) = match condition {
+            NodeCondition::Faulted if divergence::reason(&core.raft).is_none() => (Part::DataDisk, core.raft.fault()),
+            NodeCondition::LogDeleted
+            | NodeCondition::DiskFull
+            | NodeCondition::DiskStuck
+            | NodeCondition::DamagedSnapshot => (Part::DataDisk, None),
+            NodeCondition::WrongClock => (Part::Clock, None),
+            // The devices, the seals and the other members report the causes of the other conditions.
+            _ => continue,
+        };
+        let verdict = condition.verdict();
+        dependencies::report(&core.metrics, part, verdict.name, &error.as_deref().unwrap_or(verdict.summary));
+    }
+}
