@@ -461,6 +461,8 @@ impl Writer {
             let texts: Vec<Bytes> = batch[..count].iter().map(|line| line.text.clone()).collect();
             let now = self.runtime.clock.now();
             let waits_for_ever = self.sink.is_uncancellable();
+            // A new connection would take entries into its buffers, and so look like a recovery.
+            let keeps_connection = self.has_stalled_lately() && !texts.iter().any(is_long);
             let earlier_late_writes = std::mem::take(&mut self.late_writes.0);
             let (written, result) = {
                 let mut write = std::pin::pin!(self.sink.write(&texts, now, &self.progress));
@@ -472,14 +474,15 @@ impl Writer {
                         for line in &mut batch {
                             line.ack = None;
                         }
-                        match waits_for_ever {
-                            true => {
-                                let done = write.await;
-                                self.late_writes = (earlier_late_writes.saturating_add(1), self.runtime.clock.boot());
-                                done
-                            }
-                            false => (0, Err(io::ErrorKind::TimedOut.into())),
+                        let late = match (waits_for_ever, keeps_connection) {
+                            (true, _) => Some(write.await),
+                            (false, true) => tokio::time::timeout(SLOW_TIME, write).await.ok(),
+                            (false, false) => None,
+                        };
+                        if late.is_some() {
+                            self.late_writes = (earlier_late_writes.saturating_add(1), self.runtime.clock.boot());
                         }
+                        late.unwrap_or_else(|| (0, Err(io::ErrorKind::TimedOut.into())))
                     }
                 }
             };
@@ -494,7 +497,7 @@ impl Writer {
                 is_too_long(error) || is_repeated && texts.iter().all(is_long) && self.sink.is_interrupted()
             });
             match result {
-                Ok(()) if batch.is_empty() && !self.is_slow() => self.shared.mark_recovered(),
+                Ok(()) if batch.is_empty() && !self.is_slow() && !self.has_backlog() => self.shared.mark_recovered(),
                 Ok(()) => {}
                 Err(_) if is_refused && !batch.is_empty() => {
                     // This line can never be sent, but the others may be.
@@ -530,16 +533,24 @@ impl Writer {
         count > 1 && self.runtime.clock.boot().saturating_sub(last) < SLOW_TIME
     }
 
+    fn has_stalled_lately(&self) -> bool {
+        plant!("reconnection-is-recovery", return false);
+        self.stalled.is_some_and(|last| self.runtime.clock.boot().saturating_sub(last) < STALLS_FORGOTTEN)
+    }
+
+    /// Returns whether the entries of a stall still wait. Only a receiver that takes them too has recovered.
+    fn has_backlog(&self) -> bool {
+        self.has_stalled_lately() && self.shared.lock().bytes > ROOM_BYTES
+    }
+
     /// Returns the pause after a failed write. The pauses grow while writes time out: a receiver that accepts
     /// connections but never reads costs some megabytes of lost data and time per try.
     fn backoff_after(&mut self, error: &io::Error) -> Duration {
         if error.kind() != io::ErrorKind::TimedOut {
             return RETRY_PAUSE;
         }
-        let now = self.runtime.clock.boot();
-        let hung_lately = self.stalled.is_some_and(|last| now.saturating_sub(last) < STALLS_FORGOTTEN);
-        self.stalls = if hung_lately { self.stalls.saturating_add(1) } else { 0 };
-        self.stalled = Some(now);
+        self.stalls = if self.has_stalled_lately() { self.stalls.saturating_add(1) } else { 0 };
+        self.stalled = Some(self.runtime.clock.boot());
         RETRY_PAUSE.saturating_mul(1 << self.stalls.min(8)).min(LONGEST_PAUSE)
     }
 
