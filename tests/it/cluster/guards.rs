@@ -127,7 +127,7 @@ fn a_frozen_original_yields_to_its_restored_successor() {
     });
     cluster.nodes[0].signal(rustix::process::Signal::CONT);
     poll_until("one node stops", 60, || {
-        assert_ne!(cluster.nodes[0].get("auth/token/lookup-self", &cluster.token).status, 200, "the original serves");
+        assert_ne!(cluster.nodes[0].get("auth/token/lookup-self", &cluster.root).status, 200, "the original serves");
         cluster.nodes.iter().find(|node| node.health() == 530)
     });
     wait_for_reason(&cluster.nodes[0], "Its data is unchanged");

@@ -7,7 +7,8 @@ use http::{HeaderValue, Method};
 use super::Client;
 use crate::aws::{Endpoint, Error, Refusal};
 use crate::xml::Element;
-use crate::{Request, percent_encode};
+use crate::{Request, TransportError, percent_encode};
+use holdfast_base::runtime::failpoint::plant;
 
 impl Client {
     /// Sends a signed request and returns the XML of its answer. `version` is that of the service's API, such as
@@ -39,7 +40,15 @@ impl Client {
         let answer = answer.map_err(Error::Unanswered)?;
         let status = answer.status.as_u16();
         if status == 200 {
-            return Ok(String::from_utf8_lossy(&answer.body).into_owned());
+            // The page of a proxy would otherwise count as a deletion that is done, or as an empty list.
+            let text = String::from_utf8_lossy(&answer.body).into_owned();
+            plant!("any-page-is-an-answer", return Ok(text));
+            let reason = format!("{} answered {action} with a text that is not from AWS", to.url);
+            return if text.contains("Response") {
+                Ok(text)
+            } else {
+                Err(Error::Unanswered(TransportError { reason, sent: true }))
+            };
         }
         let error = Element::parse(&answer.body).unwrap_or_default();
         let text = |name: &str| error.text_of(name).unwrap_or_default().trim().to_string();
