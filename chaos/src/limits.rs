@@ -1,7 +1,7 @@
 //! Differences between real processes and the simulator.
 
 use holdfast_sim::fault::DiskFault;
-use holdfast_sim::scenario::steps::{DiskAction, FlowAction, LinkAction, ProcessAction, RaceAction};
+use holdfast_sim::scenario::steps::{DependencyAction, DiskAction, FlowAction, LinkAction, ProcessAction, RaceAction};
 use holdfast_sim::scenario::{Action, Scenario, Step};
 
 /// Returns why a scenario cannot run on real processes; `None` if it can.
@@ -17,6 +17,17 @@ pub fn unsupported_reason(scenario: &Scenario) -> Option<&'static str> {
         found = Some("it has two sites, whose checks need events that only simulated nodes emit: use `holdfast-sim`");
     }
     for_each_step(&scenario.steps, &mut |step| found = step.kind.needs_simulator.or(found));
+    found.or(breaks_dependency(scenario, true).then_some("only the simulator can break its dependency"))
+}
+
+/// Returns whether a scenario breaks a dependency of the simulator, or else one that only real processes have.
+pub fn breaks_dependency(scenario: &Scenario, is_simulated: bool) -> bool {
+    let mut found = false;
+    for_each_step(&scenario.steps, &mut |step| {
+        if let Action::Dependency(DependencyAction::Break { dependency, .. }) = step.action {
+            found |= dependency.is_simulated() == is_simulated;
+        }
+    });
     found
 }
 

@@ -146,8 +146,8 @@ fn run_one(what: &RunArgs) -> ExitResult {
     let status = command.stdin(Stdio::null()).status().map_err(|error| format!("{}: {error}", entrance[0]))?;
     let code = status.code().unwrap_or(ViolationClass::Harness as i32);
     let real = failure_case::write_timeline(&into)?;
-    let mut same = true;
-    if !what.alone {
+    let (mut same, is_alone) = (true, what.alone || limits::breaks_dependency(&scenario, false));
+    if !is_alone {
         let simulated = spawn_simulation(what, &own, &into, &server)?;
         println!("\n{}", compare::format_table(&simulated, &real));
         same = compare::has_same_verdict(&simulated, &real);
@@ -157,7 +157,7 @@ fn run_one(what: &RunArgs) -> ExitResult {
     }
     println!("folder: {}", into.display());
     let verdict = real.violations.first().map_or("ok".to_string(), |violation| format!("VIOLATION {violation}"));
-    let compared = if what.alone {
+    let compared = if is_alone {
         ""
     } else if same {
         " (same result as in the simulator)"

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use holdfast_sim::cluster::{ProcessStatus, STOP_TIMEOUT};
 use holdfast_sim::config::installation::{CONFIG_FILE, ETC};
 use holdfast_sim::fault::DiskFault;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 
 use crate::namespaces::{self, Machine};
 
@@ -97,18 +97,42 @@ impl Node {
     /// Lets `strace` apply the fault to the process's system calls.
     fn inject_fault(&self) -> Result<(), String> {
         let fault = self.fault.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        self.trace_calls(fault.as_ref().map(strace_fault_arguments), None)
+    }
+
+    /// Gives the writes to the server's log the effect that this fault has on syncs, until the next [`Node::set_fault`].
+    ///
+    /// # Errors
+    /// If the process cannot be traced.
+    pub fn break_log(&self, fault: &DiskFault) -> Result<(), String> {
+        self.trace_calls(Some(("write,writev", strace_fault_arguments(fault).1)), Some(&self.log))
+    }
+
+    /// Sets the process's limit of open files, or raises it to the maximum. Open files stay open.
+    ///
+    /// # Errors
+    /// If the system refuses the limit.
+    pub fn limit_open_files(&self, limit: Option<u64>) -> Result<(), String> {
+        let Some(pid) = self.process().child.as_ref().map(Pid::from_child) else { return Ok(()) };
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        let changed = prlimit(Some(pid), Resource::Nofile, Rlimit { current: limit.or(maximum), maximum });
+        changed.map(drop).map_err(|error| format!("{}: {error}", self.name))
+    }
+
+    /// Replaces the system calls that `strace` changes, and its effect on them. With a file, it changes only the calls on it.
+    fn trace_calls(&self, fault: Option<(&str, String)>, file: Option<&Path>) -> Result<(), String> {
         let mut process = self.process();
         if let Some(mut tracer) = process.tracer.take() {
             // After a SIGTERM, `strace` detaches from the process.
             let _ = send_signal(&tracer, Signal::TERM);
             let _ = tracer.wait();
         }
-        let (Some(fault), Some(child)) = (fault, process.child.as_ref()) else { return Ok(()) };
+        let (Some((calls, effect)), Some(child)) = (fault, process.child.as_ref()) else { return Ok(()) };
         let pid = child.id();
-        let (calls, effect) = strace_fault_arguments(&fault);
         let mut command = Command::new("strace");
         command.args(["-q", "-f", "-p", &pid.to_string(), "-o", "/dev/null", "-e", &format!("trace={calls}")]);
         command.args(["-e", &format!("inject={calls}:{effect}")]);
+        command.args(file.into_iter().flat_map(|file| [Path::new("-P"), file]));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         process.tracer = Some(command.spawn().map_err(|error| format!("strace: {error}"))?);
         drop(process);

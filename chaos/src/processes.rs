@@ -20,6 +20,7 @@ use holdfast_sim::cluster::{Cluster, ClusterChange, ProcessStatus, node_name};
 use holdfast_sim::config::installation::{DATA, ETC, NodeInstallation, all_addresses, audit_log_path, node_address};
 use holdfast_sim::config::tls::Tls;
 use holdfast_sim::eprintln;
+use holdfast_sim::fault::dependencies::{Failure, Place};
 use holdfast_sim::fault::gate::IoGate;
 use holdfast_sim::fault::{AuditFault, DiskFault, damage};
 use holdfast_sim::scenario::Scenario;
@@ -267,6 +268,28 @@ impl ProcessCluster {
         Ok(())
     }
 
+    fn break_dependency(&self, index: usize, place: Place, failure: Failure) -> Result<(), String> {
+        let node = &self.0.nodes[index];
+        let fault = match failure {
+            Failure::Slow => DiskFault::SlowSync(SLOW_CALL..SLOW_CALL),
+            Failure::Hung => DiskFault::StuckSync,
+            Failure::Full => DiskFault::Full,
+            _ => DiskFault::FailSync,
+        };
+        let key = path_in_node_folder(&node.root, ETC).join("key.pem");
+        match place {
+            Place::RocksDb => self.execute_change(ClusterChange::Disk(index, fault)),
+            Place::ServerLog => node.break_log(&fault),
+            Place::OpenFiles => node.limit_open_files(Some(0)),
+            Place::TlsFiles => {
+                if failure == Failure::Deleted { std::fs::remove_file(key) } else { std::fs::write(key, "no key") }
+                    .map_err(error_text)?;
+                node.send_sighup()
+            }
+            _ => Err("only the simulator can break this dependency".into()),
+        }
+    }
+
     fn execute_change(&self, change: ClusterChange) -> Result<(), String> {
         let nodes = &self.0.nodes;
         match change {
@@ -310,6 +333,14 @@ impl ProcessCluster {
                 nodes[node].fill_disk(false, Some(DISK_RESERVE * 3 / 4))?
             }
             ClusterChange::Disk(node, fault) => nodes[node].set_fault(Some(fault))?,
+            ClusterChange::Break(node, dependency, failure) => {
+                self.break_dependency(node, dependency.place, failure)?
+            }
+            ClusterChange::Repair(node) => {
+                self.execute_change(ClusterChange::HealDisk(node))?;
+                self.write_node_config(node)?;
+                nodes[node].limit_open_files(None)?;
+            }
             ClusterChange::HealDisk(node) => {
                 nodes[node].fill_disk(false, None)?;
                 nodes[node].set_fault(None)?;
@@ -365,6 +396,7 @@ impl ProcessCluster {
             | ClusterChange::Reset { .. }
             | ClusterChange::BlockPort(_)
             | ClusterChange::AddBucket
+            | ClusterChange::AddConsul
             | ClusterChange::Routes(_) => {
                 return Err("only the simulator supports this step".into());
             }
@@ -456,3 +488,6 @@ fn collector_address(node: usize) -> String {
 
 /// IP address of the clients and collectors.
 const CLIENTS: [u8; 4] = [10, 0, 0, 200];
+
+/// Time of each call to a slow dependency.
+const SLOW_CALL: Duration = Duration::from_millis(60);

@@ -14,7 +14,9 @@ use holdfast_sim::draft::incident_logs::{self, LogEvent};
 use holdfast_sim::driver::{Driver, DriverReport, RunHistory};
 use holdfast_sim::eprintln;
 use holdfast_sim::failure_case::TRACE;
+use holdfast_sim::fault_list::check_report;
 use holdfast_sim::scenario::Scenario;
+use holdfast_sim::scenario::cells::Cell;
 
 use crate::processes::ProcessCluster;
 
@@ -74,6 +76,10 @@ async fn run_and_check(
     violations.extend(panics.map(|entry| Violation::crash(format!("{}: {}", entry.node, entry.text))));
     processes.collect_bundles(into);
     processes.kill_all();
+    if let Some(cell) = Cell::parse(&scenario.name) {
+        let bundles: Vec<_> = processes.logs().iter().map(|(node, _)| into.join(format!("{node}.bundle"))).collect();
+        violations.extend(check_report(cell, &bundles).err());
+    }
     let (audit, spilled) = (processes.audit_logs(), processes.plaintext_leaks(&secrets));
     let end_ns = u64::try_from(trace.now().as_nanos()).unwrap_or(u64::MAX);
     let evidence = Evidence {

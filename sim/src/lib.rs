@@ -5,6 +5,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | [`fault_list`] | run each dependency in each way of failing, and show the table |
 //! | [`reproduce`] | draft the scenario of a real incident, search for a seed with its symptom, compare configurations |
 //! | [`incident`] | read faults and outages from the journals of nodes |
 //! | [`draft`] | write new scenarios, also from the logs and the configuration of real nodes |
@@ -61,6 +62,8 @@ pub mod explain;
 pub mod failure_case;
 #[cfg(not(madsim))]
 pub mod fault;
+#[cfg(not(madsim))]
+pub mod fault_list;
 #[cfg(not(madsim))]
 pub mod incident;
 #[cfg(not(madsim))]

@@ -17,8 +17,10 @@ use holdfast_sim::draft::deployment::Deployment;
 use holdfast_sim::draft::incident_logs;
 use holdfast_sim::explain::{Timeline, render_html, render_text};
 use holdfast_sim::failure_case::{self, FailureCase, shrink};
+use holdfast_sim::fault_list::{self, FaultListOptions};
 use holdfast_sim::program::child_process::{self, COST, NOTE, RunResult};
 use holdfast_sim::reproduce::{ReproduceOptions, reproduce};
+use holdfast_sim::scenario::cells::Cell;
 use holdfast_sim::scenario::steps::{StepKind, all_kinds};
 use holdfast_sim::scenario::swarm::SWARM;
 use holdfast_sim::scenario::{self, ScenarioError};
@@ -66,6 +68,14 @@ enum Command {
     Soak(SoakArguments),
     /// Search for bugs that no scenario was written for: interrupt each request, and let nodes lag in each procedure
     Search(SearchArguments),
+    /// Run each dependency in each way of failing, and each way to cut links, against the promises of the fault model
+    Faults {
+        #[command(flatten)]
+        options: FaultListOptions,
+        /// Number of processes at the same time
+        #[arg(long, default_value_t = default_jobs(), value_parser = parse_jobs)]
+        jobs: usize,
+    },
     /// Tell a real incident from the nodes' journals, and search for a seed with the same symptom
     Reproduce {
         #[command(flatten)]
@@ -274,6 +284,7 @@ impl Command {
             Command::Sweep(arguments) => arguments.mutant.as_deref(),
             Command::Soak(arguments) => arguments.mutant.as_deref(),
             Command::Search(arguments) => arguments.mutant.as_deref(),
+            Command::Faults { options, .. } => options.mutant.as_deref(),
             Command::Explain { mutant, .. } | Command::Shrink { mutant, .. } => mutant.as_deref(),
             Command::List
             | Command::Reproduce { .. }
@@ -298,6 +309,10 @@ fn main() {
         Command::Search(arguments) => to_exit_code(run_search(arguments)),
         Command::Run { what, trace, log, bundle, cost } => {
             run_scenario(&what, trace.as_deref(), log, bundle.as_deref(), cost)
+        }
+        Command::Faults { options, jobs } => {
+            let extra = extra_arguments(options.mutant.as_deref(), false, None);
+            to_exit_code(clear_junit(options.junit.as_deref()).and_then(|()| fault_list::run(options, jobs, extra)))
         }
         Command::Reproduce { options, jobs } => to_exit_code(reproduce(&options, jobs)),
         Command::Sweep(arguments) => to_exit_code(run_sweep(arguments)),
@@ -363,7 +378,16 @@ fn run_scenario(
         Ok(output) => output,
         Err(error) => return report_harness_error(&format!("{}: {error}", trace.unwrap_or_default())),
     };
-    let (outcome, reached) = run::run(&scenario, what.seed, what.stand_in, output, log, bundle);
+    let cell = Cell::parse(&scenario.name).filter(|cell| cell.has_report());
+    let temporary = match cell.map(|_| tempfile::NamedTempFile::new()).transpose() {
+        Ok(file) => file,
+        Err(error) => return report_harness_error(&format!("a file for the journals: {error}")),
+    };
+    let bundle = bundle.or(temporary.as_ref().map(|file| file.path()));
+    let (mut outcome, reached) = run::run(&scenario, what.seed, what.stand_in, output, log, bundle);
+    if let Some((cell, bundle)) = cell.zip(bundle) {
+        outcome.violations.extend(fault_list::check_report(cell, &[bundle.into()]).err());
+    }
     if cost {
         println!("{COST}{:.3}\n{}", run::processor_time().as_secs_f64(), reached.to_line());
     }

@@ -135,7 +135,10 @@ fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &
     let (accounts, outages) = (cluster.accounts().all(), cluster.accounts().outages());
     let end_ns = trace.now().as_nanos() as u64;
     let (events, sites) = (trace.checker_events(), scenario.sites);
+    let last_power_cut = cluster.nodes().iter().filter_map(|node| node.last_power_cut()).max();
+    let is_synced = scenario.audit.iter().any(|device| device == "synced-file");
     let evidence = Evidence {
+        audit_loss_ns: last_power_cut.filter(|_| !is_synced).map(|at| at.as_nanos() as u64),
         ops,
         access_ops: acts,
         rounds,

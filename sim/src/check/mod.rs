@@ -86,6 +86,8 @@ use crate::history::objects::ObjectRound;
 /// Data of a run that the checkers judge.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
+    /// The time of the last power cut, if the audit files are not synced. They may lack earlier entries.
+    pub audit_loss_ns: Option<u64>,
     /// The clients' calls, in the order in which they began.
     pub ops: Vec<KvOp>,
     /// The clients' calls for tokens, policies, mounts and wrapped answers, in the order in which they began.

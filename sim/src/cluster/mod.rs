@@ -19,6 +19,7 @@ use crate::base::trace::TraceLog;
 use crate::cluster::http::HttpClient;
 use crate::config::installation::BACKUP;
 use crate::fault::delays::Delays;
+use crate::fault::dependencies::{Dependency, Failure};
 use crate::fault::routes::Routes;
 use crate::fault::{AuditFault, DiskFault, KmsFaultMode, ServiceFaultMode};
 use crate::services::accounts::Accounts;
@@ -69,6 +70,12 @@ pub enum ClusterChange {
         /// Maximum latency of a message.
         latency_max: Option<Duration>,
     },
+    /// Lets a dependency fail for one node.
+    Break(usize, &'static Dependency, Failure),
+    /// Ends that failure.
+    Repair(usize),
+    /// Lets all nodes register in Consul from their next start. Only the simulator can do this.
+    AddConsul,
     /// Breaks a disk.
     Disk(usize, DiskFault),
     /// Heals a disk.
@@ -160,6 +167,11 @@ impl fmt::Display for ClusterChange {
             ClusterChange::Rehearse(it, _) => write!(f, "rehearse {}", node(it)),
             ClusterChange::SetTargets(it, has_targets) => write!(f, "targets {} {has_targets}", node(it)),
             ClusterChange::Restore(it, _) => write!(f, "restore {}", node(it)),
+            ClusterChange::Break(it, dependency, failure) => {
+                write!(f, "break {} {} {}", node(it), dependency.name, failure.name())
+            }
+            ClusterChange::Repair(it) => write!(f, "repair {}", node(it)),
+            ClusterChange::AddConsul => f.write_str("add consul"),
             ClusterChange::AddBucket => f.write_str("add bucket"),
             ClusterChange::Recover(it) => write!(f, "recover {}", node(it)),
             ClusterChange::Kms { number: None, mood } => write!(f, "kms {mood:?}"),
@@ -208,6 +220,10 @@ pub trait Cluster: Send + Sync + 'static {
         true
     }
 
+    /// Whether the node has used its broken dependency. Only the simulator knows this.
+    fn has_met_failure(&self, _node: usize) -> bool {
+        true
+    }
     /// Whether a disk or a link is slow or unreliable now.
     fn is_degraded(&self) -> bool {
         (0..self.size()).any(|node| self.has_disk_fault(node))

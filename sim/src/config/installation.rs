@@ -50,7 +50,8 @@ impl NodeInstallation<'_> {
             "{audit}storage \"raft\" {{\n  path = \"{root}{DATA}\"\n  node_id = \"{label}\"\n  \
              performance_multiplier = {performance_multiplier}\n{joins}}}\n\
              listener \"tcp\" {{\n  address = \"{address}:{API_PORT}\"\n  cluster_address = \"{address}:{CLUSTER_PORT}\"\n  \
-             tls_cert_file = \"{root}{ETC}/cert.pem\"\n  tls_key_file = \"{root}{ETC}/key.pem\"\n}}\n\
+             tls_cert_file = \"{root}{ETC}/cert.pem\"\n  tls_key_file = \"{root}{ETC}/key.pem\"\n  \
+             telemetry {{\n    unauthenticated_metrics_access = true\n  }}\n}}\n\
              api_addr = \"https://{address}:{API_PORT}\"\ncluster_addr = \"https://{address}:{CLUSTER_PORT}\"\n\
              disable_mlock = true\n{seal}"
         )

@@ -173,7 +173,10 @@ impl Driver {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        Err(format!("n{} did not accept its unseal shares; its last answer was {last:?}", node + 1))
+        Err(match last {
+            None => format!("n{} was not unsealed within {within:?}", node + 1),
+            Some(_) => format!("n{} did not accept its unseal shares; its last answer was {last:?}", node + 1),
+        })
     }
 
     /// Enters shares on `node` until it accepts no more, and returns its last answer.

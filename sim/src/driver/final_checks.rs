@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::steps::DRIVER;
+use super::steps::{DRIVER, UNSEAL};
 use super::{Driver, StepResult, api::PAUSE};
 use crate::base::outcome::Violation;
 use crate::base::sites::Site;
@@ -30,7 +30,7 @@ impl Driver {
         self.heal_all().await?;
         let failed = |what: String| Violation::liveness("serves-again", what);
         for node in self.scenario.sites.all().flat_map(|site| self.members_at(site)) {
-            self.unseal(node, SERVE_WITHIN).await.map_err(failed)?;
+            self.unseal(node, if self.scenario.kms.is_some() { UNSEAL } else { SERVE_WITHIN }).await.map_err(failed)?;
         }
         self.wait_active(ACTIVE_WITHIN).await.map_err(failed)?;
         self.wait_until_all_nodes_serve(SERVE_WITHIN).await.map_err(failed)?;
@@ -47,7 +47,8 @@ impl Driver {
             self.violations.extend(failed);
         }
         if let Some(access) = &self.access {
-            let has_other_tokens = self.has_generated_root || self.has_had_accident;
+            let has_other_tokens =
+                self.has_generated_root || self.has_had_accident || self.dependencies.tokens.is_some();
             let is_alone = self.lease_workload.is_none() && self.objects.is_none() && !has_other_tokens;
             let failed = access.run_final_checks(&self.http, &self.members(), is_alone).await;
             self.violations.extend(failed.into_iter().map(|what| Violation::liveness("serves-again", what)));
@@ -72,6 +73,7 @@ impl Driver {
     /// failed, because only a new process uses such a disk again.
     async fn heal_all(&mut self) -> StepResult {
         self.report_unexpected_exits();
+        self.repair_dependency().await?;
         self.cluster.apply_change(ClusterChange::HealLinks).await?;
         if self.scenario.kms.is_some() {
             self.cluster.apply_change(ClusterChange::Kms { number: None, mood: KmsFaultMode::Well }).await?;

@@ -2,6 +2,7 @@
 
 mod advice;
 mod api;
+mod dependencies;
 mod divergence;
 mod final_checks;
 mod free;
@@ -9,6 +10,7 @@ mod loaded_snapshots;
 mod log_archive;
 mod mistakes;
 mod outages;
+mod promises;
 mod races;
 mod recovery;
 mod rekey;
@@ -99,6 +101,7 @@ pub struct Driver {
     lease_workload: Option<LeaseWorkload>,
     objects: Option<ObjectWorkload>,
     probe: Option<WriteProbe>,
+    dependencies: dependencies::DependencyState,
     clients: Vec<JoinHandle<()>>,
     bound: BTreeMap<String, Vec<usize>>,
     /// The node of each copied disk, and the time of the copy.
@@ -168,6 +171,7 @@ impl Driver {
             lease_workload: None,
             objects: None,
             probe: None,
+            dependencies: dependencies::DependencyState::default(),
             keys: InitKeys::default(),
             operator: replication::ReplicationState::default(),
             clients: Vec::new(),

@@ -21,7 +21,7 @@ use crate::scenario::steps::{
 use crate::scenario::{Action, NodeSelector, Step};
 
 /// After a refusal of a KMS, a node waits up to 45 seconds before its next attempt.
-const UNSEAL: Duration = Duration::from_secs(60);
+pub(super) const UNSEAL: Duration = Duration::from_secs(60);
 
 /// Start of the warning in which `sys/seal` names the nodes that may still have their keys.
 const UNCONFIRMED: &str = "not confirmed sealed yet:";
@@ -43,6 +43,7 @@ impl Driver {
             Action::Mistake(action) => self.run_mistake_step(action, bind).await,
             Action::Expect(action) => self.run_expect_step(action, bind).await,
             Action::Outage(action) => self.run_outage_step(action, bind).await,
+            Action::Dependency(action) => self.run_dependency_step(action, bind).await,
             Action::Sites(action) => self.run_site_step(action).await,
         }
     }
@@ -148,12 +149,14 @@ impl Driver {
             LinkAction::Isolate(who) => {
                 let nodes = self.select_nodes(who, bind).await?;
                 let rest: Vec<usize> = (0..self.cluster.size()).filter(|node| !nodes.contains(node)).collect();
+                self.dependencies.add_cuts(&nodes, &rest);
                 self.cluster.apply_change(ClusterChange::Cut { from: nodes.clone(), to: rest.clone() }).await?;
                 self.cluster.apply_change(ClusterChange::Cut { from: rest, to: nodes }).await?;
             }
             LinkAction::Cut { from, to } => {
                 let from = self.select_nodes(from, bind).await?;
                 let to = self.select_nodes(to, None).await?;
+                self.dependencies.add_cuts(&from, &to);
                 self.cluster.apply_change(ClusterChange::Cut { from, to }).await?;
             }
             LinkAction::Reset { from, to, rejects } => {
@@ -170,7 +173,10 @@ impl Driver {
                 let (loss_millionths, latency_max) = (*loss_millionths, *latency_max);
                 self.cluster.apply_change(ClusterChange::Degrade { nodes, loss_millionths, latency_max }).await?;
             }
-            LinkAction::HealLinks => self.cluster.apply_change(ClusterChange::HealLinks).await?,
+            LinkAction::HealLinks => {
+                self.dependencies.cuts.clear();
+                self.cluster.apply_change(ClusterChange::HealLinks).await?;
+            }
         }
         Ok(())
     }

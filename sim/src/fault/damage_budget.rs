@@ -1,24 +1,8 @@
-//! The fault atlas: the faults that may exist at the same time, and after which a correct cluster must have all data
-//! and serve again.
+//! Keeps a scenario within the fault model (`docs/security/fault-model.md`), which its errors call the fault atlas: only a
+//! minority may have damaged data until all nodes have caught up. More damage may lose data in any implementation, so such a
+//! run ends with the class *harness*.
 //!
-//! With n voters at a site, f = (n - 1) / 2:
-//!
-//! - **Links and processes: no limit.** Every node may be cut off, suspended, killed, restarted or without power at once, and
-//!   lose its unsynced data. Without a connected quorum, the cluster need not serve, but its answers must be correct.
-//!   Afterwards it must serve again within its bound.
-//! - **Disks with errors** (slow, stuck, full, EIO): any number of nodes, as far as safety is concerned. A node whose write
-//!   or sync failed comes back as a new process on the same disk.
-//! - **Damage to synced data** (flipped bits, a wiped disk, an older copy of it): at most f nodes, until all nodes have
-//!   caught up again. A damaged node has lost votes or entries that it had confirmed to a quorum. It must notice this, not
-//!   take part as the old incarnation, and come back as a new one with data from the others. Damage to more than f nodes
-//!   may lose data in any implementation: a scenario that does this is wrong, and its run ends with the class *harness*, not
-//!   *safety*. The last group of a log is not damaged: no later group marks it as synced yet, so damage there cannot be told
-//!   from a write that the crash interrupted.
-//! - **Rolled-back disks whose witnesses are down or cut off** (`roll-back`): the writes since the copy are lost. A node that still
-//!   has them must stop as diverged before it serves.
-//! - **Clocks**: each wall clock is wrong by up to 200 ms. Safety must not depend on them.
-//! - **Never**: forged or changed messages (TLS is trusted to prevent them), damage inside RocksDB's own files (`chaos/`
-//!   tests this with real processes), two processes on one directory.
+//! The last group of a log is never damaged: no later group marks it as synced, so damage there looks like a torn write.
 
 use std::collections::BTreeSet;
 

@@ -21,6 +21,7 @@ use holdfast_base::runtime::{Disk, Trace};
 
 use crate::base::rng::SeededRng;
 use crate::fault::gate::IoGate;
+use crate::fault::outage::Outage;
 
 /// The point that a task passes before a sync, except in the files of Raft's log, the journal and the audit log.
 pub const SYNC_POINT: &str = "sync";
@@ -68,6 +69,7 @@ impl Default for ActiveFaults {
 pub struct DiskFaults {
     faults: Arc<Mutex<ActiveFaults>>,
     stuck: IoGate,
+    pub outage: Outage,
 }
 
 impl DiskFaults {
@@ -128,6 +130,9 @@ struct FaultLayer {
     /// Whether the simulation may delay the calling task.
     has_delays: bool,
     has_sync_points: bool,
+    outage: Outage,
+    /// The file or folder of the calls.
+    path: Arc<Path>,
 }
 
 impl FaultDisk {
@@ -135,7 +140,16 @@ impl FaultDisk {
     pub fn new(inner: Disk, faults: DiskFaults, draw: SeededRng, gate: IoGate, trace: Trace) -> FaultDisk {
         FaultDisk {
             inner,
-            layer: FaultLayer { faults, draw, gate, trace, has_delays: true, has_sync_points: true },
+            layer: FaultLayer {
+                outage: faults.outage.clone(),
+                path: Path::new("").into(),
+                faults,
+                draw,
+                gate,
+                trace,
+                has_delays: true,
+                has_sync_points: true,
+            },
             other: None,
             journal: None,
             unsynced: Arc::default(),
@@ -158,7 +172,7 @@ impl FaultDisk {
 
     /// Returns the disk of `path` and its faults.
     fn disk_for(&self, path: &Path) -> (Disk, FaultLayer) {
-        let mut layer = self.layer.clone();
+        let mut layer = FaultLayer { path: path.into(), ..self.layer.clone() };
         if let Some((below, faults)) = &self.other
             && path.starts_with(below)
         {
@@ -215,6 +229,8 @@ impl FaultLayer {
             hold_point(SYNC_POINT).await;
         }
         self.wait_for_process().await;
+        let needs_space = call == IoKind::Write;
+        self.outage.pass_disk_call(&self.path, needs_space, needs_space && what == "open").await?;
         let faults = self.faults.current();
         let latency = if call == IoKind::Sync { &faults.sync_latency } else { &faults.latency };
         self.sleep_for(latency).await;
@@ -365,6 +381,7 @@ impl DiskSource for FaultDisk {
             let free = layer.run_with_faults(IoKind::Read, "free_space", inner.free_space(&path)).await?;
             Ok(match layer.faults.current() {
                 ActiveFaults { full: true, .. } => 0,
+                _ if layer.outage.is_full(&path) => 0,
                 // Between the space that writes need and the space that deletions need.
                 ActiveFaults { nearly_full: true, .. } => holdfast_base::limits::DISK_RESERVE * 3 / 4,
                 _ => free,

@@ -27,6 +27,8 @@ pub struct NodeHistory {
     pub name: String,
     /// Empty if the node's journal is missing.
     pub processes: Vec<Process>,
+    /// By process, with the times of the node's own clock.
+    pub failed_starts: BTreeMap<u32, Record>,
     /// Time from the journal's last record to its collection.
     pub silence: i64,
 }
@@ -115,7 +117,9 @@ impl ClusterJournal {
 }
 
 impl NodeHistory {
-    fn add_records(&mut self, records: Vec<Record>, collected_ms: i64) {
+    fn add_records(&mut self, mut records: Vec<Record>, collected_ms: i64) {
+        let failed_starts = records.extract_if(.., |record| matches!(record.event, Event::StartFailed { .. }));
+        self.failed_starts.extend(failed_starts.map(|record| (record.process, record)));
         if let Some(last) = records.last() {
             self.silence = collected_ms - last.time_ms;
         }

@@ -6,6 +6,7 @@ mod clocks;
 pub mod cluster_journal;
 mod commands;
 mod coverage;
+pub mod dependencies;
 mod devices;
 pub mod errors;
 pub mod fault;
@@ -24,6 +25,7 @@ use serde::Serialize;
 use changes::Change;
 use cluster_journal::{ClusterJournal, NodeHistory};
 use coverage::Coverage;
+use dependencies::DependencyFailure;
 use errors::ErrorPeriod;
 use fault::{Fault, FaultKind};
 use period::{Period, SECOND, merge, subtract};
@@ -71,6 +73,10 @@ pub struct Incident {
     pub answers: BTreeMap<u16, u64>,
     /// The kinds of refusals among the errors of the symptom.
     pub refusals: Vec<refusals::Refusal>,
+    /// The same for each element of `errors`.
+    #[serde(skip)]
+    pub refusals_of_errors: Vec<Vec<refusals::Refusal>>,
+    pub dependencies: Vec<DependencyFailure>,
     /// The changes before and during the incident, the oldest first.
     pub changes: Vec<Change>,
     pub symptom: Symptom,
@@ -179,7 +185,9 @@ impl Analysis {
         let longest = symptom.period().map(Period::length);
         let mut errors = self.errors_in(period);
         errors.retain(|it| {
-            !self.explains(it) && longest.is_none_or(|longest| it.is_total() && it.period.length() > longest + SECOND)
+            // Half of the requests for a minute weigh as much as all of them for half a minute.
+            let weight = if it.is_total() { it.period.length() } else { it.period.length() * it.percent as i64 / 100 };
+            !self.explains(it) && longest.is_none_or(|longest| weight > longest + SECOND)
         });
         symptom.errors = errors.into_iter().max_by_key(|errors| (errors.is_total(), errors.count));
         if symptom.period().is_none() && symptom.errors.is_none() {
@@ -281,6 +289,15 @@ impl Analysis {
             successes,
             quorum_losses,
             errors: self.errors_in(period),
+            refusals_of_errors: self
+                .errors_in(period)
+                .iter()
+                .map(|it| refusals::find_refusals(cluster_journal, it))
+                .collect(),
+            dependencies: dependencies::find_failures(cluster_journal)
+                .into_iter()
+                .filter(|it| it.period.overlaps(period))
+                .collect(),
             refusals: symptom.errors.iter().flat_map(|it| refusals::find_refusals(cluster_journal, it)).collect(),
             answers: coverage::count_answers(cluster_journal, period),
             changes: self

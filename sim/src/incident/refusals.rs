@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::journal::event::{ACTIVITY_MS, Event, RefusalReason};
+use holdfast_core::journal::event::{ACTIVITY_MS, Event, LoginRefusal, RefusalReason};
 use serde::Serialize;
 
 use super::cluster_journal::ClusterJournal;
@@ -25,6 +25,17 @@ impl Refusal {
             }
             RefusalReason::Denied if endpoint.contains("/login") => format!("Logins at {endpoint} were denied."),
             RefusalReason::Denied => format!("Requests to {endpoint} were denied by their policies, or had no token."),
+            RefusalReason::Login(check) => {
+                let reason = match check {
+                    LoginRefusal::Issuer => "the issuer was not the expected one",
+                    LoginRefusal::Audience => "the audience was not the expected one",
+                    LoginRefusal::Expiry => "the credential had expired",
+                    LoginRefusal::Signature => "the signature was not valid",
+                    LoginRefusal::Claim => "a claim did not fit the role",
+                    LoginRefusal::Address => "the client's address was not allowed",
+                };
+                format!("Logins at {endpoint} were refused: {reason}.")
+            }
             RefusalReason::Quota => format!("A quota refused requests to {endpoint}."),
             RefusalReason::BadRequest => format!("{endpoint} refused requests: the audit log has its reason."),
         }
@@ -37,7 +48,8 @@ pub fn find_refusals(cluster_journal: &ClusterJournal, errors: &ErrorPeriod) -> 
     for (at, event) in cluster_journal.nodes.iter().flat_map(|node| node.events()) {
         let Event::Refusal { name, reason } = event else { continue };
         let status = match reason {
-            RefusalReason::BadRequest => 400,
+            RefusalReason::Login(_) if errors.failure == Failure::Status(403) => 403,
+            RefusalReason::BadRequest | RefusalReason::Login(_) => 400,
             RefusalReason::InvalidToken | RefusalReason::Denied => 403,
             RefusalReason::Quota => 429,
         };

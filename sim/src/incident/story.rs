@@ -3,7 +3,8 @@
 use holdfast_core::journal::event::{HandshakeFailure, RefusalReason};
 
 use super::changes::{Change, Topic};
-use super::errors::{Failure, WINDOW};
+use super::dependencies::DependencyFailure;
+use super::errors::{ErrorPeriod, Failure, WINDOW};
 use super::fault::{Fault, format_duration_clause, join_names};
 use super::period::{Period, SECOND, format_length, merge};
 use super::refusals::Refusal;
@@ -26,13 +27,18 @@ impl Incident {
         fault.sentence(self.leader_at(fault.period.from), self.journals_end)
     }
 
-    /// Returns the symptom, the other errors of clients, and the numbers of all answers.
+    /// Returns the symptom, the other errors of clients with their causes, the worst first, and the numbers of all answers.
     pub fn client_sentences(&self) -> Vec<String> {
-        let mut others: Vec<_> = self.errors.iter().filter(|it| Some(*it) != self.symptom.errors.as_ref()).collect();
-        others.sort_by_key(|errors| std::cmp::Reverse(errors.count));
+        let all = self.errors.iter().zip(&self.refusals_of_errors);
+        let mut others: Vec<_> = all.filter(|(it, _)| Some(*it) != self.symptom.errors.as_ref()).collect();
+        others.sort_by_key(|(errors, _)| std::cmp::Reverse(errors.count));
         let mut lines = vec![self.symptom.sentence(self.journals_end)];
         lines.extend(self.refusals.iter().take(LINES_MAX).map(Refusal::sentence));
-        lines.extend(others.iter().take(LINES_MAX).map(|errors| errors.sentence(self.journals_end)));
+        for (errors, refusals) in others.into_iter().take(LINES_MAX) {
+            lines.push(errors.sentence(self.journals_end));
+            let reasons = refusals.iter().take(1).map(Refusal::sentence).chain([self.cause_of(errors, refusals)]);
+            lines.extend(reasons.map(|reason| format!("  {reason}")));
+        }
         let counts: Vec<String> =
             self.answers.iter().map(|(status, count)| format!("{count} with status {status}")).collect();
         lines.push(match counts.is_empty() {
@@ -52,16 +58,38 @@ impl Incident {
 
     /// Names the change that has probably caused errors which no fault explains.
     pub fn cause_sentence(&self) -> Option<String> {
-        let errors = self.symptom.errors.as_ref()?;
+        Some(self.cause_of(self.symptom.errors.as_ref()?, &self.refusals))
+    }
+
+    /// Returns the failures of dependencies that add something to the faults.
+    pub fn failed_dependencies(&self) -> impl Iterator<Item = &DependencyFailure> {
+        self.dependencies.iter().filter(|failure| !failure.is_lost_member())
+    }
+
+    /// Names the dependency or the fault that has probably made the server fail in this time.
+    fn cause_of_server_errors(&self, period: Period) -> Option<String> {
+        let near = period.widen(WINDOW, WINDOW);
+        let failures = self.dependencies.iter().filter(|it| it.hits_requests() && it.period.overlaps(near));
+        let faults = self.faults.iter().filter(|it| it.kind.blocks_writes() && it.period.overlaps(near));
+        let failure = failures.min_by_key(|it| (it.period.from - period.from).abs()).map(DependencyFailure::sentence);
+        failure.or_else(|| Some(self.fault_sentence(faults.min_by_key(|it| (it.period.from - period.from).abs())?)))
+    }
+
+    fn cause_of(&self, errors: &ErrorPeriod, refusals: &[Refusal]) -> String {
         if errors.failure == Failure::Handshake(HandshakeFailure::NotAccepted) {
-            return Some("Probable cause: The limit of open files was reached. The server's log has the error.".into());
+            return "Probable cause: The limit of open files was reached. The server's log has the error.".into();
         }
-        let has_invalid_tokens = self.refusals.iter().any(|it| it.reason == RefusalReason::InvalidToken);
+        if let Some(cause) = self.cause_of_server_errors(errors.period).filter(|_| errors.failure.is_server_error()) {
+            return format!("Probable cause: {cause}");
+        }
+        let has_invalid_tokens = refusals.iter().any(|it| it.reason == RefusalReason::InvalidToken);
+        let refused_login = refusals.iter().find(|it| matches!(it.reason, RefusalReason::Login(_)));
         let candidates =
             self.changes.iter().filter(|it| it.at <= errors.period.from + WINDOW && it.topic.can_cause(errors.failure));
         // The repair comes after the start, and is usually further from it.
-        Some(match candidates.min_by_key(|change| (change.at - errors.period.from).abs()) {
+        match candidates.min_by_key(|change| (change.at - errors.period.from).abs()) {
             Some(change) if errors.period.from - change.at <= WINDOW => format!("Probable cause: {}", change.sentence),
+            _ if let Some(refusal) = refused_login => format!("Probable cause: {}", refusal.sentence()),
             _ if has_invalid_tokens => {
                 "Probable cause: A token or its parent expired: no revocation is recorded.".into()
             }
@@ -72,7 +100,7 @@ impl Incident {
             None => {
                 "No recorded change explains these errors. The audit log and the server's log have the requests.".into()
             }
-        })
+        }
     }
 
     /// Returns what happened, in the order of time. A cause comes before its effects.

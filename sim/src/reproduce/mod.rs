@@ -55,6 +55,9 @@ pub struct ReproduceOptions {
     /// Do not compare other configurations
     #[arg(long)]
     no_alternatives: bool,
+    /// Print the whole story, instead of what fits on one screen
+    #[arg(long)]
+    all: bool,
 }
 
 /// The content of `report.json` and of the page.
@@ -91,17 +94,35 @@ pub fn reproduce(options: &ReproduceOptions, jobs: usize) -> Result<i32, String>
         return Ok(0);
     };
     let incident = analysis.incident(period);
-    print_section("What clients saw", incident.client_sentences());
-    let changes = incident.earlier_changes().iter().map(|it| format!("{}  {}", format_clock(it.at), it.sentence));
-    print_section("What changed before", changes.chain(incident.cause_sentence()).collect());
+    let shorten = |mut lines: Vec<String>, most: usize| {
+        if !options.all && lines.len() > most {
+            let rest = lines.drain(most - 1..).count();
+            lines.push(format!("({rest} more lines with --all)"));
+        }
+        lines
+    };
+    print_section("What clients saw", shorten(incident.client_sentences(), 9));
+    let failures =
+        incident.failed_dependencies().map(|it| format!("{}  {}", format_clock(it.period.from), it.sentence()));
+    print_section("What failed", shorten(failures.collect(), 4));
+    // The last changes matter most.
+    let changes = incident.earlier_changes().iter().rev().map(|it| format!("{}  {}", format_clock(it.at), it.sentence));
+    print_section(
+        "What changed before",
+        shorten(changes.collect(), 4).into_iter().rev().chain(incident.cause_sentence()).collect(),
+    );
     let lines = incident.sentences().into_iter().map(|(at, text)| format!("{}  {text}", format_clock(at)));
-    print_section(&format!("What happened from {}", format_time(period.from, DATE)), lines.collect());
+    print_section(&format!("What happened from {}", format_time(period.from, DATE)), shorten(lines.collect(), 12));
     let draft = Draft::new(&incident)?;
-    print_section("Guesses", draft.guesses());
+    print_section("Guesses", shorten(draft.guesses(), 3));
     let folder = options.into.clone().unwrap_or_else(|| format_time(period.from, "incident-%Y%m%d-%H%M%S").into());
     std::fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let scenario = write_scenario(&draft, Variant::Original, &folder)?;
     let mut files = vec![format!("scenario: {}", scenario.display())];
+    let worst = incident.failed_dependencies().max_by_key(|it| (it.hits_requests(), it.period.length()));
+    if let Some(cell) = worst.and_then(|it| it.cell(incident.leader_at(it.period.from))) {
+        files.push(format!("cell:     {}", write_file(&folder, &format!("{cell}.toml"), &cell.to_toml())?.display()));
+    }
     let mut report = Report {
         real: &incident,
         is_reproduced: false,

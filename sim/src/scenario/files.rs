@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use super::{Scenario, ScenarioError, parse_with_nodes};
+use super::cells::Cell;
+use super::{Scenario, ScenarioError, cuts, parse_with_nodes};
 use crate::scenario::swarm;
 
 /// Path and text of each scenario of the repository, from the build script.
@@ -42,7 +43,11 @@ pub fn load_or_generate(name: &str, seed: u64, nodes: Option<usize>) -> Result<S
 }
 
 fn generate(name: &str, seed: u64) -> Option<String> {
-    if name == swarm::SWARM { Some(swarm::draw_scenario(seed)) } else { swarm::lag::generate(name, seed) }
+    if name == swarm::SWARM {
+        Some(swarm::draw_scenario(seed))
+    } else {
+        swarm::lag::generate(name, seed).or_else(|| Some(Cell::parse(name)?.to_toml())).or_else(|| cuts::generate(name))
+    }
 }
 
 /// Returns the name of a scenario and its text.

@@ -1,6 +1,8 @@
 //! Scenarios: TOML files in `scenarios/` with a cluster, a load and a list of steps that disturb them. Times and
 //! choices are ranges from which the seed draws.
 
+pub mod cells;
+pub mod cuts;
 mod files;
 mod json_schema;
 mod parser;

@@ -86,15 +86,20 @@ impl Accounts {
     }
 
     pub fn set_fault_mode(&self, mood: ServiceFaultMode) {
+        self.record_outage(mood != ServiceFaultMode::Well);
+        self.state().fault_mode = mood;
+    }
+
+    /// Begins or ends a time in which nodes may be unable to remove an account.
+    pub fn record_outage(&self, begins: bool) {
         let now = self.now_ns();
         let mut state = self.state();
         if let Some(last) = state.outages.last_mut().filter(|last| last.end_ns == u64::MAX) {
             last.end_ns = now;
         }
-        if mood != ServiceFaultMode::Well {
+        if begins {
             state.outages.push(Outage { start_ns: now, end_ns: u64::MAX });
         }
-        state.fault_mode = mood;
     }
 
     /// Lets the next call have its effect without an answer, or withdraws that.

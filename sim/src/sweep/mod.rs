@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 pub use marks::MarkCoverage;
+pub use report::escape_xml;
 use report::{Failure, RunRecord, SweepReport};
 pub use shard::Shard;
 

@@ -98,7 +98,7 @@ fn suite_attributes<'a>(runs: impl Iterator<Item = &'a RunRecord> + Clone) -> St
 }
 
 /// Escapes a text for XML, and replaces the characters that XML 1.0 forbids.
-fn escape_xml(text: &str) -> String {
+pub fn escape_xml(text: &str) -> String {
     let is_forbidden = |c: char| (c < ' ' && !matches!(c, '\n' | '\t')) || matches!(c, '\u{fffe}' | '\u{ffff}');
     let text = text.replace(is_forbidden, "\u{fffd}");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")

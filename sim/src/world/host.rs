@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::fault::dependencies::CONSUL_ADDRESS;
 use crate::services::providers;
 use bytes::Bytes;
 use holdfast::server::{Environment, Node, Tuning};
@@ -48,6 +49,7 @@ pub struct ProcessSpec {
     /// The snapshot of `-restore`.
     pub restore: Option<PathBuf>,
     pub audit: Vec<String>,
+    pub has_consul: bool,
     pub performance_multiplier: u32,
     /// Size of a log segment in bytes.
     pub segment_bytes: u64,
@@ -128,7 +130,10 @@ async fn install_files(spec: &ProcessSpec, tls: &Tls) -> std::io::Result<()> {
     spec.disk.create_dir_all(Path::new(ETC)).await?;
     let collector = format!("collector:{COLLECTOR_PORT}");
     let ProcessSpec { label, address, others, audit, seals, .. } = spec;
-    let seal = &(seals.to_hcl() + &spec.self_init.map(self_init::to_hcl).unwrap_or_default());
+    let consul =
+        spec.has_consul.then(|| format!("service_registration \"consul\" {{\n  address = \"{CONSUL_ADDRESS}\"\n}}\n"));
+    let seal =
+        &(seals.to_hcl() + &consul.unwrap_or_default() + &spec.self_init.map(self_init::to_hcl).unwrap_or_default());
     let node = NodeInstallation {
         label,
         address: *address,

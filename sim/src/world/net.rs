@@ -18,7 +18,9 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use super::host::COLLECTOR_PORT;
 use crate::check::plaintext::PlaintextScanner;
+use crate::fault::dependencies::CONSUL_ADDRESS;
 use crate::fault::gate::IoGate;
+use crate::fault::outage::{self, Outage};
 use crate::fault::routes::Routes;
 
 /// The virtual address of each host. Clones share the table.
@@ -141,6 +143,7 @@ pub struct SimNetwork {
     pub gate: IoGate,
     /// The collector of the node's audit entries.
     pub collector: AuditCollector,
+    pub outage: Outage,
     /// The trace for connects and accepts.
     pub trace: Trace,
     /// The search for secrets in all bytes that are sent.
@@ -156,6 +159,11 @@ pub struct AuditCollector {
 }
 
 impl AuditCollector {
+    /// Keeps entries that were shipped from a file.
+    pub fn add_entries(&self, entries: &[u8]) {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(entries);
+    }
+
     /// Returns all bytes that the collector has read.
     pub fn log(&self) -> Vec<u8> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -180,8 +188,11 @@ impl NetworkSource for SimNetwork {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
         let (me, names, gate, trace) = (self.host.clone(), self.names.clone(), self.gate.clone(), self.trace.clone());
         let (collector, wire) = (self.collector.clone(), Arc::clone(&self.wire));
-        Box::pin(async move {
+        Box::pin(self.outage.clone().connect(address.clone(), async move {
             gate.wait_until_open().await;
+            if address == CONSUL_ADDRESS {
+                return Ok(outage::answer_with(&[outage::PAGE]));
+            }
             if address == format!("collector:{COLLECTOR_PORT}") {
                 return Ok(connect_collector(collector));
             }
@@ -209,7 +220,7 @@ impl NetworkSource for SimNetwork {
             }
             let place = format!("the traffic from {me} to {address}");
             Ok(Box::new(SimStream { inner: result?, gate, reset, port_gate: Some(port_gate), wire, place }) as Stream)
-        })
+        }))
     }
 
     fn lookup(&self, address: String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {

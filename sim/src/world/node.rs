@@ -14,7 +14,8 @@ use super::net::AuditCollector;
 use crate::base::rng::SeededRng;
 use crate::base::trace::TraceLog;
 use crate::cluster::ProcessStatus;
-use crate::config::installation::{DATA, JOURNAL};
+use crate::config::installation::{AUDIT, DATA, JOURNAL};
+use crate::fault::dependencies::{Failure, Place};
 use crate::fault::disk::{DiskFaults, MemDisk};
 use crate::fault::gate::IoGate;
 use crate::fault::{DiskFault, damage};
@@ -45,6 +46,7 @@ pub struct Node {
     /// Simulated time of the last power cut.
     power_cut_at: Mutex<Option<Duration>>,
     upgraded: AtomicBool,
+    pub(super) has_consul: AtomicBool,
     starts: AtomicU64,
     status: Mutex<ProcessStatus>,
     /// Number of events in the trace when the last process was killed or started. Earlier ones are from other processes.
@@ -99,6 +101,7 @@ impl Node {
             booted: draw.duration(&(60 * second..1_000_000 * second)),
             power_cut_at: Mutex::new(None),
             upgraded: AtomicBool::new(false),
+            has_consul: AtomicBool::new(false),
             starts: AtomicU64::new(0),
             earlier_events: AtomicUsize::new(0),
             status: Mutex::new(ProcessStatus::Running),
@@ -117,6 +120,23 @@ impl Node {
         }
     }
 
+    pub(super) async fn break_dependency(&self, place: Place, failure: Failure) -> std::io::Result<()> {
+        self.faults.outage.begin(place, failure);
+        let (Place::Folder(folder), Failure::Deleted) = (place, failure) else { return Ok(()) };
+        for path in self.disk.paths().into_iter().filter(|path| path.starts_with(folder)) {
+            // The server has written these entries, so they count for the property `audited`.
+            if folder == AUDIT {
+                self.collector.add_entries(&self.disk.bytes(&path).unwrap_or_default());
+            }
+            self.disk.disk().remove(&path).await?;
+        }
+        Ok(())
+    }
+
+    pub fn last_power_cut(&self) -> Option<Duration> {
+        *self.power_cut_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn record_power_cut(&self, now: Duration) {
         *self.power_cut_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }
@@ -124,7 +144,7 @@ impl Node {
     /// Returns the clocks for a new process.
     pub(super) fn clock(&self, time: TraceLog) -> SimClock {
         let clock = SimClock::new(time, self.skew.clone(), self.booted);
-        match *self.power_cut_at.lock().unwrap_or_else(PoisonError::into_inner) {
+        match self.last_power_cut() {
             Some(at) => clock.with_reboot_at(at),
             None => clock,
         }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::net::IpAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -479,11 +480,12 @@ impl SimCluster {
                 all.with_second_disk(AUDIT, node.audit_faults.clone()).with_journal(JOURNAL, draw("journal")).disk()
             }
         };
-        let collector = self.0.nodes.iter().find(|node| node.name == name).map(|node| node.collector.clone());
+        let node = self.0.nodes.iter().find(|node| node.name == name);
         let names = self.0.names.clone();
-        let collector = collector.unwrap_or_default();
+        let (collector, outage) =
+            node.map(|node| (node.collector.clone(), node.faults.outage.clone())).unwrap_or_default();
         let (host, wire) = (name.to_string(), Arc::clone(&self.0.wire));
-        let net = SimNetwork { host, names, gate: gate.clone(), collector, trace: trace.clone(), wire };
+        let net = SimNetwork { host, names, gate: gate.clone(), collector, outage, trace: trace.clone(), wire };
         Runtime {
             net: Network::new(net),
             disk,
@@ -540,7 +542,11 @@ impl Cluster for SimCluster {
     fn is_degraded(&self) -> bool {
         let faults = self.0.faults.lock().unwrap_or_else(PoisonError::into_inner);
         let has_slow_link = !faults.latency_max.is_empty() || !faults.loss_millionths.is_empty();
-        has_slow_link || self.0.nodes.iter().any(|node| node.faults.has_fault())
+        has_slow_link || self.0.nodes.iter().any(|node| node.faults.has_fault() || node.faults.outage.lasts())
+    }
+
+    fn has_met_failure(&self, node: usize) -> bool {
+        self.0.nodes[node].faults.outage.was_hit()
     }
 
     fn file_content(&self, node: usize, path: &std::path::Path) -> Option<Vec<u8>> {
@@ -611,6 +617,16 @@ impl Cluster for SimCluster {
                     self.degrade_links(&nodes, loss_millionths, latency_max).await;
                 }
                 ClusterChange::Disk(node, fault) => nodes[node].inject_disk_fault(&fault),
+                ClusterChange::Break(_, dependency, _) if !dependency.is_simulated() => {
+                    return Err(format!("only real processes have `{}`: use `holdfast-chaos`", dependency.name));
+                }
+                ClusterChange::Break(node, dependency, failure) => {
+                    nodes[node].break_dependency(dependency.place, failure).await.map_err(failed)?
+                }
+                ClusterChange::Repair(node) => nodes[node].faults.outage.end(),
+                ClusterChange::AddConsul => {
+                    nodes.iter().for_each(|node| node.has_consul.store(true, Ordering::Relaxed))
+                }
                 ClusterChange::HealDisk(node) => nodes[node].faults.heal(),
                 ClusterChange::Audit(node, AuditFault::None) => nodes[node].heal_audit(),
                 ClusterChange::Audit(node, AuditFault::FullDisk) => {
@@ -701,6 +717,7 @@ async fn run_process(hands: SimCluster, node: Arc<Node>) {
         disk: node.disk.disk(),
         tls: hands.0.tls.clone(),
         audit: hands.0.settings.audit.clone(),
+        has_consul: node.has_consul.load(Ordering::Relaxed),
         performance_multiplier: hands.0.settings.performance_multiplier,
         seals: node.seals.clone(),
         sigterm: Arc::clone(&node.sigterm),

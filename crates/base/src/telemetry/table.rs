@@ -247,7 +247,7 @@ figures! {
     PerformanceSecondary     Gauge     "vault.core.replication.performance.secondary" "Always 0: there is no performance replication." ["cluster"];
     Ready                    Gauge     "vault.core.ready" "1 while this node passes sys/health/ready.";
     Condition                Gauge     "vault.core.condition" "1 while this node has a condition that keeps it from leading." ["condition"];
-    DependencyFailures       Counter   "vault.core.dependency_failures" "Periods of ten seconds in which a disk or another service has failed." ["part", "reason"];
+    DependencyFailures       Counter   "vault.core.dependency_failures" "Periods of ten seconds in which a disk or another service has failed." ["part" "reason"];
 }
 
 impl From<Metric> for MetricId {

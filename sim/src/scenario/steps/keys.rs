@@ -12,6 +12,7 @@ use toml::Spanned;
 use super::NodeSelector;
 use crate::base::sites::{Site, SiteLayout};
 use crate::fault::DiskFault;
+use crate::fault::dependencies::{DEPENDENCIES, FAILURES};
 use crate::scenario::parser::{ParseResult, Parser, parse_seal_config};
 use crate::scenario::ranges::{parse_duration, parse_duration_range};
 use crate::services::kms::{self, SealConfig};
@@ -48,6 +49,8 @@ pub(in crate::scenario) struct RawStep {
     pub(super) times: Option<Spanned<String>>,
     pub(super) steps: Option<Spanned<Vec<Spanned<RawStep>>>>,
     pub(super) rival: Option<Spanned<Vec<Spanned<RawStep>>>>,
+    pub(super) part: Option<Spanned<String>>,
+    pub(super) failure: Option<Spanned<String>>,
     pub(super) point: Option<Spanned<String>>,
     pub(super) command: Option<Spanned<String>>,
     pub(super) request: Option<Spanned<String>>,
@@ -64,6 +67,8 @@ impl RawStep {
             ("at ", &self.point),
             ("", &self.request),
             ("", &self.command),
+            ("", &self.part),
+            ("", &self.failure),
             ("from ", &self.from),
             ("to ", &self.to),
             ("for ", &self.span),
@@ -111,6 +116,8 @@ impl Parser<'_> {
         left("seal", text(&raw.seal))?;
         left("number", raw.number.as_ref().map(Spanned::span))?;
         left("times", text(&raw.times))?;
+        left("part", text(&raw.part))?;
+        left("failure", text(&raw.failure))?;
         left("point", text(&raw.point))?;
         left("command", text(&raw.command))?;
         left("request", text(&raw.request))?;
@@ -320,6 +327,8 @@ pub(in crate::scenario) fn key_schema(kind: &str, key: &str) -> Value {
         "point" => json!({ "$ref": "#/$defs/point" }),
         "request" => json!({ "type": "string", "pattern": format!("^({}) [^/]", METHODS.join("|")) }),
         "command" => json!({ "enum": super::COMMANDS.map(|(name, _)| name) }),
+        "part" => json!({ "enum": DEPENDENCIES.each_ref().map(|dependency| dependency.name) }),
+        "failure" => json!({ "enum": FAILURES.map(|(name, _)| name) }),
         "body" => json!({ "type": "object" }),
         "status" => json!({ "type": "array", "items": { "type": "integer" } }),
         "image" => {

@@ -1,6 +1,7 @@
 //! The kinds of steps, one file for each topic. A kind is declared once, in the `KINDS` of its topic. The parser, the
 //! JSON Schema, `new --steps` and `holdfast-chaos` read that declaration. The driver gives the step its effect.
 
+mod dependencies;
 mod disks;
 mod expectations;
 mod flow;
@@ -20,6 +21,7 @@ mod snapshots;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+pub use dependencies::DependencyAction;
 pub use disks::DiskAction;
 pub use expectations::ExpectAction;
 pub use flow::FlowAction;
@@ -90,6 +92,7 @@ pub fn all_kinds() -> impl Iterator<Item = &'static StepKind> {
         mistakes::KINDS,
         expectations::KINDS,
         outages::KINDS,
+        dependencies::KINDS,
         sites::KINDS,
     ];
     topics.into_iter().flatten()
@@ -129,6 +132,7 @@ pub enum Action {
     Mistake(MistakeAction),
     Expect(ExpectAction),
     Outage(OutageAction),
+    Dependency(DependencyAction),
     Sites(SiteAction),
 }
 

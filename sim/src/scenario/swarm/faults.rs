@@ -92,8 +92,8 @@ impl Outage {
 
 const DAMAGE: &[Fault] = &[Fault::Wipe, Fault::OldDisk, Fault::Rot];
 
-/// Faults that health checks do not report: they leave audit devices out, and a slow node is healthy.
-const UNREPORTED: &[Fault] = &[Fault::FullAudit, Fault::DeafCollector, Fault::Degrade, Fault::SlowDisk];
+/// After these steps alone, the driver knows whether a majority runs and is connected.
+const PLAIN_STEPS: [&str; 7] = ["choose", "wait", "isolate", "cut", "crash", "stop", "power-cut"];
 
 const CLOCK_JUMP: &str = "10m";
 
@@ -124,6 +124,7 @@ impl ScenarioGenerator {
     }
 
     fn add_faults(&mut self, mut outage: Outage, add_act: fn(&mut ScenarioGenerator)) -> Outage {
+        let first_step = self.steps.len();
         self.add_step("choose", &[("who", "leader"), ("as", "head")]);
         for _ in 0..=self.draw.number_below(3) {
             let mut faults = self.faults.clone();
@@ -138,7 +139,13 @@ impl ScenarioGenerator {
             }
         }
         // An older leader does not report its state to the others.
-        if !outage.has_any(UNREPORTED) && !self.has_old_nodes {
+        if !self.has_old_nodes {
+            let is_plain = self.steps[first_step..]
+                .iter()
+                .all(|step| PLAIN_STEPS.iter().any(|kind| step["do"].as_str() == Some(kind)));
+            if is_plain && outage.has_any(&[Fault::Isolate, Fault::Cut]) {
+                self.add_step("expect-promises", &[]);
+            }
             self.add_step("expect-true-health", &[("who", "all")]);
         }
         if self.has_emergencies && self.draw.one_in(2) {
@@ -160,8 +167,6 @@ impl ScenarioGenerator {
             Fault::RevokeLeases | Fault::RotateRoot => features.leases && outage.faults.is_empty(),
             Fault::OldDisk => can_lose_node && outage.faults.is_empty(),
             Fault::Wipe | Fault::Rot => can_lose_node,
-            // A power cut loses unsynced data, which includes the entries of such an audit log.
-            Fault::PowerCut => !features.audit.contains(&"file"),
             Fault::FullAudit => features.audit.iter().any(|kind| kind.ends_with("file")),
             Fault::DeafCollector => features.audit.contains(&"socket"),
             Fault::Isolate | Fault::Cut | Fault::Reset | Fault::BlockPort | Fault::Degrade => self.node_count() > 1,
