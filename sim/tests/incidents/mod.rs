@@ -145,6 +145,53 @@ fn causes_without_a_change_are_told() {
 }
 
 #[test]
+fn a_short_outage_does_not_hide_long_errors_of_some_clients() {
+    let mut bundle = record_fault(
+        r#"{ do = "pause", who = "all", for = "1300ms" }, { do = "wait", for = "3s" }, { do = "delete-policy" }"#,
+        r#"{ do = "restore-policy" }"#,
+    );
+    for record in bundle.journals.iter_mut().flat_map(|journal| &mut journal.records) {
+        let Event::Activity(activity) = &mut record.event else { continue };
+        activity.outcomes.error_percents.get_mut(&403).into_iter().flatten().for_each(|percent| *percent /= 2);
+    }
+    let run = Reproduction::run(&bundle.encode(), "--draft-only");
+    run.expect(0, &["No write succeeded", "Probable cause: A policy was deleted"]);
+    assert_eq!(run.report()["real"]["symptom"]["errors"]["failure"]["status"], 403, "{}", run.output);
+}
+
+#[test]
+fn a_failed_name_server_is_told_with_its_cell() {
+    let bundle = record_fault(
+        r#"{ do = "break-dependency", who = "all", part = "name-server", failure = "unresolved" }"#,
+        r#"{ do = "repair-dependency" }"#,
+    );
+    let run = Reproduction::run(&bundle.encode(), "--draft-only");
+    run.expect(
+        0,
+        &["Probable cause: On n1, n2 and n3, the connection to another member failed: a name could not be resolved"],
+    );
+    assert!(run.file("fault+name-server+unresolved+all.toml").contains("expect-promises"));
+    assert!(run.output.lines().count() <= 50, "{}", run.output);
+}
+
+#[test]
+fn a_setting_without_a_read_of_its_own_is_a_change() {
+    let post = |path: &str, body: &str| {
+        format!(
+            r#"{{ do = "call", who = "leader", request = "POST {path}", status = [200, 204], body = {{ {body} }} }}"#
+        )
+    };
+    let calls = [
+        post("sys/mounts/t", "type = 'transit'"),
+        post("t/keys/k", ""),
+        post("t/keys/k/config", "deletion_allowed = true"),
+    ];
+    let bundle = record(&format!(r#"{}, {{ do = "wait", for = "1s" }}"#, calls.join(", ")));
+    let mut records = bundle.journals.iter().flat_map(|journal| &journal.records);
+    assert!(records.any(|it| matches!(&it.event, Event::Change { name, .. } if name == "transit/keys/{name}/config")));
+}
+
+#[test]
 fn a_blocked_port_is_told_and_reproduced() {
     let bundle = record_fault(r#"{ do = "block-port", who = "leader" }"#, r#"{ do = "heal-links" }"#);
     let run = Reproduction::run(&bundle.encode(), "--no-alternatives");
