@@ -31,6 +31,21 @@ fn wait_for_event(cluster: &Cluster, node: usize, what: &str, is_wanted: impl Fn
 }
 
 #[test]
+fn a_failed_start_is_recorded_with_its_kind() {
+    let mut cluster = Cluster::start_ready(1);
+    let node = &mut cluster.nodes[0];
+    node.terminate();
+    let _taken = std::net::TcpListener::bind(("127.0.0.1", node.api)).expect("the port is free");
+    node.spawn(&[&format!("-config={}", node.config_path().display())]);
+    assert!(!node.wait_for_exit(30).success());
+    let expected = Event::StartFailed { part: "listener".into(), reason: "address_in_use".into() };
+    assert_eq!(
+        wait_for_event(&cluster, 0, "the failed start", |event| *event == expected).node_id,
+        cluster.nodes[0].name
+    );
+}
+
+#[test]
 fn an_outage_is_recorded_and_collected() {
     let mut cluster = Cluster::start_ready(3);
     let folder = cluster.folder.path().to_path_buf();
