@@ -101,6 +101,14 @@ pub enum ServerError {
     Listen(#[from] holdfast_http::ListenError),
 }
 
+/// Starts a node with all keys of the configuration, for the simulator. [`Node::start`] takes only the released ones.
+///
+/// # Errors
+/// If the node cannot start.
+pub async fn launch(config: Config, runtime: Runtime, tuning: Tuning) -> std::result::Result<Node, ServerError> {
+    Node::launch(config, runtime, tuning).await
+}
+
 impl Node {
     /// Starts a node: Raft first, then the core, and the listeners last.
     pub(crate) async fn launch(

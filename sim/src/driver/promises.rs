@@ -12,7 +12,7 @@ use super::dependencies::BrokenDependency;
 use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
 use crate::cluster::node_name;
-use crate::fault::dependencies::Place;
+use crate::fault::dependencies::{Failure, Place};
 
 const GRACE: Duration = Duration::from_secs(30);
 
@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// A node serves if at most this share of its requests fails.
 const FAILED_PERCENT_MAX: usize = 5;
 
-const METRICS_DEADLINE: Duration = Duration::from_secs(5);
+const DEADLINE: Duration = Duration::from_secs(5);
 
 /// One request, and the health check that stands for it.
 struct Sample {
@@ -84,11 +84,18 @@ impl Driver {
                 if writes { ("/v1/sys/health/write", Method::POST) } else { ("/v1/sys/health/ready", Method::GET) };
             let (path, body) =
                 (format!("/v1/secret/data/promise-{node}-{turn}"), writes.then(|| json!({ "data": { "turn": turn } })));
-            let (health, answer) =
-                join(self.call(node, Method::GET, check, None), self.call_as(token, node, method, &path, body)).await;
+            // A balancer opens a connection for each check. That matters only while the node lacks files.
+            let lacks_files = self.dependencies.broken.as_ref().is_some_and(|it| it.failure == Failure::UsedUp);
+            let balancer = if lacks_files { self.cluster.new_client() } else { self.http.clone() };
+            let health =
+                tokio::time::timeout(DEADLINE, balancer.call(self.cluster.address(node), Method::GET, check, "", None));
+            let (health, answer) = join(health, self.call_as(token, node, method, &path, body)).await;
             let is_success = answer.as_ref().is_some_and(|it| it.status == 200 || !writes && it.status == 404);
             let describe = || answer.map_or("no answer".into(), |it| format!("{} {}", it.status, it.body["errors"]));
-            Sample { is_healthy: health.is_some_and(|it| it.status == 200), failure: (!is_success).then(describe) }
+            Sample {
+                is_healthy: matches!(health, Ok(Ok(it)) if it.status == 200),
+                failure: (!is_success).then(describe),
+            }
         };
         join_all((0..SAMPLES).map(sample)).await
     }
@@ -113,8 +120,8 @@ impl Driver {
         let is_counted = !matches!(dependency.place, Place::Clock | Place::SealStanza);
         let users: Vec<usize> =
             nodes.iter().copied().filter(|node| !is_counted || self.cluster.has_met_failure(*node)).collect();
-        // A single standby may well have no use for the dependency.
-        if users.is_empty() && nodes.len() > 1 {
+        // A single standby may well have no use for the dependency, and no node may need a new file.
+        if users.is_empty() && nodes.len() > 1 && *failure != Failure::NoInodes {
             return Err(Violation::harness(format!("no node has used `{}`: the scenario lacks it", dependency.name)));
         }
         let Some(part) =
@@ -132,7 +139,7 @@ impl Driver {
                 Bytes::new(),
                 None,
             );
-            if matches!(tokio::time::timeout(METRICS_DEADLINE, call).await, Ok(Ok((200, text))) if String::from_utf8_lossy(&text).contains(&label))
+            if matches!(tokio::time::timeout(DEADLINE, call).await, Ok(Ok((200, text))) if String::from_utf8_lossy(&text).contains(&label))
             {
                 return Ok(());
             }

@@ -143,6 +143,8 @@ impl Dependency {
             (_, Slow) => "a slow call that succeeds is no failure",
             (_, Offset(-59..60)) => "an error below a minute is not detected",
             ("backup-folder" | "audit-file", Deleted) => "the node creates new files",
+            ("audit-file", NoInodes) => "an open file needs no new inode",
+            (_, UsedUp) => "no connection reaches the metrics, so only the log and the journal name the part",
             ("consul", WrongAnswer) => "the answers of Consul have no content that the node could check",
             _ => return None,
         })

@@ -20,6 +20,7 @@ pub use holdfast_base::runtime::mem_disk::{DiskImage, MemDisk};
 use holdfast_base::runtime::{Disk, Trace};
 
 use crate::base::rng::SeededRng;
+use crate::config::installation::AUDIT;
 use crate::fault::gate::IoGate;
 use crate::fault::outage::Outage;
 
@@ -314,7 +315,9 @@ impl DiskSource for FaultDisk {
             let call = if open.create { IoKind::Write } else { IoKind::Read };
             let file = layer.run_with_faults(call, "open", inner.open(&path, open)).await?;
             let name = path.to_string_lossy().into_owned();
-            Ok(Box::new(FaultFile { inner: file, name: name.into(), layer, unsynced }) as Box<dyn FileSource>)
+            let audit_disk = path.starts_with(AUDIT).then_some(inner);
+            Ok(Box::new(FaultFile { inner: file, audit_disk, name: name.into(), layer, unsynced })
+                as Box<dyn FileSource>)
         })
     }
 
@@ -392,6 +395,8 @@ impl DiskSource for FaultDisk {
 
 struct FaultFile {
     inner: File,
+    /// The disk of an audit log. As on a real disk, an append fails if the file was deleted.
+    audit_disk: Option<Disk>,
     name: Arc<str>,
     layer: FaultLayer,
     unsynced: Arc<AtomicBool>,
@@ -406,7 +411,11 @@ impl FileSource for FaultFile {
     fn write_at(&self, offset: u64, bytes: Bytes) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer, name) = (self.inner.clone(), self.layer.clone(), Arc::clone(&self.name));
         self.unsynced.store(true, Ordering::Relaxed);
+        let audit_disk = self.audit_disk.clone();
         Box::pin(async move {
+            if let Some(disk) = audit_disk {
+                disk.open(&layer.path, FileOptions::READ).await?;
+            }
             // The digest covers the bytes themselves, including ciphertext and nonces.
             let hash = crc32c::crc32c(&bytes);
             layer.trace.event("disk", format_args!("write {name} {offset}+{} {hash:08x}", bytes.len()));

@@ -53,9 +53,16 @@ impl Cell {
     }
 
     /// Returns whether the journals must name the part behind failed requests. A report covers one cluster, and no node can
-    /// tell that all clocks are wrong.
+    /// tell that all clocks are wrong. No request needs Consul, but its set-up restarts the nodes.
     pub fn has_report(self) -> bool {
-        !matches!((self.dependency.part, self.who), (Some(Part::OtherSite), _) | (Some(Part::Clock), "all"))
+        !matches!(
+            (self.dependency.part, self.who),
+            (Some(Part::OtherSite | Part::Consul), _) | (Some(Part::Clock), "all")
+        ) && !self.loses_all_data()
+    }
+
+    fn loses_all_data(self) -> bool {
+        (self.dependency.part, self.failure, self.who) == (Some(Part::DataDisk), Failure::Deleted, "all")
     }
 
     /// Returns why no node needs to serve.
@@ -63,6 +70,7 @@ impl Cell {
         Some(match (self.dependency.part?, self.failure) {
             _ if self.who != "all" => return None,
             (_, Failure::Slow) | (Part::AuditDevice, Failure::Deleted) => return None,
+            (Part::DataDisk, Failure::Deleted) => "after the loss of a majority's files, only a restore helps",
             (Part::DataDisk | Part::Listener, _) => "serving needs a quorum with sound disks and free files",
             (Part::Member, _) => "serving needs a connected quorum",
             (Part::AuditDevice, _) => "requests need one audit device",
@@ -110,6 +118,7 @@ impl Cell {
         let victims =
             who.replace("standby", "follower") + if dependency.part == Some(Part::OtherSite) { "@dr" } else { "" };
         let mut steps = [vec![build_step("use-dependency", &[part])], first_steps].concat();
+        steps.extend(self.loses_all_data().then(|| build_step("save-snapshot", &[("who", "leader"), ("as", "saved")])));
         steps.push(build_step("wait", &[("for", "1s..6s")]));
         steps.push(build_step(
             "break-dependency",
@@ -128,7 +137,11 @@ impl Cell {
         if dependency.place == Place::SealStanza {
             steps.extend(restart("victims"));
         }
-        steps.extend(return_to_service());
+        steps.extend(self.loses_all_data().then(|| build_step("rebuild", &[("who", "all"), ("image", "saved")])));
+        // On real processes, the finale restarts the nodes whose disks have failed.
+        if dependency.is_simulated() {
+            steps.extend(return_to_service());
+        }
         steps.extend(match dependency.part {
             Some(Part::BackupStore) => Some(with_key(build_step("expect-snapshots", &[("within", "5m")]), "count", 2)),
             Some(Part::IdentityProvider) => {

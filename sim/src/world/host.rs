@@ -64,7 +64,9 @@ pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
     let Some(tls) = spec.tls.clone() else {
         return toy_server::run(spec, runtime).await.map_err(|error| error.to_string());
     };
-    let config = load_config(&spec, &tls, &runtime).await?;
+    let files = install_files(&spec, &tls).await.map_err(|error| error.to_string())?;
+    let config =
+        holdfast_config::load(&runtime.disk, &files, &BTreeMap::new(), &[]).await.map_err(|error| error.to_string())?;
     let mut environment = providers::environment();
     environment.extend(spec.self_init.map(|_| self_init::environment()).unwrap_or_default());
     let tuning = Tuning {
@@ -78,7 +80,7 @@ pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
         environment: Environment(Arc::new(environment)),
         ..Tuning::default()
     };
-    let node = Node::start(config, runtime.clone(), tuning).await.map_err(|error| error.to_string())?;
+    let node = holdfast::server::launch(config, runtime.clone(), tuning).await.map_err(|error| error.to_string())?;
     loop {
         tokio::select! {
             biased;
@@ -120,13 +122,12 @@ const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Writes the configuration, and reads it with the server's parser.
 async fn load_config(spec: &ProcessSpec, tls: &Tls, runtime: &Runtime) -> Result<compat::Config, String> {
-    install_files(spec, tls).await.map_err(|error| error.to_string())?;
-    let files = [Path::new(ETC).join(CONFIG_FILE)];
+    let files = install_files(spec, tls).await.map_err(|error| error.to_string())?;
     compat::load(&runtime.disk, &files, &BTreeMap::new()).await.map_err(|error| error.to_string())
 }
 
-/// Writes the files that an operator would write: the configuration and the certificates.
-async fn install_files(spec: &ProcessSpec, tls: &Tls) -> std::io::Result<()> {
+/// Writes the files that an operator would write: the configuration, whose path it returns, and the certificates.
+async fn install_files(spec: &ProcessSpec, tls: &Tls) -> std::io::Result<[PathBuf; 1]> {
     spec.disk.create_dir_all(Path::new(ETC)).await?;
     let collector = format!("collector:{COLLECTOR_PORT}");
     let ProcessSpec { label, address, others, audit, seals, .. } = spec;
@@ -147,7 +148,8 @@ async fn install_files(spec: &ProcessSpec, tls: &Tls) -> std::io::Result<()> {
     for (name, text) in node.files(tls) {
         spec.disk.replace(&Path::new(ETC).join(name), Bytes::from(text)).await?;
     }
-    spec.disk.sync_dir(Path::new("/")).await
+    spec.disk.sync_dir(Path::new("/")).await?;
+    Ok([Path::new(ETC).join(CONFIG_FILE)])
 }
 
 /// Port of the collector of audit entries. Each node has its own collector.

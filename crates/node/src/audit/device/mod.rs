@@ -462,7 +462,8 @@ impl Writer {
             let now = self.runtime.clock.now();
             let waits_for_ever = self.sink.is_uncancellable();
             // A new connection would take entries into its buffers, and so look like a recovery.
-            let keeps_connection = self.has_stalled_lately() && !texts.iter().any(is_long);
+            let keeps_connection = !texts.iter().any(is_long);
+            plant!("reconnection-is-recovery", let keeps_connection = false);
             let earlier_late_writes = std::mem::take(&mut self.late_writes.0);
             let (written, result) = {
                 let mut write = std::pin::pin!(self.sink.write(&texts, now, &self.progress));
