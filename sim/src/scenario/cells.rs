@@ -134,6 +134,8 @@ impl Cell {
             _ => with_key(build_step("expect-promises", &[]), "count", self.serving_nodes()),
         });
         steps.push(build_step("repair-dependency", &[]));
+        // A node writes the records of a disk's failure when the disk works again, unless it is killed at once.
+        steps.push(build_step("wait", &[("for", "1s")]));
         if dependency.place == Place::SealStanza {
             steps.extend(restart("victims"));
         }

@@ -65,8 +65,9 @@ pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
         return toy_server::run(spec, runtime).await.map_err(|error| error.to_string());
     };
     let files = install_files(&spec, &tls).await.map_err(|error| error.to_string())?;
-    let config =
-        holdfast_config::load(&runtime.disk, &files, &BTreeMap::new(), &[]).await.map_err(|error| error.to_string())?;
+    let config = holdfast_config::load_unsupervised(&runtime.disk, &files, &BTreeMap::new(), &[])
+        .await
+        .map_err(|error| error.to_string())?;
     let mut environment = providers::environment();
     environment.extend(spec.self_init.map(|_| self_init::environment()).unwrap_or_default());
     let tuning = Tuning {

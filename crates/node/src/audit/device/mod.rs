@@ -477,7 +477,12 @@ impl Writer {
                         }
                         let late = match (waits_for_ever, keeps_connection) {
                             (true, _) => Some(write.await),
-                            (false, true) => tokio::time::timeout(SLOW_TIME, write).await.ok(),
+                            (false, true) => tokio::time::timeout(
+                                self.deadline.saturating_mul(STALL_DEADLINES).min(SLOW_TIME),
+                                write,
+                            )
+                            .await
+                            .ok(),
                             (false, false) => None,
                         };
                         if late.is_some() {
@@ -609,6 +614,9 @@ impl Writer {
 
 /// Time after late writes in which only a timely write ends the failure. A standby gets no entries that could prove that.
 const SLOW_TIME: Duration = Duration::from_secs(15);
+
+/// Number of further deadlines for which a stalled connection is kept. A new one may then reach another receiver.
+const STALL_DEADLINES: u32 = 8;
 
 /// Target of a device.
 enum Sink {
