@@ -150,14 +150,10 @@ impl Node {
     /// Kills the process with SIGKILL, if it runs.
     pub fn kill(&self) {
         let mut process = self.process();
-        if let Some(mut child) = process.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-        if let Some(mut tracer) = process.tracer.take() {
-            let _ = tracer.kill();
-            let _ = tracer.wait();
-        }
+        // A traced process cannot end while its tracer delays a call, so both get the signal first.
+        let mut dying: Vec<Child> = process.child.take().into_iter().chain(process.tracer.take()).collect();
+        dying.iter_mut().for_each(|child| drop(child.kill()));
+        dying.iter_mut().for_each(|child| drop(child.wait()));
         (process.exited, process.paused) = (None, false);
     }
 
