@@ -32,7 +32,9 @@ pub(crate) fn detect_freeze(node: &Node) {
     let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
     let needs_guard = is_sole_voter && !state.targets.is_empty();
     if state.last_awake.replace(now).is_some_and(|at| now.saturating_sub(at) >= BREAK) {
-        (state.unrecorded_break, state.has_frozen) = (Some(node.runtime.clock.now()), true);
+        state.unrecorded_break = Some(node.runtime.clock.now());
+        // Beside other voters, the cluster may have served all the time. A later takeover is then no break.
+        state.has_frozen |= is_sole_voter;
         node.relatives.1.notify_one();
         if needs_guard {
             node.role.clear_active();
