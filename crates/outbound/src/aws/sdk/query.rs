@@ -44,7 +44,7 @@ impl Client {
             let text = String::from_utf8_lossy(&answer.body).into_owned();
             plant!("any-page-is-an-answer", return Ok(text));
             let reason = format!("{} answered {action} with a text that is not from AWS", to.url);
-            return if text.contains("Response") {
+            return if is_response(&text) {
                 Ok(text)
             } else {
                 Err(Error::Unanswered(TransportError { reason, sent: true }))
@@ -53,5 +53,25 @@ impl Client {
         let error = Element::parse(&answer.body).unwrap_or_default();
         let text = |name: &str| error.text_of(name).unwrap_or_default().trim().to_string();
         Err(Error::Refused(Refusal { status, code: text("Code"), message: text("Message"), ..Refusal::default() }))
+    }
+}
+
+/// Returns whether the outermost element is that of a successful call, such as `DeleteUserResponse`.
+fn is_response(text: &str) -> bool {
+    let root = text.split('<').skip(1).find(|tag| !tag.starts_with('?')).unwrap_or_default();
+    let name = root.split(|c: char| !c.is_ascii_alphanumeric()).next().unwrap_or_default();
+    name.ends_with("Response") && name != "ErrorResponse"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_or_an_error_with_status_200_is_no_response() {
+        assert!(is_response("<?xml version=\"1.0\"?>\n<DeleteUserResponse xmlns=\"x\"/>"));
+        for text in ["", "Response", "<html>Contact Incident Response.</html>", "<ErrorResponse></ErrorResponse>"] {
+            assert!(!is_response(text), "{text}");
+        }
     }
 }
