@@ -5,7 +5,7 @@ use holdfast_core::journal::event::{HandshakeFailure, RefusalReason};
 use super::changes::{Change, Topic};
 use super::dependencies::DependencyFailure;
 use super::errors::{ErrorPeriod, Failure, WINDOW};
-use super::fault::{Fault, format_duration_clause, join_names};
+use super::fault::{Fault, FaultKind, format_duration_clause, join_names};
 use super::period::{Period, SECOND, format_length, merge};
 use super::refusals::Refusal;
 use super::{Incident, NodeStates};
@@ -69,8 +69,10 @@ impl Incident {
     /// Names the dependency or the fault that has probably made the server fail in this time.
     fn cause_of_server_errors(&self, period: Period) -> Option<String> {
         let near = period.widen(WINDOW, WINDOW);
+        let fails_requests =
+            |kind: &FaultKind| kind.blocks_writes() || matches!(kind, FaultKind::BlockedPort | FaultKind::LinkCut);
         let failures = self.dependencies.iter().filter(|it| it.hits_requests() && it.period.overlaps(near));
-        let faults = self.faults.iter().filter(|it| it.kind.blocks_writes() && it.period.overlaps(near));
+        let faults = self.faults.iter().filter(|it| fails_requests(&it.kind) && it.period.overlaps(near));
         let failure = failures.min_by_key(|it| (it.period.from - period.from).abs()).map(DependencyFailure::sentence);
         failure.or_else(|| Some(self.fault_sentence(faults.min_by_key(|it| (it.period.from - period.from).abs())?)))
     }

@@ -31,7 +31,7 @@ impl AccessControl {
         name: &str,
     ) -> Result<Option<VersionedRecord<PolicyRecord>>> {
         let found = self.policy_record(unsealed, namespace, name).await?;
-        let now = self.runtime.clock.now();
+        let now = self.time.for_access();
         Ok(found.filter(|found| !found.record.stored.is_expired(now)))
     }
 
