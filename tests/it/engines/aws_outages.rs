@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use crate::support::mock_server::MockServer;
 use crate::support::{Cluster, ExtraConfig, HttpResponse};
 
-const KEY: &str = "<AccessKey><AccessKeyId>NEW</AccessKeyId><SecretAccessKey>s</SecretAccessKey></AccessKey>";
+const KEY: &str =
+    "<Response><AccessKey><AccessKeyId>NEW</AccessKeyId><SecretAccessKey>s</SecretAccessKey></AccessKey></Response>";
 const SESSION: &str = "<GetSessionTokenResponse><GetSessionTokenResult><Credentials><AccessKeyId>a</AccessKeyId>\
     <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>2200-01-01T00:00:00Z</Expiration>\
     </Credentials></GetSessionTokenResult></GetSessionTokenResponse>";
@@ -51,8 +52,8 @@ fn requests_outlast_throttling_and_a_failed_gateway() {
 
 #[test]
 fn the_old_root_key_serves_until_aws_knows_the_new_one() {
-    let list = "<AccessKeyMetadata><member><AccessKeyId>OLD</AccessKeyId><CreateDate>2020-01-01T00:00:00Z</CreateDate>\
-                </member></AccessKeyMetadata>";
+    let list = "<Response><AccessKeyMetadata><member><AccessKeyId>OLD</AccessKeyId><CreateDate>2020-01-01T00:00:00Z</CreateDate>\
+                </member></AccessKeyMetadata></Response>";
     let unknown = "<ErrorResponse><Error><Code>InvalidClientTokenId</Code></Error></ErrorResponse>";
     let sts = MockServer::start(&[(403, unknown), (200, SESSION)]);
     let cluster = start(&MockServer::start(&[(200, list), (200, KEY), (403, unknown)]), &sts);

@@ -172,11 +172,18 @@ async fn a_rotated_aws_key_stays_until_the_secondary_has_the_new_one() {
     let (a, b, _) = sites().await;
     let keys = |ids: &[&str]| {
         let member = |id: &&str| format!("<member><AccessKeyId>{id}</AccessKeyId><CreateDate/></member>");
-        format!("<AccessKeyMetadata>{}</AccessKeyMetadata>", ids.iter().map(member).collect::<String>())
+        format!(
+            "<Response><AccessKeyMetadata>{}</AccessKeyMetadata></Response>",
+            ids.iter().map(member).collect::<String>()
+        )
     };
-    let created = "<AccessKey><AccessKeyId>NEW</AccessKeyId><SecretAccessKey>new</SecretAccessKey></AccessKey>";
-    let iam =
-        MockServer::start(&[(200, &keys(&["OLD"])), (200, created), (200, &keys(&["OLD", "NEW"])), (200, "<Done/>")]);
+    let created = "<Response><AccessKey><AccessKeyId>NEW</AccessKeyId><SecretAccessKey>new</SecretAccessKey></AccessKey></Response>";
+    let iam = MockServer::start(&[
+        (200, &keys(&["OLD"])),
+        (200, created),
+        (200, &keys(&["OLD", "NEW"])),
+        (200, "<Response/>"),
+    ]);
     a.post("sys/auth/aws", json!({ "type": "aws" })).await.expect("a mount");
     let client = json!({ "access_key": "OLD", "secret_key": "old", "iam_endpoint": iam.address });
     a.post("auth/aws/config/client", client).await.expect("the settings");

@@ -105,12 +105,14 @@ fn serve_forms(port: u16, answer: impl Fn(&str, &str, &str) -> (u16, String) + S
 
 /// Starts an IAM that has every user, and that keeps none of the keys that it creates.
 pub fn start_stand_in(port: u16) {
-    serve_forms(port, |action, form, _| match action {
-        "GetUser" => (200, format!("<User><UserId>id-of-{}</UserId></User>", form_value(form, "UserName"))),
+    serve_forms(port, |action, form, _| {
+        match action {
+        "GetUser" => (200, format!("<Response><User><UserId>id-of-{}</UserId></User></Response>", form_value(form, "UserName"))),
         "CreateAccessKey" => {
-            (200, "<AccessKey><AccessKeyId>a</AccessKeyId><SecretAccessKey>b</SecretAccessKey></AccessKey>".into())
+            (200, "<Response><AccessKey><AccessKeyId>a</AccessKeyId><SecretAccessKey>b</SecretAccessKey></AccessKey></Response>".into())
         }
         _ => (200, "<Response></Response>".into()),
+    }
     });
 }
 

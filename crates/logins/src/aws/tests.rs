@@ -287,7 +287,10 @@ fn iam_with_keys(keys: &'static [(&str, &str)]) -> FakeWebServer {
         };
         make_response(
             200,
-            format!("<AccessKeyMetadata>{}</AccessKeyMetadata>", keys.iter().map(member).collect::<String>()),
+            format!(
+                "<Response><AccessKeyMetadata>{}</AccessKeyMetadata></Response>",
+                keys.iter().map(member).collect::<String>()
+            ),
         )
     })
 }

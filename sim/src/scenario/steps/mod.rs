@@ -231,6 +231,8 @@ mod tests {
             "times" => "\"2..4\"",
             "steps" | "rival" => "[{ do = \"wait\", for = \"1s\" }]",
             "command" => "\"rotate\"",
+            "part" => "\"kms\"",
+            "failure" => "\"silent\"",
             "point" => "\"commit\"",
             "request" => "\"PUT sys/seal\"",
             "body" => "{ scope = \"node\" }",
