@@ -327,7 +327,8 @@ impl Object {
             }
             // Vault allows slashes without such a setting.
             Class::Policy if depends_on_slashes(text(&data, "policy")) => {
-                if is_vault(&Mount::read_tables(server).await.map_err(|(_, error)| error)?) {
+                let mounts = Mount::read_tables(server).await.map_err(|(_, error)| error)?;
+                if is_vault(&mounts) {
                     data.entry("allow_slashes_in_identity_templates").or_insert(Value::Bool(true));
                 }
             }
