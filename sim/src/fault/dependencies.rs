@@ -1,4 +1,4 @@
-//! What a server depends on, and the ways in which each dependency fails (`docs/security/fault-model.md`).
+//! Lists the dependencies of a server, and the failures of each (`docs/security/fault-model.md`).
 
 use holdfast_base::telemetry::dependencies::Part;
 
@@ -58,7 +58,7 @@ impl Failure {
     }
 }
 
-/// Where a failure takes effect.
+/// The folder, address or resource that fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     Folder(&'static str),

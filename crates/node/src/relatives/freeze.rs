@@ -26,7 +26,7 @@ pub(crate) fn has_just_woken(node: &Node) -> bool {
     until != 0 && node.runtime.clock.boot().as_secs() > until
 }
 
-/// Counts a long time since the last call as a break. A sole voter then becomes active anew, and so asks its targets first.
+/// Counts a long time since the last call as a break. A sole voter then asks its targets before it serves again.
 pub(crate) fn detect_freeze(node: &Node) {
     let is_sole_voter = node.raft.is_alone();
     let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());

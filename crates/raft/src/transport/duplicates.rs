@@ -24,19 +24,19 @@ const SEARCHES_MAX: usize = 64;
 /// Number of handshake deadlines for which a fruitless search counts. On a slow network, only a later hello gets its result.
 const VALID_HANDSHAKES: u32 = 5;
 
-/// What a new process says about itself: its incarnation, its start, and the end of its log.
+/// The incarnation, the start and the end of the log in the hello of a new process.
 type NewProcess = (Incarnation, StartInfo, Option<LogId>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(super) enum StartCheck {
     Nothing,
     Duplicate,
     RefusedByLeader,
 }
 
-/// The start of each search and its finding, by the incarnation and the nonce of the new process.
+/// The start of each search and its outcome, by the incarnation and the nonce of the new process.
 /// A duplicate stays one until it ends. Otherwise it would take the original's place during any restart.
-pub(super) type Searches = BTreeMap<(Incarnation, u64), (Instant, watch::Receiver<Option<Finding>>)>;
+pub(super) type Searches = BTreeMap<(Incarnation, u64), (Instant, watch::Receiver<Option<StartCheck>>)>;
 
 impl Transport {
     /// Checks that no other process of a member runs. It stores nothing about a process that it refuses.
@@ -51,11 +51,13 @@ impl Transport {
         let mut search = self.start_search((member, theirs.start, theirs.last_log), key, address.clone());
         // The peer's own deadline is running.
         let _ = tokio::time::timeout(self.0.config.handshake / 4, search.wait_for(Option::is_some)).await;
-        let finding = *search.borrow();
-        match finding {
-            Some(Finding::Nothing) => Ok(()),
-            Some(Finding::RefusedByLeader) => Err(HelloReply::Retry("the leader does not admit this process".into())),
-            Some(Finding::Duplicate) => Err(HelloReply::Refused(format!(
+        let outcome = *search.borrow();
+        match outcome {
+            Some(StartCheck::Nothing) => Ok(()),
+            Some(StartCheck::RefusedByLeader) => {
+                Err(HelloReply::Retry("the leader does not admit this process".into()))
+            }
+            Some(StartCheck::Duplicate) => Err(HelloReply::Refused(format!(
                 "this process has a copy of the data directory of the member at {address}, which was running: stop this process"
             ))),
             None => Err(HelloReply::Retry(format!("looking for the member's previous process at {address}"))),
@@ -67,10 +69,11 @@ impl Transport {
         self.peer_table().peers.get(&member)?.address.clone()
     }
 
-    fn start_search(&self, new: NewProcess, key: PublicKey, address: String) -> watch::Receiver<Option<Finding>> {
+    fn start_search(&self, new: NewProcess, key: PublicKey, address: String) -> watch::Receiver<Option<StartCheck>> {
         let process = (new.0, new.1.nonce);
         let (searches, lifetime) = (&mut self.peer_table().searches, self.0.config.handshake * VALID_HANDSHAKES);
-        searches.retain(|_, (began, found)| *found.borrow() == Some(Finding::Duplicate) || began.elapsed() < lifetime);
+        searches
+            .retain(|_, (began, found)| *found.borrow() == Some(StartCheck::Duplicate) || began.elapsed() < lifetime);
         if let Some((_, found)) = searches.get(&process) {
             return found.clone();
         }
@@ -82,9 +85,9 @@ impl Transport {
             let questions =
                 join(transport.has_other_process(process, key, &address), transport.is_refused_by_leader(new));
             result.send_replace(Some(match questions.await {
-                (true, _) => Finding::Duplicate,
-                (false, true) => Finding::RefusedByLeader,
-                (false, false) => Finding::Nothing,
+                (true, _) => StartCheck::Duplicate,
+                (false, true) => StartCheck::RefusedByLeader,
+                (false, false) => StartCheck::Nothing,
             }));
         });
         searches.insert(process, (Instant::now(), found.clone()));
