@@ -22,7 +22,10 @@ fn wrong_shares_are_recognised() {
     assert_eq!(give(good).ok()["progress"], 1);
     let mut mistyped = hex::decode(another).expect("hex");
     mistyped[3] ^= 1;
-    for wrong in [hex::encode(mistyped), other.shares[1].clone()] {
+    // The last byte of a share is its random coordinate. Two shares with the same one get another error.
+    let foreign =
+        other.shares.iter().find(|share| share[64..] != good[64..]).expect("the coordinates of a cluster differ");
+    for wrong in [hex::encode(mistyped), foreign.clone()] {
         let refused = give(&wrong);
         assert_eq!(refused.status, 400);
         assert_contains_all(&refused.text(), &["a share is mistyped, replaced by a rekey, or of another cluster"]);
