@@ -3,6 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
+use openraft::async_runtime::WatchReceiver;
+
 use crate::Raft;
 use crate::transport::Fitness;
 use crate::types::Incarnation;
@@ -178,6 +180,14 @@ pub fn is_reported(raft: &Raft, condition: NodeCondition) -> bool {
 pub fn allow_reads(raft: &Raft) -> bool {
     let reported = Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed));
     reported.with(NodeCondition::Faulted, raft.fault().is_some()).iter().all(|condition| condition.verdict().reads)
+}
+
+/// Returns the voter that is a quorum by itself, if there is one.
+pub fn sole_voter(raft: &Raft) -> Option<Incarnation> {
+    let metrics = raft.inner().openraft.metrics();
+    let metrics = metrics.borrow_watched();
+    let mut voters = metrics.membership_config.membership().get_joint_config().iter().flatten();
+    voters.next().copied().filter(|first| voters.all(|voter| voter == first))
 }
 
 pub fn of_this_node(raft: &Raft) -> Conditions {

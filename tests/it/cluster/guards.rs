@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
+
 use super::quorum_recovery::recover;
 use crate::support::node::list_tree;
 use crate::support::{Cluster, Node, poll_until};
@@ -107,6 +109,14 @@ fn an_abandoned_recovery_yields_to_the_serving_majority() {
         (cluster.nodes[0].health() == 530).then_some(())
     });
     write(&cluster, 2, "newer");
+
+    // The operator chooses the stopped side after all, as its message describes.
+    cluster.nodes.iter_mut().for_each(|node| _ = node.terminate());
+    assert_eq!(recover(&cluster.nodes[0]).0, Some(0));
+    let stops = cluster.nodes[0].log().matches("this cluster has stopped").count();
+    start_and_unseal(&mut cluster, &[0]);
+    assert_served(&cluster, &[0], "old");
+    assert_eq!(cluster.nodes[0].log().matches("this cluster has stopped").count(), stops);
 }
 
 #[test]
@@ -116,6 +126,16 @@ fn a_frozen_original_yields_to_its_restored_successor() {
     cluster.init(1, 1);
     cluster.unseal(&cluster.nodes[0]);
     let flag = save_latest(&cluster);
+    let join = format!(
+        "retry_join {{ leader_api_addr = \"{}\" }}\n retry_join_as_non_voter = true",
+        cluster.nodes[0].address()
+    );
+    let mut non_voter = cluster.prepare_extra_node("reader", &join);
+    non_voter.start();
+    cluster.unseal(&non_voter);
+    cluster.active().http("POST", "sys/mounts/old", &cluster.root, &json!({ "type": "kv" })).ok();
+    cluster.active().http("POST", "old/app", &cluster.root, &json!({ "a": "b" })).ok();
+    non_voter.get("old/app", &cluster.root).ok();
     cluster.nodes[0].pause();
     let frozen = std::time::Instant::now();
     spawn_empty(&mut cluster.nodes[1], &flag);
@@ -127,7 +147,11 @@ fn a_frozen_original_yields_to_its_restored_successor() {
     });
     cluster.nodes[0].signal(rustix::process::Signal::CONT);
     poll_until("one node stops", 60, || {
-        assert_ne!(cluster.nodes[0].get("auth/token/lookup-self", &cluster.root).status, 200, "the original serves");
+        std::thread::scope(|scope| {
+            for node in [&cluster.nodes[0], &non_voter] {
+                scope.spawn(|| assert_ne!(node.get("old/app", &cluster.root).status, 200, "{} serves", node.name));
+            }
+        });
         cluster.nodes.iter().find(|node| node.health() == 530)
     });
     wait_for_reason(&cluster.nodes[0], "Its data is unchanged");

@@ -71,7 +71,7 @@ struct ProbeResults {
 }
 
 /// Checks that a probe has succeeded recently.
-pub(super) fn require_proof(node: &Node) -> Result<(), ProbeError> {
+pub(crate) fn require_proof(node: &Node) -> Result<(), ProbeError> {
     plant!("ready-without-proof" if node.raft.has_leader(), return Ok(()));
     plant!("unready-without-heartbeats" if !node.raft.has_leader(), return Err(ProbeError::NoLeader));
     let (now, is_active) = (node.runtime.clock.boot(), node.is_active());

@@ -242,7 +242,7 @@ pub(crate) async fn check_before_service(node: &Node, unsealed: &UnsealedKeys, t
     detect_freeze(node);
     let has_break = {
         let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
-        let has_break = state.has_frozen || state.last_service.is_none_or(|at| now.saturating_sub(at) >= BREAK);
+        let has_break = state.has_break(now);
         state.unrecorded_break = has_break.then(|| node.runtime.clock.now());
         has_break
     };
