@@ -108,6 +108,14 @@ impl Node {
         self.trace_calls(Some(("write,writev", strace_fault_arguments(fault).1)), Some(&self.log))
     }
 
+    /// Lets each call that names this path hang, until the next [`Node::set_fault`].
+    ///
+    /// # Errors
+    /// If the process cannot be traced.
+    pub fn hang_path(&self, path: &Path) -> Result<(), String> {
+        self.trace_calls(Some(("%file", strace_fault_arguments(&DiskFault::StuckSync).1)), Some(path))
+    }
+
     /// Sets the process's limit of open files, or raises it to the maximum. Open files stay open.
     ///
     /// # Errors

@@ -281,6 +281,9 @@ impl ProcessCluster {
             Place::RocksDb => self.execute_change(ClusterChange::Disk(index, fault)),
             Place::ServerLog => node.break_log(&fault),
             Place::OpenFiles => node.limit_open_files(Some(0)),
+            // The C library reads this file for each lookup, on the thread that would wait for a name server.
+            Place::Resolver => node.hang_path(Path::new("/etc/hosts")),
+            Place::BackupMount => node.hang_path(Path::new(&self.snapshot_folder())),
             Place::TlsFiles => {
                 if failure == Failure::Deleted { std::fs::remove_file(key) } else { std::fs::write(key, "no key") }
                     .map_err(error_text)?;

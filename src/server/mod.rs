@@ -105,6 +105,7 @@ pub enum ServerError {
 ///
 /// # Errors
 /// If the node cannot start.
+#[cfg(feature = "mutants")]
 pub async fn launch(config: Config, runtime: Runtime, tuning: Tuning) -> std::result::Result<Node, ServerError> {
     Node::launch(config, runtime, tuning).await
 }

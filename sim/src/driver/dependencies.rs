@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use holdfast_base::telemetry::dependencies::Part;
 use hyper::Method;
 use serde_json::json;
@@ -9,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
-use crate::cluster::ClusterChange;
+use crate::cluster::{ClusterChange, node_name};
 use crate::fault::dependencies::{Dependency, Failure, Place};
 use crate::scenario::steps::DependencyAction;
 use crate::services::kms::SealConfig;
@@ -30,6 +31,8 @@ pub(super) struct DependencyState {
 
 pub(super) struct BrokenDependency {
     pub(super) nodes: Vec<usize>,
+    /// Whether one of them was active when the failure began.
+    pub(super) has_leader: bool,
     pub(super) dependency: &'static Dependency,
     pub(super) failure: Failure,
 }
@@ -48,8 +51,12 @@ impl Driver {
                 "only one dependency can be broken at a time: add `repair-dependency` before this step",
             )),
             DependencyAction::Break { who, dependency, failure } => {
-                let broken =
-                    BrokenDependency { nodes: self.select_nodes(who, bind).await?, dependency, failure: *failure };
+                let nodes = self.select_nodes(who, bind).await?;
+                let health =
+                    join_all(nodes.iter().map(|node| self.call_as("", *node, Method::GET, "/v1/sys/health", None)))
+                        .await;
+                let has_leader = health.iter().flatten().any(|answer| answer.body["standby"] == false);
+                let broken = BrokenDependency { nodes, has_leader, dependency, failure: *failure };
                 if dependency.part == Some(Part::DataDisk) {
                     self.excused.extend(&broken.nodes);
                 }
@@ -71,9 +78,15 @@ impl Driver {
     }
 
     async fn switch_dependency(&self, broken: &BrokenDependency, fails: bool) -> StepResult {
-        let BrokenDependency { nodes, dependency, failure } = broken;
+        let BrokenDependency { nodes, dependency, failure, .. } = broken;
         if let Some(accounts) = self.cluster.accounts().filter(|_| dependency.part == Some(Part::AccountService)) {
             accounts.record_outage(fails);
+        }
+        if let Some(delays) = self.cluster.delays().filter(|_| dependency.place == Place::State) {
+            match fails {
+                true => delays.task_holds().add("apply", nodes.iter().copied().map(node_name).collect(), usize::MAX),
+                false => delays.task_holds().release(Some("apply")),
+            }
         }
         for &node in nodes {
             let change = match (dependency.place, *failure) {
@@ -102,13 +115,15 @@ impl Driver {
         self.dependencies.tokens = Some(tokens);
         match dependency.part {
             Some(Part::Consul) => self.cluster.apply_change(ClusterChange::AddConsul).await,
-            Some(Part::IdentityProvider) => self.start_logins().await,
+            // Nothing listens there. The logins only need to look the name up.
+            _ if dependency.place == Place::Resolver => self.start_logins("http://localhost:8080").await,
+            Some(Part::IdentityProvider) => self.start_logins(providers::URL).await,
             _ => Ok(()),
         }
     }
 
-    async fn start_logins(&mut self) -> StepResult {
-        let config = json!({ "base_url": format!("{}/github", providers::URL), "organization": USERS[0], "organization_id": 1, "token_type": "batch" });
+    async fn start_logins(&mut self, url: &str) -> StepResult {
+        let config = json!({ "base_url": format!("{url}/github"), "organization": USERS[0], "organization_id": 1, "token_type": "batch" });
         self.call_leader(Method::POST, "/v1/sys/auth/provider", Some(json!({ "type": "github" }))).await?;
         self.call_leader(Method::POST, "/v1/auth/provider/config", Some(config)).await?;
         let cluster = self.cluster.clone();

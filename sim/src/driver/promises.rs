@@ -40,6 +40,7 @@ impl Driver {
         let began = self.cluster.trace().now();
         let samples =
             join_all(nodes.iter().map(|node| join(self.sample(*node, false), self.sample(*node, true)))).await;
+        self.expect_expired_token_refused(&nodes).await?;
         // A stall is a further fault, with 30 seconds of its own.
         if self.cluster.delays().is_some_and(|delays| delays.has_stalled_since(began)) {
             return Ok(());
@@ -68,7 +69,6 @@ impl Driver {
             );
             return Err(Violation::liveness("serving", what));
         }
-        self.expect_expired_token_refused(&nodes).await?;
         match &self.dependencies.broken {
             Some(broken) => self.expect_named_part(broken).await,
             None => Ok(()),
@@ -115,13 +115,17 @@ impl Driver {
     /// One function of the server writes both the metric and the line in the log.
     async fn expect_named_part(
         &self,
-        BrokenDependency { nodes, dependency, failure }: &BrokenDependency,
+        BrokenDependency { nodes, has_leader, dependency, failure }: &BrokenDependency,
     ) -> StepResult {
-        let is_counted = !matches!(dependency.place, Place::Clock | Place::SealStanza);
-        let users: Vec<usize> =
+        let is_counted = !matches!(dependency.place, Place::Clock | Place::SealStanza | Place::State);
+        let mut users: Vec<usize> =
             nodes.iter().copied().filter(|node| !is_counted || self.cluster.has_met_failure(*node)).collect();
-        // A single standby may well have no use for the dependency, and no node may need a new file.
-        if users.is_empty() && nodes.len() > 1 && *failure != Failure::NoInodes {
+        // Real processes do not count their calls, and only the active node makes these.
+        if !has_leader && matches!(dependency.place, Place::Resolver | Place::BackupMount) {
+            users.clear();
+        }
+        // A standby may well have no use for the dependency, and no node may need a new file.
+        if users.is_empty() && *has_leader && *failure != Failure::NoInodes {
             return Err(Violation::harness(format!("no node has used `{}`: the scenario lacks it", dependency.name)));
         }
         let Some(part) =

@@ -7,6 +7,8 @@ use crate::config::installation::{AUDIT, BACKUP, DATA};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
     Slow,
+    /// Each write succeeds, but only after its caller has given up.
+    Late,
     Hung,
     Error,
     Full,
@@ -29,8 +31,9 @@ pub enum Failure {
 
 use Failure::*;
 
-pub const FAILURES: [(&str, Failure); 20] = [
+pub const FAILURES: [(&str, Failure); 21] = [
     ("slow", Slow),
+    ("late", Late),
     ("hung", Hung),
     ("error", Error),
     ("full", Full),
@@ -66,11 +69,17 @@ pub enum Place {
     Address(&'static str),
     Clock,
     SealStanza,
+    /// The task that applies entries to the state, while the log works.
+    State,
     /// Only real processes have the remaining places.
     RocksDb,
     ServerLog,
     TlsFiles,
     OpenFiles,
+    /// The threads that look names up.
+    Resolver,
+    /// The threads that reach the backup folder.
+    BackupMount,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -82,7 +91,7 @@ pub struct Dependency {
     pub failures: &'static [Failure],
 }
 
-const OF_FOLDERS: &[Failure] = &[Slow, Hung, Error, Full, NoInodes, Deleted];
+const OF_FOLDERS: &[Failure] = &[Slow, Late, Hung, Error, Full, NoInodes, Deleted];
 const OF_SERVICES: &[Failure] = &[Unresolved, Refused, Silent, Slow, Deaf, WrongAnswer, ExpiredCredential];
 const OF_CLOCKS: &[Failure] =
     &[Offset(30), Offset(-30), Offset(3600), Offset(-3600), OffsetAtStart(3600), OffsetAtStart(-3600)];
@@ -94,9 +103,10 @@ const fn row(name: &'static str, place: Place, part: Part, failures: &'static [F
 }
 
 /// The first row of a part stands for that part in the report of an incident.
-pub static DEPENDENCIES: [Dependency; 19] = [
+pub static DEPENDENCIES: &[Dependency] = &[
     row("data-disk", Place::Folder(DATA), Part::DataDisk, &[Slow, Hung, Error, Full, NoInodes]),
     row("raft-log", Place::Folder("/data/raft/log"), Part::DataDisk, OF_FOLDERS),
+    row("state", Place::State, Part::DataDisk, &[Hung]),
     row("backup-folder", Place::Folder(BACKUP), Part::BackupStore, OF_FOLDERS),
     row("audit-file", Place::Folder(AUDIT), Part::AuditDevice, OF_FOLDERS),
     // The members of a cluster have names, so each connection to them needs the name server.
@@ -120,6 +130,8 @@ pub static DEPENDENCIES: [Dependency; 19] = [
     row("rocksdb", Place::RocksDb, Part::DataDisk, &[Slow, Hung, Error, Full]),
     row("tls-files", Place::TlsFiles, Part::TlsFiles, &[Deleted, Replaced]),
     row("open-files", Place::OpenFiles, Part::Listener, &[UsedUp]),
+    row("resolver", Place::Resolver, Part::IdentityProvider, &[Hung]),
+    row("backup-mount", Place::BackupMount, Part::BackupStore, &[Hung]),
     Dependency { name: "server-log", place: Place::ServerLog, part: None, failures: &[Slow, Hung, Error, Full] },
 ];
 
@@ -133,14 +145,14 @@ impl Dependency {
     }
 
     pub fn is_simulated(&self) -> bool {
-        matches!(self.place, Place::Folder(_) | Place::Address(_) | Place::Clock | Place::SealStanza)
+        matches!(self.place, Place::Folder(_) | Place::Address(_) | Place::Clock | Place::SealStanza | Place::State)
     }
 
     /// Returns why a node need not name this failure.
     pub fn reason_for_silence(&self, failure: Failure) -> Option<&'static str> {
         Some(match (self.name, failure) {
             ("server-log", _) => "a broken log cannot name itself",
-            (_, Slow) => "a slow call that succeeds is no failure",
+            (_, Slow) | ("backup-folder", Late) => "a slow call that succeeds is no failure",
             (_, Offset(-59..60)) => "an error below a minute is not detected",
             ("backup-folder" | "audit-file", Deleted) => "the node creates new files",
             ("audit-file", NoInodes) => "an open file needs no new inode",

@@ -14,9 +14,12 @@ use tokio::time::Sleep;
 use super::dependencies::{Failure, Place};
 use super::gate::IoGate;
 
-/// Time of each call to a slow disk, and of each write to a slow service. Hung and silent parts stand for longer times.
+/// Time of each call to a slow disk, and of each write to a slow service.
 const SLOW_CALL: Duration = Duration::from_millis(60);
 const SLOW_WRITE: Duration = Duration::from_millis(400);
+
+/// An audit device has two seconds for a write.
+const LATE_WRITE: Duration = Duration::from_secs(3);
 
 pub const PAGE: &[u8] = b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 20\r\n\r\n<html>Welcome</html>";
 const FORBIDDEN: &[u8] = b"HTTP/1.1 403 Forbidden\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
@@ -63,11 +66,13 @@ impl Outage {
         let applies = |place, failure| match (place, failure) {
             (Place::Folder(folder), Failure::Full) => needs_space && path.starts_with(folder),
             (Place::Folder(folder), Failure::NoInodes) => needs_inode && path.starts_with(folder),
+            (Place::Folder(folder), Failure::Late) => needs_space && !needs_inode && path.starts_with(folder),
             (Place::Folder(folder), _) => path.starts_with(folder),
             _ => false,
         };
         match self.meet(applies) {
             Some(Failure::Slow) => tokio::time::sleep(SLOW_CALL).await,
+            Some(Failure::Late) => tokio::time::sleep(LATE_WRITE).await,
             Some(Failure::Hung) => self.end.wait_until_open().await,
             Some(Failure::Error) => return Err(rustix::io::Errno::IO.into()),
             Some(Failure::Full | Failure::NoInodes) => return Err(rustix::io::Errno::NOSPC.into()),

@@ -95,7 +95,7 @@ impl Cell {
         match self.dependency.name {
             // Checkpoints and new segments need files.
             "data-disk" | "raft-log" => ("log_kept = 16384", vec![]),
-            "backup-folder" => ("", vec![build_step("schedule-snapshots", &[("within", "5s")])]),
+            "backup-folder" | "backup-mount" => ("", vec![build_step("schedule-snapshots", &[("within", "5s")])]),
             "bucket" => ("", vec![build_step("schedule-uploads", &[("within", "5s")])]),
             "audit-file" => (r#"audit = ["file"]"#, vec![]),
             "audit-collector" => (r#"audit = ["socket"]"#, vec![]),
@@ -146,7 +146,7 @@ impl Cell {
         }
         steps.extend(match dependency.part {
             Some(Part::BackupStore) => Some(with_key(build_step("expect-snapshots", &[("within", "5m")]), "count", 2)),
-            Some(Part::IdentityProvider) => {
+            Some(Part::IdentityProvider) if dependency.is_simulated() => {
                 let login = build_step("call", &[("who", "any"), ("request", "POST auth/provider/login")]);
                 Some(with_key(with_key(login, "body", with_key(Table::new(), "token", USERS[0])), "status", vec![200]))
             }

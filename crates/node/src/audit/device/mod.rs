@@ -535,6 +535,7 @@ impl Writer {
     /// Returns whether the last writes have succeeded too late for their requests. If each counted as a recovery, the node
     /// would refuse all requests and still lead.
     fn is_slow(&self) -> bool {
+        plant!("late-audit-write-is-recovery", return false);
         let (count, last) = self.late_writes;
         count > 1 && self.runtime.clock.boot().saturating_sub(last) < SLOW_TIME
     }
