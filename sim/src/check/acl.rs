@@ -8,7 +8,7 @@ use crate::base::outcome::Violation;
 use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let tokens = TokenHistory::new(&evidence.access_ops);
+    let tokens = TokenHistory::new(evidence);
     let found = evidence.access_ops.iter().filter_map(|act| check_request(&tokens, &evidence.access_ops, act));
     found.map(|what| Violation::safety("authority", what)).collect()
 }

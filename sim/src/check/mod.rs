@@ -88,6 +88,8 @@ use crate::history::objects::ObjectRound;
 pub struct Evidence {
     /// The time of the last power cut, if the audit files are not synced. They may lack earlier entries.
     pub audit_loss_ns: Option<u64>,
+    /// The time by which the fault model lets a token's expiry be wrong, after jumps of less than a minute.
+    pub clock_error_ns: u64,
     /// The clients' calls, in the order in which they began.
     pub ops: Vec<KvOp>,
     /// The clients' calls for tokens, policies, mounts and wrapped answers, in the order in which they began.

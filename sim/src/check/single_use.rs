@@ -13,14 +13,14 @@ use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 /// Judges wrapped answers, secret ids and tokens with limited uses. The property `authority` finds lost uses of tokens,
 /// because it asks for the reason of each denial.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let found = check_unwraps(&evidence.access_ops)
+    let found = check_unwraps(&evidence.access_ops, SKEW.as_nanos() as u64 + evidence.clock_error_ns)
         .into_iter()
-        .chain(check_token_uses(&evidence.access_ops))
+        .chain(check_token_uses(evidence))
         .chain(check_logins(&evidence.access_ops));
     found.map(|what| Violation::safety("once", what)).collect()
 }
 
-fn check_unwraps(acts: &[AccessOp]) -> Vec<String> {
+fn check_unwraps(acts: &[AccessOp], skew: u64) -> Vec<String> {
     let mut wraps: BTreeMap<usize, (&AccessOp, u64)> = BTreeMap::new();
     let mut attempts: BTreeMap<usize, Vec<&AccessOp>> = BTreeMap::new();
     for act in acts {
@@ -39,7 +39,6 @@ fn check_unwraps(acts: &[AccessOp]) -> Vec<String> {
         if let (Some(first), Some(second)) = (done.next(), done.next()) {
             found.push(format!("an answer was unwrapped twice: {first} and {second}"));
         }
-        let skew = SKEW.as_nanos() as u64;
         let late = attempts.iter().filter(|act| act.is_acknowledged() && act.start_ns > made.end_ns + ttl + skew);
         found.extend(late.map(|act| format!("an answer was unwrapped after it expired: {act}, made by {made}")));
         let lost = attempts.iter().filter(|act| {
@@ -84,8 +83,8 @@ fn check_logins(acts: &[AccessOp]) -> Vec<String> {
     found
 }
 
-fn check_token_uses(acts: &[AccessOp]) -> Vec<String> {
-    let tokens = TokenHistory::new(acts);
+fn check_token_uses(evidence: &Evidence) -> Vec<String> {
+    let tokens = TokenHistory::new(evidence);
     let mut found = Vec::new();
     for token in tokens.all() {
         let Some(uses) = tokens.params(token).map(|terms| terms.uses).filter(|uses| *uses > 0) else { continue };

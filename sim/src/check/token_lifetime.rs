@@ -9,7 +9,7 @@ use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 
 /// Judges every request that a token made.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let tokens = TokenHistory::new(&evidence.access_ops);
+    let tokens = TokenHistory::new(evidence);
     let found = evidence.access_ops.iter().filter_map(|act| check_request(&tokens, act));
     found.map(|what| Violation::safety("lifetime", what)).collect()
 }

@@ -45,6 +45,8 @@ pub struct Node {
     booted: Duration,
     /// Simulated time of the last power cut.
     power_cut_at: Mutex<Option<Duration>>,
+    /// The sum of the jumps of the clock that the server does not promise to detect.
+    small_jumps_ns: AtomicU64,
     upgraded: AtomicBool,
     pub(super) has_consul: AtomicBool,
     starts: AtomicU64,
@@ -100,6 +102,7 @@ impl Node {
             real_dir: create_real_dir()?,
             booted: draw.duration(&(60 * second..1_000_000 * second)),
             power_cut_at: Mutex::new(None),
+            small_jumps_ns: AtomicU64::new(0),
             upgraded: AtomicBool::new(false),
             has_consul: AtomicBool::new(false),
             starts: AtomicU64::new(0),
@@ -131,6 +134,17 @@ impl Node {
             self.disk.disk().remove(&path).await?;
         }
         Ok(())
+    }
+
+    pub(super) fn move_clock(&self, ns: i64) {
+        self.skew.move_by_ns(ns);
+        if (crate::history::SKEW..Duration::from_secs(60)).contains(&Duration::from_nanos(ns.unsigned_abs())) {
+            self.small_jumps_ns.fetch_add(ns.unsigned_abs(), Ordering::Relaxed);
+        }
+    }
+
+    pub fn small_jumps_ns(&self) -> u64 {
+        self.small_jumps_ns.load(Ordering::Relaxed)
     }
 
     pub fn last_power_cut(&self) -> Option<Duration> {

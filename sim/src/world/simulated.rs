@@ -676,7 +676,7 @@ impl Cluster for SimCluster {
                         self.0.names.set_refusing(service, mood == ServiceFaultMode::Down);
                     }
                 }
-                ClusterChange::MoveClock { node, ns } => nodes[node].skew.move_by_ns(ns),
+                ClusterChange::MoveClock { node, ns } => nodes[node].move_clock(ns),
             }
             Ok(())
         })

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::check::Evidence;
 use crate::history::SKEW;
 use crate::history::access::{AccessCall, AccessOp, AccessOutcome, TokenParams};
 
@@ -13,17 +14,19 @@ pub struct TokenHistory<'a> {
     renewals: BTreeMap<usize, Vec<&'a AccessOp>>,
     /// Calls that each token made.
     calls: BTreeMap<usize, Vec<&'a AccessOp>>,
+    skew_ns: u64,
 }
 
 impl<'a> TokenHistory<'a> {
-    pub fn new(acts: &'a [AccessOp]) -> TokenHistory<'a> {
+    pub fn new(evidence: &'a Evidence) -> TokenHistory<'a> {
         let mut tokens = TokenHistory {
             creations: BTreeMap::new(),
             revocations: BTreeMap::new(),
             renewals: BTreeMap::new(),
             calls: BTreeMap::new(),
+            skew_ns: to_nanos(SKEW) + evidence.clock_error_ns,
         };
-        for act in acts {
+        for act in &evidence.access_ops {
             match &act.call {
                 AccessCall::Create { token, terms } if act.is_acknowledged() => {
                     tokens.creations.insert(*token, (act, terms));
@@ -67,7 +70,7 @@ impl<'a> TokenHistory<'a> {
 
     /// Returns the reason why the token had expired before `act` began, if it had.
     pub fn expiry_reason(&self, token: usize, act: &AccessOp) -> Option<String> {
-        let dead = |token: &usize| self.latest_expiry(*token).is_some_and(|end| end + to_nanos(SKEW) < act.start_ns);
+        let dead = |token: &usize| self.latest_expiry(*token).is_some_and(|end| end + self.skew_ns < act.start_ns);
         let dead = self.token_and_ancestors(token).into_iter().find(dead)?;
         Some(format!("token {dead} lived until {:.3} ms at the latest", self.latest_expiry(dead)? as f64 / 1e6))
     }
@@ -79,7 +82,7 @@ impl<'a> TokenHistory<'a> {
             all.into_iter().any(|revocation| revocation.may_have_effect() && revocation.start_ns < act.end_ns)
         };
         let expired =
-            |token: &usize| self.earliest_expiry(*token, act).is_none_or(|end| end < act.end_ns + to_nanos(SKEW));
+            |token: &usize| self.earliest_expiry(*token, act).is_none_or(|end| end < act.end_ns + self.skew_ns);
         self.token_and_ancestors(token).iter().any(|token| revoked(token) || expired(token))
             || self.may_be_used_up(token, act)
     }

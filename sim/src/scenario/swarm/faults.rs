@@ -175,8 +175,8 @@ impl ScenarioGenerator {
             Fault::Readdress if outage.spares_secondary || features.has_second_site() && !self.is_replicated() => false,
             Fault::Readdress => !outage.has_any(&[Fault::Readdress]),
             Fault::Upgrade => self.has_old_nodes,
-            // The models of expiries and of the secondary's lag allow only small errors of the clocks.
-            Fault::ClockJump => !(features.access || features.objects || features.leases || features.has_second_site()),
+            // The models of leases, objects and the secondary's lag allow only small errors of the clocks.
+            Fault::ClockJump => !(features.objects || features.leases || features.has_second_site()),
             _ => true,
         }
     }
@@ -255,13 +255,18 @@ impl ScenarioGenerator {
             Fault::LostAnswers => self.add_step("lose-answers", &[("for", "500ms..2s")]),
             Fault::ClockJump => {
                 let (jump, repair) = draw.choose(&[("clock-ahead", "clock-back"), ("clock-back", "clock-ahead")]);
-                self.add_step(jump, &[who, ("by", CLOCK_JUMP)]);
+                self.add_step(jump, &[who, ("by", self.clock_jump())]);
                 outage.clock_repairs.push((repair, name.clone()));
             }
         }
         if DAMAGE.contains(&fault) {
             (outage.has_lost_voter, outage.damaged) = (true, Some(name));
         }
+    }
+
+    /// The jump may hit a majority, so a token's expiry may be wrong by its size. After a large one, no expiry could be judged.
+    fn clock_jump(&self) -> &'static str {
+        if self.features.access { "2s" } else { CLOCK_JUMP }
     }
 
     /// Draws the nodes of a fault, and returns their name. `is_single` asks for one node of the primary.
@@ -331,7 +336,7 @@ impl ScenarioGenerator {
             }
         }
         for (repair, who) in &outage.clock_repairs {
-            self.add_step(repair, &[("who", who.as_str()), ("by", CLOCK_JUMP)]);
+            self.add_step(repair, &[("who", who.as_str()), ("by", self.clock_jump())]);
         }
     }
 }
