@@ -42,6 +42,7 @@ pub struct Cluster {
     directory: PathBuf,
     first_port: u16,
     key: String,
+    multiplier: Option<u32>,
     /// `None` if the listeners have no TLS.
     tls: Option<TlsConnector>,
     /// Group of the processes that are started from now on, by which a firewall can recognise their packets.
@@ -77,6 +78,7 @@ impl Cluster {
             directory: directory.join(name),
             first_port,
             key: String::new(),
+            multiplier: None,
             tls: None,
             group: None,
             nodes: [const { None }; NODES],
@@ -166,6 +168,20 @@ impl Cluster {
             let _ = child.kill();
             let _ = child.wait();
         }
+    }
+
+    /// Freezes a node with SIGSTOP. Like a silent host, it closes no connection.
+    pub fn freeze(&mut self, node: usize) {
+        if let Some(child) = &self.nodes[node] {
+            kill_process(Pid::from_child(child), Signal::STOP).expect("the process is a child");
+        }
+    }
+
+    /// Restarts all nodes with this `performance_multiplier`.
+    pub async fn set_multiplier(&mut self, multiplier: u32) -> Result<(), String> {
+        self.multiplier = Some(multiplier);
+        (0..NODES).try_for_each(|node| self.write_config(node)).map_err(|error| format!("{}: {error}", self.name))?;
+        self.restart_all().await
     }
 
     /// Stops all nodes with SIGTERM. An instrumented program (`ci/pgo`) writes its profile only at a regular exit.
@@ -275,7 +291,10 @@ impl Cluster {
             .collect();
         // Holdfast has its default timeouts, and the servers that it is compared with have their shortest ones.
         let is_peer = matches!(self.name, "bao" | "vault");
-        let timeouts = if is_peer { "  performance_multiplier = 1\n" } else { "" };
+        let timeouts = self
+            .multiplier
+            .or(is_peer.then_some(1))
+            .map_or(String::new(), |factor| format!("  performance_multiplier = {factor}\n"));
         // OpenBao has no mlock, and Vault would load its whole database with it.
         let mlock = if is_peer || !*CAN_LOCK_MEMORY { "disable_mlock = true\n" } else { "" };
         let text = format!(

@@ -23,6 +23,8 @@ pub enum RequestKind {
     Token,
     /// A login with AppRole.
     Login,
+    /// A new certificate with a P-256 key.
+    Certificate,
     /// Encryption of 256 bytes with an AES key.
     Encrypt,
     /// Decryption of that ciphertext.
@@ -132,6 +134,9 @@ pub fn build_requests(kind: RequestKind, connection: usize, cluster: &Cluster) -
                 RequestKind::Login => {
                     format_request("POST", "auth/approle/login", "", r#"{"role_id":"load","secret_id":"load"}"#)
                 }
+                RequestKind::Certificate => {
+                    format_request("POST", "pki/issue/load", token, r#"{"common_name":"app.example.com"}"#)
+                }
                 RequestKind::Encrypt => {
                     format_request("POST", "transit/encrypt/aes", token, &format!("{{\"plaintext\":\"{text}\"}}"))
                 }
@@ -161,6 +166,14 @@ pub async fn prepare_logins(cluster: &Cluster) -> Result<(), String> {
     cluster.call_active("POST", "sys/auth/approle", &json!({ "type": "approle" })).await?;
     cluster.call_active("POST", "auth/approle/role/load", &json!({ "role_id": "load", "token_ttl": "1h" })).await?;
     cluster.call_active("POST", "auth/approle/role/load/custom-secret-id", &json!({ "secret_id": "load" })).await
+}
+
+pub async fn prepare_certificates(cluster: &Cluster) -> Result<(), String> {
+    cluster.call_active("POST", "sys/mounts/pki", &json!({ "type": "pki" })).await?;
+    let root = json!({ "common_name": "load", "key_type": "ec", "ttl": "24h" });
+    cluster.call_active("POST", "pki/root/generate/internal", &root).await?;
+    let role = json!({ "allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "ttl": "1h" });
+    cluster.call_active("POST", "pki/roles/load", &role).await
 }
 
 /// Creates the keys for the transit loads, and the ciphertext and signatures that they use.
@@ -214,11 +227,16 @@ pub async fn write_all_keys(cluster: &Cluster, node: usize, connections: usize) 
 
 /// Kills the active node and measures the time until another node acknowledges a write. Then restarts the killed node.
 pub async fn measure_failover(cluster: &mut Cluster) -> Result<Duration, String> {
+    measure_failover_after(cluster, Cluster::kill).await
+}
+
+/// Like [`measure_failover`], but `lose` stops the active node.
+pub async fn measure_failover_after(cluster: &mut Cluster, lose: fn(&mut Cluster, usize)) -> Result<Duration, String> {
     let active = cluster.active_node().await?;
     let write = Rc::new(format_request("POST", "secret/data/failover", &cluster.token, &secret_body()));
     // First a normal load, so that both followers are up to date.
     run(cluster, active, RequestKind::Write, 1, SETTLE).await?;
-    cluster.kill(active);
+    lose(cluster, active);
     let killed = Instant::now();
     let mut probes = JoinSet::new();
     let local = LocalSet::new();
@@ -232,6 +250,7 @@ pub async fn measure_failover(cluster: &mut Cluster) -> Result<Duration, String>
     }
     let gap = killed.elapsed();
     drop((probes, local));
+    cluster.kill(active);
     cluster.restart(active).await?;
     Ok(gap)
 }

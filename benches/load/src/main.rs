@@ -23,6 +23,7 @@ mod report;
 mod rollback;
 mod scale;
 mod self_check;
+mod silent_host;
 mod sites;
 mod snapshots;
 mod steady_state;
@@ -129,6 +130,9 @@ struct Args {
     /// Instead of the loads: send requests over 2000 connections to a Holdfast cluster for a minute.
     #[arg(long)]
     overload: bool,
+    /// Instead of the loads: freeze the active node once in each round, with a `performance_multiplier` of 1 and of 5.
+    #[arg(long)]
+    silent_host: bool,
     /// Instead of the loads: replicate this many secrets to a second Holdfast cluster, and fail over to it. Changes the
     /// firewall, so start it with `benches/load/two-sites`, which gives it a network of its own.
     #[arg(long)]
@@ -156,7 +160,7 @@ impl Args {
 }
 
 /// The loads of a round, in order: name, kind, connections.
-const LOADS: [(&str, RequestKind, usize); 16] = [
+const LOADS: [(&str, RequestKind, usize); 17] = [
     ("writes, 64 connections", RequestKind::Write, 64),
     ("writes, 1 connection", RequestKind::Write, 1),
     ("reads, 64 connections", RequestKind::Read, 64),
@@ -165,6 +169,7 @@ const LOADS: [(&str, RequestKind, usize); 16] = [
     ("reads at a standby, 1", RequestKind::ReadAtStandby, 1),
     ("tokens, 16 connections", RequestKind::Token, 16),
     ("logins, 16 connections", RequestKind::Login, 16),
+    ("certificates, 16", RequestKind::Certificate, 16),
     ("transit encrypt, 16", RequestKind::Encrypt, 16),
     ("transit decrypt, 16", RequestKind::Decrypt, 16),
     ("transit sign P-256, 16", RequestKind::Sign("p256"), 16),
@@ -211,6 +216,9 @@ async fn measure(args: &Args) -> Result<String, String> {
             steady_state::measure(args, &directory, Duration::from_secs(args.steady_state.unwrap_or(0))).await
         }
         _ if args.flood.is_some() => flood::measure(args, &directory, args.flood.unwrap_or(0)).await,
+        _ if args.silent_host => {
+            async { silent_host::measure(start_clusters(args, &directory, false).await?, args.rounds).await }.await
+        }
         _ if args.two_sites.is_some() => sites::measure(args, &directory).await,
         (Some(megabytes), _) => measure_cold_start(args, &directory, megabytes)
             .await
@@ -332,6 +340,9 @@ async fn compare_servers(args: &Args, directory: &std::path::Path, is_production
         }
         if loads.clone().any(|(_, kind, _)| kind == RequestKind::Login) {
             load::prepare_logins(cluster).await?;
+        }
+        if loads.clone().any(|(_, kind, _)| kind == RequestKind::Certificate) {
+            load::prepare_certificates(cluster).await?;
         }
         if reads {
             load::write_all_keys(cluster, cluster.active_node().await?, 64).await?;
