@@ -8,8 +8,11 @@ from pathlib import Path
 Step = dict[str, object]
 
 # The steps that cause a condition, and those that repair the machine. `follow-advice` does the rest of the remedy.
+# Only a transfer reveals a damaged snapshot, so the test in `crates/raft/src/conditions.rs` has its pairs.
 CONDITIONS: dict[str, tuple[list[Step], list[Step]]] = {
     "disk-error": ([{"do": "failing-disk", "calls": "write"}], [{"do": "heal-disk"}]),
+    "faulted": ([{"do": "crash"}, {"do": "rot", "path": "/log/"}, {"do": "start", "sealed": True}], []),
+    "log-deleted": ([{"do": "break-dependency", "part": "raft-log", "failure": "deleted"}], []),
     "sealed": ([{"do": "stop"}, {"do": "start", "sealed": True}], []),
     "disk-full": ([{"do": "nearly-full-disk"}], [{"do": "heal-disk"}]),
     "no-audit": ([{"do": "full-audit-disk"}], [{"do": "heal-audit"}]),
@@ -18,8 +21,11 @@ CONDITIONS: dict[str, tuple[list[Step], list[Step]]] = {
     "wrong-clock": ([{"do": "clock-back", "by": "10m"}], [{"do": "clock-ahead", "by": "10m"}]),
 }
 
+# On a majority, these conditions destroy acknowledged writes. `fault+raft-log+deleted+all` restores a backup then.
+DAMAGE = {"faulted", "log-deleted"}
+
 # A node with one of these conditions helps no new leader to commit a write.
-NO_QUORUM = {"disk-error", "disk-full", "disk-stuck", "unreachable"}
+NO_QUORUM = {"disk-error", "disk-full", "disk-stuck", "unreachable"} | DAMAGE
 
 
 def sound_voter_leads(faults: dict[str, str]) -> bool:
@@ -70,9 +76,11 @@ def main() -> None:
     folder = Path(sys.argv[1])
     folder.mkdir(parents=True, exist_ok=True)
     for who, kind in itertools.product(["head", "next", "all"], CONDITIONS):
-        write_scenario(folder, {who: kind})
+        if who != "all" or kind not in DAMAGE:
+            write_scenario(folder, {who: kind})
     for first, second in itertools.product(CONDITIONS, repeat=2):
-        write_scenario(folder, {"next": first, "head": second})
+        if not {first, second} <= DAMAGE:
+            write_scenario(folder, {"next": first, "head": second})
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use openraft::async_runtime::WatchReceiver;
+use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::Raft;
 use crate::transport::Fitness;

@@ -327,7 +327,7 @@ pub(in crate::scenario) fn key_schema(kind: &str, key: &str) -> Value {
         "point" => json!({ "$ref": "#/$defs/point" }),
         "request" => json!({ "type": "string", "pattern": format!("^({}) [^/]", METHODS.join("|")) }),
         "command" => json!({ "enum": super::COMMANDS.map(|(name, _)| name) }),
-        "part" => json!({ "enum": DEPENDENCIES.each_ref().map(|dependency| dependency.name) }),
+        "part" => json!({ "enum": Vec::from_iter(DEPENDENCIES.iter().map(|dependency| dependency.name)) }),
         "failure" => json!({ "enum": FAILURES.map(|(name, _)| name) }),
         "body" => json!({ "type": "object" }),
         "status" => json!({ "type": "array", "items": { "type": "integer" } }),
