@@ -7,7 +7,8 @@ from pathlib import Path
 
 from markup import table
 
-KEYS = ("feature", "input", "effect", "gravity", "workaround")
+REQUIRED_KEYS = ("feature", "input", "effect", "gravity", "workaround")
+KEYS = (*REQUIRED_KEYS, "exception")
 GRAVITIES = {
     "grave": "The fault loses acknowledged data or a backup, lets a caller in, stops the cluster for everybody, "
     "or calls such a state healthy.",
@@ -23,7 +24,7 @@ A gravity rates the harm of a fault, not its likelihood. The gravities are model
 
 
 def entry_problems(entry: dict[str, object]) -> list[str]:
-    problems = [f"missing key {key!r}" for key in KEYS if key not in entry]
+    problems = [f"missing key {key!r}" for key in REQUIRED_KEYS if key not in entry]
     for key, value in entry.items():
         if key not in KEYS:
             problems.append(f"unknown key {key!r}; use {', '.join(KEYS)}")
@@ -70,5 +71,5 @@ def page(path: Path) -> str:
             blocks.append(f"## {gravity.capitalize()} faults")
         for fault in group:
             blocks.append(f"### {literal(fault['feature'])}")
-            blocks.append("\n".join(f"- **{key.capitalize()}:** {literal(fault[key])}" for key in KEYS if key != "feature"))
+            blocks.append("\n".join(f"- **{key.capitalize()}:** {literal(fault[key])}" for key in KEYS[1:] if key in fault))
     return "\n\n".join(blocks) + "\n"
