@@ -30,7 +30,8 @@ def hash_sources() -> str:
 
 def unpack_server(release: Result, folder: Path) -> Path:
     """Returns the server of the package that the part `release` has built."""
-    if subprocess.run("cd dist && sha256sum --check --quiet", shell=True, input="\n".join(release.lines), text=True).returncode:
+    checksums = "\n".join(release.lines).replace("  ", "  dist/")
+    if subprocess.run(["sha256sum", "--check", "--quiet"], input=checksums, text=True, check=False).returncode:
         sys.exit("qualify: dist/ has other files than the part `release` has built. Copy those, or repeat that part.")
     package = next(line.split()[1] for line in release.lines if re.search(r" holdfast_.*\.deb$", line))
     subprocess.run(["dpkg-deb", "--extract", Path("dist", package), folder], check=True)
