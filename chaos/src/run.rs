@@ -76,7 +76,7 @@ async fn run_and_check(
     violations.extend(panics.map(|entry| Violation::crash(format!("{}: {}", entry.node, entry.text))));
     processes.collect_bundles(into);
     processes.kill_all();
-    if let Some(cell) = Cell::parse(&scenario.name) {
+    if let Some(cell) = Cell::parse(&scenario.name).filter(|cell| cell.has_report()) {
         let bundles: Vec<_> = processes.logs().iter().map(|(node, _)| into.join(format!("{node}.bundle"))).collect();
         violations.extend(check_report(cell, &bundles).err());
     }

@@ -53,12 +53,14 @@ impl Cell {
     }
 
     /// Returns whether the journals must name the part behind failed requests. A report covers one cluster, and no node can
-    /// tell that all clocks are wrong. No request needs Consul, but its set-up restarts the nodes.
+    /// tell that all clocks are wrong. No request needs Consul, but its set-up restarts the nodes. So does the finale
+    /// after a slow RocksDB, during which the judge lets no node fail.
     pub fn has_report(self) -> bool {
         !matches!(
             (self.dependency.part, self.who),
             (Some(Part::OtherSite | Part::Consul), _) | (Some(Part::Clock), "all")
         ) && !self.loses_all_data()
+            && (self.dependency.place, self.failure) != (Place::RocksDb, Failure::Slow)
     }
 
     fn loses_all_data(self) -> bool {
@@ -84,6 +86,7 @@ impl Cell {
     fn serving_nodes(self) -> i64 {
         match self.dependency.part {
             _ if self.reason_for_outage().is_some() => 0,
+            _ if (self.dependency.place, self.failure) == (Place::RocksDb, Failure::Slow) => 3,
             Some(Part::OtherSite) => 1,
             Some(Part::DataDisk | Part::Listener | Part::Member | Part::Kms) => 2,
             _ => 3,

@@ -82,8 +82,8 @@ pub(super) async fn probe_members(core: Core) {
         let seconds = core.access.time.skew().majority_ms / 1000;
         wrong_rounds = if seconds == 0 { 0 } else { wrong_rounds.wrapping_add(1) };
         plant!("clock-believed-at-once", wrong_rounds = 0);
-        plant!("leader-ignores-other-clocks" if core.raft.is_leader(), wrong_rounds = 0);
-        plant!("standby-ignores-other-clocks" if !core.raft.is_leader(), wrong_rounds = 0);
+        plant!("leader-ignores-other-clocks" if core.node.is_active(), wrong_rounds = 0);
+        plant!("standby-ignores-other-clocks" if !core.node.is_active(), wrong_rounds = 0);
         if wrong_rounds >= WRONG_ROUNDS && throttle.allows(&core.runtime.clock, "") {
             tracing::error!(seconds, "most members have another time: correct this node's clock; it avoids leading");
         }
