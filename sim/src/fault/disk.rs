@@ -230,8 +230,7 @@ impl FaultLayer {
             hold_point(SYNC_POINT).await;
         }
         self.wait_for_process().await;
-        let needs_space = call == IoKind::Write;
-        self.outage.pass_disk_call(&self.path, needs_space, needs_space && what == "open").await?;
+        self.outage.pass_disk_call(&self.path, what, call == IoKind::Write).await?;
         let faults = self.faults.current();
         let latency = if call == IoKind::Sync { &faults.sync_latency } else { &faults.latency };
         self.sleep_for(latency).await;

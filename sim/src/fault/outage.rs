@@ -62,11 +62,11 @@ impl Outage {
     }
 
     /// Delays or fails a call to a file.
-    pub(super) async fn pass_disk_call(&self, path: &Path, needs_space: bool, needs_inode: bool) -> io::Result<()> {
+    pub(super) async fn pass_disk_call(&self, path: &Path, call: &str, needs_space: bool) -> io::Result<()> {
         let applies = |place, failure| match (place, failure) {
             (Place::Folder(folder), Failure::Full) => needs_space && path.starts_with(folder),
-            (Place::Folder(folder), Failure::NoInodes) => needs_inode && path.starts_with(folder),
-            (Place::Folder(folder), Failure::Late) => needs_space && !needs_inode && path.starts_with(folder),
+            (Place::Folder(folder), Failure::NoInodes) => needs_space && call == "open" && path.starts_with(folder),
+            (Place::Folder(folder), Failure::Late) => call == "write" && path.starts_with(folder),
             (Place::Folder(folder), _) => path.starts_with(folder),
             _ => false,
         };
