@@ -19,6 +19,9 @@ spec:
       component: server
   template:
     metadata:
+      annotations:
+        # Otherwise the autoscaler would never remove the machine.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: tmp,vault-home
       labels:
         app.kubernetes.io/name: vault
         component: server

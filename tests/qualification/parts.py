@@ -27,6 +27,7 @@ COMPARED = r"^\d+ .*(differences|cases|cells)"
 BENCHMARK = 'ci/setup --tests && benches/load/run --bao "$HOLDFAST_VENV/bin/bao" --dir "$WORK"'
 REAL_CELLS = "$(ci/optimised --committed ci/simulator faults --list | sed -n 's/ holdfast-chaos$//p')"
 CHAOS = 'HOLDFAST_SERVER="$HOLDFAST_TESTED_PROGRAM" ci/optimised --committed ci/chaos'
+DEPLOYED = ': "${HOLDFAST_PREVIOUS:?name the folder with the packed files of the last release}"; ci/deployed dist'
 
 PARTS = [
     Part("known-faults", "no grave fault of a stable feature is open inside the fault model", "python3 tests/qualification/gate.py", "."),
@@ -44,7 +45,7 @@ PARTS = [
     Part("chaos", "the guide's four scenarios on real processes", CHAOS, STEPS, needs_package=True),
     Part("real-faults", "the dependencies that only real processes have", f"cells={REAL_CELLS}; {CHAOS} $cells", STEPS, needs_package=True),
     Part("accounts", "the contract of accounts, at each real service", "ci/accounts", STEPS, needs_package=True),
-    Part("deployed", "the manual under systemd, as an image and under a kubelet", "ci/deployed dist", r"^== all ok", needs_package=True),
+    Part("deployed", "the manual under systemd, as an image and under a kubelet", DEPLOYED, r"^== all ok", needs_package=True),
     Part("speed", "the loads, beside OpenBao", f"{BENCHMARK} --production", r"^(load |With TLS|kill -9)|per second", needs_package=True),
     Part("failover", "the failover after a silent host", f"{BENCHMARK} --silent-host", r"^(server|holdfast|bao)  ", needs_package=True),
     Part("endurance", "90 minutes of load and faults", 'ci/endurance "$WORK/run"', r" succeeded, \d+ failed$", needs_package=True),

@@ -25,6 +25,8 @@ spec:
         {{ $key }}: {{ $value | quote }}
         {{- end }}
       annotations:
+        # Otherwise the autoscaler would never remove the machine.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: tmp,vault-home
         # A changed configuration restarts the pods, one after the other.
         config: {{ include (print $.Template.BasePath "/config.yaml") . | sha256sum }}
     spec:
@@ -170,7 +172,9 @@ spec:
         - { name: config, configMap: { name: {{ .Release.Name }}-config } }
         - { name: tls, secret: { secretName: {{ .Values.tlsSecret }}, defaultMode: 0440 } }
         - { name: tmp, emptyDir: {} }
+        {{- if hasKey $paths "/home/vault" }}
         - { name: vault-home, emptyDir: {} }
+        {{- end }}
         {{- with .Values.volumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

@@ -48,6 +48,7 @@ def main() -> None:
     for user in ("100:1000", "1000:1000", "1000730000:0"):
         server_with_volume(user)
     settings_of_vaults_image()
+    settings_of_earlier_images()
 
 
 def development_server() -> None:
@@ -90,3 +91,12 @@ def settings_of_vaults_image() -> None:
         for address in (f"http://{ROUTER}:8200", f"https://{ROUTER}:8201"):
             expect(address, settings)
     report("the folder and the variables of Vault's image work")
+
+
+def settings_of_earlier_images() -> None:
+    folder = WORK / "earlier-home"
+    run(f"mkdir -p {folder}/{{.aws,file,data,logs}}; echo stored >{folder}/file/secret; chown -R 100:1000 {folder}")
+    container = Container(f"--cap-add CAP_IPC_LOCK --volume {folder}:/vault --env 'LD_LIBRARY_PATH=/opt/my hsm' --env TMPDIR=/var/tmp")
+    said = container.run("docker-entrypoint.sh sh -c 'echo $HOME $LD_LIBRARY_PATH $TMPDIR $(cat /vault/file/secret)'")
+    assert said == "/vault /opt/my hsm /var/tmp stored", said
+    report("a mount at /vault keeps its data and credentials, and the variables of libraries arrive")
