@@ -79,7 +79,7 @@ pub fn run(
 }
 
 fn write_bundle(nodes: &[Arc<Node>], trace: &TraceLog, path: &Path) -> Result<(), Violation> {
-    let journals = nodes.iter().filter_map(|node| node.journal()).collect();
+    let journals = nodes.iter().flat_map(|node| [node.take_collected_journal(), node.journal()]).flatten().collect();
     let bundle = Bundle { collected_ms: EPOCH.plus(trace.now()).0 / 1_000_000, journals, ..Bundle::default() };
     std::fs::write(path, bundle.encode()).map_err(|error| Violation::harness(format!("{}: {error}", path.display())))
 }

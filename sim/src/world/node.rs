@@ -47,6 +47,7 @@ pub struct Node {
     power_cut_at: Mutex<Option<Duration>>,
     /// The sum of the jumps of the clock that the server does not promise to detect.
     small_jumps_ns: AtomicU64,
+    collected_journal: Mutex<Option<Journal>>,
     upgraded: AtomicBool,
     pub(super) has_consul: AtomicBool,
     starts: AtomicU64,
@@ -103,6 +104,7 @@ impl Node {
             booted: draw.duration(&(60 * second..1_000_000 * second)),
             power_cut_at: Mutex::new(None),
             small_jumps_ns: AtomicU64::new(0),
+            collected_journal: Mutex::new(None),
             upgraded: AtomicBool::new(false),
             has_consul: AtomicBool::new(false),
             starts: AtomicU64::new(0),
@@ -162,6 +164,17 @@ impl Node {
             Some(at) => clock.with_reboot_at(at),
             None => clock,
         }
+    }
+
+    /// After a broken dependency, the operator collects the journal before the data directory is moved aside.
+    pub(super) fn collect_journal(&self) {
+        if self.faults.outage.was_hit() {
+            *self.collected_journal.lock().unwrap_or_else(PoisonError::into_inner) = self.journal();
+        }
+    }
+
+    pub fn take_collected_journal(&self) -> Option<Journal> {
+        self.collected_journal.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Returns the journal on the node's disk, if there is one.

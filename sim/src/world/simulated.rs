@@ -637,7 +637,10 @@ impl Cluster for SimCluster {
                     let place = damage::flip_bits(&nodes[node].storage(), &path, &draw).map_err(failed)?;
                     self.0.trace.event("world", "world", format_args!("rotten {} {place}", nodes[node].name));
                 }
-                ClusterChange::Wipe(node) => damage::wipe(&nodes[node].storage()).await.map_err(failed)?,
+                ClusterChange::Wipe(node) => {
+                    nodes[node].collect_journal();
+                    damage::wipe(&nodes[node].storage()).await.map_err(failed)?
+                }
                 ClusterChange::Image(node, name) => {
                     let copy = damage::take_image(&nodes[node].storage()).map_err(failed)?;
                     self.0.images.lock().unwrap_or_else(PoisonError::into_inner).insert(name, Arc::new(copy));
