@@ -24,7 +24,7 @@ use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, Metrics};
 use holdfast_kv::kv2::Kv2;
-use holdfast_node::audit::broker::{DeviceSpec, REMEDY, is_share_full, log_response_with_details};
+use holdfast_node::audit::broker::{DeviceSpec, REMEDY, are_devices_late, is_share_full, log_response_with_details};
 use holdfast_node::audit::entry::{IssuedToken, ResponseDetails};
 use holdfast_node::audit::{
     Broker, Definition, DefinitionSource, DeviceLimits, EmergencyDevice, Event, LoggedRequest, MountInfo, Options,
@@ -409,10 +409,11 @@ impl Core {
         };
         let _ = self.sync_audit_devices(unsealed.as_ref()).await;
         let (now, able) = (self.runtime.clock.boot(), self.auditing.broker.can_audit());
+        let is_proven = !able && are_devices_late(&self.auditing.broker);
         let mut own = self.auditing.lock_state();
         if able == own.can_audit {
             own.contradicted_since = None;
-        } else if now.saturating_sub(*own.contradicted_since.get_or_insert(now)) >= ABLE_PAUSE {
+        } else if is_proven || now.saturating_sub(*own.contradicted_since.get_or_insert(now)) >= ABLE_PAUSE {
             own.can_audit = able;
             own.contradicted_since = None;
             match able {

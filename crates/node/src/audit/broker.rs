@@ -78,6 +78,12 @@ pub struct DeviceSpec {
     pub signs: bool,
 }
 
+/// Returns whether each unfiltered device has missed two deadlines in a row. Requests have then failed for seconds, although
+/// the end of the first write has counted as a recovery.
+pub fn are_devices_late(broker: &Broker) -> bool {
+    broker.devices().iter().all(|device| !device.options.choice.covers_all_entries() || device.is_late_again())
+}
+
 impl Broker {
     /// Creates a broker without devices, which accepts every entry.
     pub fn new(runtime: Runtime, metrics: Metrics) -> Broker {

@@ -128,6 +128,8 @@ struct Queue {
     missed_total: u64,
     /// Why the device does not accept entries now.
     failure: Option<String>,
+    /// Whether the failure is a timeout right after a write that had ended too late.
+    is_late_again: bool,
     reopen: bool,
     /// Whether to retry soon, because no other device accepts entries and requests are refused.
     needed: bool,
@@ -289,6 +291,10 @@ impl Device {
         self.shared.lock().failure.is_none()
     }
 
+    pub(super) fn is_late_again(&self) -> bool {
+        self.shared.lock().is_late_again
+    }
+
     pub(super) fn health(&self) -> DeviceHealth {
         let queue = self.shared.lock();
         DeviceHealth {
@@ -365,7 +371,9 @@ impl DeviceState {
     }
 
     fn mark_recovered(&self) {
-        if self.lock().failure.take().is_some() {
+        let mut queue = self.lock();
+        queue.is_late_again = false;
+        if queue.failure.take().is_some() {
             tracing::info!(device = self.path, "the audit device accepts entries again");
         }
     }
@@ -472,6 +480,8 @@ impl Writer {
                     None => {
                         self.shared.metrics.add(Metric::AuditWriteFailures, 1);
                         self.shared.mark_failed(self.timeout_message.clone());
+                        self.shared.lock().is_late_again = earlier_late_writes > 0;
+                        plant!("late-audit-write-is-recovery", self.shared.lock().is_late_again = false);
                         for line in &mut batch {
                             line.ack = None;
                         }
