@@ -10,16 +10,34 @@ use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::last_dial_error;
 use holdfast_raft::{MemberStatus, divergence};
 
+/// Time after which a standby that applies no entry blames its disk. A compaction can delay it for seconds.
+const STALL_MS: u64 = 30_000;
+
 #[derive(Default)]
 pub(super) struct DependencyRecorder {
     /// The uptime of the last record of each part and reason.
     recorded_ms: BTreeMap<(Part, &'static str), u64>,
     throttle: LogThrottle,
+    /// The applied index, and the last uptime at which no entry was overdue.
+    progress: (u64, u64),
 }
 
 impl DependencyRecorder {
+    /// A leader notices that by its reads. No condition shows it on a standby.
+    fn report_stalled_state(&mut self, core: &Core) {
+        let ((_, last, applied), now) = (core.raft.term_and_indexes(), core.journal.uptime_ms());
+        let is_committing =
+            || core.raft.has_leader() && core.raft.write_obstacle().is_none() && core.raft.fault().is_none();
+        if applied != self.progress.0 || applied >= last || !is_committing() {
+            self.progress = (applied, now);
+        } else if now > self.progress.1 + STALL_MS {
+            dependencies::report(&core.metrics, Part::DataDisk, "state", &NodeCondition::DiskStuck.verdict().summary);
+        }
+    }
+
     pub(super) fn record_failures(&mut self, core: &Core, members: &[MemberStatus]) {
         report_conditions(core);
+        self.report_stalled_state(core);
         for member in members {
             if let Some(error) = last_dial_error(core.raft.transport(), member.incarnation) {
                 dependencies::report(&core.metrics, Part::Member, &format!("{} at {error}", member.label), &error);
