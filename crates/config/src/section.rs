@@ -38,6 +38,8 @@ pub(crate) struct Section<'a> {
     /// The line on which the block starts.
     line: usize,
     read_keys: RefCell<BTreeSet<&'static str>>,
+    /// See [`Section::tolerate_typos_of`].
+    later_keys: RefCell<BTreeSet<&'static str>>,
     /// True if no key is unknown.
     allows_any_key: Cell<bool>,
     ignored_keys: RefCell<BTreeSet<String>>,
@@ -70,6 +72,7 @@ impl<'a> Section<'a> {
             parts,
             line,
             read_keys: RefCell::default(),
+            later_keys: RefCell::default(),
             allows_any_key: Cell::new(false),
             ignored_keys: RefCell::default(),
         }
@@ -367,6 +370,9 @@ impl<'a> Section<'a> {
             {
                 let key = item.key();
                 let message = match self.similar_key(key) {
+                    Some(name) if self.later_keys.borrow().contains(name) => {
+                        format!("unknown key {key:?}, which has no effect (did you mean {name:?}?)")
+                    }
                     Some(name) => {
                         let message = format!("unknown key {key:?} (did you mean {name:?}?)");
                         return Err(self.error_at(file, item.line, message));
@@ -382,6 +388,11 @@ impl<'a> Section<'a> {
         }
         notes.ignored_keys.extend(self.ignored_keys.into_inner());
         Ok(())
+    }
+
+    /// Marks a key that earlier releases did not know. They started with a key that resembles it, so that stays a warning.
+    pub fn tolerate_typos_of(&self, key: &'static str) {
+        self.later_keys.borrow_mut().insert(key);
     }
 
     /// Returns the known key that an unknown one resembles.

@@ -144,6 +144,7 @@ pub(super) fn read_templates(top: &Section<'_>, notes: &mut ConfigWarnings) -> R
 
 /// Reads `perms`, or else `mode`, which is its name in a sink. Earlier releases started with any `mode`.
 fn read_permissions(section: &Section<'_>, notes: &mut ConfigWarnings) -> Result<Option<u32>, ConfigError> {
+    section.tolerate_typos_of("mode");
     let mode = section.permissions("mode").unwrap_or_else(|error| {
         notes.warnings.push(format!("{error}; the key has no effect"));
         None

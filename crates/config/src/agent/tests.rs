@@ -238,9 +238,12 @@ fn rare_keys_of_templates_and_caches_have_an_effect() {
 
 #[test]
 fn mode_in_a_template_sets_the_permissions() {
-    for (keys, expected) in
-        [(r#"mode = "0600""#, Some(0o600)), (r#"mode = "0644" perms = "0400""#, Some(0o400)), (r#"mode = "rw""#, None)]
-    {
+    for (keys, expected) in [
+        (r#"mode = "0600""#, Some(0o600)),
+        (r#"mode = "0644" perms = "0400""#, Some(0o400)),
+        (r#"mode = "rw""#, None),
+        (r#"mod = "0600""#, None),
+    ] {
         let config = parse(&format!("{GUIDE}\ntemplate {{ contents = \"a\" destination = \"/a\" {keys} }}")).unwrap();
         assert_eq!(config.templates.last().unwrap().perms, expected, "{keys}");
     }
