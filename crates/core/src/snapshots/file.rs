@@ -7,14 +7,14 @@ use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
 use crate::Core;
+use crate::snapshots::backup_path::BackupPath;
 use crate::snapshots::restore::receive_archive;
 use crate::snapshots::save::{open_checkpoint, stream_archive};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::Reader;
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::Disk;
-use holdfast_base::runtime::disk::{FileOptions, for_backup_path};
+use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::state::{SetHash, State};
@@ -45,11 +45,6 @@ pub(super) struct SnapshotFile {
     pub(super) seal: SealDigest,
 }
 
-/// Returns the disk for a file or folder of backups.
-pub(super) fn backup_disk(core: &Core, path: impl AsRef<Path>) -> Disk {
-    for_backup_path(core.raft.disk(), core.raft.data_dir(), path.as_ref())
-}
-
 /// Writes and syncs the file. It leaves `keep_free` bytes on the disk, in addition to the space for the server's own
 /// data, which may be on the same disk.
 pub(super) async fn write_snapshot(
@@ -58,9 +53,8 @@ pub(super) async fn write_snapshot(
     path: &Path,
     keep_free: u64,
 ) -> Result<SnapshotFile> {
-    let (disk, directory) = (backup_disk(core, path), path.parent().unwrap_or(path));
-    disk.create_dir_all(directory).await?;
-    let file = disk.open(path, FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
+    let path = BackupPath::new(core, path);
+    let file = path.create(FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
     let contents = open_checkpoint(core).await?;
     let seal = SealDigest::of_record(&contents.get(schema::key(Kind::SealConfig, b"")).await?.unwrap_or_default());
     let (index, content) = (contents.checkpoint().manifest().meta.index(), contents.site().await?.content);
@@ -70,8 +64,8 @@ pub(super) async fn write_snapshot(
         if size >= look_at {
             look_at = size + LOOK_BYTES;
             let needed = keep_free.saturating_add(2 * DISK_RESERVE + LOOK_BYTES);
-            if disk.free_space(directory).await.unwrap_or(u64::MAX) < needed {
-                let text = format!("{}: too little free space for a snapshot", directory.display());
+            if path.free_space().await.unwrap_or(u64::MAX) < needed {
+                let text = format!("{}: too little free space for a snapshot", path.parent().display());
                 return Err(Error::Unavailable(text));
             }
         }
@@ -89,7 +83,7 @@ pub(super) async fn write_snapshot(
 
 /// Verifies a snapshot: receives it with all checks of a restore, and discards it.
 pub(super) async fn verify_snapshot(core: &Core, unsealed: &UnsealedKeys, path: &Path) -> Result<()> {
-    let file = backup_disk(core, path).open(path, FileOptions::READ).await?;
+    let file = BackupPath::new(core, path).open().await?;
     let received = receive_archive(core, file.into_stream().map_err(Error::from)).await?;
     let has_own_keys = received.has_own_keys(unsealed);
     received.discard().await;

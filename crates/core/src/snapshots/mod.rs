@@ -2,6 +2,7 @@
 //!
 //! It uses `node`, `mounts` and `state`.
 
+mod backup_path;
 mod file;
 mod ledger;
 pub(crate) mod loaded;

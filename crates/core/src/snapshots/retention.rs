@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::Core;
+use crate::snapshots::backup_path::BackupPath;
 use crate::snapshots::ledger::Ledger;
 use crate::snapshots::log_archive::folder::BackupFolder;
 use crate::snapshots::protection::Protection;
@@ -13,7 +14,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::{ArchivePart, Reader};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::disk::{Disk, FileOptions};
+use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::object_store::{Store, StoreError, StoredObject, find_object};
 use holdfast_node::state::UnsealedKeys;
@@ -144,8 +145,7 @@ impl<'a> Destination<'a> {
     }
 
     async fn put_locally(&self, new: &NewSnapshot<'_>, before: Option<&Status>) -> Result<StoreReport> {
-        let (disk, schedule, size) = (self.local_disk(), self.schedule, new.size);
-        let directory = Path::new(&schedule.path_prefix);
+        let (schedule, size) = (self.schedule, new.size);
         let max = if schedule.local_max_space == 0 { u64::MAX } else { schedule.local_max_space };
         if size > max {
             return Err(Error::invalid(format!("the snapshot has {size} bytes, but local_max_space is {max}")));
@@ -153,12 +153,10 @@ impl<'a> Destination<'a> {
         let mut txn = self.core.state.begin_in(self.unsealed, NamespaceId::ROOT);
         let ledger = Ledger::load(&mut txn, &Ledger::key(self.unsealed, schedule)).await?;
         let (own, foreign) = self.split_by_owner(&self.list().await?, &ledger).await;
-        let path = directory.join(schedule.file_name(new.taken_at));
-        disk.rename(new.path, &path).await?;
-        disk.sync_dir(directory).await?;
+        let path = self.directory().join(&schedule.file_name(new.taken_at));
+        path.replace_with(new.path).await?;
         let warnings = Vec::from_iter(self.delete_surplus(&own, max - size, new.taken_at, before).await);
-        let url = format!("file://{}", path.display());
-        Ok(StoreReport { url, warnings, foreign: Some(foreign), ..StoreReport::default() })
+        Ok(StoreReport { url: path.url(), warnings, foreign: Some(foreign), ..StoreReport::default() })
     }
 
     async fn upload(
@@ -225,14 +223,14 @@ impl<'a> Destination<'a> {
         }
     }
 
-    fn local_disk(&self) -> holdfast_base::runtime::Disk {
-        super::file::backup_disk(self.core, &self.schedule.path_prefix)
+    fn directory(&self) -> BackupPath {
+        BackupPath::new(self.core, &self.schedule.path_prefix)
     }
 
     pub(crate) fn folder(&self) -> BackupFolder {
         match &self.store {
             Some(store) => BackupFolder::Bucket(Arc::clone(store), self.schedule.folder()),
-            None => BackupFolder::Directory(self.local_disk(), self.schedule.path_prefix.clone().into()),
+            None => self.directory().into_folder(),
         }
     }
 
@@ -334,7 +332,7 @@ impl<'a> Destination<'a> {
     async fn list(&self) -> Result<SnapshotInventory> {
         let schedule = self.schedule;
         let Some(store) = &self.store else {
-            let entries = self.local_disk().list(Path::new(&schedule.path_prefix)).await?;
+            let entries = self.directory().list().await?;
             let snapshots = schedule.stored_snapshots(entries.into_iter().map(|entry| (entry.name, entry.len)));
             return Ok(SnapshotInventory { snapshots, latest_size: None, latest_etag: None });
         };
@@ -359,8 +357,8 @@ impl<'a> Destination<'a> {
         for snapshot in &inventory.snapshots {
             let mut is_own = ledger.contains(&self.schedule.file_prefix, snapshot.taken_at);
             if !is_own && self.store.is_none() {
-                let path = Path::new(&self.schedule.path_prefix).join(&snapshot.name);
-                is_own = read_cluster_and_index(&self.local_disk(), &path).await.is_some_and(|(id, index)| {
+                let path = self.directory().join(&snapshot.name);
+                is_own = read_cluster_and_index(&path).await.is_some_and(|(id, index)| {
                     id == self.unsealed.secrets.cluster.cluster_id
                         && !self.protection.has_lost_writes(index, snapshot.taken_at)
                 });
@@ -378,8 +376,8 @@ impl<'a> Destination<'a> {
 }
 
 /// Returns the id of the cluster that made a snapshot, and its index; `None` if the file is unreadable or from another product.
-async fn read_cluster_and_index(disk: &Disk, path: &Path) -> Option<(String, u64)> {
-    let file = disk.open(path, FileOptions::READ).await.ok()?;
+async fn read_cluster_and_index(path: &BackupPath) -> Option<(String, u64)> {
+    let file = path.open().await.ok()?;
     let length = file.size().await.ok()?.min(HEAD_BYTES);
     let head = file.read_at(0, usize::try_from(length).ok()?).await.ok()?;
     match Reader::default().push(&head).ok()?.into_iter().next()? {

@@ -13,7 +13,8 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::oneshot;
 
 use crate::Core;
-use crate::snapshots::file::{SealDigest, backup_disk, verify_snapshot, write_snapshot};
+use crate::snapshots::backup_path::BackupPath;
+use crate::snapshots::file::{SealDigest, verify_snapshot, write_snapshot};
 use crate::snapshots::records::{self, CONFIGS, LOCAL, Schedule, SnapshotFacts, Status, load_schedules, store_status};
 use crate::snapshots::retention::{Destination, NewSnapshot, StoreReport};
 use crate::snapshots::self_check::{self, SelfCheck};
@@ -274,7 +275,7 @@ impl ScheduleJob<'_> {
 async fn sees_file_of_other_node(core: &Core, status: &Status) -> bool {
     let path = status.url.strip_prefix("file://").filter(|_| status.snapshot.node != core.raft.identity().label());
     let Some(path) = path else { return false };
-    backup_disk(core, path).open(Path::new(path), FileOptions::READ).await.is_ok()
+    BackupPath::new(core, path).open().await.is_ok()
 }
 
 /// Updates the metrics of the schedules. The results are stored in the cluster, so a new active node reports them at
@@ -331,7 +332,7 @@ async fn store_snapshot(
     };
     let taken = taken.await;
     // After a success the file was renamed or uploaded; after a failure it is useless.
-    let _ = backup_disk(core, &unfinished).remove(&unfinished).await;
+    let _ = BackupPath::new(core, unfinished).remove().await;
     taken
 }
 
@@ -340,15 +341,13 @@ async fn store_snapshot(
 /// # Errors
 /// 400 with the reason and the remedy.
 pub(crate) async fn check_directory(core: &Core, directory: &str) -> Result<()> {
-    let (disk, path) = (backup_disk(core, directory), Path::new(directory));
-    let probe = path.join(format!(".probe-{}", core.runtime.entropy.uuid()));
+    let probe = BackupPath::new(core, directory).join(&format!(".probe-{}", core.runtime.entropy.uuid()));
     let tried = async {
-        disk.create_dir_all(path).await?;
-        disk.open(&probe, FileOptions::NEW).await?;
-        disk.remove(&probe).await
+        probe.create(FileOptions::NEW).await?;
+        probe.remove().await
     };
     tried.await.map_err(|error| {
-        let error = path_advice::with_remedy(error, path);
+        let error = path_advice::with_remedy(error, Path::new(directory));
         let node = core.raft.identity().label();
         Error::field("path_prefix", &format!("node {node} cannot write to {directory}: {error}"))
     })
@@ -357,7 +356,7 @@ pub(crate) async fn check_directory(core: &Core, directory: &str) -> Result<()> 
 /// Returns a warning if the snapshots of a local schedule would not outlast this node's service or container.
 pub(crate) async fn temporary_directory_warning(core: &Core, schedule: &Schedule) -> Option<String> {
     let directory = (schedule.storage_kind() == LOCAL).then_some(Path::new(&schedule.path_prefix))?;
-    path_advice::temporary_path_warning(&backup_disk(core, directory), directory, core.raft.data_dir()).await
+    BackupPath::new(core, directory).temporary_path_warning(core.raft.data_dir()).await
 }
 
 #[cfg(test)]

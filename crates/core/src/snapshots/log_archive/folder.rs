@@ -10,6 +10,7 @@ use futures_util::{StreamExt, TryStreamExt};
 
 use super::inventory::{Inventory, is_timeline};
 use crate::Core;
+use crate::snapshots::backup_path::BackupPath;
 use crate::snapshots::records::Schedule;
 use crate::snapshots::retention::object_store_error;
 use holdfast_backend::logical::{Error, Result};
@@ -39,8 +40,7 @@ impl BackupFolder {
     /// Returns the folder with a schedule's snapshots. Sends no request yet.
     pub(crate) async fn of_schedule(core: &Core, schedule: &Schedule) -> Result<BackupFolder> {
         let Some(options) = schedule.object_store_options()? else {
-            let disk = crate::snapshots::file::backup_disk(core, &schedule.path_prefix);
-            return Ok(BackupFolder::Directory(disk, PathBuf::from(&schedule.path_prefix)));
+            return Ok(BackupPath::new(core, &schedule.path_prefix).into_folder());
         };
         let store = Store::new(&core.runtime, options, core.mounts.environment()).await.map_err(object_store_error)?;
         Ok(BackupFolder::Bucket(Arc::new(store), schedule.folder()))

@@ -14,6 +14,7 @@ use super::inventory::{
 use super::point::{self, RestorePoint};
 use super::segment::{FULL_BYTES, Segment};
 use crate::Core;
+use crate::snapshots::backup_path::BackupPath;
 use crate::snapshots::file::{SnapshotFile, verify_snapshot, write_snapshot};
 use crate::snapshots::records::{Schedule, load_status};
 use crate::snapshots::schedule::OUTGOING;
@@ -265,7 +266,7 @@ impl ArchiveWriter {
     pub(super) async fn store_snapshot(&self, core: &Core) -> Result<(String, u64)> {
         // This fails before the expensive part if the folder accepts no files.
         let (timeline, _) = self.flush(core).await?;
-        let (unsealed, disk) = (core.node.require_unsealed().await?, core.raft.disk());
+        let unsealed = core.node.require_unsealed().await?;
         let directory = match &self.folder {
             BackupFolder::Directory(_, root) => root.clone(),
             BackupFolder::Bucket(..) => core.raft.data_dir().join(OUTGOING),
@@ -290,7 +291,7 @@ impl ArchiveWriter {
         };
         let stored = stored.await;
         // After a success the file was renamed or uploaded; after a failure it is useless.
-        let _ = disk.remove(&unfinished).await;
+        let _ = BackupPath::new(core, unfinished).remove().await;
         Ok((timeline, stored?))
     }
 
