@@ -196,6 +196,7 @@ impl ForwardServer {
             },
         };
         let offload = self.offload.for_client(&request.client.address);
+        let without_fields = request.clone();
         request.data = match offload.compute(text.len(), move || decode_fields(&text)).await {
             Ok(fields) => fields,
             Err(error) => return Some(error_reply(&error, &id)),
@@ -203,7 +204,8 @@ impl ForwardServer {
         match run_handler(&self.handler, &self.metrics, request, held).await {
             Ok(Ok(mut response)) => {
                 let rest = response.rest.take();
-                Some(append_rest(offloaded_reply(&self.offload, response, &id).await, rest, &id).await)
+                let tenant = async { self.handler.tenant_of(&without_fields).await };
+                Some(append_rest(offloaded_reply(&self.offload, tenant, response, &id).await, rest, &id).await)
             }
             Ok(Err(Error::Standby)) => None,
             Ok(Err(error)) => Some(error_reply(&error, &id)),

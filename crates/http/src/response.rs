@@ -22,11 +22,19 @@ pub fn success_reply(mut response: Response, request_id: &str) -> Reply {
         .fold(encode_response(response, request_id), |reply, (name, value)| reply.with_header(name, value))
 }
 
-/// Like [`success_reply`], but a large answer is encoded and freed beside the threads that Raft needs.
-pub(crate) async fn offloaded_reply(offload: &Offload, response: Response, request_id: &str) -> Reply {
+/// Like [`success_reply`], but a large answer is encoded and freed beside the threads that Raft needs, in a slot of its
+/// tenant. Only a large answer awaits `tenant`.
+pub(crate) async fn offloaded_reply(
+    offload: &Offload,
+    tenant: impl Future<Output = Option<TenantId>>,
+    response: Response,
+    request_id: &str,
+) -> Reply {
     let is_long = response.data.as_ref().is_some_and(|data| json::has_size(data, INLINE_BYTES));
+    let tenant = if is_long { tenant.await } else { None };
     let mut reply = None;
-    run_in_slot(offload, TenantId::default(), is_long, || reply = Some(success_reply(response, request_id))).await;
+    run_in_slot(offload, tenant.unwrap_or_default(), is_long, || reply = Some(success_reply(response, request_id)))
+        .await;
     reply.unwrap_or_else(|| error::panic_reply(request_id))
 }
 

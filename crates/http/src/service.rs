@@ -250,10 +250,12 @@ impl Service {
                 Ok(Err(HandlerPanic)) => error::panic_reply(id),
                 Ok(Ok(Ok(mut response))) => {
                     let rest = response.rest.take();
-                    return Ok(StreamingReply {
-                        reply: self.redact_reply(hides, response::offloaded_reply(&self.offload, response, id).await),
-                        rest,
-                    });
+                    let tenant = async {
+                        let request = head.request_without_fields(id.to_string(), &parts.headers, client.clone());
+                        self.handler.tenant_of(&request).await
+                    };
+                    let reply = response::offloaded_reply(&self.offload, tenant, response, id).await;
+                    return Ok(StreamingReply { reply: self.redact_reply(hides, reply), rest });
                 }
                 Ok(Ok(Err(Error::Standby))) => {
                     self.forward_or_redirect(id, &parts, &body, client, no_forwarding, deadline).await?
