@@ -133,6 +133,9 @@ pub(crate) fn current_claims(token: &str, now: UnixTime) -> Result<(Value, Durat
     let Some(left) = from_now("exp").filter(|left| *left > -SKEW) else {
         return Err(Error::invalid("the token has expired, or has no expiration time (exp)"));
     };
+    if !claims["nbf"].is_null() && !claims["nbf"].is_number() {
+        return Err(Error::invalid("the start of the token (nbf) is not a number"));
+    }
     if from_now("nbf").is_some_and(|wait| wait > SKEW) {
         return Err(Error::invalid("the token is not valid yet (nbf)"));
     }

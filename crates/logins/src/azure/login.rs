@@ -8,7 +8,7 @@ use super::api::{Location, Question};
 use super::config;
 use super::place::{self, Place};
 use super::role::{NO_IDENTITIES, Role};
-use crate::cloud_api::{current_claims, entries, read_reply, required_text, text};
+use crate::cloud_api::{current_claims, read_reply, required_text, text};
 use crate::roles;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Alias, Call, Effect, Login};
@@ -31,8 +31,11 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     if role.needs_place() && !place.is_left_open_by(&claims) {
         place.check_claims(&claims)?;
     }
-    let groups = entries(&claims["groups"]).iter().filter_map(|group| group.as_str());
-    let groups: Vec<String> = groups.filter(|group| !group.is_empty()).map(String::from).collect();
+    // A skipped group would lose its `deny` and its second factor.
+    let groups = serde_json::from_value::<Option<Vec<String>>>(claims["groups"].clone());
+    let mut groups =
+        groups.map_err(|_| Error::invalid("the groups of the token are not a list of texts"))?.unwrap_or_default();
+    groups.retain(|group| !group.is_empty());
     // Only a caller with a valid signature learns this result, and only one who matches makes the server use its credentials.
     let matched = role.check_identity(&principal, &groups).and_then(|()| role.check_place(&place));
     let question = json!(Question::Caller {
