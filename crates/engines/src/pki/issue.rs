@@ -6,6 +6,7 @@ use serde_json::{Map, json};
 use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::der::{Encode, Tagged};
 use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::KeyUsages;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::request::CertReq;
@@ -103,7 +104,8 @@ struct VerbatimParts {
 /// Returns a role that allows every name, with the key usages of the request.
 fn unrestricted_role(request: &Request, mut role: Role) -> Result<Role> {
     // Vault takes no usage from the role here, so a role from there must not add those of a CA.
-    role.key_usage.retain(|usage| !["certsign", "crlsign"].contains(&usage.trim().to_ascii_lowercase().as_str()));
+    let of_ca = KeyUsages::KeyCertSign | KeyUsages::CRLSign;
+    role.key_usage.retain(|usage| super::subject::parse_key_usages(&[usage.trim().to_string()]).is_disjoint(of_ca));
     let mut fields = Map::new();
     for (name, value) in [
         ("key_usage", json!(role.key_usage)),
