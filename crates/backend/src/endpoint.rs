@@ -4,7 +4,7 @@
 use futures_util::future::BoxFuture;
 
 use crate::logical::endpoint::{self, OperationHandler};
-use crate::logical::{Error, Operation, Request, Result};
+use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::policy::blanks::resolve_blanks;
 use crate::{Backend, Call, Effect};
 
@@ -109,13 +109,13 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
     if served.refuses_unknown_fields {
         refuse_dropped_fields(request, &admitted)?;
     }
-    if endpoint.find_handler(Operation::Read).is_some() {
-        resolve_blanks(endpoint.fields, &mut admitted)?;
-    }
+    let is_stored = endpoint.find_handler(Operation::Read).is_some();
+    let warnings = if is_stored { resolve_blanks(endpoint.fields, &mut admitted)? } else { Vec::new() };
+    let warned = |response| warnings.into_iter().fold(endpoint.with_field_warnings(request, response), Response::warn);
     let call = Call { request: &admitted, txn: &mut *call.txn, params, ..call };
     Ok(match contract.run_with_field_check(&admitted, (served.serve.run)(call)).await? {
-        Effect::Answer(response) => endpoint.with_field_warnings(request, response).into(),
-        Effect::Lease(response, lease) => Effect::Lease(endpoint.with_field_warnings(request, response), lease),
+        Effect::Answer(response) => warned(response).into(),
+        Effect::Lease(response, lease) => Effect::Lease(warned(response), lease),
         effect => effect,
     })
 }

@@ -10,32 +10,29 @@ use super::parameters::names_of_field;
 use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Operation, Request, Result};
 
-/// Objects whose kind is not [`FieldKind::Map`], because their values are not only texts.
-const NESTED_OBJECTS: &[&str] = &["allowed_user_key_lengths", "bound_claims", "provider_config"];
+/// The objects that restrict access. Vault refuses a blank text for every object, but released programs may clear the
+/// others with one.
+const RESTRICTING_OBJECTS: &[&str] = &["allowed_user_key_lengths", "bound_claims", "default_critical_options"];
 
-/// Objects that are no restrictions. Released programs may clear them with an empty text, which Vault refuses.
-const CLEARABLE_OBJECTS: &[&str] = &[
-    "credential_config",
-    "custom_endpoint",
-    "custom_metadata",
-    "default_extensions",
-    "iam_tags",
-    "metadata",
-    "options",
-];
-
-/// Replaces each blank value by the value that it stands for.
+/// Replaces each blank value by the value that it stands for. Returns the warnings for the response.
 ///
 /// # Errors
-/// 400 for a blank text in place of an object.
-pub fn resolve_blanks(fields: &[Field], request: &mut Cow<'_, Request>) -> Result<()> {
+/// 400 for a blank text in place of an object that restricts access.
+pub fn resolve_blanks(fields: &[Field], request: &mut Cow<'_, Request>) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
     if !request.operation.writes() {
-        return Ok(());
+        return Ok(warnings);
     }
     for field in fields.iter().filter(|field| field.name != "*") {
         let Some(given) = request.data.get(field.name) else { continue };
-        if refuses_blank_text(field) && given.as_str().is_some_and(|text| text.trim().is_empty()) {
-            return Err(Error::field(field.name, "expected an object; send {} to remove all its entries"));
+        if given.as_str().is_some_and(|text| text.trim().is_empty()) {
+            if RESTRICTING_OBJECTS.contains(&field.name) {
+                return Err(Error::field(field.name, "expected an object; send {} to remove all its entries"));
+            }
+            if field.kind == FieldKind::Map && field.unsupported.is_none() || field.name == "provider_config" {
+                warnings
+                    .push(format!("The blank text in {} counts as an empty object. Send {{}} instead.", field.name));
+            }
         }
         // In a patch, and for a required field, `null` keeps its own meaning.
         if given.is_null() && (field.required || request.operation == Operation::Patch) {
@@ -50,12 +47,7 @@ pub fn resolve_blanks(fields: &[Field], request: &mut Cow<'_, Request>) -> Resul
             request.to_mut().data.insert(field.name.to_string(), meant);
         }
     }
-    Ok(())
-}
-
-fn refuses_blank_text(field: &Field) -> bool {
-    let is_object = field.kind == FieldKind::Map || NESTED_OBJECTS.contains(&field.name);
-    is_object && field.unsupported.is_none() && !CLEARABLE_OBJECTS.contains(&field.name)
+    Ok(warnings)
 }
 
 /// Returns the value that the endpoint gets instead of `given`; `None` if it gets `given` itself.
@@ -74,7 +66,10 @@ fn allows_by_default(field: &Field) -> bool {
     field.name.starts_with("allow_") && field.default == Some("true")
 }
 
-/// Vault reads every empty number as 0. Here, the others count as not given, because 0 would lift most of these limits.
+/// Vault reads every empty number as 0, which lifts most limits. Here, an empty number counts as not given, except in the
+/// token settings of a login and in a period. An upgrade must not let the same request lift a limit.
 fn is_reset_by_blank(field: &Field, fields: &[Field]) -> bool {
-    field.name.ends_with("_leeway") || names_of_field(field.name, fields).iter().any(|name| name.starts_with("token_"))
+    let is_token_role = fields.iter().any(|field| field.name == "allowed_entity_aliases");
+    let is_reset = |name: &&str| if is_token_role { *name == "token_period" } else { name.starts_with("token_") };
+    names_of_field(field.name, fields).iter().any(is_reset)
 }

@@ -19,7 +19,7 @@ use holdfast_backend::policy::blanks::resolve_blanks;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::mounts::table::Mount;
-use holdfast_node::mounts::view::MountView;
+use holdfast_node::mounts::view::{MountView, within_tenant};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -126,7 +126,7 @@ impl<'a> EndpointContext<'a> {
     /// Returns the stored data of the request's mount.
     pub fn mount_view(&mut self) -> MountView<'_> {
         let mount = &self.authorized.mount;
-        MountView::new(self.txn, mount.namespace, &mount.uuid)
+        within_tenant(MountView::new(self.txn, mount.namespace, &mount.uuid), &self.authorized.namespace)
     }
 }
 
@@ -222,9 +222,8 @@ pub(crate) async fn call_builtin(
         refuse_dropped_fields(request, &admitted)?;
     }
     // Identity also changes its objects at paths without a read, by an id in the body.
-    if endpoint.find_handler(Operation::Read).is_some() || matches!(found, BuiltinEndpoint::Identity(_)) {
-        resolve_blanks(endpoint.fields, &mut admitted)?;
-    }
+    let is_stored = endpoint.find_handler(Operation::Read).is_some() || matches!(found, BuiltinEndpoint::Identity(_));
+    let warnings = if is_stored { resolve_blanks(endpoint.fields, &mut admitted)? } else { Vec::new() };
     let mut context = EndpointContext {
         unsealed,
         txn,
@@ -239,7 +238,9 @@ pub(crate) async fn call_builtin(
     let response = endpoint.contract().run_with_field_check(&admitted, serve(core, &mut context)).await?;
     Ok(match context.question {
         Some((mount, question)) => NextStep::QueryExternal(mount, question),
-        None => NextStep::Respond(endpoint.with_field_warnings(request, response)),
+        None => NextStep::Respond(
+            warnings.into_iter().fold(endpoint.with_field_warnings(request, response), Response::warn),
+        ),
     })
 }
 
