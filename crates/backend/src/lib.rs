@@ -33,6 +33,7 @@ pub mod fields;
 pub mod import;
 pub mod json;
 pub mod jws;
+pub mod lifetime;
 pub mod logical;
 mod login;
 mod mount_memory;

@@ -214,6 +214,24 @@ async fn the_lifetime_of_a_tenants_tokens_has_a_limit() {
 }
 
 #[tokio::test]
+async fn the_lifetime_of_a_tenants_signed_tokens_and_sessions_has_a_limit() {
+    let tree = super::tree::Tree::start().await;
+    tree.admin("a").await;
+    let lines = r#"POST sys/quotas/namespace/a {"max_lease_ttl":"10m"} => 204
+        POST a/sys/mounts/aws {"type":"aws"} => 204
+        POST a/aws/config/root {"access_key":"a","secret_key":"a","sts_endpoint":"http://127.0.0.1:0"} => 204
+        POST a/aws/roles/r {"credential_type":"session_token","max_sts_ttl":"9h"} => 204
+        POST a/aws/sts/r {"ttl":"9h"} => 400 at least 15 minutes
+        POST a/identity/oidc/key/k {"algorithm":"EdDSA","allowed_client_ids":"*"} => 204
+        POST a/identity/oidc/role/r {"key":"k","ttl":"9h"} => 204
+        POST a/auth/token/roles/r {"allowed_entity_aliases":"*"} => 204"#;
+    tree.check(&tree.root, lines).await;
+    let created = tree.ok(r#"POST a/auth/token/create/r {"entity_alias":"ann","policies":["p"]}"#).await;
+    tree.check(created["auth"]["client_token"].as_str().unwrap(), r#"GET a/identity/oidc/token/r => 200 "ttl":600"#)
+        .await;
+}
+
+#[tokio::test]
 async fn the_deletion_of_an_mfa_method_names_the_children_that_use_it() {
     let (node, _) = start(&[]).await;
     let method = node.write("identity/mfa/method/totp", json!({ "issuer": "shop" })).await["method_id"].take();

@@ -12,6 +12,7 @@ use super::connection::{CallError, Connection};
 use super::creds::{NameKind, generate_name, normalize};
 use super::role::{CredentialType, Role};
 use super::{Leased, Question};
+use holdfast_backend::lifetime::limit_lifetime;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, Effect, ExternalContext, NewLease};
 use holdfast_base::text::json::parse_field;
@@ -70,6 +71,7 @@ fn choose_ttl(call: &Call<'_>, role: &Role) -> Result<Duration> {
     let asked = call.request.duration("ttl")?.unwrap_or_default();
     let ttl = [asked, role.default_sts_ttl].into_iter().find(|ttl| !ttl.is_zero()).unwrap_or(TTL_DEFAULT);
     let ttl = ttl.min(if role.max_sts_ttl.is_zero() { call.max_lease } else { role.max_sts_ttl });
+    let ttl = limit_lifetime(&*call.txn, ttl);
     match ttl < TTL_MIN {
         true => Err(Error::field("ttl", "AWS needs at least 15 minutes, also within the limits of role and mount")),
         false => Ok(ttl),

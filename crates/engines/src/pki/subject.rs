@@ -17,6 +17,7 @@ use super::encoded::OriginalDer;
 use super::names;
 use super::role::Role;
 use holdfast_backend::Call;
+use holdfast_backend::lifetime::limit_lifetime;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
@@ -202,7 +203,9 @@ pub(super) fn requested_validity(
     fixed: &str,
 ) -> Result<(ValidityPeriod, Option<String>)> {
     let (life, warning) = validity_in_mount(call.request, bounds, fixed, call.now)?;
-    match call.txn.tenant_ttl_max().map(|most| call.now.plus(most).seconds()).filter(|latest| life.to > *latest) {
+    let wanted = Duration::from_secs(u64::try_from(life.to.saturating_sub(call.now.seconds())).unwrap_or(0));
+    let granted = limit_lifetime(&*call.txn, wanted);
+    match (granted < wanted).then(|| call.now.plus(granted).seconds()) {
         None => Ok((life, warning)),
         Some(to) if to < life.from => Err(Error::field("not_before", "is beyond the max_lease_ttl of the tenant")),
         Some(to) => Ok((

@@ -14,6 +14,7 @@ use super::role::{Role, parse_string_map};
 use super::routes::TYPE;
 use super::{ROLES, generate_key, parse_key_kind};
 use crate::transit::{KeyKind, KeyVersion, encode_ecdsa_private, read_pem};
+use holdfast_backend::lifetime::limit_lifetime;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::policy::template::TemplateBudget;
 use holdfast_backend::{Call, json, rsa};
@@ -174,7 +175,7 @@ async fn build_certificate(call: &mut Call<'_>, role: &Role, key: KeyData) -> Re
     if life > longest {
         return Err(Error::invalid(format!("ttl is larger than maximum allowed {}", longest.as_secs())));
     }
-    let life = call.txn.tenant_ttl_max().map_or(life, |most| life.min(most));
+    let life = limit_lifetime(&*call.txn, life);
     let authority = Authority::load(call.txn).await?;
     let (id, issuer) = authority.issuer(&role.issuer_ref)?;
     let now = u64::try_from(call.now.seconds()).unwrap_or(0);

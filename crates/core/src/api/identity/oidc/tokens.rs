@@ -10,6 +10,7 @@ use crate::api::identity::oidc::keys::{NamedKey, load_signing_key, public_keys};
 use crate::api::identity::oidc::{FOREIGN_ENTITY, find_role, issuer_url, template};
 use crate::api::identity::{optional_text, required_text};
 use holdfast_backend::jws::{self, JwsHeader};
+use holdfast_backend::lifetime::limit_lifetime;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::policy::template::TemplateBudget;
 use holdfast_node::identity::store;
@@ -40,7 +41,7 @@ pub(super) async fn sign_token(core: &Core, context: &mut EndpointContext<'_>) -
         return Err(Error::invalid(FOREIGN_ENTITY));
     }
     let mut claims = template::render_claims(&role.template, identity, context.now, &mut TemplateBudget::default())?;
-    let ttl = i64::try_from(role.ttl.as_secs()).unwrap_or(i64::MAX);
+    let ttl = i64::try_from(limit_lifetime(&context.mount_view(), role.ttl).as_secs()).unwrap_or(i64::MAX);
     for (name, value) in [
         ("iss", issuer_url(core, context).await?.into()),
         ("sub", entity.record.id.clone().into()),
@@ -52,7 +53,7 @@ pub(super) async fn sign_token(core: &Core, context: &mut EndpointContext<'_>) -
         claims.insert(name.into(), value);
     }
     let token = sign_claims(&key, &claims)?;
-    Ok(Response::data(json!({ "client_id": role.client_id, "token": token, "ttl": role.ttl.as_secs() })))
+    Ok(Response::data(json!({ "client_id": role.client_id, "token": token, "ttl": ttl })))
 }
 
 /// Returns whether this server signed the token, it has not expired, and its entity still exists.

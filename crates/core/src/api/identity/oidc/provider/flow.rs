@@ -20,6 +20,7 @@ use crate::api::identity::oidc::tokens::verified_claims;
 use crate::api::identity::oidc::{FOREIGN_ENTITY, template, tokens};
 use crate::api::identity::optional_text;
 use holdfast_backend::MountTxn;
+use holdfast_backend::lifetime::limit_lifetime;
 use holdfast_backend::logical::{Error, Response};
 use holdfast_backend::policy::template::TemplateBudget;
 use holdfast_backend::redirect_uri::matches_redirect_uri;
@@ -320,6 +321,8 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
     let key = key.ok_or_else(|| invalid_client("the client's key does not allow its client_id"))?;
     let (issuer, now) = (provider_issuer(core, context, context.param(), &provider), context.now.seconds());
     let subject = identity.entity.as_ref().map_or("", |entity| entity.record.id.as_str());
+    let [id_ttl, access_ttl] =
+        [client.id_token_ttl, client.access_token_ttl].map(|ttl| limit_lifetime(&context.mount_view(), ttl));
     let end = |ttl: Duration| now.saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
     let mut claims = claims_of_scopes(context, &grant.scopes, &identity).await?;
     for (name, value) in [
@@ -327,7 +330,7 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
         ("sub", json!(subject)),
         ("aud", json!(client.id)),
         ("iat", json!(now)),
-        ("exp", json!(end(client.id_token_ttl))),
+        ("exp", json!(end(id_ttl))),
         ("auth_time", json!(grant.login.seconds())),
         ("namespace", json!(context.authorized.namespace.public_id())),
     ] {
@@ -344,14 +347,14 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
         ("client_id".to_string(), json!(client.id)),
         ("scope".to_string(), json!(grant.scopes.join(" "))),
         ("iat".to_string(), json!(now)),
-        ("exp".to_string(), json!(end(client.access_token_ttl))),
+        ("exp".to_string(), json!(end(access_ttl))),
     ]);
     let access_token = tokens::sign_claims(&key, &access)?;
     claims.insert("at_hash".into(), half_hash(&key.algorithm, &access_token).into());
     claims.insert("c_hash".into(), half_hash(&key.algorithm, &code).into());
     Ok(json!({
         "access_token": access_token,
-        "expires_in": client.access_token_ttl.as_secs(),
+        "expires_in": access_ttl.as_secs(),
         "id_token": tokens::sign_claims(&key, &claims)?,
         "token_type": "Bearer",
     }))
