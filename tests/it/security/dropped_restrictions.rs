@@ -140,14 +140,82 @@ async fn blanks_lift_no_restriction() {
         POST auth/kubernetes/config {"kubernetes_host":"http://127.0.0.1:1","pem_keys":","} => 400 pem_keys
         POST sys/mounts/pki {"type":"pki"} => 204
         POST pki/roles/r {"allow_localhost":null} => 200 "allow_localhost":false
-        POST auth/token/roles/r {"token_period":"1h"} => 204
-        POST auth/token/roles/r {"token_period":""} => 204
+        POST auth/token/roles/r {"token_period":"1h","token_num_uses":3,"token_explicit_max_ttl":7200} => 204
+        POST auth/token/roles/r {"token_period":"","token_num_uses":"","token_explicit_max_ttl":""} => 204
+        GET auth/token/roles/r => 200 "token_num_uses":3
+        GET auth/token/roles/r => 200 "token_explicit_max_ttl":7200
         GET auth/token/roles/r => 200 "token_period":0"#;
     tree.check(&tree.root, lines).await;
-    let policy = r#"path "auth/token/roles/r" { policy = "write" denied_parameters { token_num_uses = [0] } }"#;
-    let lines = r#"POST auth/token/roles/r {"token_num_uses":1} => 204
-        POST auth/token/roles/r {"token_num_uses":""} => 403"#;
+    let policy = r#"path "auth/token/roles/r" { policy = "write" denied_parameters { token_period = [0] } }"#;
+    let lines = r#"POST auth/token/roles/r {"token_period":1} => 204
+        POST auth/token/roles/r {"token_period":""} => 403"#;
     tree.check(&tree.node.token_with_policy("roles", policy).await, lines).await;
+}
+
+#[tokio::test]
+async fn harmless_blanks_of_earlier_releases_get_a_warning() {
+    let tree = Tree::start().await;
+    let lines = r#"POST sys/auth/jwt {"type":"jwt"} => 204
+        POST auth/jwt/role/r {"role_type":"jwt","user_claim":"sub","bound_subject":"a","claim_mappings":""} => 200 in claim_mappings
+        POST auth/jwt/role/r {"role_type":"jwt","alias_metadata":""} => 200 in alias_metadata
+        POST identity/entity {"metadata":""} => 200 in metadata"#;
+    tree.check(&tree.root, lines).await;
+}
+
+#[test]
+fn a_token_keeps_the_networks_of_its_creator_with_a_warning() {
+    let server = DevServer::holdfast();
+    server.post("auth/token/roles/bound", json!({ "token_bound_cidrs": "127.0.0.0/8" }));
+    let creator = server.post("auth/token/create/bound", json!({ "ttl": "1h" }))["auth"]["client_token"].take();
+    for (of_role, of_token) in [("", "127.0.0.0/8"), ("0.0.0.0/0", "0.0.0.0/0")] {
+        server.post("auth/token/roles/worker", json!({ "token_bound_cidrs": of_role }));
+        let created =
+            server.request("POST", "auth/token/create/worker", creator.as_str().unwrap(), r#"{"ttl":"1m"}"#).json();
+        assert_eq!(created["warnings"].to_string().contains("networks of its creator"), of_role.is_empty());
+        let found = server.post("auth/token/lookup", json!({ "token": created["auth"]["client_token"] }));
+        assert_eq!(found["data"]["bound_cidrs"], json!([of_token]));
+    }
+}
+
+#[tokio::test]
+async fn sign_verbatim_takes_no_usage_of_a_ca_from_its_role() {
+    let tree = Tree::start().await;
+    tree.ok(r#"POST sys/mounts/pki {"type":"pki"}"#).await;
+    tree.ok(r#"POST pki/root/generate/internal {"common_name":"ca","key_type":"ec"}"#).await;
+    tree.ok(r#"POST pki/roles/r {"key_usage":"DigitalSignature,KeyUsageCertSign,crlsign","ttl":"1h"}"#).await;
+    let request =
+        tree.node.write("pki/intermediate/generate/internal", json!({ "common_name": "a", "key_type": "ec" })).await;
+    let signed = tree.node.write("pki/sign-verbatim/r", json!({ "csr": request["csr"] })).await;
+    let (_, pem) = x509_parser::pem::parse_x509_pem(signed["certificate"].as_str().unwrap().as_bytes()).unwrap();
+    let usage = *pem.parse_x509().unwrap().key_usage().unwrap().unwrap().value;
+    assert!(usage.digital_signature() && !usage.key_cert_sign() && !usage.crl_sign(), "{usage}");
+}
+
+#[tokio::test]
+async fn a_quota_follows_its_mount_or_is_named() {
+    let tree = Tree::start().await;
+    let lines = r#"POST sys/quotas/rate-limit/q {"path":"a/kv/s","rate":100} => 204
+        POST sys/remount {"from":"a/kv","to":"a/x/moved"} => 200
+        GET sys/quotas/rate-limit/q => 200 "path":"a/x/moved/s"
+        POST sys/quotas/rate-limit/single {"path":"kv/s","rate":100} => 204
+        POST sys/mounts/kv/tune {"options":{"version":"2"}} => 200 single"#;
+    tree.check(&tree.root, lines).await;
+}
+
+#[tokio::test]
+async fn a_move_names_only_the_rules_that_it_lifts() {
+    for (denied, request, is_named) in [
+        ("a/kv/s", r#"sys/remount {"from":"a/kv","to":"a/new"}"#, true),
+        ("a/kv/s a/new/s a/+/t b/kv/s", r#"sys/remount {"from":"a/kv","to":"a/new"}"#, false),
+        ("kv/* kv/s kv/data/s", r#"sys/mounts/kv/tune {"options":{"version":"2"}}"#, false),
+        // A child must not learn about the policies of the root.
+        ("a/kv/s", r#"a/sys/remount {"from":"kv","to":"new"}"#, false),
+    ] {
+        let tree = Tree::start().await;
+        tree.token("root", &Vec::from_iter(denied.split(' ').map(|path| (path, "deny")))).await;
+        let warnings = tree.ok(&format!("POST {request}")).await["warnings"].to_string();
+        assert_eq!(warnings.contains("The policy"), is_named, "{denied}: {warnings}");
+    }
 }
 
 #[tokio::test]

@@ -106,6 +106,30 @@ async fn a_denied_entity_keeps_its_second_factor() {
 }
 
 #[tokio::test]
+async fn an_alias_in_other_capitals_escapes_no_deny() {
+    for is_of_group in [false, true] {
+        let tree = Tree::start().await;
+        tree.token("root", &[("kv/s", "deny")]).await;
+        tree.ok(r#"POST sys/auth/approle {"type":"approle"}"#).await;
+        for (role, id, policy) in [("a", "ann", "other"), ("b", "Ann", "other"), ("c", "ANN", "p")] {
+            tree.node
+                .write(&format!("auth/approle/role/{role}"), json!({ "role_id": id, "token_policies": policy }))
+                .await;
+            tree.node.write(&format!("auth/approle/role/{role}/custom-secret-id"), json!({ "secret_id": "s" })).await;
+        }
+        let login = |id: &str| format!("POST auth/approle/login {}", json!({ "role_id": id, "secret_id": "s" }));
+        let entity = text(&tree.ok(&login("ann")).await["auth"]["entity_id"]);
+        let (path, field) =
+            if is_of_group { ("identity/group", "member_entity_ids") } else { ("identity/entity", "id") };
+        tree.node.write(path, json!({ field: entity, "policies": "p" })).await;
+        tree.check(&tree.root, &format!("{} => 403\n{} => 200", login("Ann"), login("ANN"))).await;
+        let accessor = tree.ok("GET sys/auth/approle").await["data"]["accessor"].take();
+        tree.node.write("identity/entity-alias", json!({ "name": "Ann", "mount_accessor": accessor })).await;
+        tree.ok(&login("Ann")).await;
+    }
+}
+
+#[tokio::test]
 async fn an_enforcement_refuses_a_mistyped_type() {
     let ann = EnrolledUser::create().await;
     ann.check(&format!("{} => 400 auth_method_types", ann.enforcement("auth_method_types", "Userpass"))).await;

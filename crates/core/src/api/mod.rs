@@ -7,6 +7,7 @@ pub(crate) mod identity;
 pub(crate) mod marks;
 pub(crate) mod path_case;
 pub(crate) mod path_target;
+mod references;
 pub(crate) mod snapshot_rows;
 pub mod sys;
 pub(crate) mod token;

@@ -17,9 +17,8 @@ use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::{CLUSTER_VERSION, NamespaceId};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_node::identity::twins;
 use holdfast_node::lease::{self, MountId};
-use holdfast_node::mounts::table::{Mount, MountClass, read_mount};
+use holdfast_node::mounts::table::{Mount, read_mount};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -61,12 +60,6 @@ pub(crate) async fn begin_transfer(core: &Core, txn: &mut BarrierTxn, source: &M
     let (source_namespace, target_namespace) = (source.namespace, target.namespace);
     let mark = MountTransfer { source_namespace, target_namespace, target: target.uuid, position: Vec::new() };
     txn.put_record(mark_key(&source.uuid), &mark);
-    if source.class == MountClass::Auth {
-        // This setting of the mount is stored with the identities of its namespace.
-        let rule = twins::case_rule(&mut txn.enter(NamespaceId::new(source_namespace)), &source.accessor).await?;
-        twins::delete_case_rule(&mut txn.enter(NamespaceId::new(source_namespace)), &source.accessor);
-        twins::set_case_rule(&mut *txn.enter(NamespaceId::new(target_namespace)), &target.accessor, rule);
-    }
     Mount { disabling: true, ..source.clone() }.store(&mut txn.enter(NamespaceId::new(source_namespace)))?;
     target.with_moving(true).store(&mut txn.enter(NamespaceId::new(target_namespace)))
 }

@@ -6,6 +6,7 @@ use crate::Core;
 use crate::request::authorize::merge_names;
 use crate::request::issued_token;
 use crate::request::lease_counts::{self, LeaseRequest};
+use crate::request::restrictions::Restriction;
 use crate::request::revocations;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::{AclRequest, name};
@@ -31,6 +32,15 @@ pub(crate) struct ResolvedLogin<'a> {
     pub path: &'a str,
     pub entity: Option<Entity>,
     pub has_new_entity: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum AliasCreator<'a> {
+    Login(&'a Login),
+    /// The twin of the entity `renamed` does not count: it gets the new name.
+    Operator {
+        renamed: &'a str,
+    },
 }
 
 impl Core {
@@ -96,7 +106,9 @@ impl Core {
         let Some(alias) = &login.alias else { return Ok((None, false)) };
         let is_new = store::entity_by_alias(txn, &mount.accessor, &alias.name).await?.is_none();
         if is_new
-            && let Some(reason) = Box::pin(self.twin_conflict(unsealed, txn, &mount.accessor, &alias.name, "")).await?
+            && let Some(reason) =
+                Box::pin(self.twin_conflict(unsealed, txn, &mount.accessor, &alias.name, AliasCreator::Login(login)))
+                    .await?
         {
             tracing::warn!(
                 mount = mount.path.as_str(),
@@ -110,14 +122,14 @@ impl Core {
     }
 
     /// Returns the reason why an alias must not be created because of its twins. They may be the same person, who would
-    /// escape the restrictions of their entity. The twin of the entity `renamed` does not count: it gets the new name.
+    /// escape the restrictions of their entity.
     pub(crate) async fn twin_conflict(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         accessor: &str,
         name: &str,
-        renamed: &str,
+        creator: AliasCreator<'_>,
     ) -> Result<Option<String>> {
         let Some(mut owners) = twins::entities(txn, accessor, name).await? else {
             return Ok(Some(format!(
@@ -125,16 +137,21 @@ impl Core {
                 twins::TWINS_MAX
             )));
         };
-        owners.retain(|owner| owner.id != renamed);
+        owners.retain(|owner| !matches!(creator, AliasCreator::Operator { renamed } if owner.id == renamed));
+        let is_escaped = |restriction: &Restriction| match (restriction, creator) {
+            (Restriction::Policy(name), AliasCreator::Login(login)) => {
+                !login.policies.contains(name) && !login.token.policies.contains(name)
+            }
+            // An operator who creates the alias confirms that these are two users, and chooses their policies.
+            (Restriction::Policy(_), AliasCreator::Operator { .. }) => false,
+            (Restriction::Disabled | Restriction::SecondFactor, _) => true,
+        };
         for owner in owners {
-            let obstacle = if owner.disabled {
-                "that entity is disabled"
-            } else if self.has_own_enforcement(unsealed, txn, &owner).await? {
-                "that entity needs a second factor"
-            } else if twins::ignores_case(txn, accessor).await? {
-                "the mount ignores case"
-            } else {
-                continue;
+            let restriction = self.entity_restrictions(unsealed, txn, &owner).await?.into_iter().find(is_escaped);
+            let obstacle = match restriction {
+                Some(restriction) => format!("that entity {restriction}"),
+                None if twins::ignores_case(txn, accessor).await? => "the mount ignores case".to_string(),
+                None => continue,
             };
             return Ok(Some(format!(
                 "the name differs only in case from an alias of the entity {}, and {obstacle}",

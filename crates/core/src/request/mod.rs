@@ -29,6 +29,7 @@ pub(crate) mod policies;
 pub(crate) mod rate_limits;
 pub(crate) mod record_sizes;
 pub(crate) mod related_paths;
+pub(crate) mod restrictions;
 pub(crate) mod revocations;
 pub(crate) mod second_factor;
 pub(crate) mod slow_log;

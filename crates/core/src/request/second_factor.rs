@@ -84,7 +84,7 @@ impl Core {
 
     /// Returns the enforcements for logins in the transaction's namespace. The name of an ancestor's begins with the id of
     /// its namespace and a slash, so that a child cannot replace it.
-    async fn enforcements(
+    pub(crate) async fn enforcements(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,

@@ -6,6 +6,7 @@ use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
 use crate::api::identity::{alias_response, alias_to_json, optional_text, require_mount, required_text};
+use crate::request::login::AliasCreator;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::records::schema::Kind;
@@ -51,7 +52,8 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
     }
     if old_alias.is_none_or(|old| old.name != name || old.mount_accessor != accessor) {
         let renamed = before.as_ref().map_or("", |entity| entity.id.as_str());
-        if let Some(reason) = core.twin_conflict(context.unsealed, context.txn, &accessor, &name, renamed).await? {
+        let creator = AliasCreator::Operator { renamed };
+        if let Some(reason) = core.twin_conflict(context.unsealed, context.txn, &accessor, &name, creator).await? {
             return Err(Error::invalid(reason));
         }
     }
@@ -80,6 +82,14 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
     for owner in before.iter().chain([&target]) {
         super::check_owner_not_denied(context, "entity", &owner.id, &owner.name)?;
     }
+    let mut warnings = Vec::new();
+    if let Some((owner, old)) = before.as_ref().zip(old_alias)
+        && (owner.id != target.id || !super::is_same_alias(old, &alias))
+    {
+        let mut reads = core.state.begin_in(context.unsealed, context.namespace());
+        let found = Box::pin(core.entity_restrictions(context.unsealed, &mut reads, owner)).await;
+        warnings = super::lost_alias_warnings(&format!("entity {}", owner.id), found);
+    }
     let mut changed = target.clone();
     changed.aliases.retain(|own| own.id != alias.id);
     if changed.alias_at(&accessor).is_some() {
@@ -94,7 +104,7 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
     }
     let existed = store::entity(context.txn, &changed.id).await?.is_some();
     store::change_entity(context.txn, Some(&target).filter(|_| existed), Some(&changed));
-    Ok(Response::data(json!({ "id": alias.id, "canonical_id": changed.id })))
+    Ok(Response { warnings, ..Response::data(json!({ "id": alias.id, "canonical_id": changed.id })) })
 }
 
 pub(super) async fn read_alias(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

@@ -10,15 +10,15 @@ use crate::api::identity::records::RecordCursor;
 use crate::api::identity::{
     LookupBy, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store, required_text,
 };
+use crate::api::references::WARNINGS_MAX;
+use crate::api::references::policies::rename_warnings;
 use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::limits;
-use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_node::identity::resolve::unique_entity_name;
-use holdfast_node::identity::{Entity, Group, check_metadata, store};
-use holdfast_node::mounts::table::Mount;
+use holdfast_node::identity::{Entity, check_metadata, store};
 
 /// Returns the entity that the request names.
 async fn requested_entity(context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Option<Entity>> {
@@ -76,6 +76,10 @@ pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>,
     entity.updated = context.now;
     store::change_entity(context.txn, old.as_ref(), Some(&entity));
     Ok(match old {
+        Some(old) if old.name != entity.name => Response {
+            warnings: rename_warnings(core, context, "entity", &old.id, &old.name).await,
+            ..Response::empty()
+        },
         Some(_) => Response::empty(),
         None => Response::data(json!({ "id": entity.id, "name": entity.name, "aliases": null })),
     })
@@ -162,7 +166,7 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
         return Err(Error::invalid(format!("a request can change at most {} entities", limits::IDENTITY_CHANGES)));
     }
     core.inherit_mfa_secrets(context.unsealed, context.txn, &to, &from).await?;
-    let (mut merged, mut changed_groups) = (old.clone(), BTreeSet::new());
+    let (mut merged, mut changed_groups, mut lost_policies) = (old.clone(), BTreeSet::new(), BTreeSet::new());
     for id in from {
         if id == to {
             return Err(Error::invalid("to_entity_id should not be present in from_entity_ids"));
@@ -193,6 +197,7 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
         }
         merged.groups.extend(ended.groups.iter().cloned());
         changed_groups.extend(ended.groups.iter().cloned());
+        lost_policies.extend(ended.policies.iter().cloned());
         merged.merged.push(ended.id.clone());
         merged.merged.extend(ended.merged.iter().cloned());
         store::change_entity(context.txn, Some(&ended), None);
@@ -208,51 +213,10 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
     merged.groups.dedup();
     merged.updated = context.now;
     store::change_entity(context.txn, Some(&old), Some(&merged));
-    Ok(Response::empty())
-}
-
-/// Refuses to move an auth method into another namespace while a restriction of its users would stay behind.
-pub(crate) async fn check_users_unrestricted(
-    core: &Core,
-    context: &mut EndpointContext<'_>,
-    mount: &Mount,
-    target: NamespaceId,
-) -> Result<()> {
-    let (unsealed, source) = (context.unsealed, NamespaceId::new(mount.namespace));
-    let refusal = |reason: String| Err(Error::invalid(format!("the move would let users in more easily: {reason}")));
-    let stays_enforced = core.is_mount_enforced(unsealed, &mut context.txn.enter(target), mount).await?;
-    if !stays_enforced && core.is_mount_enforced(unsealed, &mut context.txn.enter(source), mount).await? {
-        return refusal("an MFA enforcement covers the auth method, but none does at the destination".into());
-    }
-    let mut entities = RecordCursor::in_namespace(core, unsealed, source, Kind::Entity, "")?;
-    while let Some(entity) = entities.next::<Entity>().await? {
-        if entity.alias_at(&mount.accessor).is_none() {
-            continue;
-        }
-        // The request's transaction would keep the groups of all entities.
-        let mut reads = core.state.begin_in(unsealed, source);
-        let restriction = match entity.disabled {
-            true => "is disabled",
-            false if !stays_enforced && core.has_own_enforcement(unsealed, &mut reads, &entity).await? => {
-                "needs a second factor"
-            }
-            false => continue,
-        };
-        let id = entity.id;
-        return refusal(format!(
-            "the entity {id} {restriction}, and stays behind; remove its user and its alias first"
-        ));
-    }
-    // An external group gets a member only at its login.
-    let mut groups = RecordCursor::in_namespace(core, unsealed, source, Kind::Group, "")?;
-    while let Some(group) = groups.next::<Group>().await?.filter(|_| !stays_enforced) {
-        if group.alias.is_some_and(|alias| alias.mount_accessor == mount.accessor)
-            && core.is_group_enforced(unsealed, &mut core.state.begin_in(unsealed, source), &group.id).await?
-        {
-            return refusal(format!("the external group {} needs a second factor, and stays behind", group.id));
-        }
-    }
-    Ok(())
+    let lost_policies = Vec::from_iter(&lost_policies - &BTreeSet::from_iter(merged.policies));
+    let lost = core.restricting_policies(context.unsealed, context.namespace(), lost_policies).await?;
+    let warning = |restriction| format!("A merged entity {restriction}, but a merge keeps only the target's policies.");
+    Ok(Response { warnings: lost.into_iter().take(WARNINGS_MAX).map(warning).collect(), ..Response::empty() })
 }
 
 pub(super) async fn list_entities(core: &Core, context: &mut EndpointContext<'_>, by_name: bool) -> Result<Response> {

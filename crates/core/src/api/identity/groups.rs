@@ -12,6 +12,7 @@ use crate::api::identity::{
     LookupBy, alias_response, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store,
     require_mount, required_text,
 };
+use crate::api::references::policies::rename_warnings;
 use crate::jobs::usage::count_keys_with_prefix;
 use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;
@@ -79,6 +80,10 @@ pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, 
     group.updated = context.now;
     store::change_group(context.txn, old.as_ref(), Some(&group));
     Ok(match old {
+        Some(old) if old.name != group.name => Response {
+            warnings: rename_warnings(core, context, "group", &old.id, &old.name).await,
+            ..Response::empty()
+        },
         Some(_) => Response::empty(),
         None => Response::data(json!({ "id": group.id, "name": group.name })),
     })
@@ -312,9 +317,9 @@ pub(super) async fn write_group_alias(core: &Core, context: &mut EndpointContext
     {
         return Err(Error::invalid("a group alias with this name and mount already exists"));
     }
-    if let Some(old) = known.filter(|old| old.id != group.id) {
+    if let Some(old) = known.as_ref().filter(|old| old.id != group.id) {
         let without = Group { alias: None, ..old.clone() };
-        store::change_group(context.txn, Some(&old), Some(&without));
+        store::change_group(context.txn, Some(old), Some(&without));
     }
     let alias = Alias {
         id: before.as_ref().map_or_else(|| core.runtime.entropy.uuid(), |alias| alias.id.clone()),
@@ -324,10 +329,19 @@ pub(super) async fn write_group_alias(core: &Core, context: &mut EndpointContext
         updated: context.now,
         ..Alias::default()
     };
+    let mut warnings = Vec::new();
+    // A group has only one alias, so the new one also replaces that of its new owner.
+    for owner in [known.as_ref().filter(|old| old.id != group.id), Some(&group)].into_iter().flatten() {
+        if owner.alias.as_ref().is_some_and(|old| owner.id != group.id || !super::is_same_alias(old, &alias)) {
+            let mut reads = core.state.begin_in(context.unsealed, context.namespace());
+            let found = Box::pin(core.group_restrictions(context.unsealed, &mut reads, &owner.id)).await;
+            warnings.extend(super::lost_alias_warnings(&format!("group {}", owner.id), found));
+        }
+    }
     let answer = json!({ "id": alias.id, "canonical_id": group.id });
     let changed = Group { alias: Some(alias), updated: context.now, ..group.clone() };
     store::change_group(context.txn, stored.as_ref(), Some(&changed));
-    Ok(Response::data(answer))
+    Ok(Response { warnings, ..Response::data(answer) })
 }
 
 pub(super) async fn read_group_alias(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

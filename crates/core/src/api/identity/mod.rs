@@ -1,11 +1,11 @@
 //! `identity/*`: entities, groups, second factors and identity tokens.
 
 mod aliases;
-pub(crate) mod entities;
+mod entities;
 mod groups;
 pub(crate) mod mfa;
 pub(crate) mod oidc;
-mod records;
+pub(super) mod records;
 mod routes;
 mod upper_members;
 
@@ -13,11 +13,14 @@ use serde_json::{Value, json};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext};
+use crate::api::references::{WARNINGS_MAX, warnings_or_failure};
+use crate::request::restrictions::Restriction;
 use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::policy::aliases::find_denial;
 use holdfast_backend::policy::name;
 use holdfast_node::identity::Alias;
+use holdfast_node::identity::alias::normalize_alias_name;
 
 /// The part of a request that names its entity or group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +76,19 @@ fn check_name_not_denied(context: &EndpointContext<'_>, kind: &str, name: &str) 
     let by_name = format!("identity/{kind}/name/{name}");
     let caseless: Vec<usize> = (3..=by_name.matches('/').count()).collect();
     context.check_path_not_denied(&by_name, &caseless)
+}
+
+/// Returns whether the same logins find both aliases.
+fn is_same_alias(old: &Alias, new: &Alias) -> bool {
+    let name = |alias: &Alias| normalize_alias_name(&alias.mount_accessor, &alias.name);
+    old.mount_accessor == new.mount_accessor && name(old) == name(new)
+}
+
+/// Returns the warnings for an alias that gets another name, mount or owner.
+fn lost_alias_warnings(owner: &str, restrictions: Result<Vec<Restriction>>) -> Vec<String> {
+    let warning =
+        |restriction| format!("The {owner} {restriction}. Logins with its former alias no longer belong to it.");
+    warnings_or_failure(restrictions.map(|found| found.into_iter().take(WARNINGS_MAX).map(warning).collect()))
 }
 
 /// Returns a required text of the body.

@@ -1,4 +1,4 @@
-//! Reads entities or groups for a list, one page of records at a time.
+//! Reads all records of one kind, one page at a time.
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
@@ -9,7 +9,7 @@ use holdfast_base::records::schema::Kind;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::state::{PageCursor, Pair};
 
-pub(super) struct RecordCursor<'a> {
+pub(crate) struct RecordCursor<'a> {
     pages: PageCursor<'a>,
     page: std::vec::IntoIter<Pair>,
     unsealed: &'a UnsealedKeys,

@@ -31,7 +31,7 @@ pub(crate) mod policies;
 mod policy_analysis;
 mod policy_defaults;
 mod public;
-mod quotas;
+pub(super) mod quotas;
 pub(crate) mod raft_snapshot;
 mod rekey;
 mod remount;

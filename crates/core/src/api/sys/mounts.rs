@@ -6,11 +6,11 @@ use serde_json::{Map, Value, json};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, Recovery, delete, read, serve, update};
+use crate::api::references::{MountChange, update_references};
 use crate::api::sys::leases::revoke_mount_leases;
 use crate::api::sys::tune::tune_new_mount;
 use crate::jobs::leases::revocation_cutoff;
 use crate::jobs::mount_recovery::{MountRecovery, check_room};
-use crate::jobs::revocable_leases::check_leases_revocable;
 use crate::request::namespaces::lower_namespace_error;
 use crate::request::record_sizes::charge_shown_mount;
 use crate::request::revocations::vacate_path;
@@ -319,20 +319,20 @@ async fn disable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mo
             MountClass::Auth => "token credential backend cannot be disabled".into(),
         }));
     }
-    check_leases_revocable(core, context.unsealed, context.txn, &found.record).await?;
+    let namespace = &context.authorized.namespace;
+    let warnings = update_references(core, context, namespace, &found.record, MountChange::Disable).await?;
     let disabled = Mount { disabling: true, ..Mount::clone(&found.record) };
     context.txn.expect_revision(&disabled.key(), found.revision);
     disabled.store(context.txn)?;
     if class == MountClass::Auth {
-        twins::delete_case_rule(context.txn, &disabled.accessor);
-        let (namespace, id) = (&context.authorized.namespace, core.runtime.entropy.uuid());
+        let id = core.runtime.entropy.uuid();
         revoke_mount_leases(context.txn, namespace, &id, &path, revocation_cutoff(core)).await?;
         // All other tokens name the UUID of their mount, so they need no lasting record.
         if core.access.accepts_imported_batch_tokens(context.unsealed, core.lease_time()).await? {
             vacate_path(core, context.unsealed, context.txn, &path);
         }
     }
-    Ok(Response::empty())
+    Ok(Response { warnings, ..Response::empty() })
 }
 
 /// Refuses a path that names a mount of a namespace below that of the request.

@@ -7,12 +7,15 @@ use serde_json::json;
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
+use crate::api::references::WARNINGS_MAX;
 use crate::request::lease_counts::{self, LeaseCountQuota};
 use crate::request::rate_limits::{COMMON, QuotaConfig, RULES, RateLimit, rule_key};
 use holdfast_backend::fields;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::records::{codec, schema};
+use holdfast_node::mounts::table::Mount;
+use holdfast_node::namespace::Namespace;
 use holdfast_node::state::settings;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -208,7 +211,7 @@ pub(super) async fn delete_of_namespace(_: &Core, context: &mut EndpointContext<
 }
 
 /// Lets the rules for a mount follow it. The paths begin at the root namespace.
-pub(super) async fn move_with_mount(txn: &mut BarrierTxn, from: &str, to: &str) -> Result<()> {
+pub(crate) async fn move_with_mount(txn: &mut BarrierTxn, from: &str, to: &str) -> Result<()> {
     let moved = |path: &str| match path.strip_prefix(from) {
         Some(rest) => Some(format!("{to}{rest}")),
         None => (Some(path) == from.strip_suffix('/')).then(|| to.to_string()),
@@ -228,6 +231,27 @@ pub(super) async fn move_with_mount(txn: &mut BarrierTxn, from: &str, to: &str) 
         }
     }
     Ok(())
+}
+
+/// Names the rate limits for paths within a KV mount, which version 2 serves below `data/`. Only the root namespace may
+/// learn their names.
+pub(crate) async fn upgrade_warnings(
+    context: &mut EndpointContext<'_>,
+    source: &Namespace,
+    mount: &Mount,
+) -> Result<Vec<String>> {
+    let (first, prefix, mut warnings) = (settings::key(RULES), format!("{}{}", source.path(), mount.path), Vec::new());
+    if !context.authorized.caller()?.namespace().is_root() {
+        return Ok(warnings);
+    }
+    for (key, _, stored) in context.txn.scan(&first, &schema::prefix_end(&first), RULES_MAX).await? {
+        let RateLimit { name, path, .. } = codec::decode(&key, &stored)?;
+        if path.strip_prefix(&prefix).is_some_and(|rest| !matches!(rest, "" | "*") && !rest.starts_with("data/")) {
+            warnings.push(format!("The quota {name:?} limits {path:?}. It does not follow the change: adapt it."));
+        }
+    }
+    warnings.truncate(WARNINGS_MAX);
+    Ok(warnings)
 }
 
 async fn read_rate_limit(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

@@ -5,13 +5,12 @@ use serde_json::json;
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
-use crate::api::identity::entities::check_users_unrestricted;
+use crate::api::references::{MountChange, update_references};
 use crate::api::sys::leases::revoke_mount_leases;
 use crate::api::sys::mounts::is_reserved;
 use crate::jobs::leases::revocation_cutoff;
 use crate::jobs::mount_recovery::{check_no_namespace, check_room};
 use crate::jobs::mount_transfer::begin_transfer;
-use crate::jobs::revocable_leases::check_leases_revocable;
 use crate::request::revocations::vacate_path;
 use crate::request::tenant_storage::{Purpose, StorageRequest, admit_write};
 use crate::request::upgrades::upgrading_error;
@@ -80,9 +79,8 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     if old.is_moving() {
         return Err(upgrading_error(old));
     }
-    if old.class == MountClass::Auth && source.id() != target.id() {
-        check_users_unrestricted(core, context, old, target.id()).await?;
-    }
+    let change = if source.id() == target.id() { MountChange::Move(&to) } else { MountChange::Transfer(&target, &to) };
+    let warnings = update_references(core, context, &source, old, change).await?;
     let uuid = core.runtime.entropy.uuid();
     // The status is in the mount's record, so the id must lead to its namespace.
     let id = if target.id() == context.namespace() { uuid.clone() } else { target.with_suffix(uuid.clone()) };
@@ -97,7 +95,6 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
         check_no_namespace(&mut txn, &mount.path).await?;
         txn.expect_revision(&mount.key(), found.revision);
         mount.store(&mut txn)?;
-        super::quotas::move_with_mount(&mut txn, &moved.from, &moved.to).await?;
     } else {
         check_room(core, &mut txn, &mount.path).await?;
         if !context.authorized.caller()?.entry.is_root() {
@@ -107,7 +104,6 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
             return Err(Error::invalid(format!("a mount at the destination has the accessor {}", mount.accessor)));
         }
         (mount.uuid, mount.namespace) = (core.runtime.entropy.bytes(), target.id().number());
-        check_leases_revocable(core, context.unsealed, &mut txn, old).await?;
         begin_transfer(core, &mut txn, old, mount).await?;
         response = response.warn(OTHER_NAMESPACE);
     }
@@ -117,6 +113,7 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
         vacate_path(core, context.unsealed, &mut txn.enter(source.id()), &from);
     }
     tracing::info!(migration_id = moved.id, from = moved.from, to = moved.to, "a mount was moved");
+    response.warnings.extend(warnings);
     Ok(response)
 }
 

@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, read, serve, update};
+use crate::api::references::{MountChange, update_references};
 use crate::api::sys::mounts::full_path;
 use crate::jobs::mount_transfer::check_record_sizes;
 use crate::request::audit::reveals_foreign_tokens;
@@ -147,6 +148,8 @@ async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Mount
             check_record_sizes(core, &mount).await?;
             mount.upgrading = true;
             response = Response { upgrades: true, ..response.warn(UPGRADING) };
+            let namespace = &context.authorized.namespace;
+            response.warnings.extend(update_references(core, context, namespace, &mount, MountChange::Upgrade).await?);
         }
     }
     context.txn.expect_revision(&mount.key(), found.revision);

@@ -1,0 +1,93 @@
+//! The restrictions of an auth method's users. They stay behind when the method leaves its namespace, and they miss a
+//! method that replaces it, because that has another accessor.
+
+use super::{MountChange, ReferenceUpdate, SEARCHED_RECORDS_MAX, WARNINGS_MAX};
+use crate::api::identity::records::RecordCursor;
+use crate::request::restrictions::Restriction;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_base::records::schema::Kind;
+use holdfast_node::identity::{Entity, Group};
+
+impl ReferenceUpdate<'_, '_> {
+    pub(super) async fn check_entities(&mut self) -> Result<Vec<String>> {
+        let (core, unsealed, source) = (self.core, self.context.unsealed, self.source.id());
+        let (mut entities, mut warnings) =
+            (RecordCursor::in_namespace(core, unsealed, source, Kind::Entity, "")?, Vec::new());
+        for _ in 0..self.records_max() {
+            let Some(entity) = entities.next::<Entity>().await? else { break };
+            if entity.alias_at(&self.mount.accessor).is_some() {
+                // The request's transaction would keep the groups of all entities.
+                let found =
+                    core.entity_restrictions(unsealed, &mut core.state.begin_in(unsealed, source), &entity).await?;
+                self.refuse_or_warn(&format!("entity {}", entity.id), found, &mut warnings).await?;
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// An external group gets a member only at its login, so the entities do not show all its users.
+    pub(super) async fn check_groups(&mut self) -> Result<Vec<String>> {
+        let (core, unsealed, source) = (self.core, self.context.unsealed, self.source.id());
+        let (mut groups, mut warnings) =
+            (RecordCursor::in_namespace(core, unsealed, source, Kind::Group, "")?, Vec::new());
+        for _ in 0..self.records_max() {
+            let Some(Group { id, alias, .. }) = groups.next().await? else { break };
+            if alias.is_some_and(|alias| alias.mount_accessor == self.mount.accessor) {
+                let found = core.group_restrictions(unsealed, &mut core.state.begin_in(unsealed, source), &id).await?;
+                self.refuse_or_warn(&format!("external group {id}"), found, &mut warnings).await?;
+            }
+        }
+        Ok(warnings)
+    }
+
+    pub(super) async fn check_stays_enforced(&mut self) -> Result<()> {
+        let (unsealed, source) = (self.context.unsealed, self.source.id());
+        let is_enforced =
+            self.core.is_mount_enforced(unsealed, &mut self.context.txn.enter(source), self.mount).await?;
+        if is_enforced && !self.is_enforced_at_target().await? {
+            return Err(move_error("an MFA enforcement covers the auth method, but none does at the destination"));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn find_stranded_enforcements(&mut self) -> Result<Vec<String>> {
+        let mut all = self.core.enforcements(self.context.unsealed, self.context.txn).await?;
+        all.retain(|_, enforcement| enforcement.auth_method_accessors.contains(&self.mount.accessor));
+        let warning = |name| format!("The MFA enforcement {name:?} names this accessor. {NEW_ACCESSOR}");
+        Ok(all.keys().take(WARNINGS_MAX).map(warning).collect())
+    }
+
+    async fn refuse_or_warn(&mut self, owner: &str, found: Vec<Restriction>, warnings: &mut Vec<String>) -> Result<()> {
+        for restriction in found {
+            let effect = match (self.change, &restriction) {
+                (MountChange::Disable, _) => NEW_ACCESSOR,
+                (_, Restriction::Policy(_)) => "It stays behind in the old namespace.",
+                (_, Restriction::SecondFactor) if self.is_enforced_at_target().await? => continue,
+                _ => {
+                    let reason =
+                        format!("the {owner} {restriction}, and stays behind; remove its users and its alias first");
+                    return Err(move_error(&reason));
+                }
+            };
+            if warnings.len() < WARNINGS_MAX {
+                warnings.push(format!("The {owner} {restriction}. {effect}"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_enforced_at_target(&mut self) -> Result<bool> {
+        let MountChange::Transfer(target, _) = self.change else { return Ok(false) };
+        self.core.is_mount_enforced(self.context.unsealed, &mut self.context.txn.enter(target.id()), self.mount).await
+    }
+
+    fn records_max(&self) -> usize {
+        if matches!(self.change, MountChange::Disable) { SEARCHED_RECORDS_MAX } else { usize::MAX }
+    }
+}
+
+const NEW_ACCESSOR: &str = "If you enable the auth method again, it gets another accessor, and its logins escape that.";
+
+fn move_error(reason: &str) -> Error {
+    Error::invalid(format!("the move would let users in more easily: {reason}"))
+}
