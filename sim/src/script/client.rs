@@ -146,7 +146,7 @@ impl Answers {
         })
     }
 
-    fn replace_references(&self, text: &str) -> Option<String> {
+    pub fn replace_references(&self, text: &str) -> Option<String> {
         let mut parts = text.split("${");
         let mut filled = parts.next()?.to_string();
         for part in parts {

@@ -55,6 +55,7 @@ pub fn run_case(
             [false, true].into_iter().try_for_each(|is_late| judge.run(Plan::Deadline { line, is_late }).map(drop))
         }
         CaseKind::Rollback(line) => judge.judge_rollbacks(line),
+        CaseKind::Changes(line) => judge.judge_changes(line),
         CaseKind::Rewind(line) => {
             rewind::ends(&case.script, line).into_iter().try_for_each(|end| judge.judge_rewind((line, end)))
         }
@@ -127,6 +128,11 @@ impl Judge {
         let script = Arc::clone(&self.runner.script);
         let mut earlier = (0..=line).filter(|saved| script.lines[line].is_spent() || !script.lines[*saved].is_set_up);
         earlier.try_for_each(|saved| self.run(Plan::Rollback { line, saved }).map(drop))
+    }
+
+    fn judge_changes(&mut self, line: usize) -> Verdict {
+        let count = self.run(Plan::Change { line, index: 0 })?.change_count;
+        (1..count).try_for_each(|index| self.run(Plan::Change { line, index }).map(drop))
     }
 
     fn judge_rewind(&mut self, lines: (usize, usize)) -> Verdict {

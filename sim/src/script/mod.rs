@@ -10,10 +10,12 @@
 //! | `session.rs`, `client.rs` | the lines of a run, and its requests |
 //! | `recorder.rs` | the points of a request and its jobs; stops a task at one |
 //! | `rewind.rs` | the answers after a restore, a rollback and an undo |
+//! | `changes.rs` | the refusals after a move, a merge, a deletion and other changes |
 //! | `read_sets.rs` | the rule `complete-read-set` |
 //! | `observation.rs` | the result of a run, without ids and times |
 
 mod case;
+mod changes;
 mod client;
 #[cfg(test)]
 mod coverage;

@@ -36,6 +36,8 @@ pub struct Line {
     pub works_once: bool,
     /// Whether a rollback leaves the outcome of the line as it is. With `works_once`, that is the refusal of a repetition.
     pub is_final: bool,
+    /// Set if the refusal must outlast each change, except a change that names one of these texts.
+    pub lasting: Option<Vec<String>>,
     /// The time at which the request stops working: a field of an earlier answer, or `LABEL+DURATION`.
     pub until: Option<String>,
     /// The disturbances after which the request may leave a part of its work.
@@ -178,6 +180,7 @@ fn parse_line(text: &str) -> Result<Line, String> {
     let (Some(verb), Some(target)) = (words.next(), words.next()) else { return Err("expected METHOD PATH".into()) };
     let mut request = Request { path: target.to_string(), body: body.to_string(), ..Request::default() };
     let (mut is_rival, mut is_refused, mut works_once, mut is_final, mut until, mut exceptions) = Default::default();
+    let mut lasting = None;
     for word in words {
         match word.split_once('=').unwrap_or((word, "")) {
             ("as", token) => request.token = Some(token.to_string()),
@@ -189,6 +192,7 @@ fn parse_line(text: &str) -> Result<Line, String> {
             ("refused", "") => is_refused = true,
             ("once", "") => works_once = true,
             ("final", "") => is_final = true,
+            ("lasting", names) => lasting = Some(holdfast_base::text::split_list(names).map(str::to_string).collect()),
             ("until", time) => until = Some(time.to_string()),
             ("except", names) => exceptions = holdfast_base::text::split_list(names).map(str::to_string).collect(),
             _ => return Err(format!("unknown word `{word}`")),
@@ -204,7 +208,19 @@ fn parse_line(text: &str) -> Result<Line, String> {
         _ => return Err(format!("unknown method `{verb}`")),
     };
     let text = text.to_string();
-    Ok(Line { text, label, action, is_set_up: false, is_rival, is_refused, works_once, is_final, until, exceptions })
+    Ok(Line {
+        text,
+        label,
+        action,
+        is_set_up: false,
+        is_rival,
+        is_refused,
+        works_once,
+        is_final,
+        lasting,
+        until,
+        exceptions,
+    })
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use super::session::{SNAPSHOT, Session};
 use crate::base::outcome::Violation;
 
 /// Quotas count their leases again after the state is replaced.
-const RECOUNT_TIME: Duration = Duration::from_secs(2);
+pub const RECOUNT_TIME: Duration = Duration::from_secs(2);
 
 /// The state in which a run sends its probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,9 +92,7 @@ pub async fn probe_stage(
     };
     session.wait_until_idle().await;
     if matches!(stage, Stage::Undone | Stage::RestoreUndone) {
-        let file = report["data"]["undo_file"].as_str().and_then(|path| path.rsplit('/').next());
-        let load = session.call(Method::POST, "sys/storage/raft/history/load", json!({ "undo_file": file }));
-        session.load_and_roll_back(&load).await?;
+        session.undo(&report).await?;
     }
     tokio::time::sleep(RECOUNT_TIME).await;
     let probes = if stage == Stage::Present { list_probes(session, end) } else { probes.to_vec() };

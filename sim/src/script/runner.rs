@@ -13,6 +13,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::case::{Disturbance, Setting, find_mount};
+use super::changes::{check_change, table_path};
 use super::client::{Answer, Call};
 use super::observation::Observation;
 use super::parser::Script;
@@ -85,6 +86,11 @@ pub enum Plan {
     },
     /// Probes a stage of the return from the state before the second line to that before the first.
     Rewind((usize, usize), Stage),
+    /// Sends the refusals that end at the line again, after the change with this index.
+    Change {
+        line: usize,
+        index: usize,
+    },
     Serial {
         line: usize,
         disturbance: Disturbance,
@@ -123,6 +129,8 @@ pub struct RunReport {
     /// The statuses of the disturbed request and of its rival; 0 without an answer.
     pub statuses: (u16, Option<u16>),
     pub findings: Findings,
+    /// The number of the changes from which [`Plan::Change`] chooses.
+    pub change_count: usize,
     pub jobs: BTreeMap<&'static str, bool>,
     pub sim_seconds: f64,
     /// The number of events in the trace, and its digest.
@@ -255,6 +263,10 @@ async fn follow_plan(session: &mut Session, plan: Plan, probes: &[Probe], report
         }
         Plan::Deadline { line, is_late } => return send_at_deadline(session, line, is_late).await,
         Plan::Rollback { line, saved } => return send_after_rollback(session, line, saved).await,
+        Plan::Change { line, index } => {
+            report.change_count = check_change(session, line, index).await?;
+            return Ok(());
+        }
         Plan::Rewind(lines, stage) => {
             report.findings = rewind::probe_stage(session, lines, stage, probes).await?;
             return Ok(());
@@ -271,7 +283,9 @@ async fn follow_plan(session: &mut Session, plan: Plan, probes: &[Probe], report
             session.recorder.stop(Stop::AtPoint(point));
             interrupt(session, line, call, rival, disturbance, kind).await?
         }
-        Plan::Whole(_) | Plan::Deadline { .. } | Plan::Rollback { .. } | Plan::Rewind(..) => return Ok(()),
+        Plan::Whole(_) | Plan::Deadline { .. } | Plan::Rollback { .. } | Plan::Rewind(..) | Plan::Change { .. } => {
+            return Ok(());
+        }
     };
     report.statuses =
         (answer.as_ref().map_or(0, |answer| answer.status), rival_answer.as_ref().map(|answer| answer.status));
@@ -300,10 +314,8 @@ async fn prepare_calls(
         Disturbance::DeleteNamespace => {
             Some(session.call(Method::DELETE, &format!("sys/namespaces/{NAMESPACE}"), Value::Null))
         }
-        Disturbance::DisableMount => find_mount(&session.script, line).map(|mount| {
-            let table = if mount.starts_with("auth/") { "sys" } else { "sys/mounts" };
-            session.call(Method::DELETE, &format!("{table}/{}", mount.trim_end_matches('/')), Value::Null)
-        }),
+        Disturbance::DisableMount => find_mount(&session.script, line)
+            .map(|mount| session.call(Method::DELETE, &table_path(&mount), Value::Null)),
         Disturbance::RevokeCaller => {
             // The rest of the script needs the first root token.
             if let Some(call) = call.as_mut().filter(|call| call.token == session.root_token) {

@@ -100,7 +100,7 @@ impl Session {
         Ok(())
     }
 
-    async fn unseal(&self, node: usize) -> StepResult {
+    pub async fn unseal(&self, node: usize) -> StepResult {
         let unseal = self.call(Method::POST, "sys/unseal", json!({ "key": self.share }));
         self.send_until(node, &unseal, Answer::is_success).await?;
         self.send_until(node, &self.call(Method::GET, "sys/key-status", Value::Null), Answer::is_success)
@@ -159,6 +159,13 @@ impl Session {
     pub async fn load_and_roll_back(&self, load: &Call) -> Result<Answer, Violation> {
         let body = json!({ "snapshot_id": self.require(load).await?.text("/data/snapshot_id") });
         self.send_until(0, &self.call(Method::POST, "sys/storage/raft/rollback", body), Answer::is_success).await
+    }
+
+    /// Takes the response to a restore or a rollback.
+    pub async fn undo(&self, report: &Value) -> StepResult {
+        let file = report["data"]["undo_file"].as_str().and_then(|path| path.rsplit('/').next());
+        let load = self.call(Method::POST, "sys/storage/raft/history/load", json!({ "undo_file": file }));
+        self.load_and_roll_back(&load).await.map(drop)
     }
 
     pub async fn require(&self, call: &Call) -> Result<Answer, Violation> {
@@ -371,7 +378,11 @@ impl Session {
         self.observation.add(format!("{PROBE} of the records"), state);
     }
 
-    fn live_accounts(&self) -> usize {
+    pub async fn lease_count(&self) -> usize {
+        self.stored_keys().await.iter().filter(|key| key[0] == Kind::Lease as u8).count()
+    }
+
+    pub fn live_accounts(&self) -> usize {
         self.cluster.accounts().all().iter().filter(|account| account.removed_ns.is_none()).count()
     }
 
