@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import cases
+import clouds
 import commands
 import directory
 import excuses
@@ -207,6 +208,8 @@ def main() -> bool:
         for server in servers:
             stack.callback(server.stop)
         vault, control, own, *probed = servers
+        if arguments.grants is not None:
+            vault.variables = own.variables = clouds.start(keys, Path(folder))
         own.start()
         if arguments.agents:
             compare_agents(arguments.vault, own, arguments.seed, report)

@@ -1,8 +1,10 @@
 """Creates the credentials and identities of the callers in subjects/, with the flaws that a case asks for."""
 
+import json
 import time
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import mocks
 from cryptography import x509
@@ -47,19 +49,26 @@ class Callers:
         self.keys = {name: load_pem_private_key(material[f"{name}_key"].encode(), None) for name in names}
 
     def functions(self) -> dict[str, Function]:
-        own = {"flawed_jwt": self.jwt, "chain": self.chain, "with_csr": self.with_csr}
-        return own | {"identity": create_identity, "answers": set_answers, "joined": join}
+        own = {"flawed_jwt": self.jwt, "chain": self.chain, "with_csr": self.with_csr, "consent": self.consent}
+        return own | {"identity": create_identity, "answers": set_answers, "joined": join, "as_text": lambda _, value: json.dumps(value)}
 
     def jwt(self, _: Server, claims: Json) -> str:
         """The times count from now, and keep their type."""
         now = int(time.time())
-        times = {name: type(claims[name])(now + int(claims[name])) for name in ("iat", "nbf", "exp") if claims.get(name)}
+        times = {name: type(claims[name])(now + int(claims[name])) for name in ("iat", "nbf", "exp", "auth_time") if claims.get(name)}
         header, payload, signature = self.signer.sign({"kid": "first", "typ": "JWT"}, claims | times).split(".")
         if claims.get("signature") == "none":
             header, signature = base64url(b'{"alg":"none"}'), ""
         elif claims.get("signature") == "foreign":
             signature = self.signer.sign({}, {}).split(".")[2]
         return f"{header}.{payload}.{signature}"
+
+    def consent(self, server: Server, request: Json) -> str:
+        """Lets the provider accept the user of a browser. Returns the query of the callback."""
+        asked = dict(parse_qsl(urlsplit(request["url"]).query))
+        token = self.jwt(server, {"nonce": asked.get("nonce")} | request["claims"])
+        mocks.ANSWERS.setdefault("access_token", {"access_token": "a", "token_type": "Bearer", "id_token": token})
+        return urlencode({"state": asked.get("state", "")} | request["callback"])
 
     def chain(self, server: Server, parts: Json) -> dict[str, str]:
         """Creates three certificates, and lets the client present the lower two. Returns the role's certificate and a CRL."""

@@ -5,6 +5,7 @@ import tomllib
 from dataclasses import dataclass, field
 
 from samples import FOLDER, matches
+from servers import Json
 
 KINDS = ("field", "blank", "grant", "audit", "metric", "command", "request")
 WORD = re.compile(r"[\w/-]+")
@@ -38,8 +39,6 @@ class Excuse:
     def __post_init__(self) -> None:
         if self.kind not in KINDS:
             raise ValueError(f"the kind of this entry is none of {', '.join(KINDS)}: {self.why}")
-        if self.kind in ("blank", "grant") and not (self.allows or self.refuses):
-            raise ValueError(f"this entry says neither what it `allows` nor what it `refuses`: {self.why}")
         if self.kind == "field" and not self.names_field():
             raise ValueError(f"this entry names no field in `inputs` or `at`: {self.why}")
 
@@ -80,7 +79,18 @@ class Excuse:
         return matches(finding.own, [self.own])
 
 
+def changes_verdict(entry: Json) -> bool:
+    """Returns whether the entry can cover a request that only one of Vault and Holdfast refuses."""
+    if entry["kind"] not in ("field", "request") or entry.get("server") == "OpenBao":
+        return entry["kind"] in ("blank", "grant")
+    classes = {entry.get(side, "*")[:1] for side in ("peer", "own")}
+    return any(place.split()[-1] in ("status", "*") for place in entry["at"]) and classes != {"2"} and not classes <= {"4", "5"}
+
+
 def read() -> list[Excuse]:
     """Leaves out the kind `request`, which the tests of tests/differential/ check."""
     entries = tomllib.loads((FOLDER / "excuses.toml").read_text())["difference"]
+    silent = [entry["why"] for entry in entries if changes_verdict(entry) and not (entry.get("allows") or entry.get("refuses"))]
+    if silent:
+        raise ValueError("each of these entries must say what it `allows` or `refuses`:\n" + "\n".join(silent))
     return [Excuse(**entry) for entry in entries if entry["kind"] != "request"]

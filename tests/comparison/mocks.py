@@ -3,6 +3,7 @@
 import json
 import threading
 from datetime import UTC, datetime, timedelta
+from fnmatch import fnmatchcase
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs
 
@@ -26,15 +27,19 @@ DOCUMENTS = {
     "/user/teams": [{"name": "Web", "slug": "web", "organization": {"id": 7}}],
     "/apis/authentication.k8s.io/v1/tokenreviews": {"status": {"authenticated": True, "user": SERVICE_ACCOUNT, "audiences": ["alpha"]}},
     "/api/v1/namespaces/alpha": {"metadata": {"labels": {"team": "alpha"}}},
+    "/userinfo": {"sub": "ann"},
     "/.well-known/openid-configuration": {
         "issuer": URL,
         "jwks_uri": f"{URL}/keys",
         "authorization_endpoint": f"{URL}/authorize",
         "token_endpoint": f"{URL}/token",
+        "userinfo_endpoint": f"{URL}/userinfo",
         "id_token_signing_alg_values_supported": ["RS256"],
     },
 }
-# The answers of the present case, by path, AWS action or LDAP lookup. A number is a status.
+# The answers for patterns of paths: see clouds.py.
+LOOKUPS: dict[str, tuple[str, Json]] = {}
+# The answers of the present case, by path, AWS action or name of the lookup. A number is a status.
 ANSWERS: dict[str, Json] = {}
 
 
@@ -47,27 +52,32 @@ def aws_answer(form: dict[str, list[str]]) -> str:
     )
 
 
+class Handler(BaseHTTPRequestHandler):
+    disable_nagle_algorithm = True
+
+    def do_GET(self) -> None:
+        form = parse_qs(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode(errors="replace"))
+        path = self.path.partition("?")[0]
+        lookups = ((name, usual) for name, (pattern, usual) in LOOKUPS.items() if fnmatchcase(path, pattern))
+        name, usual = (path, DOCUMENTS[path]) if path in DOCUMENTS else next(lookups, (path, 404))
+        answer = ANSWERS.get(form["Action"][0]) if "Action" in form else ANSWERS.get(name, usual)
+        if isinstance(answer, int):
+            self.reply(answer, "application/json", "{}")
+        elif "Action" in form:
+            self.reply(200, "text/xml", aws_answer(form))
+        else:
+            self.reply(200, "application/json", json.dumps(answer))
+
+    do_POST = do_GET
+
+    def reply(self, status: int, content_type: str, body: str) -> None:
+        self.send_response_only(status)
+        self.send_header("Content-Type", content_type)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+
 def start(jwk: Json) -> None:
-    documents = DOCUMENTS | {"/keys": {"keys": [jwk | {"kid": "first"}]}}
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            form = parse_qs(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode(errors="replace"))
-            path = self.path.partition("?")[0]
-            if isinstance(status := ANSWERS.get(form.get("Action", [path])[0]), int):
-                self.reply(status, "application/json", "{}")
-            elif "Action" in form:
-                self.reply(200, "text/xml", aws_answer(form))
-            else:
-                self.reply(200 if path in documents else 404, "application/json", json.dumps((documents | ANSWERS).get(path, {})))
-
-        do_POST = do_GET
-
-        def reply(self, status: int, content_type: str, body: str) -> None:
-            self.send_response_only(status)
-            self.send_header("Content-Type", content_type)
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            self.wfile.write(body.encode())
-
+    DOCUMENTS["/keys"] = {"keys": [jwk | {"kid": "first"}]}
     threading.Thread(target=ThreadingHTTPServer(("127.0.0.1", PORT), Handler).serve_forever, daemon=True).start()

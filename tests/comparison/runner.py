@@ -35,6 +35,7 @@ class Runner:
     def __init__(self, server: Server, vault: Server, material: dict[str, str], functions: dict[str, Function]) -> None:
         self.server, self.vault, self.material, self.functions = server, vault, material, functions
         self.prepared_for: Case | None = None
+        self.prepared_at = 0.0
         self.mount_scope: dict[str, Json] = {}
 
     def run(self, case: Case) -> Recording:
@@ -52,6 +53,9 @@ class Runner:
         # Answers may have times from the setup of the mount, so that counts as a part of the case.
         started = time.time()
         self.prepare_mount(case)
+        if not case.row.fields:
+            # All reads share one setup. Vault builds its CRLs then, and Holdfast at their first read.
+            started = self.prepared_at
         return replace(self.run_steps(case.steps, self.mount_scope | case.variables), started=started)
 
     def run_steps(self, steps: list[Step], scope: dict[str, Json]) -> Recording:
@@ -79,7 +83,7 @@ class Runner:
         last = self.prepared_for
         if last and (last.sample is case.sample or not last.row.fields and not case.row.fields) and last.setup == case.setup and not case.sample.new_mount:
             return
-        self.prepared_for, self.mount_scope = None, dict(self.material)
+        self.prepared_for, self.prepared_at, self.mount_scope = None, time.time(), dict(self.material)
         for step in case.setup:
             answer = self.send(step, self.mount_scope)
             if step.method != "CALL" and not (answer and 200 <= answer[0] < 300):

@@ -48,6 +48,7 @@ class Server:
         self.program, self.port, self.folder = program, port, folder
         self.url = f"http://127.0.0.1:{port}"
         self.process: subprocess.Popen[bytes] | None = None
+        self.variables: dict[str, str] = {}
         self.root_token = self.unseal_key = ""
         self.namespace = self.forbidden_word = ""
         # The requests whose answers had the forbidden word.
@@ -111,6 +112,7 @@ class Server:
             }}
         """)
         environment = {"HOME": str(self.folder), "AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": "127.0.0.1:1", "GOGC": "400"}
+        environment |= self.variables
         with (self.folder / "log").open("w") as log:
             command = [self.program, "server", f"-config={config}", *flags]
             self.process = subprocess.Popen(command, env=environment, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)

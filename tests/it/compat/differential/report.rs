@@ -39,7 +39,13 @@ pub fn write(book: &Book) -> String {
     out.push_str(VAULT);
     let mut seen = BTreeSet::new();
     for known in book.differences.iter().filter(|known| known.server == Some(Peer::Vault) && seen.insert(&known.why)) {
-        let _ = writeln!(out, "- {}: {}", affected_endpoints(book, &known.why), known.why);
+        let _ = writeln!(out, "- {}: {}{}", affected_endpoints(book, &known.why), known.why, effects(known));
+    }
+    out.push_str("\nThese differences from Vault or OpenBao also decide whether a request succeeds:\n\n");
+    for known in book.differences.iter().filter(|known| known.server.is_none() && !effects(known).is_empty()) {
+        if seen.insert(&known.why) {
+            let _ = writeln!(out, "- {}{}", known.why, effects(known));
+        }
     }
     write_generated_differences(&mut out, book);
     let notes = common_reasons(&rows);
@@ -86,14 +92,18 @@ fn write_generated_differences(out: &mut String, book: &Book) {
                 }
                 _ => format!("- `{}`: {why}", scope.join("`, `")),
             };
-            for (label, effect) in [("Allows", &known.allows), ("Refuses", &known.refuses)] {
-                line.extend(effect.iter().map(|effect| format!(" **{label}** {effect}.")));
-            }
+            line += &effects(known);
             if seen.insert(line.clone()) {
                 let _ = writeln!(out, "{line}");
             }
         }
     }
+}
+
+/// Says what Holdfast stops forbidding, and what it newly refuses.
+fn effects(known: &Difference) -> String {
+    let effects = [("Allows", &known.allows), ("Refuses", &known.refuses)].into_iter();
+    effects.filter_map(|(label, effect)| Some(format!(" **{label}** {}.", effect.as_ref()?))).collect()
 }
 
 /// Names the first endpoints at which Holdfast may differ from Vault for this reason.
