@@ -487,6 +487,8 @@ fn classify_error(mut fields: ErrorFields<'_>) -> DatabaseError {
     }
     match code.get(..2) {
         Some("28") => DatabaseError::Login(said),
+        // PgBouncer has one code for all its errors, and does not translate their texts.
+        _ if code == "08P01" && said.contains("authentication failed") => DatabaseError::Login(said),
         // The server is a replica, or read-only.
         _ if code == "25006" => DatabaseError::ReadOnly(said),
         // The object does not exist: the user, or an object that the user had rights to.
