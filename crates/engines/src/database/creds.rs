@@ -104,6 +104,7 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
         revocation: role.revocation,
         renewal: role.renewal,
         hosts: if kind.protocol == sessions::Protocol::Mysql { mysql::named_hosts(&role.creation) } else { Vec::new() },
+        may_define_objects: kind.protocol == sessions::Protocol::Mysql && mysql::grants_definitions(&role.creation),
     };
     let policy = if role.password_policy.is_empty() { connection.password_policy } else { role.password_policy };
     let password = passwords::generate_offloaded(call.txn, &policy, call.entropy, call.offload).await?;
@@ -529,6 +530,7 @@ fn redact_error(failure: DatabaseError, password: &str) -> Error {
         DatabaseError::Missing(reason) => DatabaseError::Missing(hide(reason)),
         DatabaseError::Exists(reason) => DatabaseError::Exists(hide(reason)),
         DatabaseError::Conflict(reason) => DatabaseError::Conflict(hide(reason)),
+        DatabaseError::LockTimeout(reason) => DatabaseError::LockTimeout(hide(reason)),
         DatabaseError::ReadOnly(reason) => DatabaseError::ReadOnly(hide(reason)),
         DatabaseError::ConnectionLost(reason) => DatabaseError::ConnectionLost(hide(reason)),
         // No statement was sent.

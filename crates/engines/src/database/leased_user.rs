@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::sessions::{self, DatabaseError, DatabaseKind, Protocol};
+use super::sessions::{self, Command, DatabaseError, DatabaseKind, Protocol};
 use super::{config, mysql, postgres, statements};
 use holdfast_backend::ExternalContext;
 use holdfast_backend::logical::Result;
@@ -24,6 +24,9 @@ pub(super) struct LeasedUser {
     /// The hosts of MySQL that the creation statements name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
+    /// Whether the creation statements let a user of MariaDB define objects. Only then is the slow search for them needed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_define_objects: bool,
 }
 
 impl LeasedUser {
@@ -31,53 +34,123 @@ impl LeasedUser {
     /// access anyway, and the error keeps the lease for a later attempt.
     pub async fn revoke(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
         let connection = config::load(outside.data, &self.database).await?.connection;
-        let protocol = sessions::find_kind(&connection.kind)?.protocol;
-        let removed = self.remove(outside, protocol).await;
-        if removed.as_ref().is_err_and(DatabaseError::is_refusal)
-            && let Err(failure) = self.lock_out(outside, protocol).await
-        {
-            tracing::warn!(
-                database = self.database,
-                user = self.username,
-                ?failure,
-                "could not remove a database user, and could not lock it or end its sessions, will retry"
-            );
-        }
-        Ok(removed?)
+        let (kind, template) = (sessions::find_kind(&connection.kind)?, &connection.username_template);
+        // With such a template, the role's own statements may let several leases share one user.
+        let may_be_shared = !template.is_empty()
+            && statements::repeats_usernames(kind, template, &outside.runtime.entropy, outside.now) == Ok(true);
+        Ok(match kind.protocol {
+            Protocol::Postgres => self.revoke_at_postgres(outside, may_be_shared).await,
+            Protocol::Mysql => self.revoke_at_mysql(outside, may_be_shared).await,
+        }?)
     }
 
-    async fn remove(&self, outside: &mut ExternalContext<'_>, protocol: Protocol) -> Result<(), DatabaseError> {
-        if !statements::are_blank(&self.revocation) {
-            match self.run(outside, &self.revocation).await {
-                // The role's statements report that the user does not exist. Perhaps an earlier attempt removed the
-                // user. The default statement ensures it.
-                Err(DatabaseError::Missing(_)) => {}
-                done => return done,
+    /// Returns whether a step that ends access has succeeded. Only logs a refusal, because a retry would not help.
+    fn tolerate_refusal(&self, step: Result<(), DatabaseError>) -> Result<bool, DatabaseError> {
+        match step {
+            Err(DatabaseError::Missing(_)) => Ok(false),
+            Err(failure) if failure.is_refusal() => {
+                tracing::warn!(
+                    database = self.database,
+                    user = self.username,
+                    ?failure,
+                    "could not lock a revoked database user or end its sessions: they may keep rights until they close"
+                );
+                Ok(false)
             }
+            step => step.map(|()| true),
         }
-        if protocol == Protocol::Postgres {
-            return self.run(outside, &[postgres::DROP_USER.into()]).await;
-        }
-        self.run_at_mysql_hosts(outside, mysql::DROP_USER).await?;
-        // The user is removed already, so a failure here needs no retry.
-        if let Err(failure) = sessions::end_mysql_sessions(outside, &self.database, &self.username).await {
-            tracing::warn!(
-                database = self.database,
-                user = self.username,
-                ?failure,
-                "could not end the sessions of a removed database user: they keep their rights until they close"
-            );
-        }
-        Ok(())
     }
 
-    async fn lock_out(&self, outside: &mut ExternalContext<'_>, protocol: Protocol) -> Result<(), DatabaseError> {
-        if protocol == Protocol::Postgres {
-            return self.run(outside, &[postgres::LOCK_USER.into()]).await;
+    /// Returns false if the default statement must run: the role has no statements, or they report a missing object. That
+    /// may be the user, which an earlier attempt has removed.
+    async fn run_own_revocation(
+        &self,
+        outside: &mut ExternalContext<'_>,
+        prelude: &str,
+    ) -> Result<bool, DatabaseError> {
+        if statements::are_blank(&self.revocation) {
+            return Ok(false);
         }
+        match self.run(outside, &[&[prelude.to_string()], &self.revocation[..]].concat()).await {
+            Err(DatabaseError::Missing(_)) => Ok(false),
+            done => done.map(|()| true),
+        }
+    }
+
+    async fn revoke_at_postgres(
+        &self,
+        outside: &mut ExternalContext<'_>,
+        may_be_shared: bool,
+    ) -> Result<(), DatabaseError> {
+        // Sessions outlive `DROP ROLE`, and the connection's user cannot end them afterwards.
+        let locks_first = !may_be_shared && !statements::are_blank(&self.revocation);
+        let is_locked = locks_first && self.tolerate_refusal(self.lock_at_postgres(outside).await)?;
+        let removed =
+            match self.run_own_revocation(outside, if is_locked { postgres::LIMIT_LOCK_WAIT } else { "" }).await {
+                Ok(false) => self.run(outside, &[postgres::DROP_USER.into()]).await,
+                done => done.map(drop),
+            };
+        if !locks_first && removed.as_ref().is_err_and(DatabaseError::is_refusal) {
+            self.tolerate_refusal(self.lock_at_postgres(outside).await)?;
+        }
+        removed
+    }
+
+    async fn lock_at_postgres(&self, outside: &mut ExternalContext<'_>) -> Result<(), DatabaseError> {
+        let [limit, lock, end_sessions] =
+            [postgres::LIMIT_LOCK_WAIT, postgres::LOCK_USER, postgres::END_SESSIONS].map(String::from);
+        match self.run(outside, &[limit.clone(), lock.clone()]).await {
+            // The user holds the lock on its own role if it changes its password in an open transaction.
+            Err(DatabaseError::LockTimeout(_)) => self.run(outside, &[limit, end_sessions.clone(), lock]).await?,
+            done => done?,
+        }
+        self.run(outside, &[end_sessions]).await
+    }
+
+    async fn revoke_at_mysql(
+        &self,
+        outside: &mut ExternalContext<'_>,
+        may_be_shared: bool,
+    ) -> Result<(), DatabaseError> {
+        let removed = match self.run_own_revocation(outside, "").await {
+            Ok(true) if may_be_shared => return Ok(()),
+            Ok(false) if !may_be_shared && self.lock_mariadb_definer(outside).await? => return Ok(()),
+            Ok(false) => self.run_at_mysql_hosts(outside, mysql::DROP_USER).await,
+            done => done.map(drop),
+        };
+        self.tolerate_refusal(match &removed {
+            Ok(()) => self.end_mysql_sessions(outside).await,
+            Err(failure) if failure.is_refusal() => self.lock_at_mysql(outside).await,
+            Err(_) => return removed,
+        })?;
+        removed
+    }
+
+    /// Returns whether the user must stay for its objects, and has lost its access.
+    async fn lock_mariadb_definer(&self, outside: &mut ExternalContext<'_>) -> Result<bool, DatabaseError> {
+        if !self.may_define_objects {
+            return Ok(false);
+        }
+        let search = Command::RequireNoMariadbObjects { user: &self.username };
+        match sessions::run_command(outside, &self.database, search).await {
+            Err(DatabaseError::Exists(reason)) => {
+                tracing::warn!(
+                    database = self.database,
+                    user = self.username,
+                    reason,
+                    "locking a revoked database user instead of dropping it"
+                );
+                self.tolerate_refusal(self.lock_at_mysql(outside).await)
+            }
+            Err(failure) if !failure.is_refusal() => Err(failure),
+            _ => Ok(false),
+        }
+    }
+
+    async fn lock_at_mysql(&self, outside: &mut ExternalContext<'_>) -> Result<(), DatabaseError> {
         let locked = async {
             self.run_at_mysql_hosts(outside, mysql::LOCK_USER).await?;
-            sessions::end_mysql_sessions(outside, &self.database, &self.username).await?;
+            self.end_mysql_sessions(outside).await?;
             self.run(outside, &[mysql::REQUIRE_PROCESS_PRIVILEGE.into()]).await
         };
         match locked.await {
@@ -87,6 +160,10 @@ impl LeasedUser {
             }
             done => done,
         }
+    }
+
+    async fn end_mysql_sessions(&self, outside: &mut ExternalContext<'_>) -> Result<(), DatabaseError> {
+        sessions::run_command(outside, &self.database, Command::EndMysqlSessions { user: &self.username }).await
     }
 
     /// Runs a statement for each `{{host}}` at which the user may exist, and skips those at which it does not.

@@ -201,6 +201,30 @@ impl Session {
         Ok(())
     }
 
+    /// Unlike MySQL, MariaDB drops a definer, whose objects then fail for all users. The search opens the file of each table,
+    /// so it has a time limit.
+    pub async fn require_no_objects_of(&mut self, user: &str) -> Result<(), DatabaseError> {
+        if !self.is_mariadb {
+            return Ok(());
+        }
+        let prefix = hex::encode(format!("{user}@"));
+        for (table, column) in
+            [("routines", "routine"), ("events", "event"), ("views", "table"), ("triggers", "event_object")]
+        {
+            let search = format!(
+                "SET STATEMENT max_statement_time = 2 FOR SELECT 1 FROM information_schema.{table} \
+                 WHERE {column}_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') \
+                 AND INSTR(CAST(definer AS BINARY), x'{prefix}') = 1 LIMIT 1"
+            );
+            let mut is_definer = false;
+            self.query_rows(&search, |_| is_definer = true).await?;
+            if is_definer {
+                return Err(DatabaseError::Exists(format!("the user has defined {table}")));
+            }
+        }
+        Ok(())
+    }
+
     /// Runs one statement and skips its results.
     async fn query(&mut self, statement: &str) -> Result<(), DatabaseError> {
         self.query_rows(statement, |_| {}).await
@@ -463,6 +487,13 @@ fn parse_dsn(url: &str) -> Result<ConnectTarget, String> {
 /// not remove these users.
 pub(super) fn has_specific_hosts(statements: &[String]) -> bool {
     named_hosts(statements).iter().any(|host| host != "%")
+}
+
+/// Returns whether the statements name a privilege with which a user can become the definer of an object.
+pub(super) fn grants_definitions(statements: &[String]) -> bool {
+    let is_privilege = |word: &str| matches!(word, "ALL" | "VIEW" | "ROUTINE" | "TRIGGER" | "EVENT");
+    let mut texts = statements.iter().flat_map(|text| decode_statements(text));
+    texts.any(|text| text.to_uppercase().split(|c: char| c.is_whitespace() || c == ',').any(is_privilege))
 }
 
 /// Returns the hosts that follow a placeholder in the statements.

@@ -29,8 +29,12 @@ use holdfast_outbound::{TlsFiles, tls};
 /// work with the rights of their owner: an owner with fewer would break them, and one with more would run the user's code.
 /// That role keeps its rights, so the statement waits for logins that were under way, and fails if it cannot end a session.
 ///
+/// `DROP OWNED` needs the rights of both the user and its grantor, so a connection's user with `NOINHERIT` inherits within
+/// the transaction. Up to PostgreSQL 15 that is an attribute of a role, and later one of each membership.
+///
 /// The first transaction stops new sessions. It ends with `END`, because the statements after a `COMMIT` are sent singly.
 pub(super) const DROP_USER: &str = "BEGIN;
+SET LOCAL lock_timeout = '1s';
 SET LOCAL search_path = pg_catalog, pg_temp;
 DO $holdfast$ DECLARE who text := '{{name}}'; BEGIN \
   IF pg_is_in_recovery() THEN RAISE read_only_sql_transaction USING MESSAGE = 'this server is a replica'; END IF; \
@@ -39,13 +43,23 @@ END $holdfast$;
 END;
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL statement_timeout = '30s';
-DO $holdfast$ DECLARE who text := '{{name}}'; id oid; is_member bool := false; BEGIN \
+SET LOCAL lock_timeout = '1s';
+DO $holdfast$ DECLARE who text := '{{name}}'; id oid; is_member bool := false; disinherit text := 'SELECT'; BEGIN \
   SELECT oid INTO id FROM pg_roles WHERE rolname = who; \
   IF id IS NULL THEN RETURN; END IF; \
   IF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = CURRENT_USER) THEN \
     is_member := pg_has_role(id, CURRENT_USER, 'MEMBER'); \
     IF is_member THEN EXECUTE format('REVOKE %I FROM %I', CURRENT_USER, who); END IF; \
     EXECUTE format('GRANT %I TO CURRENT_USER', who); \
+  END IF; \
+  IF NOT pg_has_role(id, 'USAGE') THEN \
+    IF current_setting('server_version_num')::int < 160000 THEN \
+      ALTER ROLE CURRENT_USER INHERIT; \
+      disinherit := 'ALTER ROLE CURRENT_USER NOINHERIT'; \
+    ELSE \
+      EXECUTE format('GRANT %I TO CURRENT_USER WITH INHERIT TRUE', who); \
+      disinherit := format('GRANT %I TO CURRENT_USER WITH INHERIT FALSE', who); \
+    END IF; \
   END IF; \
   BEGIN LOOP \
     PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = id; \
@@ -56,6 +70,7 @@ DO $holdfast$ DECLARE who text := '{{name}}'; id oid; is_member bool := false; B
     AND classid NOT IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass)) THEN \
     PERFORM pg_sleep(1), pg_stat_clear_snapshot(); \
     PERFORM pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = id; \
+    EXECUTE disinherit; \
     IF is_member THEN \
       EXECUTE format('REVOKE %I FROM CURRENT_USER', who); \
       EXECUTE format('GRANT %I TO %I', CURRENT_USER, who); \
@@ -67,16 +82,17 @@ DO $holdfast$ DECLARE who text := '{{name}}'; id oid; is_member bool := false; B
   IF EXISTS (SELECT 1 FROM pg_shdepend WHERE refobjid = id AND classid <> 'pg_auth_members'::regclass) THEN \
     EXECUTE format('DROP OWNED BY %I', who); \
   END IF; \
+  EXECUTE disinherit; \
   EXECUTE format('DROP ROLE %I', who); \
 END $holdfast$";
 
-/// Ends the login of a user that cannot be removed, and then its sessions. Ending them may need the user's role. The
-/// exception takes back the memberships for that, but not the signals.
-pub(super) const LOCK_USER: &str = "BEGIN;
-ALTER ROLE \"{{name}}\" NOLOGIN;
-END;
-SET LOCAL search_path = pg_catalog, pg_temp;
-SET LOCAL statement_timeout = '30s';
+/// The queries of all other users queue behind a statement that waits for an exclusive lock, as `REASSIGN OWNED` does.
+pub(super) const LIMIT_LOCK_WAIT: &str = "SET LOCAL lock_timeout = '1s'";
+
+pub(super) const LOCK_USER: &str = r#"ALTER ROLE "{{name}}" NOLOGIN"#;
+
+/// Ending a user's sessions may need its role. The exception takes back the memberships for that, but not the signals.
+pub(super) const END_SESSIONS: &str = "SET LOCAL search_path = pg_catalog, pg_temp;
 DO $holdfast$ DECLARE who name := '{{name}}'; BEGIN \
   IF NOT pg_has_role('pg_signal_backend', 'USAGE') THEN \
     IF pg_has_role(who, CURRENT_USER, 'MEMBER') THEN EXECUTE format('REVOKE %I FROM %I', CURRENT_USER, who); END IF; \
@@ -107,6 +123,9 @@ const PATIENCE: &str = "SET LOCAL statement_timeout = '30s';\n";
 /// Maximum tries of a transaction that conflicts with others. Needs no pause: each conflict means
 /// that another transaction succeeded.
 const ATTEMPTS: u32 = 20;
+
+/// Maximum tries of a transaction that waits too long for a lock. The queries behind it run between two tries.
+const LOCK_ATTEMPTS: u32 = 3;
 
 /// Timeout for name resolution, connection and login.
 const OPEN: Duration = Duration::from_secs(10);
@@ -224,6 +243,7 @@ impl Session {
     async fn run_with_retries(&mut self, statements: &str) -> Result<(), DatabaseError> {
         // A rollback also takes back the earlier statements of an open transaction.
         let mut attempts = if self.is_in_transaction { 1 } else { ATTEMPTS };
+        let mut lock_attempts = LOCK_ATTEMPTS;
         loop {
             let done = self.query_first_value(statements).await.map(drop);
             if done.as_ref().is_err_and(DatabaseError::is_refusal) {
@@ -232,8 +252,10 @@ impl Session {
                 self.query_first_value("ROLLBACK").await?;
             }
             attempts -= 1;
-            if attempts == 0 || !matches!(done, Err(DatabaseError::Conflict(_))) {
-                return done;
+            match done {
+                Err(DatabaseError::Conflict(_)) if attempts > 0 => {}
+                Err(DatabaseError::LockTimeout(_)) if attempts > 0 && lock_attempts > 1 => lock_attempts -= 1,
+                done => return done,
             }
         }
     }
@@ -501,6 +523,7 @@ fn classify_error(mut fields: ErrorFields<'_>) -> DatabaseError {
         // no code of its own, so its text is compared.
         Some("40") => DatabaseError::Conflict(said),
         _ if said.starts_with("tuple concurrently ") => DatabaseError::Conflict(said),
+        _ if code == "55P03" => DatabaseError::LockTimeout(said),
         // The server is starting, stopping or out of resources: temporary.
         Some("08" | "53" | "57") => DatabaseError::Unreachable(said),
         _ => DatabaseError::Refused(said),

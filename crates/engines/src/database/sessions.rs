@@ -91,18 +91,23 @@ impl Session {
             (Session::Postgres(session), Command::Statements(statements)) => session.run(statements).await,
             (Session::Mysql(session), Command::Statements(statements)) => session.run(statements).await,
             (Session::Mysql(session), Command::EndMysqlSessions { user }) => session.end_sessions_of(user).await,
-            (Session::Postgres(_), Command::EndMysqlSessions { .. }) => {
-                Err(DatabaseError::Refused("the connection no longer leads to MySQL".into()))
+            (Session::Mysql(session), Command::RequireNoMariadbObjects { user }) => {
+                session.require_no_objects_of(user).await
             }
+            _ => Err(DatabaseError::Refused("the connection now leads to another kind of database".into())),
         }
     }
 }
 
 #[derive(Clone, Copy)]
-enum Command<'a> {
+pub(super) enum Command<'a> {
     Statements(&'a str),
     /// MySQL has no single statement for this.
     EndMysqlSessions {
+        user: &'a str,
+    },
+    /// Fails with [`DatabaseError::Exists`] if the user is the definer of an object in MariaDB.
+    RequireNoMariadbObjects {
         user: &'a str,
     },
 }
@@ -218,6 +223,8 @@ pub(super) enum DatabaseError {
     ReadOnly(String),
     /// A concurrent change won and nothing was done; a retry helps.
     Conflict(String),
+    /// Another session holds a lock for longer than the statements may wait.
+    LockTimeout(String),
     /// The database rejected the user or the password.
     Login(String),
     /// The database is unreachable; nothing was done.
@@ -231,7 +238,7 @@ pub(super) enum DatabaseError {
 impl DatabaseError {
     /// Returns whether the server has refused statements, and the session can still be used.
     pub fn is_refusal(&self) -> bool {
-        matches!(self, Self::Refused(_) | Self::Missing(_) | Self::Exists(_) | Self::Conflict(_))
+        matches!(self, Self::Refused(_) | Self::Missing(_) | Self::Exists(_) | Self::Conflict(_) | Self::LockTimeout(_))
     }
 
     /// Returns the error for a statement that follows others whose changes stay. If the server has become a replica in
@@ -256,6 +263,7 @@ impl From<DatabaseError> for Error {
             DatabaseError::Refused(reason)
             | DatabaseError::Missing(reason)
             | DatabaseError::Exists(reason)
+            | DatabaseError::LockTimeout(reason)
             | DatabaseError::Conflict(reason) => {
                 Error::invalid(format!("the database refused the statements: {reason}"))
             }
@@ -295,14 +303,14 @@ pub(super) async fn run_statements(
     sessions.run(outside.runtime, &opening, Command::Statements(&statements), None).await
 }
 
-pub(super) async fn end_mysql_sessions(
+pub(super) async fn run_command(
     outside: &mut ExternalContext<'_>,
     database: &str,
-    user: &str,
+    command: Command<'_>,
 ) -> Result<(), DatabaseError> {
     let opening = config::load(outside.data, database).await?;
     let sessions = find_pool(outside, &opening);
-    sessions.run(outside.runtime, &opening, Command::EndMysqlSessions { user }, None).await
+    sessions.run(outside.runtime, &opening, command, None).await
 }
 
 /// Runs statements that set a stored password, unless this node has lost its leadership or the password is outdated.
