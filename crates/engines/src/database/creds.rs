@@ -234,7 +234,8 @@ impl DatabaseTask {
                 let (name, until) = (user.username.clone(), until.plus(GRACE).rfc3339());
                 let connection = config::load(outside.data, &user.database).await?.connection;
                 let kind = sessions::find_kind(&connection.kind)?;
-                let literal = password_literal(kind, &connection, &password);
+                let escapes = sessions::find_escapes(outside, &user.database, kind, &[&password]).await?;
+                let literal = password_literal(escapes, &connection, &password);
                 let values = [("name", &*name), ("username", &*name), ("password", &*literal), ("expiration", &*until)];
                 let done = sessions::run_statements(outside, &user.database, |_| {
                     statements::fill_placeholders(&creation, &values)
@@ -510,6 +511,7 @@ async fn set_password(
     password: &str,
 ) -> Result<()> {
     let kind = sessions::find_kind(&connection.kind)?;
+    let kind = sessions::find_escapes(outside, database, kind, &[username, password]).await?;
     let (name, literal) =
         (statements::safe_username(kind, username, own)?, password_literal(kind, connection, password));
     let values = [("name", &*name), ("username", &*name), ("password", &*literal)];

@@ -44,6 +44,10 @@ pub(super) fn quote(text: &str) -> String {
     text.replace('\\', r"\\").replace('\'', "''")
 }
 
+/// The escapes for a session with the SQL mode `NO_BACKSLASH_ESCAPES`.
+pub(super) static KIND_WITHOUT_ESCAPES: DatabaseKind =
+    DatabaseKind { quote: |text| text.replace('\'', "''"), quote_name: |name| name.replace('\'', "''"), ..KIND };
+
 /// The same defaults under Vault's plugin names for servers with short user names.
 pub(super) const fn kind_with_short_usernames(name: &'static str) -> DatabaseKind {
     let username = r#"{{printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16}}"#;
@@ -162,10 +166,14 @@ impl Session {
         }
     }
 
+    pub fn has_escapes(&self) -> bool {
+        !self.status.contains(StatusFlags::SERVER_STATUS_NO_BACKSLASH_ESCAPES)
+    }
+
     async fn run_each(&mut self, mut statements: &str) -> Result<(), DatabaseError> {
         let mut is_first = true;
         loop {
-            let has_escapes = !self.status.contains(StatusFlags::SERVER_STATUS_NO_BACKSLASH_ESCAPES);
+            let has_escapes = self.has_escapes();
             let Some(statement) = take_statement(&mut statements, Dialect::Mysql { has_escapes }) else {
                 return Ok(());
             };

@@ -94,6 +94,9 @@ impl Session {
             (Session::Mysql(session), Command::RequireNoMariadbObjects { user }) => {
                 session.require_no_objects_of(user).await
             }
+            (Session::Mysql(session), Command::RequireMysqlEscapes) => {
+                session.has_escapes().then_some(()).ok_or_else(|| DatabaseError::Missing("backslash escapes".into()))
+            }
             _ => Err(DatabaseError::Refused("the connection now leads to another kind of database".into())),
         }
     }
@@ -106,6 +109,8 @@ pub(super) enum Command<'a> {
     EndMysqlSessions {
         user: &'a str,
     },
+    /// Fails with [`DatabaseError::Missing`] if a backslash is an ordinary character in the session's texts.
+    RequireMysqlEscapes,
     /// Fails with [`DatabaseError::Exists`] if the user is the definer of an object in MariaDB.
     RequireNoMariadbObjects {
         user: &'a str,
@@ -311,6 +316,22 @@ pub(super) async fn run_command(
     let opening = config::load(outside.data, database).await?;
     let sessions = find_pool(outside, &opening);
     sessions.run(outside.runtime, &opening, command, None).await
+}
+
+/// Returns the kind whose escapes keep these texts unchanged. In MySQL, they depend on the SQL mode.
+pub(super) async fn find_escapes(
+    outside: &mut ExternalContext<'_>,
+    database: &str,
+    kind: &'static DatabaseKind,
+    texts: &[&str],
+) -> Result<&'static DatabaseKind, DatabaseError> {
+    if kind.protocol != Protocol::Mysql || !texts.iter().any(|text| text.contains('\\')) {
+        return Ok(kind);
+    }
+    match run_command(outside, database, Command::RequireMysqlEscapes).await {
+        Err(DatabaseError::Missing(_)) => Ok(&mysql::KIND_WITHOUT_ESCAPES),
+        done => done.map(|()| kind),
+    }
 }
 
 /// Runs statements that set a stored password, unless this node has lost its leadership or the password is outdated.
