@@ -10,6 +10,7 @@ mod field_formats;
 mod foreign_snapshot;
 mod incident;
 mod log_segment;
+mod mongodb;
 mod server;
 mod text;
 mod wire;
@@ -37,6 +38,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("foreign-snapshot", foreign_snapshot::fuzz_foreign_snapshot),
     ("incident", incident::fuzz_incident),
     ("log-segment", log_segment::fuzz_log_segment),
+    ("mongodb", mongodb::fuzz_mongodb),
     ("request", server::fuzz_requests),
 ];
 

@@ -237,6 +237,26 @@ resource "vault_database_secret_backend_connection" "mysql" {
   }
 }
 
+resource "vault_database_secret_backend_connection" "mongodb" {
+  backend           = vault_mount.database.path
+  name              = "mongodb"
+  allowed_roles     = ["*"]
+  verify_connection = false
+  mongodb {
+    connection_url = "mongodb://{{username}}:{{password}}@127.0.0.1:1/admin"
+    username       = "root"
+    password       = "secret"
+    write_concern  = jsonencode({ wmode = "majority", wtimeout = 5000 })
+  }
+}
+
+resource "vault_database_secret_backend_role" "mongodb" {
+  backend             = vault_mount.database.path
+  name                = "mongodb"
+  db_name             = vault_database_secret_backend_connection.mongodb.name
+  creation_statements = [jsonencode({ db = "shop", roles = [{ role = "read" }] })]
+}
+
 resource "vault_database_secret_backend_role" "reader" {
   backend               = vault_mount.database.path
   name                  = "reader"

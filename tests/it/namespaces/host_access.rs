@@ -133,6 +133,7 @@ async fn no_backend_reaches_loopback_or_a_socket_without_permission() {
     node.write("a/sys/mounts/db", json!({ "type": "database" })).await;
     node.write("a/auth/ldap/config", json!({ "url": "ldap://name.test:4", "userdn": "dc=test" })).await;
     let mysql = |url: &str| json!({ "plugin_name": "mysql-database-plugin", "connection_url": url });
+    let mongodb = |url: &str| json!({ "plugin_name": "mongodb-database-plugin", "connection_url": url });
     let cases = [
         ("a/auth/jwt/config", json!({ "jwks_url": "http://name.test:1/" }), "127.0.0.1:1"),
         ("a/auth/cert/crls/list", json!({ "url": "http://127.0.0.1:2/" }), "127.0.0.1:2"),
@@ -142,6 +143,8 @@ async fn no_backend_reaches_loopback_or_a_socket_without_permission() {
         ("a/db/config/db", mysql("u:p@tcp(name.test:6)/"), "127.0.0.1:6"),
         ("a/db/config/db", postgres("host=/fake port=7 user=u"), "/fake/.s.PGSQL.7"),
         ("a/db/config/db", mysql("u:p@unix(/fake/mysql)/"), "/fake/mysql"),
+        ("a/db/config/db", mongodb("mongodb://name.test:27017/"), "127.0.0.1:27017"),
+        ("a/db/config/db", mongodb("mongodb://%2Ffake%2Fmongodb.sock/"), "/fake/mongodb.sock"),
     ];
     let access = json!({ "allowed_addresses": "127.0.0.0/8", "allow_unix_sockets": true });
     for (allowed, is_reached) in [("b", false), ("a/x", false), ("a", true)] {

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::routes::VERIFY;
 use super::sessions::{self, Protocol};
-use super::{mysql, postgres_url, statements};
+use super::{mongodb, mysql, postgres_url, statements};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::token::role::matches_glob;
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json, passwords};
@@ -219,10 +219,11 @@ impl Connection {
     /// earlier releases stored them.
     pub fn unsupported_options_message(&self) -> Option<String> {
         let keys = match sessions::find_kind(&self.kind).ok()?.protocol {
-            Protocol::Postgres => postgres_url::parse(&self.url).ok()?.unsupported,
-            Protocol::Mysql => mysql::unsupported_parameters(&self.url),
+            Protocol::Postgres => postgres_url::parse(&self.url).ok()?.unsupported.join(", "),
+            Protocol::Mysql => mysql::unsupported_parameters(&self.url).join(", "),
+            Protocol::Mongodb => mongodb::url::MongoUrl::parse(&self.url).ok()?.unsupported.join(", "),
         };
-        (!keys.is_empty()).then(|| format!("these parameters are not supported, remove them: {}", keys.join(", ")))
+        (!keys.is_empty()).then(|| format!("these parameters are not supported, remove them: {keys}"))
     }
 
     /// Returns whether the connection string contains `{{password}}`, which a rotation needs.
@@ -326,6 +327,9 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     if let Some(given) = request.data.get(AUTHENTICATION) {
         other.insert(AUTHENTICATION.to_string(), given.clone());
     }
+    if let Some(text) = request.text(mongodb::WRITE_CONCERN)? {
+        other.insert(mongodb::WRITE_CONCERN.to_string(), text.into());
+    }
     let connection = Connection {
         kind: kind.name.to_string(),
         url: statements::required_text(request, "connection_url", &before.url)?,
@@ -348,6 +352,10 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     };
     if let Some(message) = connection.unsupported_options_message().filter(|_| connection.url != before.url) {
         return Err(Error::field("connection_url", &message));
+    }
+    if kind.protocol == Protocol::Mongodb {
+        mongodb::write_concern(&connection)?;
+        call.txn.need_version(mongodb::VERSION);
     }
     // Check the template and the password policy now, not when a client requests credentials.
     let repeats_names = statements::repeats_usernames(kind, &connection.username_template, call.entropy, call.now)?;

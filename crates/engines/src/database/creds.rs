@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use super::config::{self, Connection, RootPassword};
 use super::leased_user::{GRACE, LeasedUser};
 use super::role::{self, Role, StaticPassword, StaticRole};
-use super::sessions::{self, DatabaseError, DatabaseKind};
-use super::{mysql, statements};
+use super::sessions::{self, Command, DatabaseError, DatabaseKind};
+use super::{mongodb, mysql, statements};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{
@@ -95,6 +95,9 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
             "creation_statements create users for hosts other than '%': add revocation_statements to remove them";
         return Err(Error::invalid(text));
     }
+    if kind.protocol == sessions::Protocol::Mongodb {
+        mongodb::Statement::parse_creation(&role.creation)?;
+    }
     let display_name = call.caller.map_or("", |caller| caller.display_name.as_str());
     let life = if role.ttl.is_zero() { call.default_lease } else { role.ttl };
     let life = life.min(min_nonzero(role.max_ttl, call.max_lease));
@@ -104,6 +107,7 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
         revocation: role.revocation,
         renewal: role.renewal,
         hosts: if kind.protocol == sessions::Protocol::Mysql { mysql::named_hosts(&role.creation) } else { Vec::new() },
+        auth_databases: mongodb::user_databases(&[&role.creation]),
         may_define_objects: kind.protocol == sessions::Protocol::Mysql && mysql::grants_definitions(&role.creation),
     };
     let policy = if role.password_policy.is_empty() { connection.password_policy } else { role.password_policy };
@@ -237,10 +241,16 @@ impl DatabaseTask {
                 let escapes = sessions::find_escapes(outside, &user.database, kind, &[&password]).await?;
                 let literal = password_literal(escapes, &connection, &password);
                 let values = [("name", &*name), ("username", &*name), ("password", &*literal), ("expiration", &*until)];
-                let done = sessions::run_statements(outside, &user.database, |_| {
-                    statements::fill_placeholders(&creation, &values)
-                })
-                .await;
+                let done = if kind.protocol == sessions::Protocol::Mongodb {
+                    let statement = &mongodb::Statement::parse_creation(&creation)?;
+                    let command = mongodb::UserCommand::Create { user: &name, password: &password, statement };
+                    sessions::run_command(outside, &user.database, Command::Mongodb(command)).await
+                } else {
+                    sessions::run_statements(outside, &user.database, |_| {
+                        statements::fill_placeholders(&creation, &values)
+                    })
+                    .await
+                };
                 let (template, entropy) = (&connection.username_template, &outside.runtime.entropy);
                 if matches!(done, Err(DatabaseError::Exists(_)))
                     && statements::repeats_usernames(kind, template, entropy, outside.now)?
@@ -511,6 +521,12 @@ async fn set_password(
     password: &str,
 ) -> Result<()> {
     let kind = sessions::find_kind(&connection.kind)?;
+    if kind.protocol == sessions::Protocol::Mongodb {
+        let command = Command::Mongodb(mongodb::UserCommand::SetPassword { user: username, password });
+        return sessions::run_fenced(outside, database, command)
+            .await
+            .map_err(|failure| redact_error(failure, password));
+    }
     let kind = sessions::find_escapes(outside, database, kind, &[username, password]).await?;
     let (name, literal) =
         (statements::safe_username(kind, username, own)?, password_literal(kind, connection, password));
@@ -520,7 +536,7 @@ async fn set_password(
     if text.is_empty() {
         return Err(Error::invalid("the rotation statements are empty, so the database would not get the password"));
     }
-    let done = sessions::run_fenced(outside, database, &text).await;
+    let done = sessions::run_fenced(outside, database, Command::Statements(&text)).await;
     done.map_err(|failure| redact_error(failure, &literal))
 }
 

@@ -7,7 +7,7 @@ use super::config::{self, Connection, RootPassword};
 use super::creds;
 use super::leased_user::LeasedUser;
 use super::role::{self, StaticPassword, StaticRole};
-use super::{Database, mysql, statements};
+use super::{Database, mongodb, mysql, statements};
 use holdfast_backend::import::{
     Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object, ROOT_ROTATION, STRAY_CONNECTION_DETAILS,
 };
@@ -58,10 +58,12 @@ impl Importer for Database {
         };
         let request = role.to_request();
         let creation = statements::parse_statements(&request, "creation_statements")?.unwrap_or_default();
+        let revocation = statements::parse_statements(&request, "revocation_statements")?.unwrap_or_default();
         let user = LeasedUser {
             database: if own.is_set("db_name") { own.text("db_name")? } else { role.text("db_name")? },
             username: own.text("username")?,
-            revocation: statements::parse_statements(&request, "revocation_statements")?.unwrap_or_default(),
+            auth_databases: mongodb::user_databases(&[&creation, &revocation]),
+            revocation,
             renewal: statements::parse_statements(&request, "renew_statements")?.unwrap_or_default(),
             hosts: Vec::new(),
             may_define_objects: mysql::grants_definitions(&creation),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::sessions::{self, Command, DatabaseError, DatabaseKind, Protocol};
-use super::{config, mysql, postgres, statements};
+use super::{config, mongodb, mysql, postgres, statements};
 use holdfast_backend::ExternalContext;
 use holdfast_backend::logical::Result;
 use holdfast_base::runtime::UnixTime;
@@ -27,6 +27,9 @@ pub(super) struct LeasedUser {
     /// Whether the creation statements let a user of MariaDB define objects. Only then is the slow search for them needed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_define_objects: bool,
+    /// The databases of MongoDB in which the user may exist. Only an imported lease has several, or none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub auth_databases: BTreeSet<String>,
 }
 
 impl LeasedUser {
@@ -38,9 +41,13 @@ impl LeasedUser {
         // With such a template, the role's own statements may let several leases share one user.
         let may_be_shared = !template.is_empty()
             && statements::repeats_usernames(kind, template, &outside.runtime.entropy, outside.now) == Ok(true);
+        let ignores_user = !statements::are_blank(&self.revocation)
+            && !self.revocation.iter().flat_map(|text| statements::decode_statements(text)).any(|text| text.contains("{{"));
+        let may_stay = may_be_shared || ignores_user;
         Ok(match kind.protocol {
-            Protocol::Postgres => self.revoke_at_postgres(outside, may_be_shared).await,
-            Protocol::Mysql => self.revoke_at_mysql(outside, may_be_shared).await,
+            Protocol::Postgres => self.revoke_at_postgres(outside, may_stay).await,
+            Protocol::Mysql => self.revoke_at_mysql(outside, may_stay).await,
+            Protocol::Mongodb => self.revoke_at_mongodb(outside).await,
         }?)
     }
 
@@ -77,13 +84,30 @@ impl LeasedUser {
         }
     }
 
+    /// MongoDB itself refuses the further commands of the user's sessions.
+    async fn revoke_at_mongodb(&self, outside: &mut ExternalContext<'_>) -> Result<(), DatabaseError> {
+        let known = [self.auth_databases.clone(), mongodb::user_databases(&[&self.revocation])];
+        let databases =
+            known.into_iter().find(|names| !names.is_empty()).unwrap_or_else(|| [mongodb::ADMIN.into()].into());
+        let mut outcome = Ok(());
+        for database in &databases {
+            let command = mongodb::UserCommand::Drop { user: &self.username, database };
+            match sessions::run_command(outside, &self.database, Command::Mongodb(command)).await {
+                Err(DatabaseError::Missing(_)) => {}
+                Err(failure) if failure.is_refusal() => outcome = Err(failure),
+                done => return done,
+            }
+        }
+        outcome
+    }
+
     async fn revoke_at_postgres(
         &self,
         outside: &mut ExternalContext<'_>,
-        may_be_shared: bool,
+        may_stay: bool,
     ) -> Result<(), DatabaseError> {
         // Sessions outlive `DROP ROLE`, and the connection's user cannot end them afterwards.
-        let locks_first = !may_be_shared && !statements::are_blank(&self.revocation);
+        let locks_first = !may_stay && !statements::are_blank(&self.revocation);
         let is_locked = locks_first && self.tolerate_refusal(self.lock_at_postgres(outside).await)?;
         let removed =
             match self.run_own_revocation(outside, if is_locked { postgres::LIMIT_LOCK_WAIT } else { "" }).await {
@@ -110,11 +134,11 @@ impl LeasedUser {
     async fn revoke_at_mysql(
         &self,
         outside: &mut ExternalContext<'_>,
-        may_be_shared: bool,
+        may_stay: bool,
     ) -> Result<(), DatabaseError> {
         let removed = match self.run_own_revocation(outside, "").await {
-            Ok(true) if may_be_shared => return Ok(()),
-            Ok(false) if !may_be_shared && self.lock_mariadb_definer(outside).await? => return Ok(()),
+            Ok(true) if may_stay => return Ok(()),
+            Ok(false) if !may_stay && self.lock_mariadb_definer(outside).await? => return Ok(()),
             Ok(false) => self.run_at_mysql_hosts(outside, mysql::DROP_USER).await,
             done => done.map(drop),
         };
@@ -190,6 +214,12 @@ impl LeasedUser {
 
     /// Extends the time until which the user may log in.
     pub async fn renew(&self, outside: &mut ExternalContext<'_>, until: UnixTime) -> Result<()> {
+        // As in Vault, MongoDB ignores the role's statements.
+        if !self.renewal.is_empty()
+            && config::load(outside.data, &self.database).await?.connection.kind == mongodb::KIND.name
+        {
+            return Ok(());
+        }
         Ok(self.run_statements(outside, &self.renewal, |kind| kind.renew, &until.plus(GRACE).rfc3339()).await?)
     }
 

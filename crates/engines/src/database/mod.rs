@@ -8,6 +8,7 @@ mod config;
 mod creds;
 mod import;
 mod leased_user;
+pub mod mongodb;
 mod mysql;
 mod postgres;
 mod postgres_url;

@@ -37,7 +37,7 @@ const DB_NAME: Field =
         .main()
         .names_from("config");
 const CREDENTIAL_TYPE: Field =
-    Field::new("credential_type", FieldKind::Text, "`password`, the only type that PostgreSQL and MySQL can use.")
+    Field::new("credential_type", FieldKind::Text, "`password`, the only type that the supported databases can use.")
         .defaults_to("password")
         .one_of(&["password"]);
 const CREDENTIAL_CONFIG: Field = Field::new(
@@ -62,7 +62,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "A connection to a database. Its user must have the right to create users.",
         fields: &[
             NAME,
-            Field::new("plugin_name", FieldKind::Text, "`postgresql-database-plugin` or `mysql-database-plugin`.")
+            Field::new("plugin_name", FieldKind::Text, "`postgresql-database-plugin`, `mysql-database-plugin`, or the preview `mongodb-database-plugin`.")
                 .main()
                 .one_of(&[
                     "postgresql-database-plugin",
@@ -70,6 +70,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                     "mysql-aurora-database-plugin",
                     "mysql-rds-database-plugin",
                     "mysql-legacy-database-plugin",
+                    "mongodb-database-plugin",
                 ]),
             no_effect!("plugin_version", Text, "there is only one version"),
             Field::new("connection_url", FieldKind::Text, "URL or keywords, with `{{username}}` and `{{password}}`.")
@@ -138,6 +139,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 FieldKind::Text,
                 "How long a connection may be reused, such as `30s`; default: as long as it works.",
             ),
+            Field::new("write_concern", FieldKind::Text, "Members of MongoDB that must confirm a change, as JSON; default: a majority.")
+                .with_example(r#"{"wmode": "majority", "wtimeout": 5000}"#),
+            no_effect!("connect_timeout", Text, "the timeouts are fixed"),
+            no_effect!("socket_timeout", Text, "the timeouts are fixed"),
+            no_effect!("server_selection_timeout", Text, "the timeouts are fixed"),
             Field::new(
                 "disable_escaping",
                 FieldKind::Flag,
@@ -203,7 +209,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new(
                 "creation_statements",
                 FieldKind::List,
-                "Statements that create a user, with `{{name}}`, `{{password}}` and `{{expiration}}`.",
+                "Statements that create a user, with `{{name}}`, `{{password}}` and `{{expiration}}`. For MongoDB, JSON with `db` and `roles`.",
             )
             .main()
             .with_example("CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}';")

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::config::{self, Connection, ConnectionLogin, RootPassword};
-use super::{mysql, postgres};
+use super::{mongodb, mysql, postgres};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{ExternalContext, MountTxn};
 use holdfast_base::runtime::Runtime;
@@ -41,6 +41,7 @@ pub(super) struct DatabaseKind {
 pub(super) enum Protocol {
     Postgres,
     Mysql,
+    Mongodb,
 }
 
 static KINDS: &[DatabaseKind] = &[
@@ -49,6 +50,7 @@ static KINDS: &[DatabaseKind] = &[
     mysql::kind_with_short_usernames("mysql-aurora-database-plugin"),
     mysql::kind_with_short_usernames("mysql-rds-database-plugin"),
     mysql::kind_with_short_usernames("mysql-legacy-database-plugin"),
+    mongodb::KIND,
 ];
 
 /// Returns the kind of database with this plugin name.
@@ -66,6 +68,7 @@ pub(super) fn find_kind(name: &str) -> Result<&'static DatabaseKind> {
 enum Session {
     Postgres(postgres::Session),
     Mysql(mysql::Session),
+    Mongodb(mongodb::Session),
 }
 
 impl Session {
@@ -73,6 +76,9 @@ impl Session {
         match find_kind(&connection.kind)?.protocol {
             Protocol::Postgres => postgres::Session::open(runtime, connection, password).await.map(Session::Postgres),
             Protocol::Mysql => mysql::Session::open(runtime, connection, password).await.map(Session::Mysql),
+            Protocol::Mongodb => {
+                Box::pin(mongodb::Session::open(runtime, connection, password)).await.map(Session::Mongodb)
+            }
         }
     }
 
@@ -81,6 +87,7 @@ impl Session {
             match self {
                 Session::Postgres(session) => session.is_open().await,
                 Session::Mysql(session) => session.is_open().await,
+                Session::Mongodb(session) => session.is_open().await,
             }
         };
         tokio::time::timeout(PING, answers).await.unwrap_or(false)
@@ -97,6 +104,7 @@ impl Session {
             (Session::Mysql(session), Command::RequireMysqlEscapes) => {
                 session.has_escapes().then_some(()).ok_or_else(|| DatabaseError::Missing("backslash escapes".into()))
             }
+            (Session::Mongodb(session), Command::Mongodb(command)) => session.run(command).await,
             _ => Err(DatabaseError::Refused("the connection now leads to another kind of database".into())),
         }
     }
@@ -105,6 +113,7 @@ impl Session {
 #[derive(Clone, Copy)]
 pub(super) enum Command<'a> {
     Statements(&'a str),
+    Mongodb(mongodb::UserCommand<'a>),
     /// MySQL has no single statement for this.
     EndMysqlSessions {
         user: &'a str,
@@ -334,16 +343,16 @@ pub(super) async fn find_escapes(
     }
 }
 
-/// Runs statements that set a stored password, unless this node has lost its leadership or the password is outdated.
+/// Runs a command that sets a stored password, unless this node has lost its leadership or the password is outdated.
 pub(super) async fn run_fenced(
     outside: &mut ExternalContext<'_>,
     database: &str,
-    statements: &str,
+    command: Command<'_>,
 ) -> Result<(), DatabaseError> {
     let opening = config::load(outside.data, database).await?;
     let sessions = find_pool(outside, &opening);
     let reads: &mut dyn MountTxn = &mut *outside.data;
-    sessions.run(outside.runtime, &opening, Command::Statements(statements), Some(reads)).await
+    sessions.run(outside.runtime, &opening, command, Some(reads)).await
 }
 
 fn find_pool(outside: &ExternalContext<'_>, opening: &ConnectionLogin) -> Arc<SessionPool> {

@@ -169,7 +169,7 @@ pub(super) fn decode_statements(item: &str) -> Vec<String> {
     parse_field(&text).unwrap_or_else(|_| vec![text])
 }
 
-fn decode_base64_or_keep(text: &str) -> String {
+pub(super) fn decode_base64_or_keep(text: &str) -> String {
     let decoded = STANDARD.decode(text.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     decoded.unwrap_or_else(|| text.to_string())
 }
@@ -196,7 +196,8 @@ pub(super) fn parse_password_policy(request: &Request, before: String) -> Result
 }
 
 /// Ends of the names of parameters whose values are secret.
-const SECRET_PARAMETERS: [&str; 4] = ["password", "oauth_client_secret", "scram_client_key", "scram_server_key"];
+const SECRET_PARAMETERS: [&str; 6] =
+    ["password", "KeyPassword", "KeyFilePassword", "oauth_client_secret", "scram_client_key", "scram_server_key"];
 
 /// Returns the connection string with its passwords hidden.
 pub fn redact_url(url: &str) -> String {
@@ -220,7 +221,8 @@ const PLACEHOLDERS: [&str; 2] = ["{{password}}", "{{username}}"];
 
 /// Returns the place of the password in `USER:PASSWORD@`. A password may contain `@`, and so may later parameters.
 fn userinfo_password_range(url: &str) -> Option<Range<usize>> {
-    let is_scheme = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let is_scheme =
+        |(scheme, _): &(&str, &str)| scheme.trim_end_matches("+srv").bytes().all(|byte| byte.is_ascii_alphanumeric());
     let login = url.split_once("://").filter(is_scheme).map_or(0, |(scheme, _)| scheme.len() + 3);
     let begin = login + url[login..].find(':')? + 1;
     let rest = &url[begin..];
@@ -270,6 +272,8 @@ mod tests {
                 "postgresql://root:xxxxx@db/app?user={{username}}@a",
             ),
             ("root:se://same@tcp(db:3306)/?x=http://a", "root:xxxxx@tcp(db:3306)/?x=http://a"),
+            ("mongodb+srv://root:sesame@db/", "mongodb+srv://root:xxxxx@db/"),
+            ("mongodb://root:sesame@a:1,b:2/", "mongodb://root:xxxxx@a:1,b:2/"),
             ("root:sesame@tcp(db:3306)/", "root:xxxxx@tcp(db:3306)/"),
             ("host=db password=sesame user=root", "host=db password=xxxxx user=root"),
             ("host=db password = 'se same' user=root", "host=db password = xxxxx user=root"),
