@@ -170,7 +170,7 @@ fn is_root() -> bool {
     id.stdout == b"0\n"
 }
 
-/// A MariaDB or MySQL server in its own folder.
+/// A MariaDB server in its own folder.
 struct Maria {
     port: u16,
     folder: tempfile::TempDir,
@@ -180,16 +180,8 @@ struct Maria {
 
 impl Maria {
     fn start() -> Maria {
-        Maria::start_program("mariadbd", "mariadb-install-db", "--auth-root-authentication-method=normal")
-    }
-
-    /// Returns `None` if MySQL is not installed.
-    fn start_mysql() -> Option<Maria> {
-        let program = crate::support::programs::find_program("mysqld")?.display().to_string();
-        Some(Maria::start_program(&program, &program, "--initialize-insecure"))
-    }
-
-    fn start_program(server: &str, installer: &str, install_option: &str) -> Maria {
+        let (server, installer) = ("mariadbd", "mariadb-install-db");
+        let install_option = "--auth-root-authentication-method=normal";
         let mut ports = Ports::reserve();
         let port = ports.next();
         let folder = tempfile::Builder::new().prefix("holdfast-maria-").tempdir().expect("a folder");
@@ -210,8 +202,6 @@ impl Maria {
             .args([format!("--port={port}"), format!("--socket={}/socket", folder.path().display())])
             // With name resolution, a client here would be an anonymous user of `localhost`.
             .args(["--bind-address=127.0.0.1", "--skip-name-resolve", "--innodb-flush-log-at-trx-commit=0"])
-            // MySQL would open a second, fixed port.
-            .arg("--loose-mysqlx=OFF")
             .args(tls)
             .stdout(log.try_clone().expect("a file"))
             .stderr(log)
@@ -454,38 +444,6 @@ async fn a_silent_primary_delays_credentials_only_for_seconds() {
     let asked = tokio::time::timeout(Duration::from_secs(14), credentials(&node, &node.root, "app"));
     let (user, password, _) = asked.await.expect("credentials within seconds");
     assert_eq!(standby.sql(&user, &password, "SELECT 1").as_deref(), Ok("1"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_mariadb_user_exists_as_long_as_its_lease() {
-    needs!("mariadbd");
-    let server = Maria::start();
-    let url = format!("{{{{username}}}}:{{{{password}}}}@tcp(127.0.0.1:{})/", server.port);
-    let create = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT ON mysql.* TO '{{name}}'@'%'";
-    let node = engine_with("mysql-database-plugin", &url, "boss", create).await;
-    let (user, password, lease) = credentials(&node, &node.root, "app").await;
-    assert_eq!(server.sql(Some((&user, &password)), "SELECT 7").expect("the user may log in"), "7");
-    let mut waiting = begin(server.client(Some((&user, &password)), "SELECT SLEEP(600)"));
-    let running = "SELECT count(*) FROM information_schema.processlist WHERE info = 'SELECT SLEEP(600)'";
-    until("the client is sending requests", || server.sql(None, running).as_deref() == Ok("1")).await;
-    node.write("sys/leases/revoke", json!({ "lease_id": lease })).await;
-    until_out(&mut waiting);
-    assert!(server.sql(Some((&user, &password)), "SELECT 7").is_err(), "the user is gone");
-    node.write("database/rotate-root/main", json!({})).await;
-    assert!(server.sql(Some(("boss", "first")), "SELECT 7").is_err(), "the old password is invalid");
-
-    // The password of a user that existed before.
-    server.sql(None, "CREATE USER 'old'@'%' IDENTIFIED BY 'x'").expect("a user");
-    let role = json!({ "db_name": "main", "username": "old", "rotation_period": "24h" });
-    node.write("database/static-roles/old", role.clone()).await;
-    let second = node.call(Operation::Update, "database/static-roles/second", &node.root, role).await;
-    assert!(second.expect_err("the user has a role").to_string().contains("has the static role"));
-    let shown =
-        node.call(Operation::Read, "database/static-creds/old", &node.root, json!({})).await.expect("a password");
-    let shown = shown.data.expect("data");
-    let password = shown["password"].as_str().expect("a password");
-    assert_eq!(server.sql(Some(("old", password)), "SELECT 7").expect("the new password is valid"), "7");
-    assert!(server.sql(Some(("old", "x")), "SELECT 7").is_err(), "the old password is invalid");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Maria, Postgres, run};
 use crate::support::{Cluster, HttpResponse, poll_until};
 
-pub(super) const MARIA_USER: &str = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'";
+const MARIA_USER: &str = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'";
 pub(super) const POSTGRES_USER: &str = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"#;
 
 /// A server with the engine at `database/`.
@@ -67,11 +67,11 @@ impl Mount {
     }
 }
 
-pub(super) fn maria_has(server: &Maria, user: &str) -> bool {
+fn maria_has(server: &Maria, user: &str) -> bool {
     server.sql(None, &format!("SELECT count(*) FROM mysql.user WHERE user = '{user}'")).expect("a number") == "1"
 }
 
-pub(super) fn postgres_has(server: &Postgres, user: &str) -> bool {
+fn postgres_has(server: &Postgres, user: &str) -> bool {
     let query = format!("SELECT count(*) FROM pg_roles WHERE rolname = '{user}'");
     server.sql("root", "first", &query).expect("a number") == "1"
 }

@@ -1,9 +1,9 @@
-//! A revocation ends the access of its account, and nothing else. The connection's user is no superuser, as at a cloud.
+//! Revocations that need a special set-up. `tests/accounts/` has the contract that holds at all databases.
 
 use serde_json::{Value, json};
 
-use super::drivers::{MARIA_USER, Mount, POSTGRES_USER, maria_has, postgres_has};
-use super::{Maria, Postgres, begin, until_out};
+use super::drivers::{Mount, POSTGRES_USER};
+use super::{Postgres, begin, until_out};
 use crate::support::{HttpResponse, poll_until};
 
 struct Account {
@@ -22,79 +22,18 @@ impl Account {
     fn revoke(&self, engine: &Mount) -> HttpResponse {
         engine.write("sys/leases/revoke", &json!({ "lease_id": self.lease }))
     }
-
-    /// Opens a session that commits the statements and then waits.
-    fn begin_postgres_session(&self, server: &Postgres, statements: &str) -> std::process::Child {
-        let statements = format!("BEGIN; {statements}; COMMIT; SELECT pg_sleep(600)");
-        let session = begin(server.client(&self.user, &self.password, &statements));
-        let waiting = "SELECT usename FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-        poll_until("the session waits", 20, || server.sql("root", "first", waiting).ok().filter(|it| *it == self.user));
-        session
-    }
 }
 
 const POSTGRES_GRANTS: &str = r#"GRANT ALL ON SCHEMA shop TO "{{name}}"; GRANT SELECT ON kept TO "{{name}}""#;
 
 fn start_with_postgres() -> (Postgres, Mount) {
     let (server, engine) = (Postgres::start(), Mount::start());
-    let set_up = "CREATE ROLE keeper LOGIN CREATEROLE PASSWORD 'first'; CREATE ROLE app LOGIN PASSWORD 'first'; \
-                  CREATE SCHEMA shop AUTHORIZATION keeper; GRANT USAGE ON SCHEMA shop TO app; \
+    let set_up = "CREATE ROLE keeper LOGIN CREATEROLE PASSWORD 'first'; \
+                  CREATE SCHEMA shop AUTHORIZATION keeper; \
                   GRANT SELECT ON kept TO keeper WITH GRANT OPTION";
     server.sql("root", "first", set_up).expect("two users");
     engine.connect_postgres(&server, "keeper:first", "", json!({})).ok();
     (server, engine)
-}
-
-#[test]
-fn objects_of_a_revoked_postgresql_user_keep_working() {
-    needs!("postgresql");
-    let (server, engine) = start_with_postgres();
-    for (migration, query) in [
-        (
-            "CREATE TABLE shop.a (id int PRIMARY KEY); CREATE TABLE shop.b (a int REFERENCES shop.a); \
-             GRANT ALL ON shop.a, shop.b TO app",
-            "INSERT INTO shop.a VALUES (1); INSERT INTO shop.b VALUES (1)",
-        ),
-        ("CREATE VIEW shop.v AS TABLE kept; GRANT SELECT ON shop.v TO app", "TABLE shop.v"),
-        ("CREATE FUNCTION shop.f() RETURNS int LANGUAGE sql SECURITY DEFINER AS 'TABLE kept'", "SELECT shop.f()"),
-        ("SELECT lo_create(7); GRANT SELECT ON LARGE OBJECT 7 TO app", "SELECT lo_get(7)"),
-    ] {
-        let account = Account::create(&engine, &[POSTGRES_USER, POSTGRES_GRANTS], &[]);
-        let mut session = account.begin_postgres_session(&server, migration);
-        account.revoke(&engine).ok();
-        until_out(&mut session);
-        assert!(!postgres_has(&server, &account.user), "{migration}");
-        server.sql("app", "first", query).expect(migration);
-    }
-    let logins = "SELECT count(*) FROM pg_authid WHERE rolname ~ '^v-' AND (rolcanlogin OR rolpassword IS NOT NULL)";
-    assert_eq!(server.sql("root", "first", logins).as_deref(), Ok("0"));
-}
-
-#[test]
-fn a_postgresql_user_without_lasting_objects_leaves_no_role() {
-    needs!("postgresql");
-    let (server, engine) = start_with_postgres();
-    for statement in ["CREATE TEMP TABLE scratch (a serial)", "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO app"] {
-        let account = Account::create(&engine, &[POSTGRES_USER, POSTGRES_GRANTS], &[]);
-        let mut session = account.begin_postgres_session(&server, statement);
-        account.revoke(&engine).ok();
-        until_out(&mut session);
-        assert_eq!(server.made("first"), "0", "{statement}");
-    }
-}
-
-#[test]
-fn a_postgresql_user_loses_its_access_although_its_statements_fail() {
-    needs!("postgresql");
-    let (server, engine) = start_with_postgres();
-    for inheritance in ["INHERIT", "NOINHERIT"] {
-        server.sql("root", "first", &format!("ALTER ROLE keeper {inheritance}")).expect(inheritance);
-        let account = Account::create(&engine, &[POSTGRES_USER, POSTGRES_GRANTS], &[r#"DROP ROLE "{{name}}""#]);
-        let mut session = account.begin_postgres_session(&server, "SELECT 1");
-        assert_eq!(account.revoke(&engine).status, 400);
-        until_out(&mut session);
-        assert!(server.sql(&account.user, &account.password, "SELECT 1").is_err());
-    }
 }
 
 /// The commit waits for a standby that does not exist, and becomes visible when its session ends.
@@ -117,50 +56,6 @@ fn a_revocation_keeps_a_table_that_is_being_committed() {
         until_out(&mut session);
         assert_eq!(sql(&format!("TABLE {table}")), "1");
     }
-}
-
-#[test]
-fn a_mysql_user_loses_its_access_whatever_it_has_defined() {
-    needs!("mariadb");
-    let Some(server) = Maria::start_mysql() else { return };
-    let (engine, sql) = (Mount::start(), |statement: &str| server.sql(None, statement).expect(statement));
-    sql("CREATE DATABASE shop; CREATE TABLE shop.t (a int); CREATE PROCEDURE shop.nap() SELECT sleep(600); \
-         CREATE USER keeper IDENTIFIED BY 'first'; GRANT ALL ON shop.* TO keeper WITH GRANT OPTION; \
-         GRANT CREATE USER, PROCESS, CONNECTION_ADMIN ON *.* TO keeper");
-    let url = format!("keeper:first@tcp(127.0.0.1:{})/?tls=skip-verify", server.port);
-    engine.connect("mysql", &url, json!({})).ok();
-    let creation = [MARIA_USER, "GRANT ALL ON shop.* TO '{{name}}'@'%'"];
-    for (migration, query, revocation, is_dropped) in [
-        ("SELECT 1", "TABLE shop.t", "", true),
-        ("CREATE VIEW shop.v AS TABLE shop.t", "TABLE shop.v", "", false),
-        ("CREATE PROCEDURE shop.p() TABLE shop.t", "CALL shop.p()", "", false),
-        ("CREATE VIEW shop.w AS TABLE shop.t", "TABLE shop.w", "DROP USER '{{name}}'", false),
-    ] {
-        let account = Account::create(&engine, &creation, &[revocation]);
-        let login = Some((&*account.user, &*account.password));
-        // The session waits within the routine of another definer.
-        let mut session = begin(server.client(login, &format!("{migration}; CALL shop.nap()")));
-        let waiting = "SELECT user FROM performance_schema.processlist WHERE state = 'User sleep'";
-        poll_until("the session waits", 20, || (sql(waiting) == account.user).then_some(()));
-        assert_eq!(account.revoke(&engine).status, if is_dropped { 204 } else { 400 }, "{migration}");
-        assert!(server.sql(login, "SELECT 1").is_err(), "{migration}");
-        until_out(&mut session);
-        assert_eq!(maria_has(&server, &account.user), !is_dropped, "{migration}");
-        sql(query);
-    }
-
-    // The server cannot see the sessions now, so it revokes the account's privileges.
-    sql("REVOKE PROCESS ON *.* FROM keeper");
-    engine.write("database/reset/main", &json!({})).ok();
-    let account = Account::create(&engine, &creation, &[]);
-    let login = Some((&*account.user, &*account.password));
-    server.sql(login, "CREATE VIEW shop.x AS TABLE shop.t").expect("a view");
-    assert_eq!(account.revoke(&engine).status, 400);
-    assert!(server.sql(login, "SELECT 1").is_err());
-    assert!(!sql(&format!("SHOW GRANTS FOR '{}'", account.user)).contains("shop"));
-    sql("DROP VIEW shop.x");
-    account.revoke(&engine).ok();
-    assert!(!maria_has(&server, &account.user));
 }
 
 #[test]
