@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -25,7 +26,7 @@ from services import SERVICES
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("ci/accounts", description=__doc__)
     parser.add_argument("services", nargs="*", metavar="SERVICE", help=f"default: all of {', '.join(SERVICES)}")
-    parser.add_argument("--only", default="", metavar="WORD", help="runs the checks with this word in their names")
+    parser.add_argument("--only", default="", metavar="PATTERN", help="runs the checks whose names contain this regular expression")
     parser.add_argument("--turn", type=int, help="chooses one of the services, and a sample of the faults")
     parser.add_argument("--rates", action="store_true", help="measures creations and revocations beside Vault instead")
     parser.add_argument("--list", action="store_true", help="only prints the chosen services")
@@ -44,8 +45,8 @@ def list_checks(service: Service) -> list[Callable[[Harness], None]]:
     return shared + [getattr(service, name) for name in dir(service) if name.startswith("check_")]
 
 
-def run_checks(harness: Harness, word: str) -> bool:
-    checks, passed = [check for check in list_checks(harness.service) if word in check.__name__], 0
+def run_checks(harness: Harness, pattern: str) -> bool:
+    checks, passed = [check for check in list_checks(harness.service) if re.search(pattern, check.__name__)], 0
     for check in checks:
         began, verdict = time.monotonic(), "FAILED"
         try:
@@ -67,7 +68,7 @@ def run_service(arguments: argparse.Namespace, folder: Path) -> bool:
         if arguments.rates:
             compare_rates(service)
             return True
-        cluster = cleanup.enter_context(Cluster.of_holdfast(folder, size=3))
+        cluster = cleanup.enter_context(Cluster.of_holdfast(folder))
         cluster.initialize()
         return run_checks(Harness(cluster, service, arguments.turn), arguments.only)
 

@@ -12,6 +12,7 @@ from typing import Self
 from service import PATIENCE_SECONDS, Json, wait_for
 
 PORTS = itertools.count(8200, 2)
+VAULT = f"{os.environ['HOLDFAST_PROGRAMS']}/bin/vault"
 
 
 class RequestError(Exception):
@@ -36,7 +37,7 @@ class Cluster:
 
     @classmethod
     def of_vault(cls, folder: Path) -> Self:
-        return cls(f"{os.environ['HOLDFAST_PROGRAMS']}/bin/vault", folder, 1)
+        return cls(VAULT, folder, 1)
 
     def __enter__(self) -> Self:
         return self
@@ -59,7 +60,7 @@ class Cluster:
         folder = self.folder / f"node-{port}"
         (folder / "data").mkdir(parents=True, exist_ok=True)
         # A single Vault would wait seconds for its election.
-        timing = "performance_multiplier = 1" if len(self.ports) == 1 else ""
+        timing = "performance_multiplier = 1" if self.program == VAULT else ""
         (folder / "server.hcl").write_text(f"""
             storage "raft" {{ path = "{folder}/data" node_id = "{port}" {timing} }}
             listener "tcp" {{ address = "127.0.0.1:{port}" tls_disable = true }}
@@ -92,8 +93,6 @@ class Cluster:
         self.kill(leader)
         self.port = next(port for port in self.ports if port != leader)
         self.port = wait_for("a new leader", self.find_leader)
-        self.start(leader)
-        self.unseal(leader)
 
     def poll(self, port: int, path: str) -> dict[str, Json]:
         with suppress(RequestError):

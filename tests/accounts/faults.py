@@ -4,6 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
+from cluster import Cluster
 from harness import Harness, Lease, attempt
 from service import Service, wait_for
 
@@ -126,6 +127,9 @@ def check_lost_messages(harness: Harness) -> None:
 
 
 def check_failover(harness: Harness) -> None:
-    cases, cluster = prepare_cases(harness), harness.cluster
-    leader = cluster.port = wait_for("three voters", cluster.find_leader)
-    interrupt(cases, lambda: cluster.replace_leader(leader))
+    with Cluster.of_holdfast(harness.cluster.folder, size=3) as cluster:
+        cluster.initialize()
+        wait_for("three voters", cluster.find_leader)
+        cases = prepare_cases(Harness(cluster, harness.service, harness.turn))
+        leader = cluster.port = wait_for("the leader", cluster.find_leader)
+        interrupt(cases, lambda: cluster.replace_leader(leader))
