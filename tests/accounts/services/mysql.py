@@ -41,14 +41,15 @@ class MysqlSession:
         self.connection.close()
 
 
-class Mysql(Database):
+class MysqlFamily(Database):
     plugin = "mysql-database-plugin"
     port = 3306
     possessions = tuple(POSSESSIONS)
     statements: ClassVar = {"creation_statements": "CREATE USER '{{name}}' IDENTIFIED BY '{{password}}'; GRANT ALL ON shop.* TO '{{name}}'"}
-    server = f"{os.environ['HOLDFAST_PROGRAMS']}/bin/mysqld"
-    installer, install_option = server, "--initialize-insecure"
-    kill_privilege = "CONNECTION_ADMIN"
+    server: str
+    installer: str
+    install_option: str
+    kill_privilege: str
     url_parameters = ""
 
     def start(self) -> None:
@@ -97,9 +98,6 @@ class Mysql(Database):
                 return None
             raise
 
-    def usernames(self) -> set[str]:
-        return set(self.sql("SELECT user FROM mysql.user WHERE account_locked = 'N'"))
-
     def create_possession(self, kind: str, owner: Account) -> Callable[[Account], None]:
         self.sql_as(POSSESSIONS[kind][0], owner)
         return partial(self.sql_as, POSSESSIONS[kind][1])
@@ -111,17 +109,6 @@ class Mysql(Database):
         session = harness.open_session(lease.account)
         mount.revoke(lease)
         harness.expect_ended(lease.account, session)
-
-    def check_session_within_a_routine(self, harness: Harness) -> None:
-        """MySQL lists such a session under the routine's definer."""
-        mount = harness.mount()
-        lease = mount.lease()
-        self.sql("CREATE PROCEDURE shop.nap() SELECT sleep(60)")
-        with ThreadPoolExecutor(1) as pool:
-            call = pool.submit(self.sql_as, "CALL nap()", lease.account)
-            wait_for("the routine", lambda: self.sql("SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"))
-            mount.revoke(lease)
-            assert isinstance(call.exception(), pymysql.OperationalError)
 
     def check_invisible_sessions(self, harness: Harness) -> None:
         """If the engine cannot see the sessions of a definer, that account must lose its privileges."""
@@ -142,7 +129,27 @@ class Mysql(Database):
             self.url_parameters = ""
 
 
-class Mariadb(Mysql):
+class Mysql(MysqlFamily):
+    server = f"{os.environ['HOLDFAST_PROGRAMS']}/bin/mysqld"
+    installer, install_option = server, "--initialize-insecure"
+    kill_privilege = "CONNECTION_ADMIN"
+
+    def usernames(self) -> set[str]:
+        return set(self.sql("SELECT user FROM mysql.user WHERE account_locked = 'N'"))
+
+    def check_session_within_a_routine(self, harness: Harness) -> None:
+        """Such a session is listed under the routine's definer. MariaDB has no other list, which is a known fault."""
+        mount = harness.mount()
+        lease = mount.lease()
+        self.sql("CREATE PROCEDURE shop.nap() SELECT sleep(60)")
+        with ThreadPoolExecutor(1) as pool:
+            call = pool.submit(self.sql_as, "CALL nap()", lease.account)
+            wait_for("the routine", lambda: self.sql("SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"))
+            mount.revoke(lease)
+            assert isinstance(call.exception(), pymysql.OperationalError)
+
+
+class Mariadb(MysqlFamily):
     server = "/usr/sbin/mariadbd"
     installer, install_option = "mariadb-install-db", "--auth-root-authentication-method=normal"
     kill_privilege = "CONNECTION ADMIN"
