@@ -8,7 +8,6 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
-from functools import partial
 from typing import ClassVar
 
 import dns.message
@@ -235,6 +234,10 @@ class MongodbReplicaSet(Mongodb):
                     return port
         return None
 
+    def step_down(self) -> None:
+        with self.connect(username="root", password=FIRST_PASSWORD) as primary:
+            primary.admin.command("replSetStepDown", 20, secondaryCatchUpPeriodSecs=19)
+
     def address_fields(self, port: int) -> dict[str, Json]:
         return super().address_fields(port) | {"write_concern": '{"wmode": "majority", "wtimeout": 20000}'}
 
@@ -260,11 +263,10 @@ class MongodbReplicaSet(Mongodb):
                 attempt(request)
 
         requests = [lambda: kept.append(dynamic.lease()), lambda: dynamic.revoke(dynamic.lease())]
-        step_down = partial(self.root.admin.command, "replSetStepDown", 20, secondaryCatchUpPeriodSecs=19)
         with ThreadPoolExecutor(4) as pool:
             clients = [pool.submit(repeat, request) for request in [*requests, rotated.rotate_root, rotated.rotate_static_role]]
             try:
-                for fault in lambda: None, step_down, step_down, lambda: self.members.pop(self.port).kill():
+                for fault in lambda: None, self.step_down, self.step_down, lambda: self.members.pop(self.port).kill():
                     fault()
                     self.port = wait_for("a new primary", self.find_primary)
                     goal = len(kept) + 3

@@ -15,8 +15,8 @@ from service import Account, Json, wait_for
 
 from services.database import LOGIN, Database
 
-# Access denied, in two ways, and the locked account of each server.
-LOGIN_ERRORS = (1045, 1698, 3118, 4151)
+# Access denied, in two ways, and the locked account of each server. For an unknown name, MySQL may also pretend a missing plugin.
+LOGIN_ERRORS = (1045, 1698, 3118, 4151, 1524)
 
 # The statement of the owner, and that of another account.
 POSSESSIONS = {
@@ -91,6 +91,9 @@ class MysqlFamily(Database):
         self.sql("DROP USER %s", username)
 
     def log_in(self, account: Account) -> MysqlSession | None:
+        # A revocation also kills the logins that are under way, so the second error counts.
+        with suppress(pymysql.OperationalError):
+            return MysqlSession(account)
         try:
             return MysqlSession(account)
         except pymysql.OperationalError as error:
