@@ -18,6 +18,9 @@ from services.database import LOGIN, Database, wait_for_port
 SERVER_PORT = 5432
 # Both servers refuse root, so they get another number for the same user.
 AS_USER = ["unshare", "--user", "--map-user=1", "--map-group=1"]
+# libpq reports no code for a failed login. The last four texts come if a revocation overtakes the login.
+LOGIN_ERRORS = ("authentication failed", "not permitted to log in", "no such user")
+LOGIN_ERRORS += ("does not exist", "due to administrator command", "server closed the connection", "server login")
 OWN_REVOCATION = """GRANT "{{name}}" TO CURRENT_USER; REASSIGN OWNED BY "{{name}}" TO CURRENT_USER; DROP OWNED BY "{{name}}";
     DROP ROLE "{{name}}" """
 
@@ -98,8 +101,7 @@ class Postgresql15(Database):
         try:
             return PostgresqlSession(account, self.port)
         except psycopg.OperationalError as error:
-            # libpq reports no code for a failed login.
-            if any(reason in str(error) for reason in ("authentication failed", "not permitted to log in", "no such user")):
+            if any(reason in str(error) for reason in LOGIN_ERRORS):
                 return None
             raise
 
