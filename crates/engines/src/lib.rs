@@ -1,11 +1,13 @@
-//! The secret engines PKI, SSH, transit, database and AWS.
+//! The secret engines PKI, SSH, transit, database, AWS, LDAP and RabbitMQ.
 #![forbid(unsafe_code)]
 
 pub mod aws;
 #[cfg(not(madsim))]
 pub mod database;
+mod intent;
 pub mod pki;
 mod reference;
+mod rotation;
 pub mod ssh;
 pub mod template;
 pub mod transit;

@@ -1,10 +1,12 @@
-//! Makes names of database users from a template, such as `{{printf "v-%s-%s" (.RoleName | truncate 8) (random 20)}}`.
+//! Makes names of accounts from a template, such as `{{printf "v-%s-%s" (.RoleName | truncate 8) (random 20)}}`.
 //! The functions are those of Vault's documentation ("Username templating").
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
+use holdfast_backend::Call;
+use holdfast_backend::logical::Error;
 use holdfast_base::runtime::{Entropy, UnixTime};
 use holdfast_config::template::{
     Function, Functions, OUTPUT_MAX, SHORT_BUDGET_BYTES, Syntax, Template, Value, format_time,
@@ -13,7 +15,11 @@ use holdfast_config::template::{
 /// Maximum length of a name.
 const LENGTH_MAX: usize = 4096;
 
-const FUNCTIONS: &[Function] = &[
+/// Only templates of LDIF have `utf16le`.
+const FUNCTIONS: &[Function] = LDIF_FUNCTIONS.split_at(1).1;
+
+const LDIF_FUNCTIONS: &[Function] = &[
+    Function::caller_defined("utf16le", 1, 1),
     Function::caller_defined("truncate", 2, 2),
     Function::caller_defined("truncate_sha256", 2, 2),
     Function::caller_defined("uppercase", 1, 1),
@@ -49,6 +55,45 @@ pub fn render_name(template: &str, values: &TemplateValues<'_>) -> Result<String
         true => Err(format!("the name is longer than {LENGTH_MAX} bytes")),
         false => Ok(name),
     }
+}
+
+/// The warning for a template that [`repeats_usernames`].
+pub(crate) const REPEATED_NAMES: &str = "username_template can make the same name twice, so that a request fails, or removes the \
+                                         user of another lease: add {{random 12}} to it";
+
+/// Makes the name of a new account from a `username_template`.
+pub(crate) fn render_username(
+    template: &str,
+    display_name: &str,
+    role: &str,
+    call: &Call<'_>,
+) -> Result<String, Error> {
+    let fields = [("DisplayName", display_name), ("RoleName", role)];
+    let reason = match render_name(template, &TemplateValues { fields: &fields, entropy: call.entropy, now: call.now })
+    {
+        Ok(name) if name.trim().is_empty() => "the name is empty".to_string(),
+        Ok(name) if name.contains(char::is_control) => "the name contains a control character".to_string(),
+        Ok(name) => return Ok(name),
+        Err(reason) => reason,
+    };
+    Err(Error::field("username_template", &reason))
+}
+
+/// Returns whether two requests at the same time would get the same name.
+pub(crate) fn repeats_usernames(template: &str, call: &Call<'_>) -> Result<bool, Error> {
+    let example = || render_username(template, "token", "role", call);
+    Ok(example()? == example()?)
+}
+
+/// Makes LDIF from a template. It has the budget of a name, because it comes from a request too.
+pub(crate) fn render_ldif(template: &str, values: &TemplateValues<'_>) -> Result<String, String> {
+    let syntax = Syntax { functions: Functions::Caller(LDIF_FUNCTIONS), ..Syntax::consul_template("template") };
+    let template = Template::parse(template, syntax).map_err(|error| error.to_string())?;
+    template.render_short(values.fields, &|name, arguments| match (name, arguments) {
+        ("utf16le", [text]) => Ok(Value::Bytes(text.to_text().encode_utf16().flat_map(u16::to_le_bytes).collect())),
+        ("base64", [Value::Bytes(bytes)]) => Ok(STANDARD.encode(bytes).into()),
+        _ => values.call_function(name, arguments, SHORT_BUDGET_BYTES),
+    })
 }
 
 /// Makes a text of any length from a template with the same functions, whose fields are a JSON object.

@@ -24,10 +24,10 @@ mod user;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::intent::{decode, require_undo};
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Result};
@@ -78,10 +78,6 @@ impl From<Intent> for ExternalIntent {
     fn from(intent: Intent) -> ExternalIntent {
         ExternalIntent(json!(intent))
     }
-}
-
-fn decode<T: DeserializeOwned>(value: &Value) -> Result<T> {
-    T::deserialize(value).map_err(|error| Error::Internal(format!("a record of the aws engine is invalid: {error}")))
 }
 
 impl Backend for AwsEngine {
@@ -229,14 +225,5 @@ impl Backend for AwsEngine {
 
     fn tick_every(&self) -> Duration {
         Duration::from_secs(5)
-    }
-}
-
-/// After [`Error::Unavailable`] the core drops the intent without [`Backend::undo`]. That is wrong if an earlier step has
-/// changed something.
-fn require_undo(error: Error) -> Error {
-    match error {
-        Error::Unavailable(reason) => Error::Unknown(reason),
-        error => error,
     }
 }

@@ -8,6 +8,8 @@ use serde_json::{Map, Value, json};
 use super::routes::VERIFY;
 use super::sessions::{self, Protocol};
 use super::{mongodb, mysql, postgres_url, statements};
+pub(super) use crate::rotation::root_password::{RootPassword, root_password_key};
+use crate::template::REPEATED_NAMES;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::token::role::matches_glob;
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json, passwords};
@@ -15,9 +17,6 @@ use holdfast_base::duration;
 
 /// Storage prefix of the connections.
 pub(super) const CONFIGS: &str = "config/";
-
-/// Storage prefix of the passwords of the connections' users.
-pub(super) const ROOTS: &str = "root/";
 
 /// Settings that are stored and returned as sent. `disable_escaping` has no effect.
 const SHOWN_ONLY: &[&str] = &["max_open_connections", "max_idle_connections", LIFETIME, "disable_escaping"];
@@ -56,53 +55,6 @@ pub(super) struct Connection {
     pub is_unverified: bool,
 }
 
-/// Password of a connection's user. Its record is separate, so that a rotation and a change of
-/// settings do not conflict.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct RootPassword {
-    pub password: String,
-    /// New password during a rotation. The database has either `password` or this one.
-    pub next: Option<String>,
-    /// Password before the last rotation.
-    pub former: Option<String>,
-    /// Passwords of rotations whose statement had an unknown outcome, the newest first. Such a statement may reach the
-    /// database after later rotations.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unconfirmed: Vec<String>,
-}
-
-/// The cluster version that introduces [`RootPassword::unconfirmed`].
-pub(super) const UNCONFIRMED_VERSION: u32 = 6;
-
-/// Maximum number of unconfirmed passwords. Each one costs a failed login, and failed logins may lock the user.
-pub(super) const UNCONFIRMED_MAX: usize = 8;
-
-impl RootPassword {
-    /// Returns the record after the database has accepted `password`.
-    pub fn rotated_to(self, password: String) -> RootPassword {
-        RootPassword { password, next: None, former: Some(self.password), ..self }
-    }
-
-    pub fn add_unconfirmed(&mut self, password: &str) {
-        if !self.unconfirmed.iter().any(|known| known == password) {
-            self.unconfirmed.insert(0, password.to_string());
-            self.unconfirmed.truncate(UNCONFIRMED_MAX);
-        }
-    }
-
-    /// Returns the passwords that the database may have instead of the current one, each once.
-    pub fn alternatives(&self) -> Vec<&String> {
-        let mut others = Vec::new();
-        for other in self.next.iter().chain(&self.former).chain(&self.unconfirmed) {
-            if *other != self.password && !others.contains(&other) {
-                others.push(other);
-            }
-        }
-        others
-    }
-}
-
 /// A connection with its password, as needed to log in.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ConnectionLogin {
@@ -136,11 +88,6 @@ impl Verification {
 /// Returns the storage key of a connection.
 pub(super) fn connection_key(name: &str) -> String {
     format!("{CONFIGS}{name}")
-}
-
-/// Returns the storage key of a connection's password.
-pub(super) fn root_password_key(name: &str) -> String {
-    format!("{ROOTS}{name}")
 }
 
 /// Loads a connection with its password.
@@ -363,12 +310,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let new_password = request.text("password")?;
     let keeps_password = new_password.is_none();
     if let Some(password) = new_password {
-        // During a rotation, the database may have the next password already.
-        root = RootPassword { password, next: None, former: root.next, ..root };
-        // Another server must not get the passwords of this one.
-        if connection.url != before.url {
-            root.unconfirmed.clear();
-        }
+        root = root.replaced_by(password, connection.url == before.url);
     }
     let opening = ConnectionLogin { name: name.to_string(), connection, root };
     if !opening.connection.is_unverified && call.told.is_none() {
@@ -380,9 +322,6 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let warnings = [has_password.then_some(PASSWORD_IN_URL), repeats_names.then_some(REPEATED_NAMES)];
     Ok(warnings.into_iter().flatten().fold(Response::empty(), Response::warn).into())
 }
-
-const REPEATED_NAMES: &str = "username_template can make the same name twice, so that a request fails, or removes the user \
-                              of another lease: add {{random 12}} to it";
 
 const PASSWORD_IN_URL: &str = "connection_url contains a password, which cannot be rotated: replace it by \
                                {{password}}, and put it into the field password";

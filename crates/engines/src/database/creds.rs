@@ -1,6 +1,5 @@
 //! Creates users and changes passwords in databases, and undoes both.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use postgres_protocol::password::scram_sha_256;
@@ -13,17 +12,15 @@ use super::leased_user::{GRACE, LeasedUser};
 use super::role::{self, Role, StaticPassword, StaticRole};
 use super::sessions::{self, Command, DatabaseError, DatabaseKind};
 use super::{mongodb, mysql, statements};
+use crate::rotation::root_password::{self, RootAccount, RootRotation};
+use crate::rotation::static_password::{StaticAccount, StaticRotation};
+use crate::rotation::timing::Timing;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease, RecordWrite, json, passwords,
 };
-use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::{mark_if, plant};
-
-/// Pause before the next try after a failed change of a static role's password.
-const REST: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum DatabaseTask {
@@ -44,24 +41,7 @@ pub(super) enum DatabaseTask {
         rotation: Option<RootRotation>,
     },
     /// Changes the password of a static role. The new password is stored already.
-    RotateStatic {
-        role: String,
-        /// Whether the same request has created the role.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        is_new: bool,
-        /// The password that this rotation sets. Earlier releases did not store it here.
-        #[serde(default)]
-        password: Option<String>,
-    },
-}
-
-/// The only password that a [`DatabaseTask::RotateRoot`] may send. So each statement with an unknown outcome is followed by
-/// a rollback that knows its password.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct RootRotation {
-    password: String,
-    /// The connection string when the rotation began.
-    url: String,
+    RotateStatic(StaticRotation),
 }
 
 pub(super) fn to_json<T: Serialize>(of: &T) -> Result<Value> {
@@ -124,8 +104,8 @@ pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
 }
 
 /// `rotate-root/{name}`: stores the new password with the intent, before the database receives it.
-pub(super) async fn rotate_root(call: Call<'_>, name: &str) -> Result<Effect> {
-    let config::ConnectionLogin { connection, mut root, .. } = config::load(call.txn, name).await?;
+pub(super) async fn rotate_root(mut call: Call<'_>, name: &str) -> Result<Effect> {
+    let config::ConnectionLogin { connection, root, .. } = config::load(call.txn, name).await?;
     if connection.username.is_empty() {
         return Err(Error::invalid("unable to rotate root credentials: no username in configuration"));
     }
@@ -134,83 +114,17 @@ pub(super) async fn rotate_root(call: Call<'_>, name: &str) -> Result<Effect> {
             "unable to rotate root credentials: connection_url must have {{password}} where the password belongs";
         return Err(Error::invalid(text));
     }
-    // Finish a rotation that is under way: the database may have its password already.
-    if root.next.is_none() {
-        root.next = Some(
-            passwords::generate_offloaded(call.txn, &connection.password_policy, call.entropy, call.offload).await?,
-        );
-        json::put(call.txn, &config::root_password_key(name), &root);
-    }
-    let rotation = root.next.map(|password| RootRotation { password, url: connection.url });
+    let rotation = Some(RootRotation::begin(&mut call, name, &connection, root).await?);
     Ok(Effect::Act(ExternalIntent(to_json(&DatabaseTask::RotateRoot { database: name.to_string(), rotation })?)))
 }
 
 /// `rotate-role/{name}`: changes the password of a static role.
 pub(super) async fn rotate_static_role(mut call: Call<'_>, name: &str) -> Result<Effect> {
-    let found: Option<StaticRole> = json::get(call.txn, &role::static_role_key(name)).await?;
-    let role = found.ok_or_else(|| Error::invalid(format!("no static role found for role name {name:?}")))?;
-    Ok(Effect::Act(begin_rotation(&mut call, name, &role, false).await?))
+    Ok(Effect::Act(static_intent(StaticRotation::begin_by_name::<StaticRole>(&mut call, name).await?)))
 }
 
-/// Stores the next password of a static role, unless a rotation is under way.
-pub(super) async fn begin_rotation(
-    call: &mut Call<'_>,
-    name: &str,
-    role: &StaticRole,
-    is_new: bool,
-) -> Result<ExternalIntent> {
-    let mut held: StaticPassword = json::get(call.txn, &role::static_password_key(name)).await?.unwrap_or_default();
-    if held.next.is_none() {
-        let connection = config::load(call.txn, &role.database).await?.connection;
-        connection.check_other_user(&role.username, &role.rotation)?;
-        let policy = match role.password_policy.as_str() {
-            "" => connection.password_policy,
-            own => own.to_string(),
-        };
-        held.next = Some(passwords::generate_offloaded(call.txn, &policy, call.entropy, call.offload).await?);
-        json::put(call.txn, &role::static_password_key(name), &held);
-    }
-    Ok(ExternalIntent(to_json(&DatabaseTask::RotateStatic { role: name.to_string(), is_new, password: held.next })?))
-}
-
-/// Starts the rotation of all static roles whose passwords are due.
-pub(super) async fn begin_due_rotations(mut call: Call<'_>) -> Result<Vec<ExternalIntent>> {
-    let (mut due, mut after) = (Vec::new(), String::new());
-    loop {
-        let names = call.txn.list(role::STATIC_ROLES, &after, call.limits.list_page).await?;
-        let Some(last) = names.last().cloned() else { return Ok(due) };
-        for name in names {
-            let role: Option<StaticRole> = json::get(call.txn, &role::static_role_key(&name)).await?;
-            let held: Option<StaticPassword> = json::get(call.txn, &role::static_password_key(&name)).await?;
-            let (Some(role), Some(held)) = (role, held) else { continue };
-            let is_old = held.rests_until <= call.now && role.is_rotation_due(held.period_start(&role), call.now);
-            if held.next.is_some() || !is_old {
-                continue;
-            }
-            match begin_rotation(&mut call, &name, &role, false).await {
-                Ok(intent) => due.push(intent),
-                // The role's connection or password policy is missing. The other roles do not depend on it.
-                Err(error @ Error::Invalid(_)) => {
-                    tracing::warn!(
-                        role = name,
-                        %error,
-                        "could not change the password of a static role, retrying in 5 minutes"
-                    );
-                    let rests_until = call.now.plus(REST);
-                    json::put(call.txn, &role::static_password_key(&name), &StaticPassword { rests_until, ..held });
-                }
-                Err(error) => return Err(error),
-            }
-            if mark_if("static-roles-second-page", due.len() == call.limits.intents_page) {
-                return Ok(due);
-            }
-        }
-        after = last;
-    }
-}
-
-pub(super) async fn is_idle(call: Call<'_>) -> Result<bool> {
-    Ok(call.txn.list(role::STATIC_ROLES, "", 1).await?.is_empty())
+pub(super) fn static_intent(rotation: StaticRotation) -> ExternalIntent {
+    ExternalIntent(json!(DatabaseTask::RotateStatic(rotation)))
 }
 
 /// `static-creds/{name}`: returns the password of a static role.
@@ -224,9 +138,9 @@ pub(super) async fn read_static_credentials(call: Call<'_>, name: &str) -> Resul
         "username": role.username,
         "password": held.password,
         "last_vault_rotation": held.rotated.rfc3339(),
-        "ttl": role.time_until_rotation(held.period_start(&role), call.now).as_secs(),
+        "ttl": held.time_until_rotation(&role.timing, call.now).as_secs(),
     });
-    role.add_rotation_to_json(&mut shown);
+    role.timing.add_rotation_to_json(&mut shown);
     Ok(Response::data(shown))
 }
 
@@ -267,29 +181,9 @@ impl DatabaseTask {
                 Ok(ExternalResult { data, lease: Some(lease), ..ExternalResult::default() })
             }
             DatabaseTask::RotateRoot { database, rotation } => {
-                let changed = set_root_password(outside, &database, rotation.as_ref()).await;
-                if let (Err(Error::Invalid(_)), Some(rotation)) = (&changed, rotation) {
-                    outside.kept.put(&refused_note(&database), Arc::new(rotation.password));
-                }
-                finish_rotation(changed.map(|root| root_writes(&database, root)))
+                root_password::execute::<Connection>(outside, &database, rotation).await
             }
-            DatabaseTask::RotateStatic { role, is_new, password } => {
-                outside.kept.forget(&unsent_note(&role));
-                let changed = set_static_password(outside, &role, password.as_deref(), false).await;
-                if changed.as_ref().is_ok_and(Vec::is_empty)
-                    && outside.data.get(&role::static_role_key(&role)).await?.is_none()
-                {
-                    return Err(Error::Unavailable("the static role was deleted meanwhile".into()));
-                }
-                if is_new && matches!(changed, Err(Error::Unavailable(_))) {
-                    let held: Option<StaticPassword> =
-                        json::get(outside.data, &role::static_password_key(&role)).await?;
-                    if let Some(first) = held.filter(|held| held.password.is_empty()).and_then(|held| held.next) {
-                        outside.kept.put(&unsent_note(&role), Arc::new(first));
-                    }
-                }
-                finish_rotation(changed)
-            }
+            DatabaseTask::RotateStatic(rotation) => rotation.execute::<StaticRole>(outside).await,
         }
     }
 
@@ -299,126 +193,67 @@ impl DatabaseTask {
         match self {
             DatabaseTask::Create { user, .. } => user.revoke(outside).await.map(|()| Vec::new()),
             DatabaseTask::RotateRoot { database, rotation } => {
-                resume_root_rotation(outside, &database, rotation.as_ref()).await
+                root_password::resume::<Connection>(outside, &database, rotation.as_ref()).await
             }
-            DatabaseTask::RotateStatic { role, password, .. } => {
-                let resumed = resume_static_rotation(outside, &role, password.as_deref()).await;
-                plant!("static-password-given-up", let resumed = {
-                    resumed.map_err(|error| Error::invalid(error.to_string()))
-                });
-                match resumed {
-                    Err(error @ Error::Invalid(_)) => {
-                        tracing::warn!(
-                            role,
-                            %error,
-                            "could not change the password of a static role: deleting the role if it is new, else keeping \
-                             the password that works"
-                        );
-                        end_refused_rotation(outside, &role).await
-                    }
-                    done => done,
-                }
-            }
+            DatabaseTask::RotateStatic(rotation) => rotation.resume::<StaticRole>(outside).await,
         }
     }
 }
 
-/// Completes the rotation of a connection's password, and keeps that password for a statement that arrives late.
-async fn resume_root_rotation(
-    outside: &mut ExternalContext<'_>,
-    database: &str,
-    rotation: Option<&RootRotation>,
-) -> Result<Vec<RecordWrite>> {
-    // A deleted connection has no stored password to correct.
-    if outside.data.get(&config::connection_key(database)).await?.is_none() {
-        return Ok(Vec::new());
+impl RootAccount for Connection {
+    fn settings_key(name: &str) -> String {
+        config::connection_key(name)
     }
-    // The note holds for one attempt, because this one may have an unknown outcome too.
-    let refused = outside.kept.get::<String>(&refused_note(database));
-    outside.kept.forget(&refused_note(database));
-    let changed = match set_root_password(outside, database, rotation).await {
-        Err(error @ Error::Invalid(_)) => {
-            tracing::warn!(database, %error, "could not rotate the root password, keeping the one that works");
-            let opening = config::load(outside.data, database).await?;
-            Some(sessions::find_working_password(outside.runtime, opening).await?)
-        }
-        changed => changed?,
-    };
-    plant!("unconfirmed-password-forgotten", return Ok(root_writes(database, changed)));
-    let stored = config::load(outside.data, database).await?;
-    let mut root = changed.unwrap_or_else(|| stored.root.clone());
-    if let Some(RootRotation { password, url }) = rotation
-        && refused.as_deref() != Some(password)
-        && *url == stored.connection.url
-        && outside.data.has_version(config::UNCONFIRMED_VERSION)
-    {
-        root.add_unconfirmed(password);
+
+    fn url(&self) -> &str {
+        &self.url
     }
-    Ok(root_writes(database, (root != stored.root).then_some(root)))
-}
 
-fn root_writes(database: &str, changed: Option<RootPassword>) -> Vec<RecordWrite> {
-    changed.iter().map(|root| build_record_write(config::root_password_key(database), root)).collect()
-}
-
-/// Returns the name, in the mount's memory, of the root password that the database has just refused.
-fn refused_note(database: &str) -> String {
-    format!("refused/{database}")
-}
-
-/// Returns the name, in the mount's memory, of a new role's first password if it has not reached the database.
-fn unsent_note(role: &str) -> String {
-    format!("unsent/{role}")
-}
-
-/// Completes a rotation, but refuses a creation that has changed nothing: its caller was told that it failed.
-async fn resume_static_rotation(
-    outside: &mut ExternalContext<'_>,
-    name: &str,
-    own: Option<&str>,
-) -> Result<Vec<RecordWrite>> {
-    let unsent = outside.kept.get::<String>(&unsent_note(name));
-    if let Some(unsent) = unsent.filter(|unsent| own.is_none_or(|own| own == unsent.as_str())) {
-        outside.kept.forget(&unsent_note(name));
-        let held: Option<StaticPassword> = json::get(outside.data, &role::static_password_key(name)).await?;
-        if held.is_some_and(|held| held.next.as_deref() == Some(unsent.as_str())) {
-            return Err(Error::invalid("the database was unreachable when the role was created"));
-        }
+    fn is_same_user(&self, other: &Connection) -> bool {
+        self.kind == other.kind && self.username == other.username
     }
-    set_static_password(outside, name, own, true).await
+
+    async fn generate_password(&self, call: &mut Call<'_>) -> Result<String> {
+        passwords::generate_offloaded(call.txn, &self.password_policy, call.entropy, call.offload).await
+    }
+
+    async fn set_password(&self, outside: &mut ExternalContext<'_>, name: &str, password: &str) -> Result<()> {
+        set_password(outside, name, self, &self.username, &self.root_rotation, password).await?;
+        outside.kept.forget(name);
+        Ok(())
+    }
+
+    async fn accepts_login(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<bool> {
+        sessions::accepts_password(outside.runtime, self, password).await
+    }
 }
 
-/// Ends a rotation whose statements were refused. The database may have the new password anyway: a password history
-/// refuses the repetition of an attempt that has succeeded, and MySQL keeps the effects of earlier statements.
-async fn end_refused_rotation(outside: &mut ExternalContext<'_>, name: &str) -> Result<Vec<RecordWrite>> {
-    let (role_key, key) = (role::static_role_key(name), role::static_password_key(name));
-    let mut held: StaticPassword = json::get(outside.data, &key).await?.unwrap_or_default();
-    // The first change failed, so the role was never usable: delete it.
-    if held.password.is_empty() {
-        return Ok(vec![RecordWrite { key: role_key, value: None }, RecordWrite { key, value: None }]);
+impl StaticAccount for StaticRole {
+    fn timing(&self) -> &Timing {
+        &self.timing
     }
-    let role: Option<StaticRole> = json::get(outside.data, &role_key).await?;
-    let (Some(role), Some(next)) = (role, held.next.take()) else { return Ok(Vec::new()) };
-    let rests_until = outside.now.plus(REST);
-    plant!("refused-password-dropped", {
-        return Ok(vec![build_record_write(key, &StaticPassword { rests_until, is_unverified: false, ..held })]);
-    });
-    plant!("static-password-given-up", {
-        return Ok(vec![build_record_write(key, &StaticPassword { rests_until, is_unverified: false, ..held })]);
-    });
-    // The old password comes first: it usually works, and failed logins may lock the user.
-    let held = if accepts_login(outside, &role, &held.password).await? {
-        StaticPassword { rests_until, is_unverified: false, ..held }
-    } else if accepts_login(outside, &role, &next).await? {
-        StaticPassword { password: next, rotated: outside.now, ..StaticPassword::default() }
-    } else {
-        tracing::warn!(role = name, "could not log in as the user of a static role, will rotate to a new password");
-        // Clients may be locked out, so the first retry does not wait.
-        let rests_until = if held.is_unverified { rests_until } else { UnixTime(0) };
-        StaticPassword { rests_until, is_unverified: true, ..held }
-    };
-    plant!("unverified-password-stays", let held = StaticPassword { is_unverified: false, ..held });
-    Ok(vec![build_record_write(key, &held)])
+
+    /// In MySQL, another host means another user, so the statements count if they name one.
+    fn identity(self) -> Vec<String> {
+        let statements = if mysql::has_specific_hosts(&self.rotation) { self.rotation } else { Vec::new() };
+        [vec![self.database, self.username], statements].concat()
+    }
+
+    async fn generate_password(&self, call: &mut Call<'_>) -> Result<String> {
+        let connection = config::load(call.txn, &self.database).await?.connection;
+        connection.check_other_user(&self.username, &self.rotation)?;
+        let policy = if self.password_policy.is_empty() { &connection.password_policy } else { &self.password_policy };
+        passwords::generate_offloaded(call.txn, policy, call.entropy, call.offload).await
+    }
+
+    async fn set_password(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<()> {
+        let connection = config::load(outside.data, &self.database).await?.connection;
+        set_password(outside, &self.database, &connection, &self.username, &self.rotation, password).await
+    }
+
+    async fn accepts_login(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<bool> {
+        accepts_login(outside, self, password).await
+    }
 }
 
 /// Returns whether this node can log in as the role's user. The database may admit that user only from other hosts.
@@ -432,15 +267,6 @@ async fn accepts_login(outside: &mut ExternalContext<'_>, role: &StaticRole, pas
     Ok(sessions::verify_connection(outside.runtime, &login).await.is_ok())
 }
 
-/// Keeps a rotation under way if the database was unreachable, so that it is completed later.
-fn finish_rotation(changed: Result<Vec<RecordWrite>>) -> Result<ExternalResult> {
-    match changed {
-        Ok(writes) => Ok(ExternalResult { writes, ..ExternalResult::default() }),
-        Err(Error::Unavailable(reason)) => Err(Error::Unknown(reason)),
-        Err(error) => Err(error),
-    }
-}
-
 /// Returns the password for a statement, between single quotes: as a hash if the connection requires it, otherwise with
 /// escaped characters.
 fn password_literal(kind: &DatabaseKind, connection: &Connection, password: &str) -> String {
@@ -448,68 +274,6 @@ fn password_literal(kind: &DatabaseKind, connection: &Connection, password: &str
         true => scram_sha_256(password.as_bytes()),
         false => (kind.quote)(password),
     }
-}
-
-/// Changes the password of a connection's user to the stored next password. Returns the new record, or `None` if
-/// `rotation` has ended.
-async fn set_root_password(
-    outside: &mut ExternalContext<'_>,
-    database: &str,
-    rotation: Option<&RootRotation>,
-) -> Result<Option<RootPassword>> {
-    // One change at a time, so that the database and the record end with the same password.
-    let line: Arc<TaskLock> = outside.kept.get_or_default(&format!("line/{database}"));
-    let _turn = line.lock().await;
-    let config::ConnectionLogin { connection, root, .. } = config::load(outside.data, database).await?;
-    // A later rotation has its own intent.
-    let next = root.next.clone().filter(|next| rotation.is_none_or(|own| own.password == *next));
-    let Some(next) = next else { return Ok(None) };
-    set_password(outside, database, &connection, &connection.username, &connection.root_rotation, &next).await?;
-    outside.kept.forget(database);
-    Ok(Some(root.rotated_to(next)))
-}
-
-/// Changes the password of a static role to the stored next password. Without one, sets the current password again,
-/// because an older statement may have reached the database late. If the role's window has passed (`is_late`), drops
-/// the next password until the next scheduled time. `own` is the password of the rotation that calls.
-async fn set_static_password(
-    outside: &mut ExternalContext<'_>,
-    name: &str,
-    own: Option<&str>,
-    is_late: bool,
-) -> Result<Vec<RecordWrite>> {
-    let line: Arc<TaskLock> = outside.kept.get_or_default(&format!("line/static/{name}"));
-    let _turn = line.lock().await;
-    let role: Option<StaticRole> = json::get(outside.data, &role::static_role_key(name)).await?;
-    let held: Option<StaticPassword> = json::get(outside.data, &role::static_password_key(name)).await?;
-    let (Some(role), Some(mut held)) = (role, held) else { return Ok(Vec::new()) };
-    let is_needless = own.is_some_and(|own| match &held.next {
-        // A late statement of this rotation would set the current password.
-        None => held.password == own,
-        // A later rotation is under way, and has its own intent.
-        Some(next) => is_late && next != own,
-    });
-    if is_needless {
-        return Ok(Vec::new());
-    }
-    let is_missed = is_late && !role.window.is_zero() && !held.password.is_empty();
-    let is_missed = is_missed && !role.is_rotation_due(held.rotated, outside.now);
-    // The database may have the new password already, so the old one is set again.
-    let gave_up = held.next.take_if(|_| is_missed).is_some();
-    let connection = config::load(outside.data, &role.database).await?.connection;
-    let password = held.next.as_ref().unwrap_or(&held.password);
-    if password.is_empty() {
-        return Ok(Vec::new());
-    }
-    set_password(outside, &role.database, &connection, &role.username, &role.rotation, password).await?;
-    Ok(match held.next {
-        None if gave_up => vec![build_record_write(role::static_password_key(name), &held)],
-        None => Vec::new(),
-        Some(password) => {
-            let changed = StaticPassword { password, rotated: outside.now, ..StaticPassword::default() };
-            vec![build_record_write(role::static_password_key(name), &changed)]
-        }
-    })
 }
 
 async fn set_password(
@@ -554,8 +318,4 @@ fn redact_error(failure: DatabaseError, password: &str) -> Error {
         // No statement was sent.
         failure @ (DatabaseError::Login(_) | DatabaseError::Unreachable(_) | DatabaseError::NotSent(_)) => failure,
     })
-}
-
-fn build_record_write<T: Serialize>(key: String, record: &T) -> RecordWrite {
-    RecordWrite { key, value: Some(json::encode(record)) }
 }

@@ -42,7 +42,11 @@ impl LeasedUser {
         let may_be_shared = !template.is_empty()
             && statements::repeats_usernames(kind, template, &outside.runtime.entropy, outside.now) == Ok(true);
         let ignores_user = !statements::are_blank(&self.revocation)
-            && !self.revocation.iter().flat_map(|text| statements::decode_statements(text)).any(|text| text.contains("{{"));
+            && !self
+                .revocation
+                .iter()
+                .flat_map(|text| statements::decode_statements(text))
+                .any(|text| text.contains("{{"));
         let may_stay = may_be_shared || ignores_user;
         Ok(match kind.protocol {
             Protocol::Postgres => self.revoke_at_postgres(outside, may_stay).await,
@@ -101,11 +105,7 @@ impl LeasedUser {
         outcome
     }
 
-    async fn revoke_at_postgres(
-        &self,
-        outside: &mut ExternalContext<'_>,
-        may_stay: bool,
-    ) -> Result<(), DatabaseError> {
+    async fn revoke_at_postgres(&self, outside: &mut ExternalContext<'_>, may_stay: bool) -> Result<(), DatabaseError> {
         // Sessions outlive `DROP ROLE`, and the connection's user cannot end them afterwards.
         let locks_first = !may_stay && !statements::are_blank(&self.revocation);
         let is_locked = locks_first && self.tolerate_refusal(self.lock_at_postgres(outside).await)?;
@@ -131,11 +131,7 @@ impl LeasedUser {
         self.run(outside, &[end_sessions]).await
     }
 
-    async fn revoke_at_mysql(
-        &self,
-        outside: &mut ExternalContext<'_>,
-        may_stay: bool,
-    ) -> Result<(), DatabaseError> {
+    async fn revoke_at_mysql(&self, outside: &mut ExternalContext<'_>, may_stay: bool) -> Result<(), DatabaseError> {
         let removed = match self.run_own_revocation(outside, "").await {
             Ok(true) if may_stay => return Ok(()),
             Ok(false) if !may_stay && self.lock_mariadb_definer(outside).await? => return Ok(()),

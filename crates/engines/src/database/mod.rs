@@ -15,7 +15,6 @@ mod postgres_url;
 mod role;
 mod rollback;
 mod routes;
-mod schedule;
 mod sessions;
 mod split;
 mod statements;
@@ -27,6 +26,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
+use crate::rotation::{self, static_password};
 use creds::DatabaseTask;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
@@ -95,22 +95,19 @@ impl Backend for Database {
     fn failure_notice(&self, intent: &Value) -> Option<&'static str> {
         match creds::from_json::<DatabaseTask>(intent).ok()? {
             DatabaseTask::Create { .. } => None,
-            DatabaseTask::RotateStatic { is_new: true, .. } => {
+            DatabaseTask::RotateStatic(rotation) if rotation.is_new => {
                 Some("the new role is rolled back if no statement could be sent, and may be completed otherwise")
             }
-            DatabaseTask::RotateStatic { .. } | DatabaseTask::RotateRoot { .. } => {
-                Some("the password may still change, because the server goes on with the rotation")
-            }
+            DatabaseTask::RotateStatic { .. } | DatabaseTask::RotateRoot { .. } => Some(rotation::FAILURE_NOTICE),
         }
     }
 
-    /// Returns 5 seconds, the shortest rotation period of a password.
     fn tick_every(&self) -> Duration {
-        Duration::from_secs(5)
+        rotation::timing::ROTATION_MIN
     }
 
     fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(creds::is_idle(call))
+        Box::pin(static_password::is_idle(call))
     }
 
     fn rotates_by_schedule(&self) -> bool {
@@ -118,7 +115,10 @@ impl Backend for Database {
     }
 
     fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
-        Box::pin(creds::begin_due_rotations(call))
+        Box::pin(async move {
+            let due = static_password::begin_due_rotations::<role::StaticRole>(call).await?;
+            Ok(due.into_iter().map(creds::static_intent).collect())
+        })
     }
 
     fn lease_limits<'a>(&'a self, name: &'a str, txn: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<RenewalLimits>> {

@@ -6,17 +6,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::schedule::Schedule;
 use super::{config, creds, empty_effect, mysql, sessions, statements};
+use crate::rotation::static_password::StaticRotation;
+pub(super) use crate::rotation::static_password::{STATIC_ROLES, StaticPassword, static_password_key, static_role_key};
+use crate::rotation::timing::Timing;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, Effect, json};
-use holdfast_base::runtime::UnixTime;
 
 /// Storage prefix of the roles.
 pub(super) const ROLES: &str = "roles/";
-
-/// Storage prefix of the static roles.
-pub(super) const STATIC_ROLES: &str = "static-roles/";
 
 /// A type of credentials that a role may have, as in Vault, although neither PostgreSQL nor MySQL can use it.
 const RSA_KEY: &str = "rsa_private_key";
@@ -26,14 +24,6 @@ const RSA_KEY_VERSION: u32 = 5;
 
 pub(super) const RSA_KEY_UNSUPPORTED: &str =
     "unsupported credential_type: \"rsa_private_key\": connections to PostgreSQL and MySQL issue only passwords";
-
-/// Minimum rotation period of a password.
-const ROTATION_MIN: Duration = Duration::from_secs(5);
-
-const WINDOW_MIN: Duration = Duration::from_secs(3600);
-
-/// How far ahead to search for the next scheduled time. Two leap years are at most 8 years apart.
-const SCHEDULE_AHEAD: Duration = Duration::from_secs(9 * 366 * 86_400);
 
 /// A role, which describes users to create on demand.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -61,120 +51,15 @@ pub(super) struct Role {
 pub(super) struct StaticRole {
     pub database: String,
     pub username: String,
-    /// Rotation period; 0 if there is a schedule.
-    pub period: Duration,
-    /// Rotation schedule; empty if there is a period.
-    pub schedule: String,
-    /// How long after a scheduled time the rotation may still start; 0 is any time.
-    pub window: Duration,
+    #[serde(flatten)]
+    pub timing: Timing,
     pub rotation: Vec<String>,
     /// Password policy; empty for the connection's policy.
     pub password_policy: String,
 }
 
-/// Password of a static role, stored apart from the role.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct StaticPassword {
-    /// Current password; empty before the first rotation.
-    pub password: String,
-    pub rotated: UnixTime,
-    /// New password during a rotation. The database has either `password` or this one.
-    pub next: Option<String>,
-    /// Time of the next automatic attempt after a failed rotation.
-    pub rests_until: UnixTime,
-    /// Whether a refused rotation may have replaced `password` in the database. Only a new rotation can repair that.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_unverified: bool,
-}
-
-impl StaticPassword {
-    /// Returns the time from which the next rotation is counted.
-    pub fn period_start(&self, role: &StaticRole) -> UnixTime {
-        // A role with a window allows no automatic rotation outside it.
-        if self.is_unverified && role.window.is_zero() { UnixTime(0) } else { self.rotated }
-    }
-}
-
-impl StaticRole {
-    /// Returns whether a password that was last changed at `rotated` is due for a rotation.
-    pub fn is_rotation_due(&self, rotated: UnixTime, now: UnixTime) -> bool {
-        if self.schedule.is_empty() {
-            return rotated.plus(self.period) <= now;
-        }
-        let window = i64::try_from(self.window.as_nanos()).unwrap_or(i64::MAX);
-        let since = if window == 0 { rotated } else { rotated.max(UnixTime(now.0.saturating_sub(window))) };
-        Schedule::parse(&self.schedule).is_ok_and(|schedule| schedule.next_time(since, now).is_some())
-    }
-
-    /// Returns the time until the next rotation.
-    pub fn time_until_rotation(&self, rotated: UnixTime, now: UnixTime) -> Duration {
-        // The TTL is 0 while a rotation is due. Otherwise, a client that sleeps for this time would keep the old
-        // password for another period.
-        if self.is_rotation_due(rotated, now) {
-            return Duration::ZERO;
-        }
-        let next = match self.schedule.as_str() {
-            "" => Some(rotated.plus(self.period)),
-            text => Schedule::parse(text).ok().and_then(|schedule| schedule.next_time(now, now.plus(SCHEDULE_AHEAD))),
-        };
-        next.map_or(Duration::ZERO, |next| next.since(now))
-    }
-
-    /// Adds the rotation period, or the schedule and its window, to a response.
-    pub fn add_rotation_to_json(&self, shown: &mut Value) {
-        if self.schedule.is_empty() {
-            shown["rotation_period"] = json!(self.period.as_secs());
-            return;
-        }
-        shown["rotation_schedule"] = json!(self.schedule);
-        if !self.window.is_zero() {
-            shown["rotation_window"] = json!(self.window.as_secs());
-        }
-    }
-
-    /// Reads the rotation period or schedule from a request.
-    fn apply_rotation_fields(&mut self, request: &Request) -> Result<()> {
-        let schedule = request.text("rotation_schedule")?.filter(|text| !text.is_empty());
-        let period = request.duration("rotation_period")?.filter(|period| schedule.is_none() || !period.is_zero());
-        let window = request.duration("rotation_window")?.filter(|window| !window.is_zero());
-        match (period, schedule) {
-            (Some(_), Some(_)) => {
-                return Err(Error::field(
-                    "rotation_schedule",
-                    "give either rotation_period or rotation_schedule, not both",
-                ));
-            }
-            (Some(period), None) => (self.period, self.schedule, self.window) = (period, String::new(), Duration::ZERO),
-            (None, Some(schedule)) => {
-                Schedule::parse(&schedule).map_err(|reason| Error::field("rotation_schedule", &reason))?;
-                (self.period, self.schedule) = (Duration::ZERO, schedule);
-            }
-            (None, None) => {}
-        }
-        if self.schedule.is_empty() && self.period < ROTATION_MIN {
-            return Err(Error::field("rotation_period", "expected 5 seconds or more"));
-        }
-        if let Some(window) = window {
-            if self.schedule.is_empty() || window < WINDOW_MIN {
-                return Err(Error::field("rotation_window", "expected an hour or more, with a rotation_schedule"));
-            }
-            self.window = window;
-        }
-        Ok(())
-    }
-}
-
 pub(super) fn role_key(name: &str) -> String {
     format!("{ROLES}{name}")
-}
-
-pub(super) fn static_role_key(name: &str) -> String {
-    format!("{STATIC_ROLES}{name}")
-}
-
-pub(super) fn static_password_key(name: &str) -> String {
-    format!("static-passwords/{name}")
 }
 
 pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
@@ -274,7 +159,7 @@ pub(super) async fn read_static_role(call: Call<'_>, name: &str) -> Result<Respo
         "last_vault_rotation": held.map(|held| held.rotated.rfc3339()),
         "credential_type": "password",
     });
-    role.add_rotation_to_json(&mut shown);
+    role.timing.add_rotation_to_json(&mut shown);
     Ok(build_role_response(&role.password_policy, shown))
 }
 
@@ -319,16 +204,14 @@ pub(super) async fn write_static_role(mut call: Call<'_>, name: &str) -> Result<
     let mut role = StaticRole {
         database: statements::required_text(request, "db_name", &before.database)?,
         username: statements::required_text(request, "username", &before.username)?,
-        period: before.period,
-        schedule: before.schedule,
-        window: before.window,
+        timing: before.timing,
         rotation: statements::parse_statements(request, "rotation_statements")?.unwrap_or(before.rotation),
         password_policy: statements::parse_password_policy(request, before.password_policy)?,
     };
     if !is_new && role.username != before.username {
         return Err(Error::invalid("cannot update static account username"));
     }
-    role.apply_rotation_fields(request)?;
+    role.timing.apply_rotation_fields(request)?;
     let connection = config::load(call.txn, &role.database).await?.connection;
     connection.check_role_allowed(name)?;
     statements::safe_username(sessions::find_kind(&connection.kind)?, &role.username, &role.rotation)?;
@@ -339,8 +222,8 @@ pub(super) async fn write_static_role(mut call: Call<'_>, name: &str) -> Result<
     json::put(call.txn, &static_role_key(name), &role);
     // A role without its first password may still be rolled back, so this write must not succeed before it has one.
     let held: Option<StaticPassword> = json::get(call.txn, &static_password_key(name)).await?;
-    match is_new || held.is_some_and(|held| held.password.is_empty() && held.next.is_some()) {
+    match is_new || held.is_some_and(|held| held.is_being_created()) {
         false => Ok(empty_effect()),
-        true => Ok(Effect::Act(creds::begin_rotation(&mut call, name, &role, is_new).await?)),
+        true => Ok(Effect::Act(creds::static_intent(StaticRotation::begin(&mut call, name, &role, is_new).await?))),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use super::config::{self, Connection, ConnectionLogin, RootPassword};
+use super::config::{self, Connection, ConnectionLogin};
 use super::{mongodb, mysql, postgres};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{ExternalContext, MountTxn};
@@ -386,13 +386,11 @@ pub(super) fn tls_files(connection: &Connection) -> TlsFiles {
     }
 }
 
-/// After a refused rotation, finds out which password works. An earlier try may have changed it.
-pub(super) async fn find_working_password(runtime: &Runtime, opening: ConnectionLogin) -> Result<RootPassword> {
-    let mut root = opening.root;
-    let Some(next) = root.next.take() else { return Ok(root) };
-    match Session::open(runtime, &opening.connection, &next).await {
-        Ok(_) => Ok(root.rotated_to(next)),
-        Err(DatabaseError::Login(_)) => Ok(root),
+/// Returns whether the connection's user has this password, or an error if the database does not say.
+pub(super) async fn accepts_password(runtime: &Runtime, connection: &Connection, password: &str) -> Result<bool> {
+    match Session::open(runtime, connection, password).await {
+        Ok(_) => Ok(true),
+        Err(DatabaseError::Login(_)) => Ok(false),
         Err(failure) => Err(failure.into()),
     }
 }
@@ -488,7 +486,7 @@ mod tests {
     fn connection_login(url: String, other: serde_json::Value) -> ConnectionLogin {
         let other = other.as_object().unwrap().clone();
         let connection = Connection { kind: postgres::KIND.name.into(), url, other, ..Connection::default() };
-        ConnectionLogin { name: "main".into(), connection, root: RootPassword::default() }
+        ConnectionLogin { name: "main".into(), connection, root: config::RootPassword::default() }
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::rotation::root_password::{UNCONFIRMED_MAX, UNCONFIRMED_VERSION};
 use holdfast_backend::logical::{Error, Operation};
 use holdfast_backend::testing::TestMount;
 use holdfast_backend::{ExternalIntent, json};
@@ -105,7 +106,10 @@ fn overtaken_rotation(mount: &mut TestMount<Database>) -> (ExternalIntent, Strin
         panic!("no intent");
     };
     let password = root_password(mount).next.unwrap();
-    mount.store("root/main", &json::encode(&root_password(mount).rotated_to(password.clone())));
+    mount.store(
+        "root/main",
+        &json::encode(&root_password(mount).rotated_to::<config::Connection>(password.clone(), mount.now)),
+    );
     (intent, password)
 }
 
@@ -116,8 +120,8 @@ async fn the_newest_passwords_of_failed_rotations_are_kept() {
     mount.undo(&intent, &runtime).await.unwrap();
     assert!(root_password(&mount).unconfirmed.is_empty(), "older nodes do not know the field");
 
-    mount.set_cluster_version(config::UNCONFIRMED_VERSION);
-    let rotations: Vec<_> = (0..=config::UNCONFIRMED_MAX).map(|_| overtaken_rotation(&mut mount)).collect();
+    mount.set_cluster_version(UNCONFIRMED_VERSION);
+    let rotations: Vec<_> = (0..=UNCONFIRMED_MAX).map(|_| overtaken_rotation(&mut mount)).collect();
     for (intent, _) in rotations.iter().flat_map(|rotation| [rotation; 2]) {
         mount.undo(intent, &runtime).await.unwrap();
     }
@@ -221,6 +225,20 @@ fn a_static_role_without_its_connection_does_not_block_others() {
     mount.store("static-roles/app", &json::encode(&lost));
     mount.now = mount.now.plus(Duration::from_secs(3600));
     assert_eq!(mount.due_intents().unwrap().len(), 1);
+}
+
+#[test]
+fn the_pause_after_failed_rotations_begins_short_and_grows() {
+    let mut mount = mount();
+    mount.store("static-roles/app", &json::encode(&role::StaticRole { database: "gone".into(), ..Default::default() }));
+    mount.store("static-passwords/app", &json::encode(&json!({ "password": "x" })));
+    for seconds in [4, 8, 16, 32, 64, 128, 256, 300, 300] {
+        assert!(mount.due_intents().unwrap().is_empty());
+        let held: role::StaticPassword =
+            json::decode("", &mount.stored_value("static-passwords/app").unwrap()).unwrap();
+        assert_eq!(held.rests_until.since(mount.now).as_secs(), seconds);
+        mount.now = held.rests_until;
+    }
 }
 
 #[test]

@@ -1,0 +1,245 @@
+//! `rotate-root`: changes the password with which a mount logs in to its service.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::finish_rotation;
+use crate::intent::build_record_write;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rollback::RecordMerge;
+use holdfast_backend::{Call, ExternalContext, ExternalResult, MountTxn, RecordWrite, json};
+use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::runtime::{TaskLock, UnixTime};
+
+/// Storage prefix of the passwords of the connections' users.
+pub(crate) const ROOTS: &str = "root/";
+
+/// The settings of a connection, with the calls to its service. `name` tells the connections of a mount apart.
+pub(crate) trait RootAccount: DeserializeOwned + Send + Sync + 'static {
+    /// Whether a read of the settings shows the time of the last rotation, so that it must be stored.
+    const SHOWS_ROTATION_TIME: bool = false;
+
+    fn settings_key(name: &str) -> String;
+
+    fn url(&self) -> &str;
+
+    fn is_same_user(&self, other: &Self) -> bool;
+
+    fn generate_password(&self, call: &mut Call<'_>) -> impl Future<Output = Result<String>> + Send;
+
+    /// Has the same duties as [`StaticAccount::set_password`](super::static_password::StaticAccount::set_password).
+    fn set_password(
+        &self,
+        outside: &mut ExternalContext<'_>,
+        name: &str,
+        password: &str,
+    ) -> impl Future<Output = Result<()>> + Send;
+
+    /// Returns an error if the service has not checked the password.
+    fn accepts_login(
+        &self,
+        outside: &mut ExternalContext<'_>,
+        password: &str,
+    ) -> impl Future<Output = Result<bool>> + Send;
+}
+
+/// Password of a connection's user. Its record is separate, so that a rotation and a change of
+/// settings do not conflict.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RootPassword {
+    pub password: String,
+    /// New password during a rotation. The service has either `password` or this one.
+    pub next: Option<String>,
+    /// Password before the last rotation.
+    pub former: Option<String>,
+    /// Passwords of rotations whose request had an unknown outcome, the newest first. Such a request may reach the
+    /// service after later rotations.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed: Vec<String>,
+    /// See [`RootAccount::SHOWS_ROTATION_TIME`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rotated: Option<UnixTime>,
+}
+
+/// The cluster version that introduces [`RootPassword::unconfirmed`].
+pub(crate) const UNCONFIRMED_VERSION: u32 = 6;
+
+/// Maximum number of unconfirmed passwords. Each one costs a failed login, and failed logins may lock the user.
+pub(crate) const UNCONFIRMED_MAX: usize = 8;
+
+impl RootPassword {
+    /// Returns the record after the service has accepted `password`.
+    pub fn rotated_to<A: RootAccount>(self, password: String, now: UnixTime) -> RootPassword {
+        let rotated = A::SHOWS_ROTATION_TIME.then_some(now);
+        RootPassword { password, next: None, former: Some(self.password), rotated, ..self }
+    }
+
+    /// Returns the record after a client has written `password`.
+    pub fn replaced_by(self, password: String, is_same_url: bool) -> RootPassword {
+        // Another server must not get the passwords of this one.
+        let unconfirmed = if is_same_url { self.unconfirmed } else { Vec::new() };
+        // During a rotation, the service may have the next password already.
+        RootPassword { password, next: None, former: self.next, unconfirmed, rotated: self.rotated }
+    }
+
+    pub fn add_unconfirmed(&mut self, password: &str) {
+        if !self.unconfirmed.iter().any(|known| known == password) {
+            self.unconfirmed.insert(0, password.to_string());
+            self.unconfirmed.truncate(UNCONFIRMED_MAX);
+        }
+    }
+
+    /// Returns the passwords that the service may have instead of the current one, each once.
+    pub fn alternatives(&self) -> Vec<&String> {
+        let mut others = Vec::new();
+        for other in self.next.iter().chain(&self.former).chain(&self.unconfirmed) {
+            if *other != self.password && !others.contains(&other) {
+                others.push(other);
+            }
+        }
+        others
+    }
+}
+
+/// The only password that an intent may send. So each request with an unknown outcome is followed by a rollback that knows
+/// its password.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RootRotation {
+    password: String,
+    /// The address of the service when the rotation began.
+    url: String,
+}
+
+impl RootRotation {
+    /// Stores the next password. A rotation that is under way keeps its password, because the service may have it already.
+    pub async fn begin(
+        call: &mut Call<'_>,
+        name: &str,
+        account: &impl RootAccount,
+        root: RootPassword,
+    ) -> Result<RootRotation> {
+        let url = account.url().to_string();
+        if let Some(password) = root.next {
+            return Ok(RootRotation { password, url });
+        }
+        let password = account.generate_password(call).await?;
+        json::put(call.txn, &root_password_key(name), &RootPassword { next: Some(password.clone()), ..root });
+        Ok(RootRotation { password, url })
+    }
+}
+
+/// Returns the storage key of a connection's password.
+pub(crate) fn root_password_key(name: &str) -> String {
+    format!("{ROOTS}{name}")
+}
+
+pub(crate) async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<RootPassword> {
+    Ok(json::get(txn, &root_password_key(name)).await?.unwrap_or_default())
+}
+
+/// Makes the change for a request. It may run again. Intents of releases up to 0.3.0 have no `rotation`.
+pub(crate) async fn execute<A: RootAccount>(
+    outside: &mut ExternalContext<'_>,
+    name: &str,
+    rotation: Option<RootRotation>,
+) -> Result<ExternalResult> {
+    let changed = set_next_password::<A>(outside, name, rotation.as_ref()).await;
+    if let (Err(Error::Invalid(_)), Some(rotation)) = (&changed, rotation) {
+        outside.kept.put(&refused_note(name), Arc::new(rotation.password));
+    }
+    finish_rotation(changed.map(|root| root_writes(name, root)))
+}
+
+/// Completes an interrupted rotation, and keeps its password for a request that arrives late.
+pub(crate) async fn resume<A: RootAccount>(
+    outside: &mut ExternalContext<'_>,
+    name: &str,
+    rotation: Option<&RootRotation>,
+) -> Result<Vec<RecordWrite>> {
+    // A deleted connection has no stored password to correct.
+    let Some(account) = json::get::<A>(outside.data, &A::settings_key(name)).await? else { return Ok(Vec::new()) };
+    // The note holds for one attempt, because this one may have an unknown outcome too.
+    let refused = outside.kept.get::<String>(&refused_note(name));
+    outside.kept.forget(&refused_note(name));
+    let changed = match set_next_password::<A>(outside, name, rotation).await {
+        Err(error @ Error::Invalid(_)) => {
+            tracing::warn!(connection = name, %error, "could not rotate the root password, keeping the one that works");
+            let mut root = load(outside.data, name).await?;
+            if let Some(next) = root.next.take()
+                && account.accepts_login(outside, &next).await?
+            {
+                root = root.rotated_to::<A>(next, outside.now);
+            }
+            Some(root)
+        }
+        changed => changed?,
+    };
+    plant!("unconfirmed-password-forgotten", return Ok(root_writes(name, changed)));
+    let stored = load(outside.data, name).await?;
+    let mut root = changed.unwrap_or_else(|| stored.clone());
+    if let Some(RootRotation { password, url }) = rotation
+        && refused.as_deref() != Some(password)
+        && url == account.url()
+        && outside.data.has_version(UNCONFIRMED_VERSION)
+    {
+        root.add_unconfirmed(password);
+    }
+    Ok(root_writes(name, (root != stored).then_some(root)))
+}
+
+/// Merges a password for a rollback. A password that a client wrote is a setting. A rotated one exists nowhere else.
+pub(crate) fn merge<A: RootAccount>(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let key = A::settings_key(&merge.key[ROOTS.len()..]);
+        let then = json::get::<A>(merge.past, &key).await?;
+        let Some(now) = json::get::<A>(merge.present, &key).await? else { return Ok(()) };
+        let (past, Some(present)) = merge.load::<RootPassword>().await? else { return Ok(()) };
+        let has_rotated = present.former.is_some() || present.next.is_some();
+        let (is_same_user, is_same_url) =
+            then.map(|then| (then.is_same_user(&now), then.url() == now.url())).unwrap_or_default();
+        if is_same_user && is_same_url && has_rotated {
+            return merge.take_present().await;
+        }
+        if has_rotated {
+            merge.report_loss();
+        }
+        // Nobody knows which of the passwords the service has, so a refused login tries the others.
+        if let Some(mut past) = past.filter(|_| is_same_user && (is_same_url || has_rotated)) {
+            present.unconfirmed.iter().rev().chain([&present.password]).for_each(|other| past.add_unconfirmed(other));
+            json::put(merge.past, merge.key, &past);
+        }
+        Ok(())
+    })
+}
+
+/// Sends the stored next password. Returns the new record, or `None` if `rotation` has ended.
+async fn set_next_password<A: RootAccount>(
+    outside: &mut ExternalContext<'_>,
+    name: &str,
+    rotation: Option<&RootRotation>,
+) -> Result<Option<RootPassword>> {
+    // One change at a time, so that the service and the record end with the same password.
+    let line: Arc<TaskLock> = outside.kept.get_or_default(&format!("line/{name}"));
+    let _turn = line.lock().await;
+    let account: Option<A> = json::get(outside.data, &A::settings_key(name)).await?;
+    let account = account.ok_or_else(|| Error::invalid(format!("{} was deleted meanwhile", A::settings_key(name))))?;
+    let root = load(outside.data, name).await?;
+    // A later rotation has its own intent.
+    let next = root.next.clone().filter(|next| rotation.is_none_or(|own| own.password == *next));
+    let Some(next) = next else { return Ok(None) };
+    account.set_password(outside, name, &next).await?;
+    Ok(Some(root.rotated_to::<A>(next, outside.now)))
+}
+
+fn root_writes(name: &str, changed: Option<RootPassword>) -> Vec<RecordWrite> {
+    changed.iter().map(|root| build_record_write(root_password_key(name), root)).collect()
+}
+
+/// Returns the name, in the mount's memory, of the root password that the service has just refused.
+fn refused_note(name: &str) -> String {
+    format!("refused/{name}")
+}
