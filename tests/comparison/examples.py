@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
+import directory
 import functions
 import material
 import mocks
@@ -70,7 +71,7 @@ class Examples:
         self.server, self.runner = server, runner
         self.operations = {path[1:]: item for path, item in document["paths"].items()}
         self.rows = [
-            Row(path, dict.fromkeys(body_fields(document, item)), self.read_method(path) == "GET", False)
+            Row(path, dict.fromkeys(body_fields(document, item)), self.read_method(path) == "GET", False, True)
             for path, item in self.operations.items()
         ]
         # A parameter may have slashes, so the row with the most fixed text comes first.
@@ -128,7 +129,7 @@ class Examples:
     def run_scripts(self) -> None:
         for script in SETTINGS["script"]:
             scope = self.runner.material | {"unseal_key": self.server.unseal_key, "folder": str(self.server.folder)}
-            for step in mount_steps(Row(f"{script['mount']}/", {}, False, False)) + parse_steps(script["steps"]):
+            for step in mount_steps(Row(f"{script['mount']}/", {}, False, False, True)) + parse_steps(script["steps"]):
                 answer = self.runner.send(step, scope)
                 if step.method != "CALL" and not (answer and 200 <= answer[0] < 300):
                     self.problems.append(f"examples.toml: {step.method} {step.path} fails: {answer}")
@@ -169,6 +170,7 @@ def main(program: str) -> None:
     keys = material.create()
     signer = material.JwtSigner(keys)
     mocks.start(signer.jwk)
+    directory.start()
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
         database = stack.enter_context(subprocess.Popen([ROOT / "ci/lib/postgres", f"{folder}/postgres"]))
         stack.callback(database.send_signal, signal.SIGINT)
