@@ -8,7 +8,9 @@ use holdfast_backend::catalog::Catalog;
 use holdfast_engines::aws::AwsEngine;
 #[cfg(not(madsim))]
 use holdfast_engines::database::Database;
+use holdfast_engines::ldap::LdapEngine;
 use holdfast_engines::pki::Pki;
+use holdfast_engines::rabbitmq::RabbitMq;
 use holdfast_engines::ssh::Ssh;
 use holdfast_engines::transit::Transit;
 use holdfast_kv::cubbyhole::Cubbyhole;
@@ -43,7 +45,9 @@ const ENGINES: &[MountType] = &[
     #[cfg(not(madsim))]
     ("database", 2, &Database),
     ("kv", 1, &Kv1),
+    ("ldap", 7, &LdapEngine),
     ("pki", 2, &Pki),
+    ("rabbitmq", 7, &RabbitMq),
     ("ssh", 2, &Ssh),
     ("totp", 2, &Totp),
     ("transit", 2, &Transit),
@@ -106,7 +110,9 @@ fn cluster_version(kind: &str, is_auth: bool) -> u32 {
 
 fn find_type(kind: &str, is_auth: bool) -> Option<MountType> {
     let built_in = if is_auth { AUTH_METHODS } else { ENGINES };
-    built_in.iter().copied().find(|(name, _, _)| *name == kind).or_else(|| {
+    // Vault still accepts this older name, and its mounts keep it.
+    let name_now = if !is_auth && kind == "openldap" { "ldap" } else { kind };
+    built_in.iter().copied().find(|(name, _, _)| *name == name_now).or_else(|| {
         let extra = BROUGHT.get()?.iter().find(|extra| extra.kind == kind && extra.is_auth == is_auth)?;
         Some((extra.kind, 2, extra.backend))
     })

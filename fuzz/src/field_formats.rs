@@ -1,10 +1,11 @@
-//! Targets for formats inside the fields of a request: JSON, JWTs and DER.
+//! Targets for formats inside the fields of a request: JSON, JWTs, DER and LDIF.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_backend::logical::Request;
 use holdfast_backend::{der as bounded, jws};
 use holdfast_http::fields;
+use holdfast_ldap::{ber, ldif};
 use x509_cert::Certificate;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::request::CertReq;
@@ -39,6 +40,15 @@ pub fn fuzz_der(data: &[u8]) {
     let _ = bounded::decode_crl(data);
     if let Ok(certificate) = bounded::decode::<Certificate>(data) {
         let _ = certificate.tbs_certificate.get::<SubjectAltName>();
+    }
+}
+
+/// LDIF of a dynamic role. Each record must become exactly one request.
+pub fn fuzz_ldif(data: &[u8]) {
+    for change in ldif::parse(&String::from_utf8_lossy(data)).unwrap_or_default() {
+        let (request, _) = change.encode();
+        assert_eq!(ber::first_value_length(&request), Ok(Some(request.len())));
+        assert!(!change.dn.is_empty() && change.parts().len() <= data.len());
     }
 }
 

@@ -21,6 +21,7 @@ def check_move_from_vault(shared: Harness) -> None:
         leases = [mount.lease(), mount.lease()]
         if service.static_credentials_path:
             mount.add_static_role()
+        check_further_objects = service.prepare_move(mount)
         if service.rotate_root_path:
             mount.rotate_root()
         (folder / "vault.snap").write_bytes(vault.send(vault.port, "GET", "sys/storage/raft/snapshot"))
@@ -37,6 +38,7 @@ def check_move_from_vault(shared: Harness) -> None:
             mount.revoke(lease)
             harness.expect_ended(lease.account, session)
         assert not mount.usernames()
+        check_further_objects()
         if service.static_credentials_path:
             assert harness.accepts(moved := mount.static_account())
             mount.rotate_static_role()

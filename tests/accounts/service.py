@@ -9,7 +9,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar
+
+if TYPE_CHECKING:
+    from harness import Mount
 
 Json = Any
 T = TypeVar("T")
@@ -85,6 +88,15 @@ class Service(ABC):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
 
+    def create_certificate(self, name: str, options: str) -> None:
+        key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
+        command = f"openssl req -x509 {key} -subj /O={name} -out {name}.crt {options}"
+        subprocess.run(command.split(), cwd=self.folder, check=True, capture_output=True)
+        (self.folder / f"{name}.pem").write_text(self.read_file(f"{name}.crt") + self.read_file(f"{name}.key"))
+
+    def read_file(self, name: str) -> str:
+        return (self.folder / name).read_text()
+
     @abstractmethod
     def start(self) -> None:
         """Returns when the server accepts changes."""
@@ -123,3 +135,7 @@ class Service(ABC):
     def create_possession(self, kind: str, owner: Account) -> Callable[[Account], None]:
         """Lets the owner create an object. Returns a function that uses it as another account, and raises an error if it cannot."""
         raise NotImplementedError
+
+    def prepare_move(self, mount: "Mount") -> Callable[[], None]:
+        """Creates further objects at Vault. Returns a function that checks them after the move."""
+        return lambda: None

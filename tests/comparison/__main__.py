@@ -184,7 +184,6 @@ def compare_subjects(arguments: argparse.Namespace, rows: dict[str, Row], runner
     subjects = [subject for subject in read_subjects() if matches(subject.name, arguments.rows)]
     if not subjects:
         sys.exit(f"No file in subjects/ matches {' '.join(arguments.rows)}.")
-    directory.start()
     for subject in subjects:
         comparison = GrantComparison(subject, runners, report, arguments.show)
         compare_grants(comparison, rows[subject.row], arguments.seed, arguments.grants, arguments.cells)
@@ -201,6 +200,7 @@ def main() -> bool:
     report = Report(excuses.read())
     signer = material.JwtSigner(keys)
     mocks.start(signer.jwk)
+    directory.start()
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
         programs = {"vault": arguments.vault, "control": arguments.vault, "holdfast": arguments.holdfast}
         programs |= {"probed-vault": arguments.vault, "probed-holdfast": arguments.holdfast}

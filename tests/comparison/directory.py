@@ -10,6 +10,8 @@ from mocks import ANSWERS
 PORT = 8101
 INTEGER, TEXT, ENUMERATED, SEQUENCE, SET = 0x02, 0x04, 0x0A, 0x30, 0x31
 BIND, BIND_DONE, SEARCH, ENTRY, SEARCH_DONE = 0x60, 0x61, 0x63, 0x64, 0x65
+# The tags of the requests that modify, add, delete and set a password, with those of their answers. Each succeeds, and changes nothing.
+CHANGES = {0x66: 0x67, 0x68: 0x69, 0x4A: 0x6B, 0x77: 0x78}
 RESULTS = {"error": 1, "truncated": 4, "referral": 10, "no base": 32, "wrong password": 49, "forbidden": 50, "busy": 51}
 
 
@@ -56,6 +58,8 @@ class Handler(StreamRequestHandler):
             (_, number), (operation, request) = message[:2]
             if serve := {BIND: bind, SEARCH: search}.get(operation):
                 self.wfile.write(b"".join(encode(SEQUENCE, encode(INTEGER, number), reply) for reply in serve(request)))
+            elif operation in CHANGES:
+                self.wfile.write(encode(SEQUENCE, encode(INTEGER, number), result(CHANGES[operation], "")))
 
 
 def start() -> None:

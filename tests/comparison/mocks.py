@@ -1,4 +1,4 @@
-"""Stands in for GitHub, Kubernetes, AWS and an OpenID provider, with a fixed answer for each request unless a case sets another."""
+"""Stands in for GitHub, Kubernetes, AWS, RabbitMQ and an OpenID provider, with fixed answers unless a case sets another."""
 
 import json
 import threading
@@ -28,6 +28,8 @@ DOCUMENTS = {
     "/apis/authentication.k8s.io/v1/tokenreviews": {"status": {"authenticated": True, "user": SERVICE_ACCOUNT, "audiences": ["alpha"]}},
     "/api/v1/namespaces/alpha": {"metadata": {"labels": {"team": "alpha"}}},
     "/userinfo": {"sub": "ann"},
+    "/api/users/": [],
+    "/api/users/admin": {"name": "admin"},
     "/.well-known/openid-configuration": {
         "issuer": URL,
         "jwks_uri": f"{URL}/keys",
@@ -69,6 +71,12 @@ class Handler(BaseHTTPRequestHandler):
             self.reply(200, "application/json", json.dumps(answer))
 
     do_POST = do_GET
+
+    def do_PUT(self) -> None:
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.reply(204, "application/json", "")
+
+    do_DELETE = do_PUT
 
     def reply(self, status: int, content_type: str, body: str) -> None:
         self.send_response_only(status)

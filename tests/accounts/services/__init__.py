@@ -2,9 +2,11 @@
 
 from service import Service
 
+from services.ldap import Openldap, Samba
 from services.mongodb import MongodbReplicaSet, MongodbWithTls
 from services.mysql import Mariadb, Mysql
 from services.postgresql import Pgbouncer15, Pgbouncer18, Postgresql15, Postgresql18
+from services.rabbitmq import Rabbitmq
 
 SERVICES: dict[str, type[Service]] = {
     "postgresql-18": Postgresql18,
@@ -15,4 +17,7 @@ SERVICES: dict[str, type[Service]] = {
     "pgbouncer-18": Pgbouncer18,
     "mongodb-replica-set": MongodbReplicaSet,
     "pgbouncer-15": Pgbouncer15,
+    "openldap": Openldap,
+    "rabbitmq": Rabbitmq,
+    "samba": Samba,
 }

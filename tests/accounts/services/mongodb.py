@@ -149,15 +149,6 @@ class MongodbWithTls(Mongodb):
         wait_for_port(self.port)
         self.create_root()
 
-    def create_certificate(self, name: str, options: str) -> None:
-        key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
-        command = f"openssl req -x509 {key} -subj /O={name} -out {name}.crt {options}"
-        subprocess.run(command.split(), cwd=self.folder, check=True, capture_output=True)
-        (self.folder / f"{name}.pem").write_text(self.read_file(f"{name}.crt") + self.read_file(f"{name}.key"))
-
-    def read_file(self, name: str) -> str:
-        return (self.folder / name).read_text()
-
     def address_fields(self, port: int) -> dict[str, Json]:
         return super().address_fields(port) | {"tls_ca": self.read_file("ca.crt")}
 

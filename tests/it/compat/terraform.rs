@@ -7,6 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::engines::database::Postgres;
+use crate::logins::openldap::Directory;
 use crate::support::cloud::Moto;
 use crate::support::ports::Ports;
 use crate::support::root;
@@ -45,6 +46,10 @@ const NOT_IMPORTED: &[&str] = &[
     "vault_kubernetes_auth_backend_config",
     "vault_kv_secret_v2",
     "vault_ldap_auth_backend.ldap",
+    "vault_ldap_secret_backend",
+    "vault_ldap_secret_backend_dynamic_role",
+    "vault_ldap_secret_backend_library_set",
+    "vault_ldap_secret_backend_static_role",
     "vault_mount.kv2",
     // An import takes its namespace only from the environment.
     "vault_mount.of_stage",
@@ -62,6 +67,7 @@ const NOT_IMPORTED: &[&str] = &[
     "vault_pki_secret_backend_sign",
     "vault_quota_config",
     "vault_quota_rate_limit.all",
+    "vault_rabbitmq_secret_backend",
     "vault_raft_snapshot_agent_config.bucket",
     "vault_ssh_secret_backend_ca",
     "vault_token",
@@ -138,9 +144,9 @@ fn create_namespace(server: &Node, name: &str) -> String {
 }
 
 fn apply_and_destroy(namespace: Option<&str>) {
-    needs!("postgresql", "moto_server", "ssh-keygen");
+    needs!("postgresql", "moto_server", "ssh-keygen", "slapd");
     let Some(program) = find_program("terraform") else { return };
-    let database = Postgres::start();
+    let (database, directory) = (Postgres::start(), Directory::start());
     for user in ["static", "static2"] {
         database.sql("root", "first", &format!("CREATE ROLE {user} LOGIN PASSWORD 'x'")).expect("a role");
     }
@@ -181,6 +187,7 @@ fn apply_and_destroy(namespace: Option<&str>) {
             "username": "root",
             "password": "first",
         },
+        "directory_url": directory.url(),
         "folder": folder.path().join("server"),
         "public_key": rcgen::KeyPair::generate().expect("a key").public_key_pem(),
         "ssh_key_file": ssh_key,

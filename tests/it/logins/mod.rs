@@ -7,7 +7,7 @@ mod identity_providers;
 mod kubernetes;
 pub mod mock_services;
 mod oidc_provider;
-mod openldap;
+pub mod openldap;
 pub mod stock_client;
 pub mod upgrades;
 mod weaknesses;

@@ -28,6 +28,7 @@ sizelimit size.soft=2 size.hard=2 size.prtotal=unlimited
 database mdb
 suffix "dc=shop"
 rootdn "cn=admin,dc=shop"
+rootpw sesame
 directory .
 maxsize 10485760
 access to dn.exact="cn=vault,dc=shop" attrs=userPassword by self write by anonymous auth by * none
@@ -62,7 +63,7 @@ const ENTRIES: &[(&str, &str, &[&str])] = &[
     ("cn=other,ou=groups", "groupOfNames", &["member: uid=bob,ou=people,dc=shop"]),
 ];
 
-struct Directory {
+pub struct Directory {
     server: Child,
     plain: u16,
     tls: u16,
@@ -80,7 +81,11 @@ impl Drop for Directory {
 }
 
 impl Directory {
-    fn start() -> Directory {
+    pub fn url(&self) -> String {
+        format!("ldap://127.0.0.1:{}", self.plain)
+    }
+
+    pub fn start() -> Directory {
         let mut ports = Ports::reserve();
         let (plain, tls) = (ports.next(), ports.next());
         let folder = tempfile::Builder::new().prefix("holdfast-it-").tempdir().expect("a folder");

@@ -190,9 +190,9 @@ impl ValueSet<'_> {
 }
 
 /// Texts that their endpoints split at commas, although clients know them as strings: of SSH roles, of LDAP's users and
-/// configuration, and of GitHub's mappings.
+/// configuration, of GitHub's mappings, and of RabbitMQ's roles.
 fn is_text_with_commas(field: &Field) -> bool {
-    matches!(field.name, "default_user" | "groups" | "url" | "value") && field.kind == FieldKind::Text
+    matches!(field.name, "default_user" | "groups" | "tags" | "url" | "value") && field.kind == FieldKind::Text
 }
 
 fn splits_at_commas(field: &Field) -> bool {

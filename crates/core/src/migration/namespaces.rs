@@ -13,7 +13,8 @@ use holdfast_base::runtime::Entropy;
 use holdfast_node::namespace::NamespaceRecord;
 
 /// Types of mounts that may use the server's identity, its files or its local addresses.
-const HOST_USERS: [&str; 9] = ["aws", "azure", "database", "gcp", "github", "jwt", "kubernetes", "ldap", "oidc"];
+const HOST_USERS: [&str; 11] =
+    ["aws", "azure", "database", "gcp", "github", "jwt", "kubernetes", "ldap", "oidc", "openldap", "rabbitmq"];
 
 /// The root or a child.
 pub(super) struct OldNamespace<'a> {

@@ -97,6 +97,11 @@ const PATHS: &[(&str, &str, ObjectKind, &str)] = &[
     ("database", "static-passwords/", RotatedPasswords, "static-creds/"),
     ("database", "static-roles/", Roles, "static-roles/"),
     ("ldap", "accepted-bindpass", RotatedPasswords, "config"),
+    ("ldap", "root/", RotatedPasswords, "config"),
+    ("ldap", "static-passwords/", RotatedPasswords, "static-cred/"),
+    ("ldap", "static-roles/", Roles, "static-role/"),
+    ("ldap", "library/", Roles, "library/"),
+    ("ldap", "loans/", Credentials, "library"),
     ("ldap", "user/", Users, "users/"),
     ("ldap", "group/", Groups, "groups/"),
     ("github", "teams/", Groups, "map/teams/"),
@@ -128,6 +133,7 @@ const UNNAMED: &[(&str, &[&str])] = &[
     ("userpass", &["deleted-users/", "password-times/"]),
     ("cert", &["crl-part/", "crl-version", "crl-fetched/"]),
     ("database", &["locks/"]),
+    ("ldap", &["owners/"]),
     ("aws", &["static-user/"]),
     ("pki", &["crls/", "crl-texts/"]),
     ("identity", &["discarded/", "oidc/client-id/", "oidc/ends/", "mfa/ends/"]),
@@ -173,7 +179,11 @@ impl Objects {
     /// Returns the objects of a mount's record. `roles` has the names of AppRole's roles by their UUIDs.
     pub(crate) fn of_mount(mount: &Mount, key: &str, plain: &[u8], roles: &BTreeMap<String, String>) -> Objects {
         let (mut objects, path) = (Objects::default(), &mount.path);
-        let kind = if mount.kind == "generic" { "kv" } else { mount.kind.as_str() };
+        let kind = match mount.kind.as_str() {
+            "generic" => "kv",
+            "openldap" => "ldap",
+            kind => kind,
+        };
         let json = || holdfast_backend::json::decode::<Value>(key, plain).unwrap_or_default();
         let is_unnamed = |(own, starts): &(&str, &[&str])| *own == kind && starts.iter().any(|it| key.starts_with(it));
         match (kind, key.split_once('/').unwrap_or((key, ""))) {

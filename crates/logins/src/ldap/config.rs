@@ -1,16 +1,17 @@
 //! The configuration of `ldap`: the directory, and how it is searched.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, json};
+use serde_json::Map;
 
-use super::{directory, filter, rotation};
+use super::rotation;
 use crate::private_keys;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, MountTxn, TokenParams, json as record};
-use holdfast_base::text::split_list;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_config::template::{Function, Template};
+use holdfast_ldap::connection::{LdapConnection, PasswordChange};
+use holdfast_ldap::filter;
+use holdfast_ldap::settings::{ConnectionSettings, check_urls};
 
 const KEY: &str = "config";
 
@@ -27,7 +28,8 @@ const ATTRIBUTE: &str = "cn";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Config {
-    pub url: String,
+    #[serde(flatten)]
+    pub connection: ConnectionSettings,
     pub userdn: String,
     pub userattr: String,
     pub userfilter: String,
@@ -51,23 +53,9 @@ pub(super) struct Config {
     pub case_sensitive_names: bool,
     /// Whether only `CN` in capitals begins the name of a group. Policies depend on the resulting names.
     pub use_pre111_group_cn_behavior: bool,
-    pub starttls: bool,
-    pub insecure_tls: bool,
-    pub certificate: String,
-    pub client_tls_cert: String,
-    pub client_tls_key: String,
     pub dereference_aliases: String,
-    pub tls_min_version: String,
-    pub tls_max_version: String,
-    /// Whether a request has set `tls_max_version` to `tls12`. That is also the default which a read shows, but the default
-    /// has always allowed TLS 1.3.
-    pub excludes_tls13: bool,
     /// Has no effect. It is returned as it was written, since tools such as Terraform compare both.
     pub deny_null_bind: bool,
-    /// Number of entries in a page of a search; 0 for pages only if the directory does not return all entries at once.
-    pub max_page_size: i64,
-    pub connection_timeout: Duration,
-    pub request_timeout: Duration,
     pub token: TokenParams,
 }
 
@@ -75,7 +63,7 @@ impl Default for Config {
     fn default() -> Config {
         let text = String::new;
         Config {
-            url: "ldap://127.0.0.1".into(),
+            connection: ConnectionSettings::default(),
             userdn: text(),
             userattr: ATTRIBUTE.into(),
             userfilter: USER_FILTER.into(),
@@ -96,19 +84,8 @@ impl Default for Config {
             username_as_alias: false,
             case_sensitive_names: false,
             use_pre111_group_cn_behavior: false,
-            starttls: false,
-            insecure_tls: false,
-            certificate: text(),
-            client_tls_cert: text(),
-            client_tls_key: text(),
             dereference_aliases: "never".into(),
-            tls_min_version: "tls12".into(),
-            tls_max_version: "tls12".into(),
-            excludes_tls13: false,
             deny_null_bind: true,
-            max_page_size: 0,
-            connection_timeout: Duration::from_secs(30),
-            request_timeout: Duration::from_secs(50),
             token: TokenParams::default(),
         }
     }
@@ -117,12 +94,9 @@ impl Default for Config {
 /// When searches follow aliases of the directory. The position of a name is its number in LDAP.
 pub(super) const DEREFERENCE: [&str; 4] = ["never", "searching", "finding", "always"];
 
-pub(super) const TLS_VERSIONS: [&str; 4] = ["tls10", "tls11", "tls12", "tls13"];
-
 impl Config {
-    fn text_fields_mut(&mut self) -> [(&'static str, &mut String); 19] {
+    fn text_fields_mut(&mut self) -> [(&'static str, &mut String); 13] {
         [
-            ("url", &mut self.url),
             ("userdn", &mut self.userdn),
             ("userattr", &mut self.userattr),
             ("userfilter", &mut self.userfilter),
@@ -135,16 +109,11 @@ impl Config {
             ("groupdn", &mut self.groupdn),
             ("groupfilter", &mut self.groupfilter),
             ("groupattr", &mut self.groupattr),
-            ("certificate", &mut self.certificate),
-            ("client_tls_cert", &mut self.client_tls_cert),
-            ("client_tls_key", &mut self.client_tls_key),
             ("dereference_aliases", &mut self.dereference_aliases),
-            ("tls_min_version", &mut self.tls_min_version),
-            ("tls_max_version", &mut self.tls_max_version),
         ]
     }
 
-    fn flag_fields_mut(&mut self) -> [(&'static str, &mut bool); 10] {
+    fn flag_fields_mut(&mut self) -> [(&'static str, &mut bool); 8] {
         [
             ("deny_null_bind", &mut self.deny_null_bind),
             ("discoverdn", &mut self.discoverdn),
@@ -154,8 +123,6 @@ impl Config {
             ("username_as_alias", &mut self.username_as_alias),
             ("case_sensitive_names", &mut self.case_sensitive_names),
             ("use_pre111_group_cn_behavior", &mut self.use_pre111_group_cn_behavior),
-            ("starttls", &mut self.starttls),
-            ("insecure_tls", &mut self.insecure_tls),
         ]
     }
 
@@ -189,29 +156,30 @@ impl Config {
         if self.case_sensitive_names { name.to_string() } else { name.to_lowercase() }
     }
 
-    /// # Errors
-    /// 400 for an unknown version, or a lowest version above the highest.
-    fn check_tls_versions(&self) -> Result<()> {
-        let number = |field: &str, name: &str| {
-            let number = TLS_VERSIONS.iter().position(|known| *known == name);
-            number.ok_or_else(|| Error::field(field, &format!("expected one of {}", TLS_VERSIONS.join(", "))))
-        };
-        let lowest = number("tls_min_version", &self.tls_min_version)?;
-        match lowest <= number("tls_max_version", &self.tls_max_version)? {
-            true => Ok(()),
-            false => Err(Error::field("tls_max_version", "must be greater than or equal to tls_min_version")),
+    /// Logs in as `binddn`, or anonymously without one. Returns whether the directory accepts that.
+    pub(super) async fn bind_as_server(&self, directory: &mut LdapConnection) -> Result<bool> {
+        // The password may be left from a former binddn. Directories refuse it without a name.
+        if self.binddn.is_empty() {
+            return directory.bind("", "").await;
+        }
+        plant!("next-bindpass-not-tried", return directory.bind(&self.binddn, &self.bindpass).await);
+        // During a rotation, the directory may have either password. An empty one is never sent.
+        Ok(directory.bind(&self.binddn, &self.bindpass).await?
+            || directory.bind(&self.binddn, &self.next_bindpass).await?)
+    }
+
+    /// Returns the change of `bindpass` to the next password.
+    pub(super) fn password_change(&self) -> PasswordChange<'_> {
+        PasswordChange {
+            dn: &self.binddn,
+            own_password: Some(&self.bindpass),
+            new_password: &self.next_bindpass,
+            is_active_directory: self.schema == "ad",
         }
     }
 
     fn check(&self) -> Result<()> {
-        for (field, urls) in [("url", &self.url), ("rotation_url", &self.rotation_url)] {
-            for url in split_list(urls) {
-                directory::parse_url(url).map_err(|reason| Error::field(field, &reason))?;
-            }
-        }
-        if self.url.trim().is_empty() {
-            return Err(Error::field("url", "expected an address such as ldaps://ldap.example"));
-        }
+        check_urls("rotation_url", &self.rotation_url)?;
         for (field, template) in [("userfilter", &self.userfilter), ("groupfilter", &self.groupfilter)] {
             let filled =
                 fill_filter_template(field, template, &[("UserAttr", "a"), ("Username", "a"), ("UserDN", "a")])?;
@@ -263,16 +231,15 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
     let mut config = load(call.txn).await?.unwrap_or_default();
     let mut data = Map::new();
     for (field, text) in config.text_fields_mut() {
-        if !["bindpass", "client_tls_key"].contains(&field) {
+        if field != "bindpass" {
             data.insert(field.into(), text.clone().into());
         }
     }
     for (field, flag) in config.flag_fields_mut() {
         data.insert(field.into(), (*flag).into());
     }
-    data.insert("connection_timeout".into(), json!(config.connection_timeout.as_secs()));
-    data.insert("request_timeout".into(), json!(config.request_timeout.as_secs()));
-    data.insert("max_page_size".into(), config.max_page_size.into());
+    config.connection.add_to_json(&mut data);
+    data.insert("client_tls_cert".into(), config.connection.client_tls_cert.into());
     config.token.add_to_json(&mut data);
     data.values_mut().for_each(private_keys::remove_recursively);
     Ok(Response { data: Some(data), ..Response::default() })
@@ -292,16 +259,7 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
             *flag = given;
         }
     }
-    for (field, time) in
-        [("connection_timeout", &mut config.connection_timeout), ("request_timeout", &mut config.request_timeout)]
-    {
-        if let Some(given) = request.duration(field)?.filter(|given| !given.is_zero()) {
-            *time = given;
-        }
-    }
-    if let Some(size) = request.integer("max_page_size")? {
-        config.max_page_size = size;
-    }
+    config.connection.apply_fields(request)?;
     if login_before != (config.binddn.clone(), config.bindpass.clone()) {
         config.next_bindpass.clear();
     }
@@ -311,21 +269,6 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     config.schema = non_empty_or(&config.schema, "openldap").to_string();
     config.token.apply_fields(request)?;
     config.check()?;
-    let given = |field: &str| request.data.contains_key(field);
-    if given("tls_min_version") || given("tls_max_version") {
-        config.check_tls_versions()?;
-    }
-    if let Some(highest) = request.text("tls_max_version")? {
-        if ["tls10", "tls11"].contains(&highest.as_str()) {
-            return Err(Error::field("tls_max_version", "expected tls12 or tls13: older versions are not supported"));
-        }
-        config.excludes_tls13 = highest == "tls12";
-    }
-    if (given("client_tls_cert") || given("client_tls_key"))
-        && config.client_tls_cert.is_empty() != config.client_tls_key.is_empty()
-    {
-        return Err(Error::invalid("client_tls_cert and client_tls_key must be given together"));
-    }
     if config.use_pre111_group_cn_behavior {
         call.txn.need_version(OLD_GROUP_NAMES_VERSION);
     }

@@ -8,13 +8,6 @@ use super::mappings::{MappingKind, PolicyMapping};
 use holdfast_backend::import::{ForeignLogin, Import, ImportResult, Importer, Object};
 use holdfast_backend::policy::name::normalize_for_token;
 
-const CONFIG_NAMES: &[(&str, &str)] = &[
-    ("CaseSensitiveNames", "case_sensitive_names"),
-    ("ClientTLSCert", "client_tls_cert"),
-    ("ClientTLSKey", "client_tls_key"),
-    ("EnableSamaccountnameLogin", "enable_samaccountname_login"),
-];
-
 impl Importer for Ldap {
     fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {
         import.with_object("config", "config", import_config)?;
@@ -46,19 +39,12 @@ impl Importer for Ldap {
     }
 }
 
-fn import_config(import: &mut Import<'_>, mut config: Object) -> ImportResult<()> {
-    // Unlike all other durations, these are stored in seconds.
-    for name in ["request_timeout", "connection_timeout"] {
-        let seconds = config.integer(name)?.to_string();
-        config = config.with(name, seconds);
-    }
-    let fields = (import.without_root_rotation("config", config))
-        .renamed(CONFIG_NAMES)
+fn import_config(import: &mut Import<'_>, config: Object) -> ImportResult<()> {
+    let fields = holdfast_ldap::settings::import_fields(import.without_root_rotation("config", config))?
         // A record from before these two settings keeps the behaviour of its time.
         .with_default("case_sensitive_names", true)
         .with_default("use_pre111_group_cn_behavior", true)
-        .with_default("groupfilter", "")
-        .without_empty(&["dereference_aliases", "schema", "tls_min_version", "tls_max_version"]);
+        .with_default("groupfilter", "");
     import.write(&Ldap, "config", fields.with_token_fields()?)
 }
 

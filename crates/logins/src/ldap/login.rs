@@ -7,8 +7,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::config::{self, Config, DEREFERENCE, fill_filter_template};
-use super::directory::{LdapConnection, Search, SearchEntry};
-use super::filter::escape;
 use super::mappings::{self, MappingKind};
 use crate::cloud_api::{attach_question, current_reply};
 use holdfast_backend::logical::{Error, Result};
@@ -16,6 +14,8 @@ use holdfast_backend::{Alias, Call, Effect, ExternalContext, Login, MountTxn, Re
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_ldap::connection::{LdapConnection, Search, SearchEntry};
+use holdfast_ldap::filter::escape;
 
 /// Names of the values that a token remembers for its renewals. The password is among them only if there is no `binddn`
 /// to ask the directory with.
@@ -180,7 +180,7 @@ async fn check_user(
     since: Option<UnixTime>,
     outside: ExternalContext<'_>,
 ) -> Result<UserLookup> {
-    let mut directory = LdapConnection::connect(outside.runtime, config).await?;
+    let mut directory = LdapConnection::connect(outside.runtime, &config.connection).await?;
     let dereference = DEREFERENCE.iter().position(|name| *name == config.dereference_aliases).unwrap_or(0) as u32;
     let by_search = config.discoverdn || !config.binddn.is_empty();
     let principal = format!("{username}@{}", config.upndomain);
@@ -188,7 +188,7 @@ async fn check_user(
     let search = Search { base: &config.userdn, filter: &filter, attribute: config.userattr() };
     let mut user = None;
     if by_search {
-        if !directory.bind_as_server(config).await? {
+        if !config.bind_as_server(&mut directory).await? {
             return Err(binddn_error());
         }
         let mut found = directory.search(&search, dereference).await?;
@@ -241,7 +241,7 @@ async fn check_user(
     // The user may not be allowed to search for groups.
     if config.anonymous_group_search {
         directory.bind("", "").await?;
-    } else if !config.binddn.is_empty() && !directory.bind_as_server(config).await? {
+    } else if !config.binddn.is_empty() && !config.bind_as_server(&mut directory).await? {
         // A failed bind leaves the connection anonymous, and the search would miss the user's groups.
         return Err(binddn_error());
     }

@@ -1,9 +1,6 @@
 //! `ldap`: people log in with their name and password in an LDAP directory.
 
-mod ber;
 mod config;
-mod directory;
-mod filter;
 mod import;
 mod login;
 mod mappings;

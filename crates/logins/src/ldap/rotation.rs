@@ -10,7 +10,6 @@ use serde_json::Value;
 use subtle::ConstantTimeEq;
 
 use super::config::{self, Config};
-use super::directory::LdapConnection;
 use crate::CLUSTER_VERSION;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rollback::RecordMerge;
@@ -18,6 +17,7 @@ use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record, passwords,
 };
 use holdfast_base::runtime::TaskLock;
+use holdfast_ldap::connection::LdapConnection;
 
 /// Key of the last password that the directory has accepted. It is apart from the configuration, because the result of a
 /// change must not replace what an operator has written meanwhile.
@@ -65,7 +65,7 @@ pub(super) async fn change_password(mut outside: ExternalContext<'_>) -> Result<
     let Some((config, mut directory)) = connect(&mut outside).await? else { return Ok(ExternalResult::default()) };
     let is_unchanged = directory.bind(&config.binddn, &config.bindpass).await?;
     let changed = match is_unchanged {
-        true => directory.change_own_password(&config).await,
+        true => directory.set_password(&config.password_change()).await,
         false => Err(Error::invalid("the LDAP directory refused binddn and bindpass of the configuration")),
     };
     match changed {
@@ -96,9 +96,9 @@ async fn connect(outside: &mut ExternalContext<'_>) -> Result<Option<(Config, Ld
     let config = config::load(outside.data).await?.filter(|config| !config.next_bindpass.is_empty());
     let Some(mut config) = config else { return Ok(None) };
     if !config.rotation_url.trim().is_empty() {
-        config.url.clone_from(&config.rotation_url);
+        config.connection.url.clone_from(&config.rotation_url);
     }
-    let directory = LdapConnection::connect(outside.runtime, &config).await?;
+    let directory = LdapConnection::connect(outside.runtime, &config.connection).await?;
     Ok(Some((config, directory)))
 }
 

@@ -8,14 +8,9 @@ use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_backend::no_effect;
 use holdfast_backend::token_params;
+use holdfast_ldap::settings;
 
 const OWN_CONFIG_FIELDS: &[Field] = &[
-    Field::new(
-        "url",
-        FieldKind::Text,
-        "URLs of the directory's servers, separated by commas: `ldaps://HOST` or `ldap://HOST`. The first that \
-         answers is used.",
-    ).main().defaults_to("ldap://127.0.0.1"),
     Field::new("userdn", FieldKind::Text, "The distinguished name below which the users are.").main().with_example("ou=people,dc=example,dc=com"),
     Field::new("userattr", FieldKind::Text, "The attribute with the user's name, in small letters; `cn` by default.").defaults_to("cn").main(),
     Field::new(
@@ -71,54 +66,24 @@ const OWN_CONFIG_FIELDS: &[Field] = &[
         "Only `CN` in capitals begins the name of a group, as in early releases of Vault. Other groups are named by \
          their whole distinguished name.",
     ),
-    Field::new("starttls", FieldKind::Flag, "Starts TLS on an `ldap://` connection."),
-    Field::new("insecure_tls", FieldKind::Flag, "Does not verify the directory's certificate."),
-    Field::new(
-        "certificate",
-        FieldKind::Text,
-        "The CA certificate of the directory in PEM; by default the CAs of the system."
-    ).multiline()
-    .user_data(),
-    Field::new("client_tls_cert", FieldKind::Text, "The client certificate for the directory in PEM.").multiline(),
-    Field::new("client_tls_key", FieldKind::Text, "The private key of client_tls_cert in PEM. Never returned.").multiline()
-        .secret(),
     Field::new(
         "dereference_aliases",
         FieldKind::Text,
         "When searches follow aliases of the directory; `never` by default."
     ).defaults_to("never")
     .one_of(&config::DEREFERENCE),
-    Field::new(
-        "connection_timeout",
-        FieldKind::Duration,
-        "Deadline for the connection to a server of `url`; 30 seconds by default."
-    ).defaults_to("30s"),
-    Field::new(
-        "request_timeout",
-        FieldKind::Duration,
-        "Deadline for each answer of the directory; 50 seconds by default."
-    ).defaults_to("50s"),
     no_effect!("deny_null_bind", Flag, "a login always needs a password").defaults_to("true"),
-    Field::new(
-        "max_page_size",
-        FieldKind::Integer,
-        "Number of entries in a page of a search; by default there are pages only if the directory does not return all \
-         entries at once.",
-    ),
-    Field::new("tls_min_version", FieldKind::Text, "`tls13` refuses TLS 1.2. Older versions are never used.").defaults_to("tls12")
-        .one_of(&config::TLS_VERSIONS),
-    Field::new(
-        "tls_max_version",
-        FieldKind::Text,
-        "`tls12` turns TLS 1.3 off. Without this field, both versions are used."
-    )
-    .one_of(&["tls12", "tls13"]),
     Field::new("password_policy", FieldKind::Text, "The password policy for `config/rotate-root`.").names_from("/sys/policies/password"),
     Field::new("rotation_url", FieldKind::Text, "URLs for `config/rotate-root`, if the servers of `url` cannot write."),
     // Only a rotation refuses other values, such as Vault's `racf`: logins work with them.
     Field::new("schema", FieldKind::Text, "The directory for `config/rotate-root`: `openldap` (the default) or `ad`.").defaults_to("openldap"),
 ];
-const CONFIG_FIELDS: &[Field] = joined![OWN_CONFIG_FIELDS, &token_params::FIELDS];
+const CONFIG_FIELDS: &[Field] = joined![
+    settings::FIELDS,
+    &[settings::REQUEST_TIMEOUT.defaults_to("50s")],
+    OWN_CONFIG_FIELDS,
+    &token_params::FIELDS
+];
 const NAME: Field = Field::new(
     "name",
     FieldKind::Text,

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, ready};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::ber::{self, Reader, encode_integer, encode_sequence, encode_value};
 use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
+use holdfast_ldap::ber::{self, BerReader, encode_integer, encode_sequence, encode_value};
 
 pub(super) const BIND: u8 = 0x60;
 pub(super) const SEARCH: u8 = 0x63;
@@ -77,7 +77,7 @@ async fn serve_connection(mut stream: Stream, answers: Arc<Responder>) -> io::Re
         {
             let rest = unread.split_off(length);
             let message = std::mem::replace(&mut unread, rest);
-            let mut parts = Reader(Reader(&message).expect(0x30).expect("a message"));
+            let mut parts = BerReader(BerReader(&message).expect(0x30).expect("a message"));
             let id = parts.expect(2).expect("an id").iter().fold(0, |id, byte| id << 8 | u32::from(*byte));
             let asked = LdapRequest { tag: parts.0[0], bytes: parts.0.to_vec() };
             for answer in answers(&asked) {

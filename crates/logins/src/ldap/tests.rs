@@ -9,6 +9,7 @@ use holdfast_backend::Effect;
 use holdfast_backend::logical::{Error, Operation};
 use holdfast_backend::testing::TestMount;
 use holdfast_base::runtime::Runtime;
+use holdfast_ldap::ber;
 
 /// Logs in with a right password at a directory.
 async fn log_in(mount: &mut TestMount<Ldap>, runtime: &Runtime) -> Result<holdfast_backend::Login> {
@@ -384,13 +385,9 @@ async fn a_directory_without_the_password_operation_gets_an_attribute() {
             let is_expected = asked.tag == MODIFY && asked.contains(attribute) && asked.contains(value);
             vec![encode_result(asked, if is_expected { 0 } else { 2 })]
         });
-        let config = config::Config {
-            url: "ldap://directory.test".into(),
-            schema: schema.into(),
-            next_bindpass: "new".into(),
-            ..Default::default()
-        };
-        let mut directory = directory::LdapConnection::connect(&runtime, &config).await.unwrap();
-        assert_eq!(directory.change_own_password(&config).await, Ok(()), "{schema}");
+        let config = config::Config { schema: schema.into(), next_bindpass: "new".into(), ..Default::default() };
+        let mut directory =
+            holdfast_ldap::connection::LdapConnection::connect(&runtime, &config.connection).await.unwrap();
+        assert_eq!(directory.set_password(&config.password_change()).await, Ok(()), "{schema}");
     }
 }

@@ -1,4 +1,4 @@
-//! An LDAP directory (RFC 4511) that knows binds, the load's searches, and the change of a password.
+//! An LDAP directory (RFC 4511) that knows binds, the load's searches, the change of a password, and new accounts.
 
 use std::io;
 
@@ -12,6 +12,9 @@ const BIND: u8 = 0x60;
 const SEARCH: u8 = 0x63;
 const SEARCH_ENTRY: u8 = 0x64;
 const SEARCH_DONE: u8 = 0x65;
+const ADD: u8 = 0x68;
+const DELETE: u8 = 0x4a;
+const DELETE_DONE: u8 = 0x6b;
 const EXTENDED: u8 = 0x77;
 
 const SUCCESS: u8 = 0;
@@ -27,6 +30,14 @@ pub(super) async fn serve_connection(mut stream: Stream, accounts: Accounts) -> 
         let (operation, content, _) = split_value(rest).ok_or(io::ErrorKind::InvalidData)?;
         let result = match draw_throttling(&accounts)? {
             true => Err(BUSY),
+            false if operation == ADD && bound_user.is_some() => {
+                accounts.create(primitive_texts(content).first().ok_or(io::ErrorKind::InvalidData)?, "");
+                Ok(None)
+            }
+            false if operation == DELETE && bound_user.is_some() => {
+                accounts.remove(&String::from_utf8_lossy(content));
+                Ok(None)
+            }
             false => execute(&mut accounts.providers(), &mut bound_user, operation, &primitive_texts(content)),
         };
         let answer = encode_answer(id, operation, result);
@@ -58,6 +69,10 @@ fn execute(
         (SEARCH, _) => Ok(value_of("cn")
             .filter(|user| state.has_user(user) && value_of("ou").is_none_or(|team| team == *user))
             .cloned()),
+        (EXTENDED, [_oid, dn, new]) if dn.starts_with("cn=") && bound_user.is_some() => {
+            state.passwords.insert(dn.trim_start_matches("cn=").to_string(), new.clone());
+            Ok(None)
+        }
         (EXTENDED, [_oid, old, new]) => {
             let user = bound_user.as_deref().ok_or(INVALID_CREDENTIALS)?;
             let password = state.passwords.entry(user.to_string()).or_insert_with(|| first_password(user));
@@ -80,7 +95,12 @@ fn encode_answer(id: &[u8], operation: u8, result: Result<Option<String>, u8>) -
         answer = message(SEARCH_ENTRY, &[text(&format!("cn={name}")), encode(0x30, &[attribute])]);
     }
     let code = encode(0x0a, &[vec![result.err().unwrap_or(SUCCESS)]]);
-    answer.extend(message(if operation == SEARCH { SEARCH_DONE } else { operation + 1 }, &[code, text(""), text("")]));
+    let tag = match operation {
+        SEARCH => SEARCH_DONE,
+        DELETE => DELETE_DONE,
+        _ => operation + 1,
+    };
+    answer.extend(message(tag, &[code, text(""), text("")]));
     answer
 }
 

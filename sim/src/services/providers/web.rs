@@ -1,5 +1,5 @@
 //! The providers that speak HTTP: an OpenID issuer, Kubernetes, GitHub, Google, Azure, AWS, and a CA's distribution point.
-//! A user's opaque token is the user's name.
+//! A user's opaque token is the user's name. The same server stands in for RabbitMQ.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use holdfast_base::runtime::{Clock, Stream, UnixTime};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::{Request, Response};
+use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
@@ -42,6 +42,7 @@ async fn handle_request(
         (["github", ..], true) => (403, json!({ "message": "API rate limit exceeded" }).to_string()),
         (_, true) => (429, "{}".to_string()),
         ([""], false) => aws::answer(&accounts, authorization, &parse_form(&body), now),
+        (["rabbitmq", "api", path @ ..], false) => answer_rabbitmq(&accounts, &head.method, path),
         // The first user's certificate is revoked once the owner of the list has left.
         (["crl", owner], false) => {
             let revoked = if accounts.providers().has_user(owner) { "nobody" } else { USERS[0] };
@@ -62,6 +63,17 @@ async fn handle_request(
     };
     delay_answer(&accounts).await?;
     Response::builder().status(status).body(Full::new(Bytes::from(text))).map_err(io::Error::other)
+}
+
+fn answer_rabbitmq(accounts: &Accounts, method: &Method, path: &[&str]) -> (u16, String) {
+    match (method.as_str(), path) {
+        ("GET", ["users", name]) => return (200, json!({ "name": name }).to_string()),
+        ("PUT", ["users", name]) => accounts.create(name, ""),
+        ("DELETE", ["users", name]) => accounts.remove(name),
+        ("PUT", ["permissions", _, _]) => {}
+        _ => return (404, String::new()),
+    }
+    (204, String::new())
 }
 
 /// The load's names need no percent-encoding.

@@ -289,7 +289,7 @@ fn tune_token_type(mount: &mut Mount, token_type: String) -> Result<()> {
 }
 
 fn tune_lockout(mount: &mut Mount, lockout: &Map<String, Value>) -> Result<()> {
-    if !LOCKOUT_KINDS.contains(&mount.kind.as_str()) {
+    if mount.class != MountClass::Auth || !LOCKOUT_KINDS.contains(&mount.kind.as_str()) {
         let text = format!("tuning of user lockout configuration for auth type \"{}\" not allowed", mount.kind);
         return Err(Error::invalid(text));
     }

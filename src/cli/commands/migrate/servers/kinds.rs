@@ -133,7 +133,9 @@ pub fn of_mount(mount_type: &str, is_auth: bool, is_versioned: bool) -> Option<&
         (false, "kv") => KV1,
         (false, "aws") => AWS_ENGINE,
         (false, "database") => DATABASE,
+        (false, "ldap" | "openldap") => LDAP_ENGINE,
         (false, "pki") => PKI,
+        (false, "rabbitmq") => RABBITMQ,
         (false, "ssh") => SSH,
         (false, "totp") => TOTP,
         (false, "transit") => TRANSIT,
@@ -360,6 +362,32 @@ const DATABASE: &[Kind] = &[
         ignored: &["last_vault_rotation", "next_vault_rotation", "ttl"],
         defaults: &[("credential_type", "password")],
         ..named("static-roles", "roles")
+    },
+];
+
+const LDAP_ENGINE: &[Kind] = &[
+    Kind {
+        transfer: Transfer::ByHand("the API gives no bindpass: write this setting, with an account of its own"),
+        defaults: &[("credential_type", "password")],
+        ..single("config")
+    },
+    named("role", "roles"),
+    Kind {
+        transfer: Transfer::ByHand("a static role changes its password: create it when the old server is sealed"),
+        ignored: &["last_vault_rotation"],
+        ..named("static-role", "roles")
+    },
+    Kind {
+        transfer: Transfer::ByHand("creating a set changes its passwords: create it when the old server is sealed"),
+        ..named("library", "sets")
+    },
+];
+
+const RABBITMQ: &[Kind] = &[
+    single("config/lease"),
+    Kind {
+        transfer: Transfer::CopyWithout("the API does not show config/connection: write it, with a user of its own"),
+        ..named("roles", "roles")
     },
 ];
 

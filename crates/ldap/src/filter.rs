@@ -6,7 +6,7 @@ use super::ber::{encode_sequence, encode_value};
 const DEPTH_MAX: usize = 20;
 
 /// Escapes a text, so that a filter compares with exactly this text.
-pub(super) fn escape(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {
         match byte {
@@ -22,7 +22,7 @@ pub(super) fn escape(text: &str) -> String {
 ///
 /// # Errors
 /// The reason why the filter is malformed.
-pub(super) fn parse(text: &str) -> Result<Vec<u8>, String> {
+pub fn parse(text: &str) -> Result<Vec<u8>, String> {
     let mut parser = Parser { rest: text.trim(), depth: 0 };
     let filter = parser.parse_filter()?;
     match parser.rest.is_empty() {

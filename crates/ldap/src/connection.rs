@@ -1,11 +1,12 @@
-//! A connection to an LDAP directory: bind, search and the change of a password (RFC 4511).
+//! A connection to an LDAP directory: bind, search and changes (RFC 4511).
 
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::ber::{self, Reader, encode_integer, encode_sequence, encode_value};
-use super::config::Config;
+use super::ber::{self, BerReader, encode_integer, encode_sequence, encode_value};
+use super::change::EntryChange;
+use super::settings::ConnectionSettings;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Runtime, Stream};
@@ -29,7 +30,7 @@ const PAGE_ENTRIES: u32 = 500;
 const SUCCESS: u8 = 0;
 const TOO_MANY: u8 = 4;
 const INVALID_CREDENTIALS: u8 = 49;
-const NO_SUCH_OBJECT: u8 = 32;
+pub(crate) const NO_SUCH_OBJECT: u8 = 32;
 const MAY_NOT: u8 = 50;
 const BUSY: u8 = 51;
 const UNAVAILABLE: u8 = 52;
@@ -58,10 +59,16 @@ const MODIFY_PASSWORD: &[u8] = b"1.3.6.1.4.1.4203.1.11.1";
 /// Results of directories that lack this operation, or offer it only with TLS: protocolError and confidentialityRequired.
 const NO_MODIFY_PASSWORD: [u8; 2] = [2, 13];
 
-/// The change that replaces all values of an attribute.
-const REPLACE: u32 = 2;
+/// A new password for an entry.
+pub struct PasswordChange<'a> {
+    pub dn: &'a str,
+    /// The present password, if the entry is that of the connection's own user.
+    pub own_password: Option<&'a str>,
+    pub new_password: &'a str,
+    pub is_active_directory: bool,
+}
 
-pub(super) struct LdapConnection {
+pub struct LdapConnection {
     stream: Stream,
     /// Id of the last message that was sent.
     last: u32,
@@ -82,7 +89,7 @@ struct Message {
 
 /// An entry that a search found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct SearchEntry {
+pub struct SearchEntry {
     pub dn: String,
     /// The values of the requested attribute.
     pub values: Vec<String>,
@@ -90,7 +97,7 @@ pub(super) struct SearchEntry {
     pub bytes: Vec<Vec<u8>>,
 }
 
-pub(super) struct Search<'a> {
+pub struct Search<'a> {
     pub base: &'a str,
     pub filter: &'a str,
     /// The attribute to return.
@@ -102,7 +109,7 @@ impl LdapConnection {
     ///
     /// # Errors
     /// If no server answers.
-    pub(super) async fn connect(runtime: &Runtime, config: &Config) -> Result<LdapConnection> {
+    pub async fn connect(runtime: &Runtime, config: &ConnectionSettings) -> Result<LdapConnection> {
         let mut reasons = Vec::new();
         for url in split_list(&config.url) {
             match tokio::time::timeout(config.connection_timeout, LdapConnection::open(runtime, config, url)).await {
@@ -114,7 +121,7 @@ impl LdapConnection {
         Err(Error::Unavailable(format!("error connecting to the LDAP directory: {}", reasons.join("; "))))
     }
 
-    async fn open(runtime: &Runtime, config: &Config, url: &str) -> Result<LdapConnection, String> {
+    async fn open(runtime: &Runtime, config: &ConnectionSettings, url: &str) -> Result<LdapConnection, String> {
         let (host, port, secure) = parse_url(url)?;
         let stream = runtime.net.connect(&format!("{host}:{port}")).await.map_err(|error| error.to_string())?;
         let page = u32::try_from(config.max_page_size).ok().filter(|size| *size > 0);
@@ -155,7 +162,7 @@ impl LdapConnection {
 
     /// Logs in at the directory. Returns whether the password is right. An empty password is never sent: a directory
     /// treats it as an anonymous login, which succeeds (RFC 4513, section 5.1.2).
-    pub(super) async fn bind(&mut self, dn: &str, password: &str) -> Result<bool> {
+    pub async fn bind(&mut self, dn: &str, password: &str) -> Result<bool> {
         if password.is_empty() && !dn.is_empty() {
             return Ok(false);
         }
@@ -174,57 +181,56 @@ impl LdapConnection {
                 Err(Error::Unavailable(format!("the LDAP bind failed with code {code}: {}", answer.text)))
             }
             code => {
-                tracing::warn!(code, "login refused by the LDAP directory: {}", answer.text);
+                // The line keeps the logger that releases have given it.
+                tracing::warn!(target: "holdfast_logins::ldap::directory", code, "login refused by the LDAP directory: {}", answer.text);
                 Ok(false)
             }
         }
     }
 
-    /// Logs in as `binddn`, or anonymously without one. Returns whether the directory accepts that.
-    pub(super) async fn bind_as_server(&mut self, config: &Config) -> Result<bool> {
-        // The password may be left from a former binddn. Directories refuse it without a name.
-        if config.binddn.is_empty() {
-            return self.bind("", "").await;
-        }
-        plant!("next-bindpass-not-tried", return self.bind(&config.binddn, &config.bindpass).await);
-        // During a rotation, the directory may have either password. An empty one is never sent.
-        Ok(self.bind(&config.binddn, &config.bindpass).await?
-            || self.bind(&config.binddn, &config.next_bindpass).await?)
-    }
-
-    /// Changes the password of `binddn`, who is logged in, to the next password.
+    /// Sends a change. Returns the directory's refusal, or `None` after a success.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the directory refuses; [`Error::Unknown`] if it does not answer.
-    pub(super) async fn change_own_password(&mut self, config: &Config) -> Result<()> {
-        let unknown = |reason| Error::Unknown(format!("no valid answer from the LDAP directory: {reason}"));
-        let replace = |attribute: &str, value: &[u8]| {
-            let values = encode_sequence(0x31, &[encode_value(4, value)]);
-            let attribute = encode_sequence(0x30, &[encode_value(4, attribute.as_bytes()), values]);
-            let change = encode_sequence(0x30, &[encode_integer(0x0a, REPLACE), attribute]);
-            encode_sequence(0x66, &[encode_value(4, config.binddn.as_bytes()), encode_sequence(0x30, &[change])])
-        };
-        let (old, new) = (config.bindpass.as_bytes(), config.next_bindpass.as_bytes());
-        let answer = if config.schema == "ad" {
-            let quoted = format!("\"{}\"", config.next_bindpass);
-            let value: Vec<u8> = quoted.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            self.send_and_receive(replace("unicodePwd", &value), 0x67).await
+    /// [`Error::Unavailable`] if the directory is busy; [`Error::Unknown`] if it does not answer.
+    pub async fn apply(&mut self, change: &EntryChange) -> Result<Option<LdapResult>> {
+        let (request, answer_tag) = change.encode();
+        self.send_change(request, answer_tag).await
+    }
+
+    /// # Errors
+    /// [`Error::Invalid`] if the directory refuses; otherwise as [`LdapConnection::apply`].
+    pub async fn set_password(&mut self, change: &PasswordChange<'_>) -> Result<()> {
+        let PasswordChange { dn, new_password, .. } = *change;
+        let refusal = if change.is_active_directory {
+            let value = format!("\"{new_password}\"").encode_utf16().flat_map(u16::to_le_bytes).collect();
+            self.apply(&EntryChange::replacement(dn, "unicodePwd", value)).await?
         } else {
             // This operation makes the directory store a hash. A replaced attribute often stays plain text.
-            let passwords = encode_sequence(0x30, &[encode_value(0x81, old), encode_value(0x82, new)]);
-            let request = encode_sequence(0x77, &[encode_value(0x80, MODIFY_PASSWORD), encode_value(0x81, &passwords)]);
-            match self.send_and_receive(request, 0x78).await {
-                Ok(answer) if NO_MODIFY_PASSWORD.contains(&answer.code) => {
-                    self.send_and_receive(replace("userPassword", new), 0x67).await
+            let (tag, text) = change.own_password.map_or((0x80, dn), |old| (0x81, old));
+            let value = encode_sequence(
+                0x30,
+                &[encode_value(tag, text.as_bytes()), encode_value(0x82, new_password.as_bytes())],
+            );
+            let request = encode_sequence(0x77, &[encode_value(0x80, MODIFY_PASSWORD), encode_value(0x81, &value)]);
+            match self.send_change(request, 0x78).await? {
+                Some(refusal) if NO_MODIFY_PASSWORD.contains(&refusal.code) => {
+                    self.apply(&EntryChange::replacement(dn, "userPassword", new_password.into())).await?
                 }
-                answer => answer,
+                refusal => refusal,
             }
         };
-        match answer.map_err(unknown)? {
-            LdapResult { code: SUCCESS, .. } => Ok(()),
-            LdapResult { code, text } => {
-                Err(Error::invalid(format!("the LDAP directory refuses the new password with code {code}: {text}")))
+        let Some(LdapResult { code, text }) = refusal else { return Ok(()) };
+        Err(Error::invalid(format!("the LDAP directory refuses the new password with code {code}: {text}")))
+    }
+
+    async fn send_change(&mut self, request: Vec<u8>, answer_tag: u8) -> Result<Option<LdapResult>> {
+        match self.send_and_receive(request, answer_tag).await {
+            Ok(LdapResult { code: SUCCESS, .. }) => Ok(None),
+            Ok(LdapResult { code: code @ (BUSY | UNAVAILABLE), text }) => {
+                Err(Error::Unavailable(format!("the LDAP change failed with code {code}: {text}")))
             }
+            Ok(refusal) => Ok(Some(refusal)),
+            Err(reason) => Err(Error::Unknown(format!("no valid answer from the LDAP directory: {reason}"))),
         }
     }
 
@@ -233,7 +239,7 @@ impl LdapConnection {
     /// # Errors
     /// [`Error::Forbidden`] if the user of this connection may not search there; [`Error::Invalid`] if the directory refuses
     /// the filter.
-    pub(super) async fn search(&mut self, search: &Search<'_>, dereference: u32) -> Result<Vec<SearchEntry>> {
+    pub async fn search(&mut self, search: &Search<'_>, dereference: u32) -> Result<Vec<SearchEntry>> {
         self.search_all_pages(search, SearchScope::Below, dereference).await
     }
 
@@ -241,7 +247,7 @@ impl LdapConnection {
     ///
     /// # Errors
     /// As [`LdapConnection::search`].
-    pub(super) async fn search_entry(&mut self, search: &Search<'_>, dereference: u32) -> Result<Vec<SearchEntry>> {
+    pub async fn search_entry(&mut self, search: &Search<'_>, dereference: u32) -> Result<Vec<SearchEntry>> {
         self.search_all_pages(search, SearchScope::Entry, dereference).await
     }
 
@@ -249,12 +255,7 @@ impl LdapConnection {
     ///
     /// # Errors
     /// As [`LdapConnection::search`].
-    pub(super) async fn read_entry(
-        &mut self,
-        dn: &str,
-        attribute: &str,
-        dereference: u32,
-    ) -> Result<Option<SearchEntry>> {
+    pub async fn read_entry(&mut self, dn: &str, attribute: &str, dereference: u32) -> Result<Option<SearchEntry>> {
         let search = Search { base: dn, filter: "(objectClass=*)", attribute };
         Ok(self.search_all_pages(&search, SearchScope::Entry, dereference).await?.pop())
     }
@@ -381,8 +382,8 @@ impl LdapConnection {
         match tokio::time::timeout(deadline, self.next_message()).await {
             Ok(message) => {
                 let message = message?;
-                let mut outer = Reader(&message);
-                let mut parts = Reader(outer.expect(0x30).ok_or(MALFORMED)?);
+                let mut outer = BerReader(&message);
+                let mut parts = BerReader(outer.expect(0x30).ok_or(MALFORMED)?);
                 let id = parts.expect(2).ok_or(MALFORMED)?;
                 let of = id.iter().fold(0_u32, |id, byte| id << 8 | u32::from(*byte));
                 let (tag, content) = parts.next().ok_or(MALFORMED)?;
@@ -395,7 +396,7 @@ impl LdapConnection {
 
     async fn next_message(&mut self) -> Result<Vec<u8>, String> {
         loop {
-            match ber::first_value_length(&self.unread).map_err(|()| MALFORMED)? {
+            match ber::first_value_length(&self.unread).map_err(|_| MALFORMED)? {
                 Some(length) if length > MESSAGE_BYTES => return Err("the answer is too long".into()),
                 Some(length) if self.unread.len() >= length => {
                     let rest = self.unread.split_off(length);
@@ -438,15 +439,15 @@ enum PageEnd {
 
 /// The mark for the next page in the controls of an answer; `None` if there are no more entries.
 fn next_page_cookie(controls: &[u8]) -> Option<Vec<u8>> {
-    let mut controls = Reader(controls);
+    let mut controls = BerReader(controls);
     while let Some((0x30, control)) = controls.next() {
-        let mut parts = Reader(control);
+        let mut parts = BerReader(control);
         if parts.expect(4)? != PAGES {
             continue;
         }
         // The value may follow a flag.
-        let value = std::iter::from_fn(|| parts.next()).find(|(tag, _)| *tag == 4)?.1;
-        let mut parts = Reader(Reader(value).expect(0x30)?);
+        let value = parts.find(|(tag, _)| *tag == 4)?.1;
+        let mut parts = BerReader(BerReader(value).expect(0x30)?);
         parts.expect(2)?;
         return parts.expect(4).filter(|cookie| !cookie.is_empty()).map(<[u8]>::to_vec);
     }
@@ -460,14 +461,14 @@ fn unavailable_error(reason: String) -> Error {
 }
 
 /// The result of a request.
-struct LdapResult {
-    code: u8,
-    text: String,
+pub struct LdapResult {
+    pub code: u8,
+    pub text: String,
 }
 
 impl LdapResult {
     fn parse(content: &[u8]) -> Option<LdapResult> {
-        let mut parts = Reader(content);
+        let mut parts = BerReader(content);
         let code = *parts.expect(0x0a)?.last()?;
         let _matched = parts.expect(4)?;
         Some(LdapResult { code, text: String::from_utf8_lossy(parts.expect(4)?).into_owned() })
@@ -476,13 +477,13 @@ impl LdapResult {
 
 fn parse_entry(content: &[u8]) -> Option<SearchEntry> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let mut parts = Reader(content);
+    let mut parts = BerReader(content);
     let mut found = SearchEntry { dn: text(parts.expect(4)?), ..SearchEntry::default() };
-    let mut attributes = Reader(parts.expect(0x30)?);
+    let mut attributes = BerReader(parts.expect(0x30)?);
     while let Some((0x30, attribute)) = attributes.next() {
-        let mut attribute = Reader(attribute);
+        let mut attribute = BerReader(attribute);
         attribute.expect(4)?;
-        let mut values = Reader(attribute.expect(0x31)?);
+        let mut values = BerReader(attribute.expect(0x31)?);
         while let Some((4, value)) = values.next() {
             if found.values.len() == VALUES_MAX {
                 return None;
@@ -498,7 +499,7 @@ fn parse_entry(content: &[u8]) -> Option<SearchEntry> {
 ///
 /// # Errors
 /// If the URL is malformed, or neither `ldap://` nor `ldaps://`.
-pub(super) fn parse_url(url: &str) -> Result<(String, u16, bool), String> {
+pub(crate) fn parse_url(url: &str) -> Result<(String, u16, bool), String> {
     let parts = UrlParts::split(url).ok_or_else(|| format!("{url:?} is not a URL such as ldaps://host"))?;
     let (secure, usual) = match parts.scheme.to_ascii_lowercase().as_str() {
         "ldap" => (false, 389),

@@ -1,0 +1,165 @@
+//! A session of the engine's own account with the directory.
+
+use super::config::{self, Config, PASSWORD_LENGTH, ROOT_NAME};
+use super::names::normalize_account;
+use crate::intent::require_undo;
+use crate::rotation::root_password;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::{ExternalContext, MountTxn};
+use holdfast_ldap::change::EntryChange;
+use holdfast_ldap::connection::{LdapConnection, LdapResult, PasswordChange, Search};
+use holdfast_ldap::filter::escape;
+
+/// Asks a search for no attribute (RFC 4511, section 4.5.1.8).
+const NO_ATTRIBUTES: &str = "1.1";
+
+pub(super) struct Directory {
+    config: Config,
+    connection: LdapConnection,
+    /// The password that the directory has accepted for this session.
+    bindpass: String,
+}
+
+impl Directory {
+    /// Logs in. After an interrupted rotation, the directory may have another of the stored passwords.
+    pub async fn open(outside: &mut ExternalContext<'_>) -> Result<Directory> {
+        let config = config::load(outside.data).await?;
+        let root = root_password::load(outside.data, ROOT_NAME).await?;
+        let mut connection = LdapConnection::connect(outside.runtime, &config.connection).await?;
+        for password in [vec![&root.password], root.alternatives()].concat() {
+            if connection.bind(&config.bind_name(), password).await? {
+                return Ok(Directory { config, connection, bindpass: password.clone() });
+            }
+        }
+        Err(Error::Unavailable("the LDAP directory refused binddn and bindpass of the configuration".into()))
+    }
+
+    /// Returns the distinguished name of the account with this value of `userattr`.
+    pub async fn find_user(&mut self, username: &str) -> Result<Option<String>> {
+        let attribute = self.config.user_attribute().to_string();
+        self.search(&attribute, username).await
+    }
+
+    pub async fn require_user(&mut self, username: &str) -> Result<String> {
+        self.find_user(username).await?.ok_or_else(|| self.missing_error(self.config.user_attribute(), username))
+    }
+
+    /// Returns the distinguished name for `binddn` or for the `dn` of a role. Both may be the name of a principal.
+    pub async fn resolve(&mut self, name: &str) -> Result<String> {
+        if name.contains('=') {
+            return Ok(name.to_string());
+        }
+        let (attribute, value) = match name.split_once('\\') {
+            Some((_domain, user)) => ("sAMAccountName", user.to_string()),
+            None => ("userPrincipalName", self.config.qualified_name(name)),
+        };
+        self.search(attribute, &value).await?.ok_or_else(|| self.missing_error(attribute, &value))
+    }
+
+    /// Refuses the engine's own account, which must keep the stored `bindpass`.
+    pub async fn check_other_account(&mut self, dn: &str) -> Result<()> {
+        match self.resolve(&self.config.bind_name()).await {
+            Ok(own) if normalize_account(&own) == normalize_account(dn) => {
+                Err(Error::invalid(format!("the engine logs in as {dn:?}, and would lose its access: use rotate-root")))
+            }
+            // The own account may be outside `userdn`.
+            Ok(_) | Err(Error::Invalid(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sets the password of another account, unless this node has lost its leadership or the `reads` are outdated.
+    pub async fn set_password(&mut self, reads: &mut dyn MountTxn, dn: &str, password: &str) -> Result<()> {
+        self.check_other_account(dn).await?;
+        reads.confirm_reads().await?;
+        self.send_password(dn, password, false).await
+    }
+
+    pub async fn set_own_password(&mut self, reads: &mut dyn MountTxn, password: &str) -> Result<()> {
+        if self.bindpass == password {
+            return Ok(());
+        }
+        let dn = self.resolve(&self.config.bind_name()).await?;
+        reads.confirm_reads().await?;
+        self.send_password(&dn, password, true).await
+    }
+
+    /// Gives an account a password that nobody knows.
+    pub async fn discard_password(&mut self, outside: &mut ExternalContext<'_>, dn: &str) -> Result<()> {
+        self.check_other_account(dn).await?;
+        let password = self.unknown_password(outside).await?;
+        self.send_password(dn, &password, false).await?;
+        // Active Directory accepts the password before the last change for a while.
+        if self.config.is_active_directory {
+            let password = self.unknown_password(outside).await?;
+            self.send_password(dn, &password, false).await.map_err(require_undo)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the session, because the login replaces that of the engine.
+    pub async fn accepts_login(mut self, dn: &str, password: &str) -> Result<bool> {
+        self.connection.bind(dn, password).await
+    }
+
+    /// Returns [`Error::Invalid`] if the directory refuses.
+    pub async fn apply(&mut self, change: &EntryChange) -> Result<()> {
+        self.connection.apply(change).await?.map_or(Ok(()), |refusal| Err(refusal_error(change, &refusal)))
+    }
+
+    /// Like [`Directory::apply`], for a change that may have been made before, wholly or in part.
+    pub async fn apply_again(&mut self, change: &EntryChange) -> Result<()> {
+        if !self.apply_unless_redundant(change).await? {
+            for action in change.parts() {
+                self.apply_unless_redundant(&EntryChange { dn: change.dn.clone(), action }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply_unless_redundant(&mut self, change: &EntryChange) -> Result<bool> {
+        match self.connection.apply(change).await? {
+            None => Ok(true),
+            Some(refusal) if change.is_redundant(&refusal) => Ok(false),
+            Some(refusal) => Err(refusal_error(change, &refusal)),
+        }
+    }
+
+    /// A deleted password policy must not keep an account usable.
+    async fn unknown_password(&mut self, outside: &mut ExternalContext<'_>) -> Result<String> {
+        let runtime = outside.runtime;
+        match self.config.new_password(outside.data, &runtime.entropy, &runtime.offload).await {
+            Err(Error::Invalid(_)) => Ok(config::mixed_password(&runtime.entropy, PASSWORD_LENGTH)),
+            generated => generated,
+        }
+    }
+
+    async fn send_password(&mut self, dn: &str, new_password: &str, is_own: bool) -> Result<()> {
+        let own_password = is_own.then_some(self.bindpass.as_str());
+        let is_active_directory = self.config.is_active_directory;
+        self.connection.set_password(&PasswordChange { dn, own_password, new_password, is_active_directory }).await
+    }
+
+    async fn search(&mut self, attribute: &str, value: &str) -> Result<Option<String>> {
+        if self.config.userdn.is_empty() {
+            return Err(Error::invalid(format!("cannot search for the account {value:?}: set userdn in config")));
+        }
+        let filter = format!("({attribute}={})", escape(value));
+        let search = Search { base: &self.config.userdn, filter: &filter, attribute: NO_ATTRIBUTES };
+        match self.connection.search(&search, 0).await {
+            Ok(found) if found.len() > 1 => Err(Error::invalid(format!("several LDAP entries match {filter}"))),
+            Ok(mut found) => Ok(found.pop().map(|entry| entry.dn)),
+            // The engine lacks the permission, not its client.
+            Err(Error::Forbidden(reason)) => Err(Error::invalid(reason)),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn missing_error(&self, attribute: &str, value: &str) -> Error {
+        Error::invalid(format!("no LDAP entry below {:?} has the {attribute} {value:?}", self.config.userdn))
+    }
+}
+
+fn refusal_error(change: &EntryChange, LdapResult { code, text }: &LdapResult) -> Error {
+    Error::invalid(format!("the LDAP directory refuses the change of {:?} with code {code}: {text}", change.dn))
+}

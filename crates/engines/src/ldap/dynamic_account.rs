@@ -1,0 +1,152 @@
+//! Creates and deletes the accounts of dynamic roles. An intent has the templates before the directory gets the first
+//! change, and then a lease has them. So a deletion does not depend on the role.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::directory::Directory;
+use super::dynamic_role::{self, AccountValues, Role};
+use super::{Intent, Leased, config, lowered_limit};
+use crate::intent::require_undo;
+use crate::rotation::root_password::RootAccount;
+use crate::template::render_username;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::token::ttl::min_nonzero;
+use holdfast_backend::{Call, Effect, ExternalContext, ExternalResult, MountTxn, NewLease};
+use holdfast_base::runtime::UnixTime;
+use holdfast_ldap::change::{Action, EntryChange};
+
+/// The characters that have a meaning in a distinguished name (RFC 4514).
+const DN_SYNTAX: &str = ",+\"\\<>;=#";
+
+/// Attempts to draw a password that a line of LDIF can hold.
+const PASSWORD_ATTEMPTS: usize = 32;
+
+/// The intent to create an account.
+#[derive(Serialize, Deserialize)]
+pub(super) struct NewAccount {
+    role: Role,
+    values: AccountValues,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct LeasedAccount {
+    deletion: String,
+    values: AccountValues,
+    pub issued: UnixTime,
+    max_ttl: Duration,
+}
+
+/// `creds/{name}`.
+pub(super) async fn begin_creation(mut call: Call<'_>, name: &str) -> Result<Effect> {
+    let name = &name.to_lowercase();
+    let role = dynamic_role::load(call.txn, name).await?.ok_or(Error::Absent)?;
+    let password = generate_password(&mut call).await?;
+    // A client may choose its display name, which must not choose another entry or add a line.
+    let display_name = call.caller.map_or("", |caller| caller.display_name.trim());
+    let display_name = display_name.replace(|c: char| c.is_control() || DN_SYNTAX.contains(c), "-");
+    let username = render_username(role.username_template(), &display_name, name, &call)?;
+    let ttl = if role.ttl.is_zero() { call.default_lease } else { role.ttl };
+    let ttl = ttl.min(min_nonzero(role.max_ttl, call.max_lease));
+    let values = AccountValues::new([&username, &password, &display_name, name], call.now, ttl);
+    role.check_templates(&values, &call)?;
+    Ok(Intent::CreateAccount(NewAccount { role, values }).into())
+}
+
+/// LDIF drops the spaces before a value, and gives a meaning to a colon or an angle bracket directly after the name.
+async fn generate_password(call: &mut Call<'_>) -> Result<String> {
+    let config = config::load(call.txn).await?;
+    for _ in 0..PASSWORD_ATTEMPTS {
+        let password = config.generate_password(call).await?;
+        // OpenLDAP would take the text in braces for the name of a hash.
+        if !password.starts_with([' ', ':', '<', '{']) && !password.contains(char::is_control) {
+            return Ok(password);
+        }
+    }
+    Err(Error::field("password_policy", "its passwords do not fit into LDIF: add letters or digits"))
+}
+
+impl NewAccount {
+    pub async fn create(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
+        let NewAccount { role, values } = self;
+        let changes = values.render("creation_ldif", &role.creation, &outside.runtime.entropy, outside.now)?;
+        let mut directory = Directory::open(outside).await?;
+        for (index, change) in changes.iter().enumerate() {
+            directory.apply(change).await.map_err(|error| match (index, error) {
+                // Nothing has changed. If the entry exists already, a rollback would delete it.
+                (0, error @ Error::Invalid(_)) => Error::Unavailable(error.to_string()),
+                (0, error) => error,
+                (_, error) => require_undo(error),
+            })?;
+        }
+        let data = json!({
+            "username": values.get("Username"),
+            "password": values.get("Password"),
+            "distinguished_names": changes.iter().map(|change| &change.dn).collect::<Vec<_>>(),
+        });
+        let secret = json!(Leased::Account(LeasedAccount::new(role.deletion, values, outside.now, role.max_ttl)));
+        let lease = NewLease { secret, ttl: role.ttl, max_ttl: role.max_ttl, renewable: true };
+        Ok(ExternalResult { data: data.as_object().cloned(), lease: Some(lease), ..ExternalResult::default() })
+    }
+
+    pub async fn roll_back(self, outside: &mut ExternalContext<'_>) -> Result<()> {
+        let template = if self.role.rollback.is_empty() { &self.role.deletion } else { &self.role.rollback };
+        let changes = self.values.render("rollback_ldif", template, &outside.runtime.entropy, outside.now)?;
+        let deletes_entry = changes.iter().any(|change| change.action == Action::Delete);
+        for (change, error) in apply_all(&mut Directory::open(outside).await?, changes).await? {
+            if change.action == Action::Delete || !deletes_entry {
+                return Err(error);
+            }
+            // The creation has usually failed at this same entry, so no retry would succeed.
+            tracing::warn!(mount = outside.mount, %error, "could not undo a part of a failed creation, skipping it");
+        }
+        Ok(())
+    }
+}
+
+impl LeasedAccount {
+    /// Keeps the password only if the deletion needs it.
+    pub fn new(deletion: String, mut values: AccountValues, issued: UnixTime, max_ttl: Duration) -> LeasedAccount {
+        if !deletion.contains("Password") {
+            values.0.remove("Password");
+        }
+        LeasedAccount { deletion, values, issued, max_ttl }
+    }
+
+    /// See [`lowered_limit`]. As in Vault, the deletion of a role ends the renewals of its leases.
+    pub async fn lowered_max_ttl(&self, txn: &mut dyn MountTxn) -> Result<Option<Duration>> {
+        let role = dynamic_role::load(txn, self.values.get("RoleName")).await?;
+        let role = role.ok_or_else(|| Error::invalid("cannot renew the lease, because its role was deleted"))?;
+        Ok(lowered_limit(self.max_ttl, role.max_ttl))
+    }
+
+    pub async fn delete(self, outside: &mut ExternalContext<'_>) -> Result<()> {
+        let changes = self.values.render("deletion_ldif", &self.deletion, &outside.runtime.entropy, outside.now)?;
+        let mut directory = Directory::open(outside).await?;
+        let refusals = apply_all(&mut directory, changes).await?;
+        // A directory keeps an entry that has children. The lease then stays, but the login ends.
+        for (change, _) in &refusals {
+            if change.action == Action::Delete
+                && change.dn.contains(self.values.get("Username"))
+                && let Err(error) = directory.discard_password(outside, &change.dn).await
+            {
+                tracing::warn!(entry = change.dn, %error, "could neither delete an entry nor change its password, will retry");
+            }
+        }
+        refusals.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
+    }
+}
+
+/// Goes on after a refusal, so that as much access ends as possible. Returns the refused changes.
+async fn apply_all(directory: &mut Directory, changes: Vec<EntryChange>) -> Result<Vec<(EntryChange, Error)>> {
+    let mut refusals = Vec::new();
+    for change in changes {
+        match directory.apply_again(&change).await {
+            Err(error @ Error::Invalid(_)) => refusals.push((change, error)),
+            applied => applied?,
+        }
+    }
+    Ok(refusals)
+}

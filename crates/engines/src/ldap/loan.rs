@@ -1,0 +1,260 @@
+//! Checks the accounts of a set out and in.
+//!
+//! A check-out sets a new password, and a check-in sets one that nobody knows. So no password is stored, and neither a lost
+//! answer nor a restore can give one to two borrowers. Each loan has an id: a lease outlives its check-in, and must not end
+//! the loan of the next borrower.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, json};
+use sha2::{Digest, Sha256};
+
+use super::directory::Directory;
+use super::library::{self, ACCOUNTS_FIELD, SETS};
+use super::names::{self, account_key, normalize_account};
+use super::{Intent, Leased, config, lowered_limit};
+use crate::intent::{build_deletion, build_record_write};
+use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::token::ttl::min_nonzero;
+use holdfast_backend::{
+    Call, Effect, ExternalContext, ExternalResult, MountTxn, NewLease, RecordWrite, json as record,
+};
+use holdfast_base::runtime::{TaskLock, UnixTime};
+
+pub(super) const LOANS: &str = "loans/";
+
+/// The record of an account that is not available.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Loan {
+    id: String,
+    /// Storage key of the set.
+    set: String,
+    borrower: Borrower,
+}
+
+impl Loan {
+    pub fn is_reservation_of(&self, set: &str) -> bool {
+        self.set == set && self.borrower.token.is_empty()
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Borrower {
+    pub entity_id: String,
+    /// A hash that identifies the token only within this mount.
+    pub token: String,
+}
+
+impl Borrower {
+    fn of(call: &Call<'_>) -> Borrower {
+        let hash = call.cubbyhole.map(|token| Sha256::new().chain_update(call.accessor).chain_update(token).finalize());
+        Borrower {
+            entity_id: call.caller.map(|caller| caller.entity_id.clone()).unwrap_or_default(),
+            token: hash.map(|hash| hex::encode(&hash[..20])).unwrap_or_default(),
+        }
+    }
+
+    fn is_same(&self, other: &Borrower) -> bool {
+        !self.entity_id.is_empty() && self.entity_id == other.entity_id
+            || !self.token.is_empty() && self.token == other.token
+    }
+}
+
+/// Names one loan of an account.
+#[derive(Serialize, Deserialize)]
+pub(super) struct LoanId {
+    pub account: String,
+    pub id: String,
+}
+
+impl LoanId {
+    pub async fn is_open(&self, txn: &mut dyn MountTxn) -> Result<bool> {
+        Ok(load(txn, &self.account).await?.is_some_and(|loan| loan.id == self.id))
+    }
+
+    /// Ends the borrower's access. The commit that deletes the lease makes the account available.
+    pub async fn revoke(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
+        let lock = self.password_lock(outside);
+        let _turn = lock.lock().await;
+        if !self.is_open(outside.data).await? {
+            return Ok(());
+        }
+        let mut directory = Directory::open(outside).await?;
+        let dn = directory.require_user(&self.account).await?;
+        directory.discard_password(outside, &dn).await
+    }
+
+    /// Without this lock, a revocation that overlaps a check-in could replace the password of the next borrower. Accounts
+    /// share 256 locks, which limits the memory.
+    fn password_lock(&self, outside: &ExternalContext<'_>) -> Arc<TaskLock> {
+        outside.kept.get_or_default(&storage_key(&self.account)[..LOANS.len() + 2])
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct LeasedLoan {
+    pub loan: LoanId,
+    pub set: String,
+    pub issued: UnixTime,
+    pub max_ttl: Duration,
+}
+
+impl LeasedLoan {
+    /// See [`lowered_limit`]. A check-in ends the renewals of the lease.
+    pub async fn lowered_max_ttl(&self, txn: &mut dyn MountTxn) -> Result<Option<Duration>> {
+        if !self.loan.is_open(txn).await? {
+            return Err(Error::invalid(format!("the account {:?} was checked in: check out again", self.loan.account)));
+        }
+        Ok(lowered_limit(self.max_ttl, library::require(txn, &self.set).await?.max_ttl))
+    }
+}
+
+/// The intent to give an account a password for its borrower. The loan is stored already.
+#[derive(Serialize, Deserialize)]
+pub(super) struct CheckOut {
+    pub lease: LeasedLoan,
+    ttl: Duration,
+}
+
+impl CheckOut {
+    pub async fn execute(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
+        let (loan, runtime) = (&self.lease.loan, outside.runtime);
+        let lock = loan.password_lock(outside);
+        let _turn = lock.lock().await;
+        if !loan.is_open(outside.data).await? {
+            return Err(Error::Unavailable("the account was checked in meanwhile".into()));
+        }
+        // Each run has its own password, because a password history would refuse a repetition.
+        let config = config::load(outside.data).await?;
+        let password = config.new_password(outside.data, &runtime.entropy, &runtime.offload).await?;
+        let mut directory = Directory::open(outside).await?;
+        let dn = directory.require_user(&loan.account).await?;
+        directory.set_password(outside.data, &dn, &password).await?;
+        let data = json!({ "service_account_name": loan.account, "password": password }).as_object().cloned();
+        // This write makes an overlapping check-in run again. Otherwise the borrower could keep the password.
+        let writes = Vec::from_iter(
+            load(outside.data, &loan.account)
+                .await?
+                .map(|stored| build_record_write(storage_key(&loan.account), &stored)),
+        );
+        let (ttl, max_ttl) = (self.ttl, self.lease.max_ttl);
+        let lease = NewLease { secret: json!(Leased::Loan(self.lease)), ttl, max_ttl, renewable: true };
+        Ok(ExternalResult { data, lease: Some(lease), writes, ..ExternalResult::default() })
+    }
+}
+
+/// The intent to end loans before their leases.
+#[derive(Serialize, Deserialize)]
+pub(super) struct CheckIn {
+    loans: Vec<LoanId>,
+    is_forced: bool,
+}
+
+impl CheckIn {
+    pub async fn execute(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
+        let (mut directory, mut result, mut accounts) =
+            (Directory::open(outside).await?, ExternalResult::default(), Vec::new());
+        for loan in self.loans {
+            let lock = loan.password_lock(outside);
+            let _turn = lock.lock().await;
+            if !loan.is_open(outside.data).await? {
+                continue;
+            }
+            // A missing account may have moved, and still work. So only an operator may give it up.
+            let found = match self.is_forced {
+                true => directory.find_user(&loan.account).await?,
+                false => Some(directory.require_user(&loan.account).await?),
+            };
+            outside.data.confirm_reads().await?;
+            match found {
+                Some(dn) => directory.discard_password(outside, &dn).await?,
+                None => {
+                    result.warnings.push(format!("{:?} is not below userdn: its password is unchanged", loan.account))
+                }
+            }
+            result.writes.push(build_deletion(storage_key(&loan.account)));
+            accounts.push(loan.account);
+        }
+        Ok(ExternalResult { data: json!({ "check_ins": accounts }).as_object().cloned(), ..result })
+    }
+}
+
+pub(super) fn storage_key(account: &str) -> String {
+    account_key(LOANS, account)
+}
+
+pub(super) async fn load(txn: &mut dyn MountTxn, account: &str) -> Result<Option<Loan>> {
+    record::get(txn, &storage_key(account)).await
+}
+
+/// Makes an account unavailable. `set` is a storage key.
+pub(super) fn open(txn: &mut dyn MountTxn, account: &str, set: &str, id: String, borrower: Borrower) -> LoanId {
+    record::put(txn, &storage_key(account), &Loan { id: id.clone(), set: set.into(), borrower });
+    LoanId { account: account.into(), id }
+}
+
+/// Returns a deletion for each of these loans that is still open.
+pub(super) async fn release(txn: &mut dyn MountTxn, loans: &[LoanId]) -> Result<Vec<RecordWrite>> {
+    let mut writes = Vec::new();
+    for loan in loans {
+        if loan.is_open(txn).await? {
+            writes.push(build_deletion(storage_key(&loan.account)));
+        }
+    }
+    Ok(writes)
+}
+
+pub(super) async fn check_out(call: Call<'_>, name: &str) -> Result<Effect> {
+    let set = library::require(call.txn, name).await?;
+    let ttl = min_nonzero(call.request.duration("ttl")?.unwrap_or_default(), set.ttl);
+    for account in &set.accounts {
+        if load(call.txn, account).await?.is_none() {
+            let borrower = Borrower::of(&call);
+            let loan = open(call.txn, account, &names::storage_key(SETS, name), call.entropy.uuid(), borrower);
+            let lease = LeasedLoan { loan, set: name.into(), issued: call.now, max_ttl: set.max_ttl };
+            return Ok(Intent::CheckOut(CheckOut { lease, ttl }).into());
+        }
+    }
+    Err(Error::invalid("no service accounts available: all accounts of this set are checked out"))
+}
+
+/// Without names, checks in the only account that the caller may check in.
+pub(super) async fn check_in(call: Call<'_>, name: &str, is_forced: bool) -> Result<Effect> {
+    let set = library::require(call.txn, name).await?;
+    let (named, caller) = (call.request.list(ACCOUNTS_FIELD)?.unwrap_or_default(), Borrower::of(&call));
+    let (mut remaining, mut loans) = (set.normalized_accounts(), Vec::new());
+    for account in if named.is_empty() { &set.accounts } else { &named } {
+        if !remaining.remove(&normalize_account(account)) {
+            return Err(Error::field(ACCOUNTS_FIELD, &format!("{account:?} is not in this set, or is named twice")));
+        }
+        let Some(loan) = load(call.txn, account).await? else { continue };
+        if is_forced || set.allows_any_check_in || loan.borrower.is_same(&caller) {
+            loans.push(LoanId { account: account.clone(), id: loan.id });
+        } else if !named.is_empty() {
+            return Err(Error::invalid(format!("the account {account:?} was checked out by another client")));
+        }
+    }
+    match loans.len() {
+        0 => Ok(Response::data(json!({ "check_ins": [] })).into()),
+        2.. if named.is_empty() => Err(Error::field(ACCOUNTS_FIELD, "several accounts are checked out: name them")),
+        _ => Ok(Intent::CheckIn(CheckIn { loans, is_forced }).into()),
+    }
+}
+
+pub(super) async fn read_status(call: Call<'_>, name: &str) -> Result<Response> {
+    let mut data = Map::new();
+    for account in library::require(call.txn, name).await?.accounts {
+        let loan = load(call.txn, &account).await?;
+        let mut status = json!({ "available": loan.is_none() });
+        let Borrower { entity_id, token } = loan.map(|loan| loan.borrower).unwrap_or_default();
+        for (field, text) in [("borrower_entity_id", entity_id), ("borrower_client_token", token)] {
+            if !text.is_empty() {
+                status[field] = text.into();
+            }
+        }
+        data.insert(account, status);
+    }
+    Ok(Response::data(data.into()))
+}

@@ -1,0 +1,222 @@
+//! `ldap`: accounts in OpenLDAP and Active Directory.
+//!
+//! | file | job |
+//! |---|---|
+//! | `config.rs` | the directory, and the engine's own account |
+//! | `directory.rs` | all calls to the directory |
+//! | `dynamic_role.rs`, `dynamic_account.rs` | accounts that LDIF creates for a lease |
+//! | `static_role.rs` | existing accounts whose passwords are rotated |
+//! | `library.rs`, `loan.rs` | sets of existing accounts, which clients check out |
+//! | `names.rs` | the names of roles and sets, and the owner of each existing account |
+
+mod config;
+mod directory;
+mod dynamic_account;
+mod dynamic_role;
+mod import;
+mod library;
+mod loan;
+mod names;
+mod routes;
+mod static_role;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::intent::{decode, require_undo};
+use crate::rotation::root_password::{self, RootRotation};
+use crate::rotation::static_password::{self, StaticRotation};
+use crate::rotation::{FAILURE_NOTICE, timing};
+use config::{Config, ROOT_NAME};
+use holdfast_backend::endpoint::Endpoint;
+use holdfast_backend::import::Importer;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rollback::{RecordClass, RecordClasses};
+use holdfast_backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, RecordWrite};
+use holdfast_base::runtime::UnixTime;
+use static_role::StaticRole;
+
+pub struct LdapEngine;
+
+/// A change in the directory.
+#[derive(Serialize, Deserialize)]
+enum Intent {
+    CreateAccount(dynamic_account::NewAccount),
+    RotateRoot(RootRotation),
+    RotateStatic(StaticRotation),
+    ExtendSet(library::SetChange),
+    CheckOut(loan::CheckOut),
+    CheckIn(loan::CheckIn),
+}
+
+/// The secret of a lease.
+#[derive(Serialize, Deserialize)]
+enum Leased {
+    Account(dynamic_account::LeasedAccount),
+    Loan(loan::LeasedLoan),
+}
+
+impl From<Intent> for Effect {
+    fn from(intent: Intent) -> Effect {
+        Effect::Act(ExternalIntent(json!(intent)))
+    }
+}
+
+impl Backend for LdapEngine {
+    fn about(&self) -> &'static str {
+        "Makes and lends accounts of an LDAP directory, and rotates their passwords. This engine is a preview."
+    }
+
+    fn endpoints(&self) -> &'static [Endpoint] {
+        routes::ENDPOINTS
+    }
+
+    fn record_classes(&self) -> RecordClasses {
+        &[
+            (config::KEY, RecordClass::Data),
+            (root_password::ROOTS, RecordClass::Mixed(root_password::merge::<Config>)),
+            (static_password::STATIC_PASSWORDS, RecordClass::Mixed(static_password::merge::<StaticRole>)),
+            (static_password::STATIC_ROLES, RecordClass::Data),
+            (dynamic_role::ROLES, RecordClass::Data),
+            (library::SETS, RecordClass::Data),
+            (names::OWNERS, RecordClass::Data),
+            // A rollback keeps the present leases and intents, which end these loans.
+            (loan::LOANS, RecordClass::Operations),
+        ]
+    }
+
+    fn importer(&self) -> Option<&'static dyn Importer> {
+        Some(&LdapEngine)
+    }
+
+    fn act<'a>(&'a self, intent: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
+        Box::pin(async move {
+            let outside = &mut outside;
+            match decode(intent)? {
+                Intent::CreateAccount(account) => account.create(outside).await,
+                Intent::RotateRoot(rotation) => {
+                    root_password::execute::<Config>(outside, ROOT_NAME, Some(rotation)).await
+                }
+                Intent::RotateStatic(rotation) => rotation.execute::<StaticRole>(outside).await,
+                // These two have reserved accounts, which only the rollback releases.
+                Intent::ExtendSet(change) => change.execute(outside).await.map_err(require_undo),
+                Intent::CheckOut(check_out) => check_out.execute(outside).await.map_err(require_undo),
+                Intent::CheckIn(check_in) => check_in.execute(outside).await,
+            }
+        })
+    }
+
+    fn undo<'a>(
+        &'a self,
+        intent: &'a Value,
+        mut outside: ExternalContext<'a>,
+    ) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
+        Box::pin(async move {
+            let outside = &mut outside;
+            match decode(intent)? {
+                Intent::CreateAccount(account) => account.roll_back(outside).await.map(|()| Vec::new()),
+                Intent::RotateRoot(rotation) => {
+                    root_password::resume::<Config>(outside, ROOT_NAME, Some(&rotation)).await
+                }
+                Intent::RotateStatic(rotation) => rotation.resume::<StaticRole>(outside).await,
+                Intent::ExtendSet(change) => loan::release(outside.data, &change.reservations).await,
+                // No client has received the new password, so it may stay.
+                Intent::CheckOut(check_out) => loan::release(outside.data, &[check_out.lease.loan]).await,
+                Intent::CheckIn(_) => Ok(Vec::new()),
+            }
+        })
+    }
+
+    fn creates_lease(&self, intent: &Value) -> bool {
+        matches!(decode(intent), Ok(Intent::CreateAccount(_) | Intent::CheckOut(_)))
+    }
+
+    fn is_convergent(&self, intent: &Value) -> bool {
+        decode(intent).is_ok_and(|intent| !matches!(intent, Intent::CreateAccount(_)))
+    }
+
+    fn failure_notice(&self, intent: &Value) -> Option<&'static str> {
+        Some(match decode(intent).ok()? {
+            Intent::CreateAccount(_) | Intent::CheckOut(_) => return None,
+            Intent::RotateStatic(rotation) if rotation.is_new => "the new role stays only if its password can be set",
+            Intent::RotateStatic(_) | Intent::RotateRoot(_) => FAILURE_NOTICE,
+            Intent::ExtendSet(_) => "the set is unchanged, but its new accounts may have lost their passwords",
+            Intent::CheckIn(_) => "the accounts stay checked out, but may have lost their passwords",
+        })
+    }
+
+    fn renew<'a>(
+        &'a self,
+        secret: &'a Value,
+        until: UnixTime,
+        outside: ExternalContext<'a>,
+    ) -> BoxFuture<'a, Result<()>> {
+        // `lease_limits` cannot serve here: it gets only the last part of a name with slashes.
+        Box::pin(async move {
+            let (issued, max_ttl) = match decode(secret)? {
+                Leased::Account(account) => (account.issued, account.lowered_max_ttl(outside.data).await?),
+                Leased::Loan(loan) => (loan.issued, loan.lowered_max_ttl(outside.data).await?),
+            };
+            match max_ttl.filter(|max_ttl| until > issued.plus(*max_ttl)) {
+                Some(max_ttl) => Err(Error::invalid(format!(
+                    "max_ttl was lowered to {} seconds: ask for a shorter increment, or get new credentials",
+                    max_ttl.as_secs()
+                ))),
+                None => Ok(()),
+            }
+        })
+    }
+
+    fn revocation_setting(&self, _secret: &Value) -> Option<String> {
+        Some(config::KEY.into())
+    }
+
+    fn revoke<'a>(&'a self, secret: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            match decode(secret)? {
+                Leased::Account(account) => account.delete(&mut outside).await,
+                Leased::Loan(lease) => lease.loan.revoke(&mut outside).await,
+            }
+        })
+    }
+
+    fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if let Leased::Loan(lease) = decode(secret)?
+                && lease.loan.is_open(call.txn).await?
+            {
+                call.txn.delete(&loan::storage_key(&lease.loan.account));
+            }
+            Ok(())
+        })
+    }
+
+    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
+        Box::pin(async move {
+            let due = static_password::begin_due_rotations::<StaticRole>(call).await?;
+            Ok(due.into_iter().map(|rotation| ExternalIntent(json!(Intent::RotateStatic(rotation)))).collect())
+        })
+    }
+
+    fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(static_password::is_idle(call))
+    }
+
+    fn rotates_by_schedule(&self) -> bool {
+        true
+    }
+
+    fn tick_every(&self) -> Duration {
+        timing::ROTATION_MIN
+    }
+}
+
+/// Returns the present `max_ttl` of a role or set if it is below that of a lease. 0 is no limit.
+fn lowered_limit(granted: Duration, present: Duration) -> Option<Duration> {
+    (!present.is_zero() && (granted.is_zero() || present < granted)).then_some(present)
+}

@@ -1,0 +1,168 @@
+//! Static roles: existing accounts whose passwords the engine rotates.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::directory::Directory;
+use super::names::{self, OWNERS};
+use super::{Intent, config};
+use crate::rotation::root_password::RootAccount;
+use crate::rotation::static_password::{
+    StaticAccount, StaticPassword, StaticRotation, static_password_key, static_role_key,
+};
+use crate::rotation::timing::Timing;
+use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json as record};
+
+/// Vault shows this time before the first rotation.
+const NEVER: &str = "0001-01-01T00:00:00Z";
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct StaticRole {
+    username: String,
+    /// Empty if each rotation searches for `username`.
+    dn: String,
+    timing: Timing,
+}
+
+impl StaticRole {
+    pub fn account_names(&self) -> Vec<&str> {
+        [self.username.as_str(), &self.dn].into_iter().filter(|name| !name.is_empty()).collect()
+    }
+
+    async fn find_entry(&self, outside: &mut ExternalContext<'_>) -> Result<(Directory, String)> {
+        let mut directory = Directory::open(outside).await?;
+        let dn = match self.dn.as_str() {
+            "" => directory.require_user(&self.username).await?,
+            dn => directory.resolve(dn).await?,
+        };
+        Ok((directory, dn))
+    }
+
+    fn to_json(&self, held: &StaticPassword) -> Value {
+        let mut shown = json!({ "username": self.username, "dn": self.dn });
+        if !held.password.is_empty() {
+            shown["last_vault_rotation"] = json!(held.rotated.rfc3339());
+        }
+        self.timing.add_rotation_to_json(&mut shown);
+        shown
+    }
+}
+
+impl StaticAccount for StaticRole {
+    const KEEPS_FORMER_PASSWORD: bool = true;
+
+    fn timing(&self) -> &Timing {
+        &self.timing
+    }
+
+    fn identity(self) -> Vec<String> {
+        self.index_keys()
+    }
+
+    fn index_keys(&self) -> Vec<String> {
+        self.account_names().into_iter().map(|name| names::account_key(OWNERS, name)).collect()
+    }
+
+    async fn generate_password(&self, call: &mut Call<'_>) -> Result<String> {
+        config::load(call.txn).await?.generate_password(call).await
+    }
+
+    async fn set_password(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<()> {
+        let (mut directory, dn) = self.find_entry(outside).await?;
+        directory.set_password(outside.data, &dn, password).await
+    }
+
+    async fn accepts_login(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<bool> {
+        match self.find_entry(outside).await {
+            Ok((directory, dn)) => directory.accepts_login(&dn, password).await,
+            Err(Error::Invalid(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
+    let (role, held) = load(call.txn, name).await?.ok_or(Error::Absent)?;
+    Ok(Response::data(role.to_json(&held)))
+}
+
+pub(super) async fn read_credentials(call: Call<'_>, name: &str) -> Result<Response> {
+    let (role, held) = load(call.txn, name).await?.ok_or_else(|| Error::invalid(format!("unknown role: {name}")))?;
+    if held.is_being_created() {
+        return Err(Error::invalid("the password of this role is not set yet"));
+    }
+    let mut shown = role.to_json(&held);
+    if held.is_deferred {
+        shown["last_vault_rotation"] = json!(NEVER);
+    }
+    shown["ttl"] = json!(held.time_until_rotation(&role.timing, call.now).as_secs());
+    shown["password"] = json!(held.password);
+    shown["last_password"] = json!(held.former);
+    Ok(Response::data(shown))
+}
+
+/// Stores a role. Changes the password of a new one at once, unless the request or the settings defer that.
+pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
+    names::check_name(name)?;
+    let (request, name) = (call.request, &name.to_lowercase());
+    let found = load(call.txn, name).await?;
+    let is_new = found.is_none();
+    let (before, held) = found.unwrap_or_default();
+    let mut role = StaticRole {
+        username: request.text("username")?.unwrap_or_else(|| before.username.clone()),
+        dn: request.text("dn")?.unwrap_or_else(|| before.dn.clone()),
+        timing: before.timing.clone(),
+    };
+    if role.username.is_empty() {
+        return Err(Error::invalid("missing username"));
+    }
+    if !is_new && (role.username != before.username || !role.dn.is_empty() && role.dn != before.dn) {
+        return Err(Error::invalid("a static role cannot get another username or dn: delete it, and create it again"));
+    }
+    role.timing.apply_rotation_fields(request)?;
+    let mut rotates = held.is_being_created();
+    if is_new {
+        for account in role.account_names() {
+            names::check_unowned(call.txn, account, call.path).await?;
+        }
+        rotates = !match request.flag("skip_import_rotation")? {
+            Some(defers) => defers,
+            None => config::load(call.txn).await?.defers_first_rotation,
+        };
+        if !rotates {
+            let deferred = StaticPassword { rotated: call.now, is_deferred: true, ..held };
+            record::put(call.txn, &static_password_key(name), &deferred);
+        }
+    }
+    before.index_keys().iter().for_each(|key| call.txn.delete(key));
+    role.index_keys().iter().for_each(|key| record::put(call.txn, key, &format!("static-role/{name}")));
+    record::put(call.txn, &static_role_key(name), &role);
+    match rotates {
+        true => Ok(Intent::RotateStatic(StaticRotation::begin(&mut call, name, &role, is_new).await?).into()),
+        false => Ok(Response::empty().into()),
+    }
+}
+
+/// Deletes a role. The account keeps its password.
+pub(super) async fn delete(call: Call<'_>, name: &str) -> Result<Response> {
+    names::check_name(name)?;
+    let name = &name.to_lowercase();
+    if let Some((role, _)) = load(call.txn, name).await? {
+        for key in role.index_keys().into_iter().chain([static_role_key(name), static_password_key(name)]) {
+            call.txn.delete(&key);
+        }
+    }
+    Ok(Response::empty())
+}
+
+pub(super) async fn rotate(mut call: Call<'_>, name: &str) -> Result<Effect> {
+    Ok(Intent::RotateStatic(StaticRotation::begin_by_name::<StaticRole>(&mut call, &name.to_lowercase()).await?).into())
+}
+
+async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<Option<(StaticRole, StaticPassword)>> {
+    let name = &name.to_lowercase();
+    let Some(role) = record::get(txn, &static_role_key(name)).await? else { return Ok(None) };
+    Ok(Some((role, record::get(txn, &static_password_key(name)).await?.unwrap_or_default())))
+}

@@ -1,0 +1,27 @@
+//! Imports the settings, the roles and the leases of a `rabbitmq` mount. It does not call RabbitMQ.
+
+use serde_json::{Value, json};
+
+use super::RabbitMq;
+use super::config::{CONNECTION, LEASE};
+use super::user::LeasedUser;
+use holdfast_backend::import::{ForeignLease, Import, ImportError, ImportResult, Importer};
+
+impl Importer for RabbitMq {
+    fn import_records(&self, import: &mut Import<'_>) -> ImportResult<()> {
+        for key in [CONNECTION, LEASE] {
+            import.with_object(key, key, |import, stored| import.write(&RabbitMq, key, stored))?;
+        }
+        import.for_each_object("role/", "roles/", "roles", |import, name, stored| {
+            import.write(&RabbitMq, &format!("roles/{name}"), stored)
+        })?;
+        import.leave_out_unknown(&[CONNECTION, LEASE, "role/"])
+    }
+
+    fn import_lease(&self, _: &mut Import<'_>, lease: &ForeignLease<'_>) -> ImportResult<Value> {
+        match lease.internal_data.text("username")? {
+            username if username.is_empty() => Err(ImportError::unusable("the lease names no user")),
+            username => Ok(json!(LeasedUser { username })),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Creates and deletes the users of leases.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::config::{self, LeaseConfig};
+use super::management::ManagementApi;
+use super::role::{self, Role};
+use crate::intent::require_undo;
+use crate::template::render_username;
+use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease, passwords};
+
+/// Length of a password without a policy, as in Vault.
+const PASSWORD_LENGTH: usize = 36;
+
+/// The secret of a lease.
+#[derive(Serialize, Deserialize)]
+pub(super) struct LeasedUser {
+    pub username: String,
+}
+
+/// The intent to create a user.
+#[derive(Serialize, Deserialize)]
+pub(super) struct NewUser {
+    pub user: LeasedUser,
+    password: String,
+    role: Role,
+    lease: LeaseConfig,
+}
+
+/// `creds/{name}`.
+pub(super) async fn begin_creation(call: Call<'_>, name: &str) -> Result<Effect> {
+    let role = role::load(call.txn, name).await?.ok_or_else(|| Error::invalid(format!("unknown role: {name}")))?;
+    let connection = config::load_connection(call.txn).await?;
+    let display_name = call.caller.map_or("", |caller| caller.display_name.as_str());
+    let username = render_username(&connection.username_template, display_name, name, &call)?;
+    // In a URL, the dots would name another resource.
+    if [connection.username.as_str(), ".", ".."].contains(&username.as_str()) {
+        return Err(Error::field("username_template", &format!("a new user cannot have the name {username:?}")));
+    }
+    let password = match connection.password_policy.as_str() {
+        "" => call.entropy.fork().base62(PASSWORD_LENGTH),
+        policy => passwords::generate_offloaded(call.txn, policy, call.entropy, call.offload).await?,
+    };
+    let lease = config::load_lease(call.txn).await?.unwrap_or_default();
+    Ok(Effect::Act(ExternalIntent(json!(NewUser { user: LeasedUser { username }, password, role, lease }))))
+}
+
+impl NewUser {
+    pub async fn create(self, outside: ExternalContext<'_>) -> Result<ExternalResult> {
+        let connection = config::load_connection(outside.data).await?;
+        let (repeats_names, name) = (connection.repeats_names, self.user.username.as_str());
+        let api = ManagementApi::new(connection, &outside);
+        // RabbitMQ would replace the existing user. Any other kind of error would be undone, which deletes that user.
+        if repeats_names && api.has_user(name).await.map_err(|error| Error::Unavailable(error.to_string()))? {
+            return Err(Error::Unavailable(format!(
+                "the RabbitMQ user {name:?} exists already: revoke its lease, or add a random part to username_template"
+            )));
+        }
+        api.put(&["users", name], json!({ "password": self.password, "tags": self.role.tags })).await?;
+        for (vhost, permission) in &self.role.vhosts {
+            api.put(&["permissions", vhost, name], json!(permission)).await.map_err(require_undo)?;
+        }
+        for (vhost, exchanges) in &self.role.vhost_topics {
+            for (exchange, permission) in exchanges {
+                let body = json!({ "exchange": exchange, "write": permission.write, "read": permission.read });
+                api.put(&["topic-permissions", vhost, name], body).await.map_err(require_undo)?;
+            }
+        }
+        let LeaseConfig { ttl, max_ttl } = self.lease;
+        Ok(ExternalResult {
+            data: json!({ "username": name, "password": self.password }).as_object().cloned(),
+            lease: Some(NewLease { secret: json!(self.user), ttl, max_ttl, renewable: true }),
+            ..ExternalResult::default()
+        })
+    }
+}
+
+impl LeasedUser {
+    /// RabbitMQ also removes the user's permissions, and closes its connections.
+    pub async fn delete(self, outside: ExternalContext<'_>) -> Result<()> {
+        let connection = config::load_connection(outside.data).await?;
+        let api = ManagementApi::new(connection, &outside);
+        api.delete_user(&self.username).await
+    }
+}
