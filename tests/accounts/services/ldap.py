@@ -213,8 +213,44 @@ class Openldap(Directory):
     def address_fields(self, port: int) -> dict[str, Json]:
         return {"url": f"ldap://127.0.0.1:{port}"}
 
+    def check_slips_in_templates(self, harness: Harness) -> None:
+        mount = harness.mount()
+        mistyped = {"deletion_ldif": "dn: cn={{.Username}},ou=typo\nchangetype: delete"}
+        assert attempt(lambda: mount.call("POST", "role/app", mistyped)) is None
+        self.create_account(existing := Account(f"old-{mount.path}", FIRST_PASSWORD), mount.admin)
+        creation = f"{membership_ldif('add')}\ndn: {NEW_ENTRY}\n{self.account_ldif}"
+        mount.call("POST", "role/app", {"creation_ldif": creation, "username_template": existing.username})
+        assert not attempt(mount.lease) and harness.accepts(existing)
+
+    def check_loan_outlasts_slips_in_the_config(self, harness: Harness) -> None:
+        mount = harness.mount()
+        self.delete_account(self.add_set(mount, 2)[0].username)
+        lease = wait_for("the remaining account", lambda: attempt(lambda: check_out(mount)))
+        self.add(twin := f"cn={lease.account.username},{ADMINS}", **self.account_attributes(Account("", FIRST_PASSWORD)))
+        mount.call("POST", "rotate-root")
+        mount.call("POST", "config", {"userdn": ADMINS, "bindpass": mount.admin.password})
+        mount.revoke(lease)
+        assert not harness.accepts(lease.account) and LdapSession(self.port, twin, FIRST_PASSWORD).works()
+
+    def check_deferred_rotation_with_lost_messages(self, harness: Harness) -> None:
+        mount = harness.mount()
+        mount.relay.released.set()
+
+        def rotate(step: int) -> None:
+            self.create_account(Account(name := f"late-{mount.path}-{step}", FIRST_PASSWORD), mount.admin)
+            mount.relay.reset()
+            mount.call("POST", f"static-role/{name}", {"username": name, "rotation_period": "1h", "skip_import_rotation": True})
+            mount.relay.reset(step)
+            attempt(lambda: mount.call("POST", f"rotate-role/{name}"))
+            wait_for(name, lambda: harness.accepts(Account(name, mount.call("GET", f"static-cred/{name}")["data"]["password"] or FIRST_PASSWORD)))
+
+        rotate(0)
+        for step in range(1, mount.relay.steps + 1):
+            rotate(step)
+
     def check_entry_with_a_child(self, harness: Harness) -> None:
         mount = harness.mount()
+        mount.call("POST", "role/app", {"deletion_ldif": mount.role.body["deletion_ldif"].replace(".Username", ".Username | uppercase")})
         lease = mount.lease()
         self.add(child := f"cn=phone,{entry_of(lease.account.username)}", objectClass="device")
         attempt(lambda: mount.revoke(lease))

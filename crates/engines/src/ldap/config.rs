@@ -198,6 +198,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
 pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     let found: Option<Config> = record::get(call.txn, KEY).await?;
     let url_before = found.as_ref().map(|config| config.connection.url.clone());
+    let user_before = found.as_ref().map(Config::bind_name);
     let connection = ConnectionSettings { request_timeout: REQUEST_TIMEOUT, ..ConnectionSettings::default() };
     let mut config = found.unwrap_or(Config { connection, ..Config::default() });
     config.apply_fields(call.request)?;
@@ -206,6 +207,10 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     }
     let mut root = root_password::load(call.txn, ROOT_NAME).await?;
     if let Some(password) = call.request.text("bindpass")? {
+        // A setup script that runs again writes the first password. The rotated one exists nowhere else.
+        if root.former.is_some() && user_before == Some(config.bind_name()) {
+            root.add_unconfirmed(&root.password.clone());
+        }
         root = root.replaced_by(password, url_before.as_ref() == Some(&config.connection.url));
     }
     if config.binddn.is_empty() || root.password.is_empty() {

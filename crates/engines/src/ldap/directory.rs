@@ -40,8 +40,16 @@ impl Directory {
         self.search(&attribute, username).await
     }
 
+    pub async fn has_entry(&mut self, dn: &str) -> Result<bool> {
+        Ok(self.connection.read_entry(dn, NO_ATTRIBUTES, 0).await?.is_some())
+    }
+
     pub async fn require_user(&mut self, username: &str) -> Result<String> {
-        self.find_user(username).await?.ok_or_else(|| self.missing_error(self.config.user_attribute(), username))
+        self.find_user(username).await?.ok_or_else(|| self.missing_user_error(username))
+    }
+
+    pub fn missing_user_error(&self, username: &str) -> Error {
+        self.missing_error(self.config.user_attribute(), username)
     }
 
     /// Returns the distinguished name for `binddn` or for the `dn` of a role. Both may be the name of a principal.

@@ -29,6 +29,8 @@ const PASSWORD_ATTEMPTS: usize = 32;
 pub(super) struct NewAccount {
     role: Role,
     values: AccountValues,
+    /// Whether the name has no random part.
+    may_repeat: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -48,11 +50,12 @@ pub(super) async fn begin_creation(mut call: Call<'_>, name: &str) -> Result<Eff
     let display_name = call.caller.map_or("", |caller| caller.display_name.trim());
     let display_name = display_name.replace(|c: char| c.is_control() || DN_SYNTAX.contains(c), "-");
     let username = render_username(role.username_template(), &display_name, name, &call)?;
+    let may_repeat = username == render_username(role.username_template(), &display_name, name, &call)?;
     let ttl = if role.ttl.is_zero() { call.default_lease } else { role.ttl };
     let ttl = ttl.min(min_nonzero(role.max_ttl, call.max_lease));
     let values = AccountValues::new([&username, &password, &display_name, name], call.now, ttl);
     role.check_templates(&values, &call)?;
-    Ok(Intent::CreateAccount(NewAccount { role, values }).into())
+    Ok(Intent::CreateAccount(NewAccount { role, values, may_repeat }).into())
 }
 
 /// LDIF drops the spaces before a value, and gives a meaning to a colon or an angle bracket directly after the name.
@@ -70,9 +73,20 @@ async fn generate_password(call: &mut Call<'_>) -> Result<String> {
 
 impl NewAccount {
     pub async fn create(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
-        let NewAccount { role, values } = self;
+        let NewAccount { role, values, may_repeat } = self;
         let changes = values.render("creation_ldif", &role.creation, &outside.runtime.entropy, outside.now)?;
         let mut directory = Directory::open(outside).await?;
+        // A rollback would delete an entry that was there before. `Unavailable` gets no rollback.
+        for change in changes.iter().filter(|change| matches!(change.action, Action::Add(_))) {
+            if (may_repeat || !is_own_entry(change, &values))
+                && directory.has_entry(&change.dn).await.map_err(|error| Error::Unavailable(error.to_string()))?
+            {
+                return Err(Error::Unavailable(format!(
+                    "the LDAP entry {:?} exists already: give its name a random part",
+                    change.dn
+                )));
+            }
+        }
         for (index, change) in changes.iter().enumerate() {
             directory.apply(change).await.map_err(|error| match (index, error) {
                 // Nothing has changed. If the entry exists already, a rollback would delete it.
@@ -129,7 +143,7 @@ impl LeasedAccount {
         // A directory keeps an entry that has children. The lease then stays, but the login ends.
         for (change, _) in &refusals {
             if change.action == Action::Delete
-                && change.dn.contains(self.values.get("Username"))
+                && is_own_entry(change, &self.values)
                 && let Err(error) = directory.discard_password(outside, &change.dn).await
             {
                 tracing::warn!(entry = change.dn, %error, "could neither delete an entry nor change its password, will retry");
@@ -137,6 +151,10 @@ impl LeasedAccount {
         }
         refusals.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
     }
+}
+
+fn is_own_entry(change: &EntryChange, values: &AccountValues) -> bool {
+    change.dn.to_lowercase().contains(&values.get("Username").to_lowercase())
 }
 
 /// Goes on after a refusal, so that as much access ends as possible. Returns the refused changes.

@@ -1,6 +1,6 @@
 //! Dynamic roles: the templates of LDIF that create and delete an account.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base64::Engine;
@@ -13,7 +13,7 @@ use crate::template::{REPEATED_NAMES, TemplateValues, render_ldif, repeats_usern
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, MountTxn, json as record};
 use holdfast_base::runtime::{Entropy, UnixTime};
-use holdfast_ldap::change::EntryChange;
+use holdfast_ldap::change::{Action, EntryChange};
 use holdfast_ldap::ldif;
 
 pub(super) const ROLES: &str = "role/";
@@ -43,8 +43,14 @@ impl Role {
 
     /// Refuses templates that give no valid LDIF with these values.
     pub fn check_templates(&self, values: &AccountValues, call: &Call<'_>) -> Result<()> {
-        values.render("creation_ldif", &self.creation, call.entropy, call.now)?;
-        values.render("deletion_ldif", &self.deletion, call.entropy, call.now)?;
+        let creation = values.render("creation_ldif", &self.creation, call.entropy, call.now)?;
+        let deletion = values.render("deletion_ldif", &self.deletion, call.entropy, call.now)?;
+        // A missing entry counts as deleted, so a mistyped name would silently keep every account.
+        let added = creation.iter().filter(|change| matches!(change.action, Action::Add(_)));
+        let added: BTreeSet<String> = added.map(|change| names::normalize_account(&change.dn)).collect();
+        if !added.is_empty() && !deletion.iter().any(|change| added.contains(&names::normalize_account(&change.dn))) {
+            return Err(Error::field("deletion_ldif", "it names none of the entries that creation_ldif adds"));
+        }
         if !self.rollback.is_empty() {
             values.render("rollback_ldif", &self.rollback, call.entropy, call.now)?;
         }

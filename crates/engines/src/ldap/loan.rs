@@ -32,6 +32,9 @@ pub(super) struct Loan {
     /// Storage key of the set.
     set: String,
     borrower: Borrower,
+    /// The entry whose password the borrower has.
+    #[serde(default)]
+    dn: Option<String>,
 }
 
 impl Loan {
@@ -82,8 +85,24 @@ impl LoanId {
             return Ok(());
         }
         let mut directory = Directory::open(outside).await?;
-        let dn = directory.require_user(&self.account).await?;
+        let dn = self.require_entry(&mut directory, outside.data).await?;
+        outside.data.confirm_reads().await?;
         directory.discard_password(outside, &dn).await
+    }
+
+    /// Returns the lent entry. After a change of `userdn` or `userattr`, the account's name may lead to another one.
+    async fn find_entry(&self, directory: &mut Directory, txn: &mut dyn MountTxn) -> Result<Option<String>> {
+        let found = directory.find_user(&self.account).await;
+        match load(txn, &self.account).await?.and_then(|loan| loan.dn) {
+            Some(lent) if !matches!(&found, Ok(Some(dn)) if *dn == lent) && directory.has_entry(&lent).await? => {
+                Ok(Some(lent))
+            }
+            _ => found,
+        }
+    }
+
+    async fn require_entry(&self, directory: &mut Directory, txn: &mut dyn MountTxn) -> Result<String> {
+        self.find_entry(directory, txn).await?.ok_or_else(|| directory.missing_user_error(&self.account))
     }
 
     /// Without this lock, a revocation that overlaps a check-in could replace the password of the next borrower. Accounts
@@ -137,7 +156,7 @@ impl CheckOut {
         let writes = Vec::from_iter(
             load(outside.data, &loan.account)
                 .await?
-                .map(|stored| build_record_write(storage_key(&loan.account), &stored)),
+                .map(|stored| build_record_write(storage_key(&loan.account), &Loan { dn: Some(dn), ..stored })),
         );
         let (ttl, max_ttl) = (self.ttl, self.lease.max_ttl);
         let lease = NewLease { secret: json!(Leased::Loan(self.lease)), ttl, max_ttl, renewable: true };
@@ -164,8 +183,8 @@ impl CheckIn {
             }
             // A missing account may have moved, and still work. So only an operator may give it up.
             let found = match self.is_forced {
-                true => directory.find_user(&loan.account).await?,
-                false => Some(directory.require_user(&loan.account).await?),
+                true => loan.find_entry(&mut directory, outside.data).await?,
+                false => Some(loan.require_entry(&mut directory, outside.data).await?),
             };
             outside.data.confirm_reads().await?;
             match found {
@@ -191,7 +210,7 @@ pub(super) async fn load(txn: &mut dyn MountTxn, account: &str) -> Result<Option
 
 /// Makes an account unavailable. `set` is a storage key.
 pub(super) fn open(txn: &mut dyn MountTxn, account: &str, set: &str, id: String, borrower: Borrower) -> LoanId {
-    record::put(txn, &storage_key(account), &Loan { id: id.clone(), set: set.into(), borrower });
+    record::put(txn, &storage_key(account), &Loan { id: id.clone(), set: set.into(), borrower, dn: None });
     LoanId { account: account.into(), id }
 }
 
@@ -209,7 +228,9 @@ pub(super) async fn release(txn: &mut dyn MountTxn, loans: &[LoanId]) -> Result<
 pub(super) async fn check_out(call: Call<'_>, name: &str) -> Result<Effect> {
     let set = library::require(call.txn, name).await?;
     let ttl = min_nonzero(call.request.duration("ttl")?.unwrap_or_default(), set.ttl);
-    for account in &set.accounts {
+    // An account that the directory refuses must not be the choice of every attempt.
+    let (last, first) = set.accounts.split_at(call.entropy.random_below(set.accounts.len().max(1) as u64) as usize);
+    for account in first.iter().chain(last) {
         if load(call.txn, account).await?.is_none() {
             let borrower = Borrower::of(&call);
             let loan = open(call.txn, account, &names::storage_key(SETS, name), call.entropy.uuid(), borrower);

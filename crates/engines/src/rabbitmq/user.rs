@@ -27,6 +27,8 @@ pub(super) struct NewUser {
     password: String,
     role: Role,
     lease: LeaseConfig,
+    /// Whether the name has no random part. `truncate` can cut it off for a long role name.
+    may_repeat: bool,
 }
 
 /// `creds/{name}`.
@@ -35,6 +37,7 @@ pub(super) async fn begin_creation(call: Call<'_>, name: &str) -> Result<Effect>
     let connection = config::load_connection(call.txn).await?;
     let display_name = call.caller.map_or("", |caller| caller.display_name.as_str());
     let username = render_username(&connection.username_template, display_name, name, &call)?;
+    let may_repeat = username == render_username(&connection.username_template, display_name, name, &call)?;
     // In a URL, the dots would name another resource.
     if [connection.username.as_str(), ".", ".."].contains(&username.as_str()) {
         return Err(Error::field("username_template", &format!("a new user cannot have the name {username:?}")));
@@ -44,13 +47,13 @@ pub(super) async fn begin_creation(call: Call<'_>, name: &str) -> Result<Effect>
         policy => passwords::generate_offloaded(call.txn, policy, call.entropy, call.offload).await?,
     };
     let lease = config::load_lease(call.txn).await?.unwrap_or_default();
-    Ok(Effect::Act(ExternalIntent(json!(NewUser { user: LeasedUser { username }, password, role, lease }))))
+    Ok(Effect::Act(ExternalIntent(json!(NewUser { user: LeasedUser { username }, password, role, lease, may_repeat }))))
 }
 
 impl NewUser {
     pub async fn create(self, outside: ExternalContext<'_>) -> Result<ExternalResult> {
         let connection = config::load_connection(outside.data).await?;
-        let (repeats_names, name) = (connection.repeats_names, self.user.username.as_str());
+        let (repeats_names, name) = (connection.repeats_names || self.may_repeat, self.user.username.as_str());
         let api = ManagementApi::new(connection, &outside);
         // RabbitMQ would replace the existing user. Any other kind of error would be undone, which deletes that user.
         if repeats_names && api.has_user(name).await.map_err(|error| Error::Unavailable(error.to_string()))? {

@@ -307,9 +307,17 @@ async fn end_refused_rotation<R: StaticAccount>(
     let unchanged = StaticPassword { is_unverified: false, ..held.clone().after_failure(now) };
     plant!("refused-password-dropped", return Ok(vec![build_record_write(key, &unchanged)]));
     plant!("static-password-given-up", return Ok(vec![build_record_write(key, &unchanged)]));
-    // Failed logins may lock the user, whose clients still have a password of their own.
+    // Failed logins may lock the user, whose clients still have a password of their own. So only the first refusal gets one.
     if held.is_deferred {
-        return Ok(vec![build_record_write(key, &unchanged)]);
+        let is_changed = held.pause.is_zero()
+            && match role.accepts_login(outside, &next).await {
+                Err(Error::Invalid(_)) => false,
+                accepted => accepted?,
+            };
+        return Ok(vec![build_record_write(
+            key,
+            &if is_changed { held.rotated_to::<R>(next, now) } else { unchanged },
+        )]);
     }
     // For the same reason the old password comes first, unless it would also work after a change.
     let mut outcomes = [unchanged, held.clone().rotated_to::<R>(next, now)];
