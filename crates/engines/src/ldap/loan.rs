@@ -25,6 +25,9 @@ use holdfast_base::runtime::{TaskLock, UnixTime};
 
 pub(super) const LOANS: &str = "loans/";
 
+/// This name in the mount's memory says that a check-out has failed at its account.
+const REFUSAL_NOTE: &str = "refused-check-out";
+
 /// The record of an account that is not available.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Loan {
@@ -149,8 +152,10 @@ impl CheckOut {
         let config = config::load(outside.data).await?;
         let password = config.new_password(outside.data, &runtime.entropy, &runtime.offload).await?;
         let mut directory = Directory::open(outside).await?;
-        let dn = directory.require_user(&loan.account).await?;
-        directory.set_password(outside.data, &dn, &password).await?;
+        let kept = outside.kept;
+        let note_refusal = |_: &Error| kept.put(REFUSAL_NOTE, Arc::new(()));
+        let dn = directory.require_user(&loan.account).await.inspect_err(note_refusal)?;
+        directory.set_password(outside.data, &dn, &password).await.inspect_err(note_refusal)?;
         let data = json!({ "service_account_name": loan.account, "password": password }).as_object().cloned();
         // This write makes an overlapping check-in run again. Otherwise the borrower could keep the password.
         let writes = Vec::from_iter(
@@ -229,7 +234,8 @@ pub(super) async fn check_out(call: Call<'_>, name: &str) -> Result<Effect> {
     let set = library::require(call.txn, name).await?;
     let ttl = min_nonzero(call.request.duration("ttl")?.unwrap_or_default(), set.ttl);
     // An account that the directory refuses must not be the choice of every attempt.
-    let (last, first) = set.accounts.split_at(call.entropy.random_below(set.accounts.len().max(1) as u64) as usize);
+    let start = call.kept.get::<()>(REFUSAL_NOTE).map(|_| call.entropy.random_below(set.accounts.len().max(1) as u64));
+    let (last, first) = set.accounts.split_at(start.unwrap_or(0) as usize);
     for account in first.iter().chain(last) {
         if load(call.txn, account).await?.is_none() {
             let borrower = Borrower::of(&call);
