@@ -17,7 +17,9 @@ pub fn with_remedy(error: io::Error, path: &Path) -> io::Error {
             "under systemd, ProtectHome= closes home directories, so choose another place; otherwise create the \
              directory, and make the server's user its owner"
         }
-        io::ErrorKind::PermissionDenied => "create the directory, and make the server's user its owner",
+        io::ErrorKind::PermissionDenied => {
+            "create this file or a separate directory, and make the server's user its owner"
+        }
         _ => return error,
     };
     io::Error::new(error.kind(), format!("{error}; {remedy}"))
