@@ -242,7 +242,8 @@ class Openldap(Directory):
             mount.call("POST", f"static-role/{name}", {"username": name, "rotation_period": "1h", "skip_import_rotation": True})
             mount.relay.reset(step)
             attempt(lambda: mount.call("POST", f"rotate-role/{name}"))
-            wait_for(name, lambda: harness.accepts(Account(name, mount.call("GET", f"static-cred/{name}")["data"]["password"] or FIRST_PASSWORD)))
+            path = f"static-cred/{name}"
+            wait_for(name, lambda: harness.accepts(Account(name, mount.call("GET", path)["data"]["password"] or FIRST_PASSWORD)))
 
         rotate(0)
         for step in range(1, mount.relay.steps + 1):
