@@ -45,7 +45,7 @@ PARTS = [
     Part("chaos", "the guide's four scenarios on real processes", CHAOS, STEPS, needs_package=True),
     Part("real-faults", "the dependencies that only real processes have", f"cells={REAL_CELLS}; {CHAOS} $cells", STEPS, needs_package=True),
     Part("accounts", "the contract of accounts, at each real service", "ci/accounts", STEPS, needs_package=True),
-    Part("rates", "the rates of accounts, beside Vault", "ci/accounts --rates", r"per second|^== .*: ok", needs_package=True),
+    Part("rates", "the rates of accounts, beside Vault", "ci/accounts --rates", r"^\||^== .*: ok", needs_package=True),
     Part("deployed", "the manual under systemd, as an image and under a kubelet", DEPLOYED, r"^== all ok", needs_package=True),
     Part("speed", "the loads, beside OpenBao", f"{BENCHMARK} --production", r"^(load |With TLS|kill -9)|per second", needs_package=True),
     Part("failover", "the failover after a silent host", f"{BENCHMARK} --silent-host", r"^(server|holdfast|bao)  ", needs_package=True),
