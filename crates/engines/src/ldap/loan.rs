@@ -89,7 +89,6 @@ impl LoanId {
         }
         let mut directory = Directory::open(outside).await?;
         let dn = self.require_entry(&mut directory, outside.data).await?;
-        outside.data.confirm_reads().await?;
         directory.discard_password(outside, &dn).await
     }
 
