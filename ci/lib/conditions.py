@@ -11,7 +11,7 @@ Step = dict[str, object]
 # Only a transfer reveals a damaged snapshot, so the test in `crates/raft/src/conditions.rs` has its pairs.
 CONDITIONS: dict[str, tuple[list[Step], list[Step]]] = {
     "disk-error": ([{"do": "failing-disk", "calls": "write"}], [{"do": "heal-disk"}]),
-    "faulted": ([{"do": "crash"}, {"do": "rot", "path": "/log/"}, {"do": "start", "sealed": True}], []),
+    "log-damaged": ([{"do": "crash"}, {"do": "rot", "path": "/log/"}, {"do": "start", "sealed": True}], []),
     "log-deleted": ([{"do": "break-dependency", "part": "raft-log", "failure": "deleted"}], []),
     "sealed": ([{"do": "stop"}, {"do": "start", "sealed": True}], []),
     "disk-full": ([{"do": "nearly-full-disk"}], [{"do": "heal-disk"}]),
@@ -22,7 +22,7 @@ CONDITIONS: dict[str, tuple[list[Step], list[Step]]] = {
 }
 
 # On a majority, these conditions destroy acknowledged writes. `fault+raft-log+deleted+all` restores a backup then.
-DAMAGE = {"faulted", "log-deleted"}
+DAMAGE = {"log-damaged", "log-deleted"}
 
 # A node with one of these conditions helps no new leader to commit a write.
 NO_QUORUM = {"disk-error", "disk-full", "disk-stuck", "unreachable"} | DAMAGE
@@ -31,7 +31,7 @@ NO_QUORUM = {"disk-error", "disk-full", "disk-stuck", "unreachable"} | DAMAGE
 def sound_voter_leads(faults: dict[str, str]) -> bool:
     """Returns whether a sound voter has a quorum. A node needs two right clocks to know that its own is wrong."""
     kinds = list(faults.values())
-    is_clock_unknown = faults.get("head") == "wrong-clock" and faults.get("next") in ("wrong-clock", "unreachable")
+    is_clock_unknown = faults.get("head") == "wrong-clock" and faults.get("next") in ("wrong-clock", "unreachable", "log-damaged")
     return "all" not in faults and sum(kind in NO_QUORUM for kind in kinds) < 2 and not is_clock_unknown
 
 
@@ -41,13 +41,16 @@ def list_steps(faults: dict[str, str]) -> list[Step]:
         {"do": "choose", "who": "other:head", "as": "next"},
     ]
     for who, kind in faults.items():
+        if kind == "log-damaged":
+            # A new member has no synced entries yet.
+            steps.append({"do": "wait", "for": "4s"})
         steps += [{**step, "who": who} for step in CONDITIONS[kind][0]]
         steps.append({"do": "wait", "for": "12s"})
     if sound_voter_leads(faults):
         steps.append({"do": "progress", "who": "others:head,next", "within": "10s"})
-        steps += [
-            {"do": "call", "who": who, "request": "GET sys/health", "status": [429, 474, 503]} for who in faults
-        ]
+        # A node with a damaged log refuses to start.
+        running = [who for who, kind in faults.items() if kind != "log-damaged"]
+        steps += [{"do": "call", "who": who, "request": "GET sys/health", "status": [429, 474, 503]} for who in running]
         steps += [{"do": "start-probe"}, {"do": "wait", "for": "5s"}, {"do": "expect-elections", "count": 0}]
     steps += [{**step, "who": who} for who, kind in faults.items() for step in CONDITIONS[kind][1]]
     return [
