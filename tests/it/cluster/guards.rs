@@ -114,7 +114,9 @@ fn an_abandoned_recovery_yields_to_the_serving_majority() {
     cluster.nodes.iter_mut().for_each(|node| _ = node.terminate());
     assert_eq!(recover(&cluster.nodes[0]).0, Some(0));
     let stops = cluster.nodes[0].log().matches("this cluster has stopped").count();
-    start_and_unseal(&mut cluster, &[0]);
+    cluster.nodes[0].start();
+    poll_until("the node has applied its recovery", 60, || (cluster.nodes[0].health() == 503).then_some(()));
+    cluster.unseal(&cluster.nodes[0]);
     assert_served(&cluster, &[0], "old");
     assert_eq!(cluster.nodes[0].log().matches("this cluster has stopped").count(), stops);
 }

@@ -27,7 +27,8 @@ CONFIG=vault.hcl
 SIGNED='Authorization: AWS4-HMAC-SHA256 Credential=test/20260101/eu-west-1/kms/aws4_request, SignedHeaders=host, Signature=0'
 on() { (cd "$STAGING/$1" && bash -s); }
 start() { on "$1" <<<'nohup ./vault server -config=vault.hcl >>output 2>&1 </dev/null & echo $! >pid'; }
-stop() { on "$1" <<<'kill "$(cat pid)"; while [ -e "/proc/$(cat pid)/exe" ]; do sleep 0.1; done; rm pid'; }
+# Only the last thread of a process releases its locks.
+stop() { on "$1" <<<'kill "$(cat pid)"; while grep -qs "^State:.[^ZX]" "/proc/$(cat pid)"/task/*/status; do sleep 0.1; done; rm pid'; }
 unseal() { :; }
 program() { local node=$1; shift; (cd "$STAGING/$node" && vault "$@"); }
 install() { on "$1" <<<'ln -sfn ../new-version vault'; }
