@@ -11,6 +11,7 @@ use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256, Sha384, Sha512};
 
 use crate::logical::{Error, Result};
 use holdfast_base::limits;
@@ -20,6 +21,16 @@ pub const ES512: &str = "ES512";
 
 /// Length of a coordinate of P-521 in bytes.
 const COORDINATE: usize = 66;
+
+/// Returns the claim that binds an ID token to an access token or a code: the left half of its hash.
+pub fn half_hash(algorithm: &str, text: &str) -> String {
+    let hash = match algorithm {
+        "RS384" | "PS384" | "ES384" => Sha384::digest(text).to_vec(),
+        "RS512" | "PS512" | "ES512" | "EdDSA" => Sha512::digest(text).to_vec(),
+        _ => Sha256::digest(text).to_vec(),
+    };
+    URL_SAFE_NO_PAD.encode(&hash[..hash.len() / 2])
+}
 
 /// The header of a token. Its signature is not verified.
 #[derive(Debug, Deserialize)]

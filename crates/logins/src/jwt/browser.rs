@@ -18,6 +18,7 @@ use super::config::{Config, FORM_POST};
 use super::role::Role;
 use super::{CONFIG, keys, login, providers, workspace};
 use crate::roles;
+use holdfast_backend::jws::{JwsHeader, half_hash};
 use holdfast_backend::logical::{Error, RawBody, Response, Result};
 use holdfast_backend::redirect_uri::matches_redirect_uri;
 use holdfast_backend::{Call, Effect, ExternalContext, json as record};
@@ -241,6 +242,8 @@ pub(super) async fn handle_callback(mut call: Call<'_>) -> Result<Effect> {
     let token = reply["id_token"].as_str().ok_or_else(|| invalid_claims("the provider returned no id_token"))?;
     let mut claims = login::verify_with_jwks(token, &config, &found)?;
     check_id_token(&claims, &config, &state, &role, call.now)?;
+    check_hash_claim(token, &claims, "at_hash", reply["access_token"].as_str().unwrap_or_default())?;
+    check_hash_claim(token, &claims, "c_hash", &code)?;
     add_userinfo(&mut claims, &reply["userinfo"]);
     merge_claims(&mut claims, &reply["fields"]);
     config.normalize_groups(&mut claims, &role.groups_claim, &reply["groups"]);
@@ -292,11 +295,15 @@ fn check_id_token(
     if text("iss").trim_end_matches('/') != config.oidc_discovery_url.trim_end_matches('/') {
         return Err(invalid_claims("the issuer is not the provider"));
     }
-    if !claims::claim_strings(claims.get("aud")).contains(&config.oidc_client_id) {
+    if !claims.get("exp").and_then(Value::as_f64).is_some_and(|seconds| seconds > 0.0) {
+        return Err(invalid_claims("the ID token has no exp"));
+    }
+    let audiences = claims::claim_strings(claims.get("aud"));
+    if !audiences.contains(&config.oidc_client_id) {
         return Err(invalid_claims("the audience is another client"));
     }
-    if claims.contains_key("azp") && text("azp") != config.oidc_client_id {
-        return Err(invalid_claims("the authorized party is another client"));
+    if (claims.contains_key("azp") || audiences.len() > 1) && text("azp") != config.oidc_client_id {
+        return Err(invalid_claims("the authorized party is another client, or azp is missing"));
     }
     // Otherwise, a token of another login would be accepted.
     if text("nonce") != state.nonce {
@@ -306,6 +313,17 @@ fn check_id_token(
     match role.max_age.map(|age| i64::try_from(age.as_secs()).unwrap_or(i64::MAX)) {
         Some(age) if logged_in.is_none_or(|at| at.saturating_add(age).saturating_add(60) < now.seconds()) => {
             Err(invalid_claims("the user's login at the provider is older than max_age"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks a claim that binds the ID token to `value`, if the token has that claim. The standard names no hash for EdDSA.
+fn check_hash_claim(token: &str, claims: &Map<String, Value>, name: &str, value: &str) -> Result<()> {
+    let header = JwsHeader::from_token(token.trim()).filter(|header| header.algorithm != "EdDSA");
+    match header.zip(claims.get(name).and_then(Value::as_str)) {
+        Some((header, hash)) if hash != half_hash(&header.algorithm, value) => {
+            Err(invalid_claims(&format!("{name} belongs to another login")))
         }
         _ => Ok(()),
     }
@@ -367,7 +385,7 @@ pub(super) async fn query_provider(question: &Value, outside: ExternalContext<'_
     };
     let mut reply = json!({
         "id_token": tokens["id_token"], "keys": keys::retain_usable_keys(found), "userinfo": userinfo, "groups": groups,
-        OUTAGE: outage,
+        "access_token": tokens["access_token"], OUTAGE: outage,
     });
     if let Some(claim) = question["workspace"]["user_claim"].as_str() {
         let mut claims = providers::unverified_claims(&tokens);

@@ -350,7 +350,7 @@ async fn an_outage_of_userinfo_takes_nobody_out_of_groups() {
             |name: &str| begun["auth_url"].as_str().unwrap().split('&').find_map(|part| part.strip_prefix(name));
         let mut claims = json!({
             "iss": "http://login.test", "aud": "my-app", "sub": "ann", "iat": mount.now.seconds(),
-            "nonce": of_url("nonce="),
+            "exp": mount.now.seconds() + 60, "nonce": of_url("nonce="),
         });
         if is_in_token {
             claims["groups"] = json!(["dev"]);

@@ -99,7 +99,9 @@ fn answer_json(state: &ProviderState, path: &[&str], token: &str, body: &str, no
         ["token"] => {
             let (user, nonce) =
                 parse_form(body).get("code").copied().and_then(|code| code.split_once('.')).ok_or(400_u16)?;
-            let claims = json!({ "iss": URL, "aud": "client", "sub": user, "nonce": nonce, "iat": now.seconds() });
+            let claims = json!({
+                "iss": URL, "aud": "client", "sub": user, "nonce": nonce, "iat": now.seconds(), "exp": now.seconds() + 300,
+            });
             json!({ "id_token": FixedKey::Trusted.sign_jwt(&claims) })
         }
         [.., "tokenreviews"] => {

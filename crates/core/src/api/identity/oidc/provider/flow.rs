@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use sha2::{Digest, Sha256, Sha384, Sha512};
+use sha2::{Digest, Sha256};
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
@@ -20,6 +20,7 @@ use crate::api::identity::oidc::tokens::verified_claims;
 use crate::api::identity::oidc::{FOREIGN_ENTITY, template, tokens};
 use crate::api::identity::optional_text;
 use holdfast_backend::MountTxn;
+use holdfast_backend::jws::half_hash;
 use holdfast_backend::lifetime::limit_lifetime;
 use holdfast_backend::logical::{Error, Response};
 use holdfast_backend::policy::template::TemplateBudget;
@@ -358,16 +359,6 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
         "id_token": tokens::sign_claims(&key, &claims)?,
         "token_type": "Bearer",
     }))
-}
-
-/// Returns the claim that binds an ID token to an access token or a code: the left half of its hash.
-fn half_hash(algorithm: &str, text: &str) -> String {
-    let hash = match algorithm {
-        "RS384" | "ES384" => Sha384::digest(text).to_vec(),
-        "RS512" | "ES512" | "EdDSA" => Sha512::digest(text).to_vec(),
-        _ => Sha256::digest(text).to_vec(),
-    };
-    URL_SAFE_NO_PAD.encode(&hash[..hash.len() / 2])
 }
 
 async fn claims_for_token(core: &Core, context: &mut EndpointContext<'_>) -> FlowResult<Value> {
