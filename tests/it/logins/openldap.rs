@@ -14,7 +14,7 @@ use crate::support::ports::Ports;
 use crate::support::tls::TestCa;
 
 /// Like Active Directory, the directory returns only some entries at once, and the rest in pages. Its users cannot search
-/// `ou=closed`. Three wrong passwords lock an account.
+/// `ou=closed`. Three wrong passwords lock an account, and nobody sees the lock of `gus`.
 const CONFIG: &str = r#"
 include /etc/ldap/schema/core.schema
 include /etc/ldap/schema/cosine.schema
@@ -34,10 +34,13 @@ maxsize 10485760
 access to dn.exact="cn=vault,dc=shop" attrs=userPassword by self write by anonymous auth by * none
 access to attrs=userPassword by anonymous auth by * none
 access to dn.subtree="ou=closed,dc=shop" by dn.exact="cn=vault,dc=shop" read by * none
+access to dn.exact="uid=gus,ou=people,dc=shop" attrs=pwdAccountLockedTime by * none
 access to * by * read
 overlay ppolicy
 ppolicy_default "cn=passwords,dc=shop"
 "#;
+
+const PASSWORD_DATE: &str = "pwdChangedTime: 20200101000000Z";
 
 /// The entries without their common end `dc=shop`: name, class, and further attributes.
 const ENTRIES: &[(&str, &str, &[&str])] = &[
@@ -53,6 +56,8 @@ const ENTRIES: &[(&str, &str, &[&str])] = &[
     ("uid=bob,ou=people", "inetOrgPerson", &["cn: Bob", "sn: Bob", "userPassword: sesame", "employeeType: contractor"]),
     ("uid=carl,ou=people", "inetOrgPerson", &["cn: Carl", "sn: Carl", "userPassword: sesame"]),
     ("uid=eu/eve,ou=people", "inetOrgPerson", &["cn: Eve", "sn: Eve", "userPassword: sesame"]),
+    ("uid=fay,ou=people", "inetOrgPerson", &["cn: Fay", "sn: Fay", "userPassword: sesame", PASSWORD_DATE]),
+    ("uid=gus,ou=people", "inetOrgPerson", &["cn: Gus", "sn: Gus", "userPassword: sesame", PASSWORD_DATE]),
     ("ou=closed", "organizationalUnit", &[]),
     ("uid=dora,ou=closed", "inetOrgPerson", &["cn: Dora", "sn: Dora", "userPassword: sesame"]),
     ("ou=groups", "organizationalUnit", &[]),
@@ -199,6 +204,28 @@ async fn node_for(directory: &Directory) -> std::sync::Arc<LocalNode> {
     });
     node.write("auth/ldap/config", config).await;
     node
+}
+
+#[tokio::test]
+async fn a_renewal_binds_as_the_user_only_if_binddn_cannot_see_a_lock() {
+    needs!("slapd");
+    let directory = Directory::start();
+    let node = node_for(&directory).await;
+    for (name, has_password) in [("fay", false), ("gus", true)] {
+        let begin = async |password: &str| {
+            log_in(&node, &format!("auth/ldap/login/{name}"), json!({ "password": password })).await
+        };
+        let token = begin("sesame").await.unwrap().client_token;
+        let renew = async || node.call(Update, "auth/token/renew-self", &token, json!({})).await;
+        node.write("auth/ldap/config", json!({"binddn": ""})).await;
+        assert_eq!(renew().await.is_ok(), has_password, "{name}");
+        node.write("auth/ldap/config", json!({"binddn": "cn=vault,dc=shop", "bindpass": "own"})).await;
+        renew().await.expect("the account is not locked");
+        for _ in 0..3 {
+            assert!(begin("wrong").await.is_err());
+        }
+        assert!(renew().await.unwrap_err().to_string().contains("any more"), "{name}");
+    }
 }
 
 #[tokio::test]

@@ -31,9 +31,10 @@ impl Importer for Ldap {
         login: &ForeignLogin<'_>,
     ) -> ImportResult<BTreeMap<String, String>> {
         let mut remembered = BTreeMap::from([(USERNAME.to_string(), login.require("username")?)]);
-        // Like a new login, the token keeps the password only if the server cannot ask the directory without it.
-        if !import.get_object("config")?.is_some_and(|config| config.is_set("binddn")) {
-            remembered.insert(PASSWORD.to_string(), login.require("password")?);
+        // An import cannot ask the directory whether `binddn` sees locks, so the token keeps the password that it has.
+        let password = login.require("password");
+        if password.is_ok() || !import.get_object("config")?.is_some_and(|config| config.is_set("binddn")) {
+            remembered.insert(PASSWORD.to_string(), password?);
         }
         Ok(remembered)
     }
@@ -61,7 +62,7 @@ mod tests {
             let (mut mount, _) = example.import(Ldap, &[]);
             example.assert_same_answers(&mut mount);
             let remembered = example.import_login(&Ldap, &json!({ "password": "p" }), &json!({ "username": "bob" }));
-            assert!(!remembered.contains_key(PASSWORD));
+            assert_eq!(remembered[PASSWORD], "p");
             let question = mount.renew(&remembered).unwrap().question.unwrap();
             assert_eq!(
                 (&question["username"], &question["config"]["bindpass"]),

@@ -17,8 +17,8 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_ldap::connection::{LdapConnection, Search, SearchEntry};
 use holdfast_ldap::filter::escape;
 
-/// Names of the values that a token remembers for its renewals. The password is among them only if there is no `binddn`
-/// to ask the directory with.
+/// Names of the values that a token remembers for its renewals. The password is among them only if no `binddn` can see
+/// the state of the account.
 pub(super) const USERNAME: &str = "username";
 pub(super) const PASSWORD: &str = "password";
 /// Time of the login, in seconds since 1970.
@@ -34,6 +34,11 @@ const DISABLED: u32 = 2;
 /// Finds accounts that OpenLDAP and others have locked (draft-behera-ldap-password-policy, section 5.3.3). A directory
 /// without this attribute finds nothing.
 const LOCKED: &str = "(pwdAccountLockedTime=*)";
+
+/// Finds accounts whose lock and password change the searching user can see: in Active Directory, OpenLDAP and FreeIPA. A test of
+/// an attribute that the user may not search is undefined, and so is its negation (RFC 4511, section 4.5.1.7).
+const STATE_IS_VISIBLE: &str = "(|(&(userAccountControl=*)(pwdLastSet=*))(&(pwdChangedTime=*)(!(pwdAccountLockedTime=*)))\
+                                (&(krbLastPwdChange=*)(!(nsAccountLock=TRUE))))";
 
 /// The attribute of Active Directory with the ids of all groups of a user, including groups of groups. Only a search
 /// for a single entry returns it.
@@ -56,6 +61,9 @@ struct UserLookup {
     /// Whether the search before the check of the password has found an entry without `userattr`.
     #[serde(default)]
     lacks_name: bool,
+    /// Whether `binddn` would notice a lock or a new password. Otherwise only a bind as the user does.
+    #[serde(default)]
+    is_state_visible: bool,
     groups: Vec<String>,
 }
 
@@ -92,9 +100,10 @@ pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
         ));
     }
     let mut remembered = BTreeMap::from([(USERNAME.to_string(), name.clone())]);
-    if config.binddn.is_empty() {
+    if !answer.is_state_visible {
         remembered.insert(PASSWORD.into(), password);
-    } else {
+    }
+    if !config.binddn.is_empty() {
         remembered.insert(SINCE.into(), call.now.seconds().to_string());
     }
     let login = build_login(call.txn, config, &name, answer).await?;
@@ -110,11 +119,11 @@ fn build_query(config: &Config, name: &str, password: Option<&str>) -> Value {
     json!({ "config": config, "username": name, "password": password })
 }
 
-/// Renews a token if its owner may still log in at the directory. The server asks with its own `binddn`, or else with
-/// the user's password.
+/// Renews a token if its owner may still log in at the directory. The server asks with its own `binddn`, and with the
+/// user's password if the token has it.
 pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>) -> Result<RenewalLimits> {
     let config = require_config(call.txn).await?;
-    let password = remembered.get(PASSWORD).filter(|_| config.binddn.is_empty());
+    let password = remembered.get(PASSWORD);
     let name = remembered.get(USERNAME).filter(|_| password.is_some() || !config.binddn.is_empty());
     let name = name.ok_or_else(|| {
         Error::invalid("cannot ask the LDAP directory about the owner of this token any more: log in again")
@@ -204,13 +213,19 @@ async fn check_user(
         None if !config.upndomain.is_empty() => principal,
         None => format!("{}={},{}", config.userattr(), escape_dn_value(username), config.userdn),
     };
+    let (has_binddn, is_renewal) = (!config.binddn.is_empty(), since.is_some() || password.is_none());
+    // This check comes before the bind, because binds with an outdated password can lock the account.
+    let ended = ended_account_filter(outside.now, since);
+    if has_binddn && is_renewal && is_account_blocked(&mut directory, &search, &ended, dereference).await? {
+        return Ok(UserLookup { found, ..UserLookup::default() });
+    }
+    let is_state_visible = has_binddn
+        && !is_renewal
+        && matches_user(&mut directory, &search, STATE_IS_VISIBLE, dereference).await? == Some(true);
     let holds = match password {
         // A directory may treat an empty name with any password as an anonymous login.
         Some(password) => !dn.is_empty() && directory.bind(&dn, password).await?,
-        None => {
-            let ended = ended_account_filter(outside.now, since);
-            user.is_some() && !is_account_blocked(&mut directory, &search, &ended, dereference).await?
-        }
+        None => has_binddn,
     };
     if !holds {
         return Ok(UserLookup { found, ..UserLookup::default() });
@@ -252,6 +267,7 @@ async fn check_user(
         lacks_name: by_search && found.is_empty(),
         found,
         is_unknown: false,
+        is_state_visible,
         groups,
     })
 }
@@ -294,7 +310,7 @@ fn ended_account_filter(now: UnixTime, since: Option<UnixTime>) -> String {
     filter + ")"
 }
 
-/// Whether the account is disabled or locked. With a password this check is not needed, since the login fails.
+/// Whether the account is disabled or locked.
 async fn is_account_blocked(
     directory: &mut LdapConnection,
     user: &Search<'_>,
@@ -308,15 +324,25 @@ async fn is_account_blocked(
         return Ok(true);
     }
     for condition in [ended, LOCKED] {
-        let filter = format!("(&{}{condition})", user.filter);
-        let search = Search { base: user.base, filter: &filter, attribute: NO_ATTRIBUTES };
-        match directory.search(&search, dereference).await {
-            // Some directories refuse filters with attributes that they do not know, or that this user may not read.
-            Err(Error::Invalid(_) | Error::Forbidden(_)) => {}
-            found => return Ok(!found?.is_empty()),
+        if let Some(is_blocked) = matches_user(directory, user, condition, dereference).await? {
+            return Ok(is_blocked);
         }
     }
     Ok(false)
+}
+
+/// Returns `None` if the directory refuses the condition. Some do so for attributes that they do not know or do not show.
+async fn matches_user(
+    directory: &mut LdapConnection,
+    user: &Search<'_>,
+    condition: &str,
+    dereference: u32,
+) -> Result<Option<bool>> {
+    let filter = format!("(&{}{condition})", user.filter);
+    match directory.search(&Search { base: user.base, filter: &filter, attribute: NO_ATTRIBUTES }, dereference).await {
+        Err(Error::Invalid(_) | Error::Forbidden(_)) => Ok(None),
+        found => Ok(Some(!found?.is_empty())),
+    }
 }
 
 async fn search_groups(

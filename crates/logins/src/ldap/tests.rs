@@ -110,8 +110,9 @@ fn a_renewal_asks_the_directory_again() {
     let config = json!({"url": "ldap://directory.test", "binddn": "cn=vault", "bindpass": "own", "token_ttl": "1h"});
     mount.update("config", config).unwrap();
     mount.update("groups/dev", json!({"policies": "dev"})).unwrap();
-    let says =
-        |holds: bool, groups: &[&str]| Some(json!({"holds": holds, "name": "Ann", "found": "Ann", "groups": groups}));
+    let says = |holds: bool, groups: &[&str]| {
+        Some(json!({"holds": holds, "name": "Ann", "found": "Ann", "groups": groups, "is_state_visible": true}))
+    };
     mount.external_reply = says(true, &["Dev"]);
     let login = mount.login("login/ann", json!({"password": "sesame"})).unwrap();
     assert_eq!(login.policies, ["dev"]);
@@ -288,7 +289,9 @@ async fn a_renewal_needs_an_answer_about_locks() {
     for (code, is_renewed) in codes {
         let runtime = runtime_with_directory(move |asked| match asked.tag {
             BIND => vec![encode_result(asked, 0)],
-            _ if asked.contains("pwdAccountLockedTime") => vec![encode_result(asked, code)],
+            _ if asked.contains("pwdAccountLockedTime") && !asked.contains("userAccountControl") => {
+                vec![encode_result(asked, code)]
+            }
             _ => vec![encode_entry("cn=ann,ou=people", "cn", "ann"), encode_result(asked, 0)],
         });
         let mut mount = mount_with_binddn();
@@ -299,7 +302,6 @@ async fn a_renewal_needs_an_answer_about_locks() {
     }
 }
 
-/// OpenLDAP refuses the password of a locked account. A renewal does not send the password.
 #[tokio::test]
 async fn the_token_of_a_locked_account_is_not_renewed() {
     let locked = Arc::new(AtomicBool::new(false));
