@@ -236,7 +236,7 @@ impl ExpiryJob<'_> {
         let failures = std::mem::take(&mut state.failures);
         let behind = sweep.as_ref().map(|sweep| sweep.cursors.clone()).unwrap_or_default();
         let took = state.progress.as_ref().map(|progress| progress.took).unwrap_or_default();
-        let few = page_size_under_load(took, core.runtime.limits.leases_at_once);
+        let few = page_size_under_load(took, core.runtime.limits.leases_at_once) + core.leases.steps.receiver_count();
         let most = core.runtime.limits.leases_page.checked_shr(state.halvings).unwrap_or(0);
         let page = match revoke_due_page(core, self.term, &mount, behind, PageSize { most, few }).await {
             Err(Error::EntryTooLarge) if most > 0 => {
@@ -420,7 +420,13 @@ async fn revoke_due_page(
             }
         }
     }
+    let is_awaited = core.leases.steps.receiver_count() > 0 && overdue.is_none() && !page.has_more();
     core.state.commit(txn).await?;
+    core.leases.steps.send_replace(());
+    // Clients wait for such a step, so it is no background work.
+    if is_awaited {
+        return Ok(page);
+    }
     // Leaves three quarters of the time to requests. The limit keeps the pause short after a slow engine.
     let rest = if is_busy { (began.elapsed() * 3).min(SHORT_PAUSE) } else { Duration::ZERO };
     super::pause_after_step(rest.max(writes.elapsed())).await;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::Core;
 use crate::request::authorize::AuthorizedRequest;
@@ -31,6 +31,8 @@ pub(crate) struct LeaseState {
     pub(crate) locks: LeaseLocks,
     /// Wakes the job that ends leases.
     pub(crate) urgent: Notify,
+    /// Signals each step of that job. Each receiver is a request that waits for the end of one lease.
+    pub(crate) steps: watch::Sender<()>,
     /// Whether a lease that could not be revoked was written or deleted.
     retries: AtomicBool,
 }

@@ -306,6 +306,7 @@ async fn revoke_now(
 ) -> Result<Response> {
     let mut txn = core.state.begin_job(unsealed, namespace, core.node.active_term().ok_or(Error::Standby)?);
     lease::store::request_revocation(&mut txn, &lease.mount, id, due);
+    let mut steps = core.leases.steps.subscribe();
     core.state.commit(txn).await?;
     // The revocation is committed, so the request must not be retried after this point.
     let ended = async {
@@ -318,7 +319,8 @@ async fn revoke_now(
                     let error = now.error;
                     return Err(Error::invalid(format!("failed to revoke the lease, will retry: {error}")));
                 }
-                Some(_) => tokio::time::sleep(limits::ACTIVE_POLL).await,
+                // After a failover, the job runs on another node.
+                Some(_) => drop(tokio::time::timeout(limits::ACTIVE_POLL, steps.changed()).await),
             }
         }
     };
