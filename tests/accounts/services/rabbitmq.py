@@ -104,3 +104,12 @@ class Rabbitmq(Service):
         session = harness.open_session(Account(name, lease.account.password))
         mount.revoke(lease)
         harness.expect_ended(lease.account, session)
+
+    def check_name_whose_random_part_is_cut_off(self, harness: Harness) -> None:
+        mount, role = harness.mount(), "a-role-with-a-long-name"
+        mount.write(*self.connection(mount.admin, self.port, "", '{{ printf "%s-%s" .RoleName (random 8) | truncate 16 }}'))
+        mount.write(self.dynamic_role(role, ""))
+        first = mount.call("GET", f"creds/{role}")["data"]
+        assert not attempt(lambda: mount.call("GET", f"creds/{role}")), "a second request has replaced the user"
+        with closing(AmqpSession(Account(first["username"], first["password"]))) as session:
+            assert session.works()

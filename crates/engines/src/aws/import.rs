@@ -8,7 +8,7 @@ use super::config::{self, Config};
 use super::creds::{NOT_RANDOM, NameSource};
 use super::role::{self, Role};
 use super::static_role::{self, StaticRole};
-use super::{AwsEngine, Leased, user};
+use super::{AwsEngine, LeaseSecret, user};
 use holdfast_backend::import::{Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object};
 use holdfast_base::runtime::UnixTime;
 
@@ -63,9 +63,9 @@ impl Importer for AwsEngine {
     fn import_lease(&self, _: &mut Import<'_>, lease: &ForeignLease<'_>) -> ImportResult<Value> {
         let own = lease.internal_data;
         match own.text("username")? {
-            _ if own.flag("is_sts")? => Ok(json!(Leased::Session)),
+            _ if own.flag("is_sts")? => Ok(json!(LeaseSecret::Session)),
             name if name.is_empty() => Err(ImportError::unusable("the lease names no IAM user")),
-            name => Ok(json!(Leased::User(name))),
+            name => Ok(json!(LeaseSecret::User(name))),
         }
     }
 }

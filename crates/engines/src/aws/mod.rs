@@ -62,7 +62,7 @@ enum Intent {
 
 /// The secret of a lease.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Leased {
+enum LeaseSecret {
     User(String),
     /// AWS cannot revoke a single session.
     Session,
@@ -191,8 +191,8 @@ impl Backend for AwsEngine {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             match decode(secret)? {
-                Leased::User(name) => user::delete(&name, issued, &mut outside).await,
-                Leased::Session => Ok(()),
+                LeaseSecret::User(name) => user::delete(&name, issued, &mut outside).await,
+                LeaseSecret::Session => Ok(()),
             }
         })
     }

@@ -11,7 +11,7 @@ use super::config::Config;
 use super::connection::{CallError, Connection};
 use super::creds::{NameKind, generate_name, normalize};
 use super::role::{CredentialType, Role};
-use super::{Leased, Question};
+use super::{LeaseSecret, Question};
 use holdfast_backend::lifetime::limit_lifetime;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, Effect, ExternalContext, NewLease};
@@ -63,7 +63,7 @@ pub(super) fn issue(
     };
     // The lease shows how long the keys work, also if STS has shortened the session or the role's limit is above the mount's.
     let left = Duration::from_secs(data["ttl"].as_u64().unwrap_or_default() + 1);
-    let lease = NewLease { secret: json!(Leased::Session), ttl: ttl.min(left), max_ttl: ttl, renewable: false };
+    let lease = NewLease { secret: json!(LeaseSecret::Session), ttl: ttl.min(left), max_ttl: ttl, renewable: false };
     Ok(Effect::Lease(Response::data(data.clone()), lease))
 }
 

@@ -10,7 +10,7 @@ use super::config::{self, Config};
 use super::connection::{CallResult, Connection, confirm_deletion};
 use super::creds::{NOT_RANDOM, NameKind, NameSource, generate_name, normalize};
 use super::role::Role;
-use super::{Intent, Leased, require_undo};
+use super::{Intent, LeaseSecret, require_undo};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease};
@@ -92,7 +92,7 @@ impl NewUser {
         plant!("aws-half-made-user-forgotten", let added = Ok(added?));
         let (access_key, secret_key) = added.map_err(|failure| require_undo(failure.into()))?;
         let data = json!({ "access_key": access_key, "secret_key": secret_key, "session_token": null });
-        let secret = json!(Leased::User(self.name.clone()));
+        let secret = json!(LeaseSecret::User(self.name.clone()));
         let lease = NewLease { secret, ttl: self.ttl, max_ttl: self.max_ttl, renewable: true };
         Ok(ExternalResult { data: data.as_object().cloned(), lease: Some(lease), ..ExternalResult::default() })
     }

@@ -14,7 +14,7 @@ use super::sessions::{self, Command, DatabaseError, DatabaseKind};
 use super::{mongodb, mysql, statements};
 use crate::rotation::root_password::{self, RootAccount, RootRotation};
 use crate::rotation::static_password::{StaticAccount, StaticRotation};
-use crate::rotation::timing::Timing;
+use crate::rotation::timing::RotationTiming;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{
@@ -229,7 +229,7 @@ impl RootAccount for Connection {
 }
 
 impl StaticAccount for StaticRole {
-    fn timing(&self) -> &Timing {
+    fn timing(&self) -> &RotationTiming {
         &self.timing
     }
 

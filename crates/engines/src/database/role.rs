@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use super::{config, creds, empty_effect, mysql, sessions, statements};
 use crate::rotation::static_password::StaticRotation;
 pub(super) use crate::rotation::static_password::{STATIC_ROLES, StaticPassword, static_password_key, static_role_key};
-use crate::rotation::timing::Timing;
+use crate::rotation::timing::RotationTiming;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, Effect, json};
 
@@ -52,7 +52,7 @@ pub(super) struct StaticRole {
     pub database: String,
     pub username: String,
     #[serde(flatten)]
-    pub timing: Timing,
+    pub timing: RotationTiming,
     pub rotation: Vec<String>,
     /// Password policy; empty for the connection's policy.
     pub password_policy: String,

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::directory::Directory;
 use super::dynamic_role::{self, AccountValues, Role};
-use super::{Intent, Leased, config, lowered_limit};
+use super::{Intent, LeaseSecret, config, lowered_limit};
 use crate::intent::require_undo;
 use crate::rotation::root_password::RootAccount;
 use crate::template::render_username;
@@ -100,7 +100,7 @@ impl NewAccount {
             "password": values.get("Password"),
             "distinguished_names": changes.iter().map(|change| &change.dn).collect::<Vec<_>>(),
         });
-        let secret = json!(Leased::Account(LeasedAccount::new(role.deletion, values, outside.now, role.max_ttl)));
+        let secret = json!(LeaseSecret::Account(LeasedAccount::new(role.deletion, values, outside.now, role.max_ttl)));
         let lease = NewLease { secret, ttl: role.ttl, max_ttl: role.max_ttl, renewable: true };
         Ok(ExternalResult { data: data.as_object().cloned(), lease: Some(lease), ..ExternalResult::default() })
     }

@@ -12,7 +12,7 @@ use super::library::{ACCOUNTS_FIELD, AccountSet, SETS};
 use super::loan::{self, Borrower, LeasedLoan, LoanId};
 use super::names::{OWNERS, account_key, normalize_account};
 use super::static_role::StaticRole;
-use super::{LdapEngine, Leased};
+use super::{LdapEngine, LeaseSecret};
 use crate::rotation::root_password::{RootPassword, root_password_key};
 use crate::rotation::static_password::{StaticPassword, static_password_key, static_role_key};
 use holdfast_backend::import::{Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object};
@@ -53,7 +53,7 @@ impl Importer for LdapEngine {
                 LoanId { account: own.text("service_account_name")?, id: loan_id(&lease.data.text("password")?) };
             let set = own.text("set_name")?;
             let max_ttl = max_ttl(format!("{SETS}{set}"))?;
-            return Ok(json!(Leased::Loan(LeasedLoan { loan, set, issued: import.now, max_ttl })));
+            return Ok(json!(LeaseSecret::Loan(LeasedLoan { loan, set, issued: import.now, max_ttl })));
         }
         let to_text = |value: Value| value.as_str().map_or_else(|| value.to_string(), String::from);
         let values = AccountValues(
@@ -62,7 +62,7 @@ impl Importer for LdapEngine {
         let deletion = own.text("deletion_ldif")?;
         values.render("deletion_ldif", &deletion, import.entropy, import.now)?;
         let max_ttl = max_ttl(format!("role/{}", own.text("name")?))?;
-        Ok(json!(Leased::Account(LeasedAccount::new(deletion, values, import.now, max_ttl))))
+        Ok(json!(LeaseSecret::Account(LeasedAccount::new(deletion, values, import.now, max_ttl))))
     }
 }
 

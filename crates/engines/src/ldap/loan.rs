@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use super::directory::Directory;
 use super::library::{self, ACCOUNTS_FIELD, SETS};
 use super::names::{self, account_key, normalize_account};
-use super::{Intent, Leased, config, lowered_limit};
+use super::{Intent, LeaseSecret, config, lowered_limit};
 use crate::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::token::ttl::min_nonzero;
@@ -163,7 +163,7 @@ impl CheckOut {
                 .map(|stored| build_record_write(storage_key(&loan.account), &Loan { dn: Some(dn), ..stored })),
         );
         let (ttl, max_ttl) = (self.ttl, self.lease.max_ttl);
-        let lease = NewLease { secret: json!(Leased::Loan(self.lease)), ttl, max_ttl, renewable: true };
+        let lease = NewLease { secret: json!(LeaseSecret::Loan(self.lease)), ttl, max_ttl, renewable: true };
         Ok(ExternalResult { data, lease: Some(lease), writes, ..ExternalResult::default() })
     }
 }

@@ -56,7 +56,7 @@ enum Intent {
 
 /// The secret of a lease.
 #[derive(Serialize, Deserialize)]
-enum Leased {
+enum LeaseSecret {
     Account(dynamic_account::LeasedAccount),
     Loan(loan::LeasedLoan),
 }
@@ -159,8 +159,8 @@ impl Backend for LdapEngine {
         // `lease_limits` cannot serve here: it gets only the last part of a name with slashes.
         Box::pin(async move {
             let (issued, max_ttl) = match decode(secret)? {
-                Leased::Account(account) => (account.issued, account.lowered_max_ttl(outside.data).await?),
-                Leased::Loan(loan) => (loan.issued, loan.lowered_max_ttl(outside.data).await?),
+                LeaseSecret::Account(account) => (account.issued, account.lowered_max_ttl(outside.data).await?),
+                LeaseSecret::Loan(loan) => (loan.issued, loan.lowered_max_ttl(outside.data).await?),
             };
             match max_ttl.filter(|max_ttl| until > issued.plus(*max_ttl)) {
                 Some(max_ttl) => Err(Error::invalid(format!(
@@ -179,15 +179,15 @@ impl Backend for LdapEngine {
     fn revoke<'a>(&'a self, secret: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             match decode(secret)? {
-                Leased::Account(account) => account.delete(&mut outside).await,
-                Leased::Loan(lease) => lease.loan.revoke(&mut outside).await,
+                LeaseSecret::Account(account) => account.delete(&mut outside).await,
+                LeaseSecret::Loan(lease) => lease.loan.revoke(&mut outside).await,
             }
         })
     }
 
     fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            if let Leased::Loan(lease) = decode(secret)?
+            if let LeaseSecret::Loan(lease) = decode(secret)?
                 && lease.loan.is_open(call.txn).await?
             {
                 call.txn.delete(&loan::storage_key(&lease.loan.account));

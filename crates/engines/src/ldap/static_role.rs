@@ -10,7 +10,7 @@ use crate::rotation::root_password::RootAccount;
 use crate::rotation::static_password::{
     StaticAccount, StaticPassword, StaticRotation, static_password_key, static_role_key,
 };
-use crate::rotation::timing::Timing;
+use crate::rotation::timing::RotationTiming;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json as record};
 
@@ -23,7 +23,7 @@ pub(super) struct StaticRole {
     username: String,
     /// Empty if each rotation searches for `username`.
     dn: String,
-    timing: Timing,
+    timing: RotationTiming,
 }
 
 impl StaticRole {
@@ -53,7 +53,7 @@ impl StaticRole {
 impl StaticAccount for StaticRole {
     const KEEPS_FORMER_PASSWORD: bool = true;
 
-    fn timing(&self) -> &Timing {
+    fn timing(&self) -> &RotationTiming {
         &self.timing
     }
 

@@ -24,8 +24,6 @@ pub(super) struct Connection {
     pub password: String,
     pub password_policy: String,
     pub username_template: String,
-    /// Whether the template can make the same name twice.
-    pub repeats_names: bool,
 }
 
 /// 0 stands for the value of the mount.
@@ -49,9 +47,9 @@ pub(super) async fn write_connection(call: Call<'_>) -> Result<Effect> {
         username: required("username")?,
         password: required("password")?,
         password_policy: optional("password_policy")?.unwrap_or_default(),
-        repeats_names: repeats_usernames(&username_template, &call)?,
         username_template,
     };
+    let repeats_names = repeats_usernames(&connection.username_template, &call)?;
     let is_http = |url: UrlParts<'_>| ["http", "https"].iter().any(|scheme| url.scheme.eq_ignore_ascii_case(scheme));
     let url = &connection.url;
     if !UrlParts::split(url).is_some_and(is_http) || url.contains(['?', '#']) || Address::parse(url).is_err() {
@@ -64,7 +62,7 @@ pub(super) async fn write_connection(call: Call<'_>) -> Result<Effect> {
         return Ok(Effect::Ask(json!(connection)));
     }
     record::put(call.txn, CONNECTION, &connection);
-    Ok(if connection.repeats_names { Response::empty().warn(REPEATED_NAMES) } else { Response::empty() }.into())
+    Ok(if repeats_names { Response::empty().warn(REPEATED_NAMES) } else { Response::empty() }.into())
 }
 
 pub(super) async fn load_lease(txn: &mut dyn MountTxn) -> Result<Option<LeaseConfig>> {

@@ -53,10 +53,10 @@ pub(super) async fn begin_creation(call: Call<'_>, name: &str) -> Result<Effect>
 impl NewUser {
     pub async fn create(self, outside: ExternalContext<'_>) -> Result<ExternalResult> {
         let connection = config::load_connection(outside.data).await?;
-        let (repeats_names, name) = (connection.repeats_names || self.may_repeat, self.user.username.as_str());
+        let name = self.user.username.as_str();
         let api = ManagementApi::new(connection, &outside);
         // RabbitMQ would replace the existing user. Any other kind of error would be undone, which deletes that user.
-        if repeats_names && api.has_user(name).await.map_err(|error| Error::Unavailable(error.to_string()))? {
+        if self.may_repeat && api.has_user(name).await.map_err(|error| Error::Unavailable(error.to_string()))? {
             return Err(Error::Unavailable(format!(
                 "the RabbitMQ user {name:?} exists already: revoke its lease, or add a random part to username_template"
             )));

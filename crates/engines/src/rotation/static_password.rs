@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::finish_rotation;
-use super::timing::Timing;
+use super::timing::RotationTiming;
 use crate::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rollback::RecordMerge;
@@ -29,7 +29,7 @@ pub(crate) trait StaticAccount: DeserializeOwned + Send + Sync + 'static {
     /// Whether the service may accept a replaced password for a while, as Active Directory does. It then stays stored.
     const KEEPS_FORMER_PASSWORD: bool = false;
 
-    fn timing(&self) -> &Timing;
+    fn timing(&self) -> &RotationTiming;
 
     /// Returns texts that are equal for two roles of the same account.
     fn identity(self) -> Vec<String>;
@@ -87,7 +87,7 @@ impl StaticPassword {
         self.password.is_empty() && self.next.is_some() && !self.is_deferred
     }
 
-    pub fn time_until_rotation(&self, timing: &Timing, now: UnixTime) -> Duration {
+    pub fn time_until_rotation(&self, timing: &RotationTiming, now: UnixTime) -> Duration {
         timing.time_until_rotation(self.period_start(timing), now)
     }
 
@@ -102,7 +102,7 @@ impl StaticPassword {
     }
 
     /// Returns the time from which the next rotation is counted.
-    fn period_start(&self, timing: &Timing) -> UnixTime {
+    fn period_start(&self, timing: &RotationTiming) -> UnixTime {
         // A role with a window allows no automatic rotation outside it.
         if self.is_unverified && timing.window.is_zero() { UnixTime(0) } else { self.rotated }
     }
@@ -272,7 +272,8 @@ fn unsent_note(role: &str) -> String {
     format!("unsent/{role}")
 }
 
-/// Completes a rotation, but refuses a creation that has changed nothing: its caller was told that it failed.
+/// Resumes an interrupted rotation. If a new role never reached the service, this fails instead: the client that created
+/// the role got an error, and does not expect a new password.
 async fn resume_static_rotation<R: StaticAccount>(
     outside: &mut ExternalContext<'_>,
     name: &str,

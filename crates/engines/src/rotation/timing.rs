@@ -19,7 +19,7 @@ const SCHEDULE_AHEAD: Duration = Duration::from_secs(9 * 366 * 86_400);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Timing {
+pub(crate) struct RotationTiming {
     /// Rotation period; 0 if there is a schedule.
     pub period: Duration,
     /// Rotation schedule; empty if there is a period.
@@ -28,7 +28,7 @@ pub(crate) struct Timing {
     pub window: Duration,
 }
 
-impl Timing {
+impl RotationTiming {
     /// Returns whether a password that was last changed at `rotated` is due for a rotation.
     pub fn is_rotation_due(&self, rotated: UnixTime, now: UnixTime) -> bool {
         if self.schedule.is_empty() {
