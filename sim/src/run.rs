@@ -136,12 +136,15 @@ fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &
     let end_ns = trace.now().as_nanos() as u64;
     let (events, sites) = (trace.checker_events(), scenario.sites);
     // One node creates a token, and another one judges it.
-    let mut jumps: Vec<u64> = cluster.nodes().iter().map(|node| node.small_jumps_ns()).collect();
-    jumps.sort_unstable();
+    let offsets: Vec<i64> = cluster.nodes().iter().flat_map(|node| node.small_clock_offsets()).collect();
     let last_power_cut = cluster.nodes().iter().filter_map(|node| node.last_power_cut()).max();
     let is_synced = scenario.audit.iter().any(|device| device == "synced-file");
     let evidence = Evidence {
-        clock_error_ns: jumps.iter().rev().take(2).sum(),
+        clock_error_ns: offsets
+            .iter()
+            .max()
+            .zip(offsets.iter().min())
+            .map_or(0, |(ahead, behind)| ahead.abs_diff(*behind)),
         audit_loss_ns: last_power_cut.filter(|_| !is_synced).map(|at| at.as_nanos() as u64),
         ops,
         access_ops: acts,

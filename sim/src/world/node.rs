@@ -45,8 +45,8 @@ pub struct Node {
     booted: Duration,
     /// Simulated time of the last power cut.
     power_cut_at: Mutex<Option<Duration>>,
-    /// The sum of the jumps of the clock that the server does not promise to detect.
-    small_jumps_ns: AtomicU64,
+    /// The offset of the clock after each jump that the server does not promise to detect, in nanoseconds.
+    small_offsets: Mutex<Vec<i64>>,
     collected_journal: Mutex<Option<Journal>>,
     upgraded: AtomicBool,
     pub(super) has_consul: AtomicBool,
@@ -103,7 +103,7 @@ impl Node {
             real_dir: create_real_dir()?,
             booted: draw.duration(&(60 * second..1_000_000 * second)),
             power_cut_at: Mutex::new(None),
-            small_jumps_ns: AtomicU64::new(0),
+            small_offsets: Mutex::new(vec![0]),
             collected_journal: Mutex::new(None),
             upgraded: AtomicBool::new(false),
             has_consul: AtomicBool::new(false),
@@ -141,12 +141,14 @@ impl Node {
     pub(super) fn move_clock(&self, ns: i64) {
         self.skew.move_by_ns(ns);
         if (crate::history::SKEW..Duration::from_secs(60)).contains(&Duration::from_nanos(ns.unsigned_abs())) {
-            self.small_jumps_ns.fetch_add(ns.unsigned_abs(), Ordering::Relaxed);
+            let mut offsets = self.small_offsets.lock().unwrap_or_else(PoisonError::into_inner);
+            let offset = offsets.last().unwrap_or(&0) + ns;
+            offsets.push(offset);
         }
     }
 
-    pub fn small_jumps_ns(&self) -> u64 {
-        self.small_jumps_ns.load(Ordering::Relaxed)
+    pub fn small_clock_offsets(&self) -> Vec<i64> {
+        self.small_offsets.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub fn last_power_cut(&self) -> Option<Duration> {
