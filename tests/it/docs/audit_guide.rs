@@ -223,6 +223,25 @@ fn unusable_audit_devices_are_refused_with_the_reason() {
     assert!(cluster.put(0, "app", "goes on"));
 }
 
+#[test]
+fn a_node_serves_after_any_way_of_making_room_for_its_audit_file() {
+    let mut cluster = Cluster::start_ready(1);
+    let file = cluster.folder.path().join("audit.log");
+    let device = json!({ "type": "file", "options": { "file_path": file } });
+    cluster.active().http("PUT", "sys/audit/file", &cluster.root, &device).ok();
+    for line in
+        ["echo >audit.log", "tail -c 50 audit.log >end; mv end audit.log", "mv audit.log far; ln -s far audit.log"]
+    {
+        cluster.nodes[0].kill();
+        let done = std::process::Command::new("sh").args(["-c", line]).current_dir(cluster.folder.path()).status();
+        assert!(done.expect("a shell").success());
+        cluster.nodes[0].start();
+        cluster.unseal_all();
+        poll_until(line, 30, || cluster.put(0, "app", "audited").then_some(()));
+        assert!(std::fs::read_to_string(&file).expect("the log").contains("secret/data/app"), "{line}");
+    }
+}
+
 /// The contents of a malformed body may only reach its sender.
 #[test]
 fn no_part_of_a_malformed_body_is_written() {

@@ -224,16 +224,15 @@ impl AuditDevices {
             return;
         }
         let of_node = own.settings.local_devices();
-        let configured = of_node.iter().map(|device| (device, true));
         let is_replaced =
             |path: &str| own.settings.stand_in.is_some() || of_node.iter().any(|device| device.path == path);
         let enabled = table.iter().flat_map(|table| &table.devices).filter(|device| !is_replaced(&device.path));
         let mut wanted = Vec::new();
-        for (definition, is_own) in configured.chain(enabled.map(|device| (device, false))) {
-            // The limits for devices of the API were checked on the node that enabled the device.
+        for definition in of_node.iter().chain(enabled) {
+            // The limits for devices of the API were checked on the node that enabled the device. Since then, any
+            // tool may have emptied or moved its file.
             match Options::parse(&definition.kind, &definition.options, DefinitionSource::Config) {
-                Ok(mut options) => {
-                    options.set_trusted(is_own);
+                Ok(options) => {
                     let (signs, salt) = (salt.is_some(), device_salt(salt.unwrap_or(&own.salt), definition));
                     wanted.push(DeviceSpec { definition: definition.clone(), options, salt, signs });
                 }

@@ -87,8 +87,7 @@ impl LogFile {
             opened => opened.map_err(advise)?,
         };
         let head = read_first_line(&file).await?;
-        // Once the device has served, any tool may have rotated the file.
-        if self.target.careful && !self.is_tail_checked && !is_log(&head) {
+        if self.target.careful && !is_log(&head) {
             return Err(io::Error::other("the file exists and is not an audit log"));
         }
         if self.target.mode.is_some() {
