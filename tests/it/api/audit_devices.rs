@@ -132,6 +132,27 @@ async fn a_request_that_no_device_accepts_has_no_effect() {
     assert_eq!(found.map(Value::Object), Some(json!({ "n": 1 })));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_working_device_is_not_disabled_before_a_broken_one() {
+    let (node, folder) = (LocalNode::start().await, tempfile::tempdir().expect("a folder"));
+    let path = folder.path().join("collector");
+    let collector = collect(&path);
+    node.write("sys/audit/socket", json!({ "type": "socket", "options": { "socket_type": "unix", "address": path } }))
+        .await;
+    node.write("sys/audit/file", json!({ "type": "file", "options": { "file_path": folder.path().join("log") } }))
+        .await;
+    collector.abort();
+    let call = async |operation, path: &str| node.call(operation, path, &node.root, json!({})).await;
+    let noticed = async {
+        while call(Operation::Read, "sys/audit").await.unwrap().data.unwrap()["socket/"]["degraded"].is_null() {}
+    };
+    tokio::time::timeout(Duration::from_secs(30), noticed).await.expect("the device fails");
+    assert!(call(Operation::Delete, "sys/audit/file").await.unwrap_err().to_string().contains("would fail"));
+    for path in ["sys/audit/socket", "sys/audit/file"] {
+        call(Operation::Delete, path).await.expect("it is disabled");
+    }
+}
+
 /// A node with a file device, and the user `ann`, whose password is `hunter2`.
 struct AuditedNode {
     node: Arc<LocalNode>,

@@ -254,6 +254,16 @@ async fn disable_device(core: &Core, context: &mut EndpointContext<'_>) -> Resul
         return Err(Error::invalid(text));
     }
     if devices.len() < before {
+        let health = core.auditing.broker.health();
+        let works = |path: &str| health.iter().all(|health| health.path != path || health.trouble.is_none());
+        if works(&path)
+            && left().next().is_some()
+            && !has_unfiltered_device(left().filter(|device| works(&device.path)))
+        {
+            let text =
+                "the other devices do not accept entries, so all requests would fail: repair or disable them first";
+            return Err(Error::invalid(text));
+        }
         settings::put(context.txn, DEVICES, &StoredDevices(devices));
     }
     Ok(Response::empty())
