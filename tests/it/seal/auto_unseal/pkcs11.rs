@@ -233,7 +233,8 @@ fn an_unsealed_node_replaces_a_lost_key_with_the_same_label() {
     };
     replace_token(2);
     cluster.nodes[0].signal(Signal::HUP);
-    poll_until("a new seal key", 60, || cluster.nodes[0].log().contains("there is a new seal key").then_some(()));
+    poll_until("the advice", 60, || cluster.nodes[0].log().contains("write to sys/rotate/root").then_some(()));
+    cluster.nodes[0].http("POST", "sys/rotate/root", &cluster.root, &Value::Null).ok();
     restart_all(&mut cluster);
     all_open(&cluster);
 

@@ -32,7 +32,13 @@ fn a_forgotten_node_does_not_return_to_a_retired_key() {
     replace_stanza(edited, SEAL, &rotated);
     poll_until("the new key wraps", 60, || (key() == "k2").then_some(()));
     poll_until("the warning", 60, || forgotten.log().contains("would undo that").then_some(()));
-    // A reload for another purpose says nothing about the seal.
+    // Neither a restore nor a reload for another purpose says anything about the seal.
+    for verb in ["save", "restore"] {
+        let line = format!("operator raft snapshot {verb} {}", cluster.folder.path().join("snapshot").display());
+        let (code, output) = cluster.run_own_cli(cluster.active_index(), &line);
+        assert_eq!(code, Some(0), "{output}");
+    }
+    all_open(&cluster);
     forgotten.signal(Signal::HUP);
     poll_until("the forgotten node leads", 60, || {
         let _ =
@@ -66,6 +72,19 @@ fn a_cluster_does_not_seal_itself_and_reports_a_missing_stanza() {
 
     replace_stanza(node, "# no seal", SEAL);
     wait_for_health(node, true);
+    restart_all(&mut cluster);
+    all_open(&cluster);
+}
+
+#[test]
+fn a_wrong_key_with_the_same_id_does_not_replace_the_seal() {
+    let mut cluster = started(1, SEAL, &[]);
+    init(&mut cluster);
+    let (node, wrong) = (&cluster.nodes[0], SEAL.replace("abab", "cdcd"));
+    replace_stanza(node, SEAL, &wrong);
+    poll_until("the advice", 60, || node.log().contains("Restore the right key").then_some(()));
+    wait_for_health(node, false);
+    super::rewrite(&cluster, &wrong, SEAL);
     restart_all(&mut cluster);
     all_open(&cluster);
 }

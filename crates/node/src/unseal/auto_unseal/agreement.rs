@@ -89,7 +89,8 @@ pub(super) async fn check_agreement(node: &Node, auto: Option<&AutoSeal>) {
     let (seals, epoch, mut parts) = (&node.seals, node.raft.state().epoch(), parts_of(auto));
     let before = lock(&seals.agreement).accepted.clone();
     let mut reason = None;
-    if let Some((_, accepted)) = before.as_ref().filter(|(then, _)| *then == epoch) {
+    // A restore can bring an older seal back, but it does not make outdated stanzas current.
+    if let Some((_, accepted)) = before.as_ref().filter(|(then, _)| *then == epoch || seals.is_superseded()) {
         for copy in auto.map_or_else(|| vec![None], |auto| auto.copies.iter().map(Some).collect()) {
             let part = copy.and_then(part_of);
             let verdict = if accepted.contains(&part) { Some(false) } else { seals.would_replace(copy).await };

@@ -93,14 +93,10 @@ async fn plan_copy_changes(node: &Node, present: &SealConfig, auto: &AutoSeal) -
     // The key for shares that the configuration adds as a further seal.
     let people = shares_key(node, present).await?;
     let people = people.filter(|_| !auto.copies.iter().any(|copy| copy.kind == seal::key::SHAMIR));
-    let outdated: Vec<&Seal> = enabled
-        .iter()
-        .filter(|seal| {
-            let is_outdated =
-                |now: &SealHealth| now.is_stale || own(seal).is_none_or(|at| auto.copies[at].key_id != now.key_id);
-            wraps(seal).is_some_and(is_outdated)
-        })
-        .collect();
+    let has_new_key =
+        |seal: &Seal| wraps(seal).is_some_and(|now| own(seal).is_none_or(|at| auto.copies[at].key_id != now.key_id));
+    let outdated =
+        Vec::from_iter(enabled.iter().filter(|seal| has_new_key(seal) || wraps(seal).is_some_and(|now| now.is_stale)));
     // The copy of a removed seal is deleted only after all remaining seals have been checked.
     let configured = node.seals.all_seals();
     let is_kept = |copy: &SealKeyCopy| {
@@ -117,6 +113,12 @@ async fn plan_copy_changes(node: &Node, present: &SealConfig, auto: &AutoSeal) -
         // The KMS may come back, so its copy is replaced only after it has failed for a while.
         Err(error) if error.remedy == RetryClass::Wait && !has_long_outage(node, &health) => {
             return Err(unavailable_error(error));
+        }
+        // A wrong key file or address looks the same as a lost key, and the right key must still unseal afterwards.
+        Err(error) if !enabled.iter().any(has_new_key) => {
+            return Err(Error::Unavailable(format!(
+                "{error}. Restore the right key. If it is lost, write to sys/rotate/root before this node stops"
+            )));
         }
         Err(error) => {
             tracing::warn!("seal: no KMS can decrypt the present seal key, replacing it by a new one: {error}");
