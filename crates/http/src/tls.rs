@@ -69,10 +69,12 @@ impl Certificates {
         Ok(Certificates { chain, client_cas: load_client_cas(options, disk).await? })
     }
 
-    /// Returns the position of the chain's first certificate that is not valid at `now`, and the reason.
+    /// Returns the position of the chain's first certificate that is malformed or not valid at `now`, and the reason.
     fn first_invalid(&self, now: i64) -> Option<(usize, String)> {
         self.chain.iter().enumerate().find_map(|(position, der)| {
-            let (_, certificate) = X509Certificate::from_der(der).ok()?;
+            let Ok((_, certificate)) = X509Certificate::from_der(der) else {
+                return Some((position, format!("certificate {} of the chain is malformed", position + 1)));
+            };
             let (subject, from, to) =
                 (certificate.subject(), certificate.validity().not_before, certificate.validity().not_after);
             let is_valid = (from.timestamp()..=to.timestamp()).contains(&now);

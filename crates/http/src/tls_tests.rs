@@ -127,7 +127,7 @@ async fn a_renewal_waits_for_complete_files() {
 }
 
 #[tokio::test]
-async fn a_certificate_outside_its_dates_replaces_no_valid_one() {
+async fn an_invalid_certificate_replaces_no_valid_one() {
     let (files, key) = (TlsFiles::new(), rcgen::KeyPair::generate().unwrap());
     files.write("key.pem", &key.serialize_pem()).await;
     let [expired, valid, early] = [(2000, 2001), (2000, 2200), (2199, 2200)].map(|(from, to)| {
@@ -136,7 +136,9 @@ async fn a_certificate_outside_its_dates_replaces_no_valid_one() {
         params.self_signed(&key).unwrap().pem()
     });
     let expired_issuer = format!("{valid}{expired}");
+    let malformed_issuer = valid.clone() + &valid.replacen(valid.split_inclusive('\n').nth(3).unwrap(), "", 1);
     let cases = [
+        (&valid, &malformed_issuer, false),
         (&valid, &expired, false),
         (&valid, &early, false),
         (&valid, &expired_issuer, false),
