@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, Method};
 use serde_json::{Map, Value};
 
-use holdfast_backend::logical::snapshot::{RECOVER_HEADER, RECOVER_PARAMETER, SOURCE_HEADER};
+use holdfast_backend::logical::snapshot::{DRY_RUN, RECOVER_HEADER, RECOVER_PARAMETER, SOURCE_HEADER};
 use holdfast_backend::logical::{Client, Operation, Request, namespace};
 use holdfast_backend::policy::path;
 use holdfast_base::secret::Secret;
@@ -103,6 +103,11 @@ impl RequestHead {
                 let mut data = fields::from_pairs(self.query.clone());
                 data.remove(RECOVER_PARAMETER);
                 data.extend(fields::parse_body(body, self.is_form)?);
+                data
+            }
+            Operation::Update if self.path.starts_with("sys/storage/") => {
+                let mut data = fields::parse_body(body, self.is_form)?;
+                data.extend(fields::from_pairs(self.query.clone()).remove_entry(DRY_RUN));
                 data
             }
             Operation::Update if header_text(headers, &CONTENT_TYPE) == Some("application/ocsp-request") => {

@@ -484,3 +484,12 @@ fn wrong_settings_and_sources_are_refused() {
         assert_contains_all(&post(&cluster, &format!("{API}/{path}"), &body).status_and_body(), &["400", words]);
     }
 }
+
+#[test]
+fn a_dry_run_in_the_query_is_not_ignored() {
+    let cluster = Cluster::start_ready(1);
+    for path in ["snapshot", "snapshot-force", "snapshot-auto/adopt/log"] {
+        let answer = post(&cluster, &format!("sys/storage/raft/{path}?dry_run"), &json!({}));
+        assert_contains_all(&answer.status_and_body(), &["400", "dry_run"]);
+    }
+}

@@ -169,7 +169,8 @@ impl Request {
             Some(_) => return Err(super::Error::field(field, "expected a boolean")),
         };
         match holdfast_base::flag::parse(&text) {
-            None if text.is_empty() => Ok(Some(false)),
+            // A client that sends `?dry_run` without a value does not want the real change.
+            None if text.is_empty() && field != super::snapshot::DRY_RUN => Ok(Some(false)),
             None => Err(super::Error::field(field, "expected a boolean")),
             flag => Ok(flag),
         }
