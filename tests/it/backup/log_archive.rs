@@ -493,3 +493,16 @@ fn a_dry_run_in_the_query_is_not_ignored() {
         assert_contains_all(&answer.status_and_body(), &["400", "dry_run"]);
     }
 }
+
+#[test]
+fn the_archive_takes_a_snapshot_soon_after_its_mount_has_gone() {
+    let cluster = Cluster::start_ready(1);
+    let mut schedule = local_schedule(&cluster, "1s");
+    schedule["verify_interval"] = 0.into();
+    let folder = start_archive(&cluster, &schedule);
+    write_and_archive(&cluster, "before");
+    std::fs::rename(&folder, cluster.folder.path().join("away")).expect("a folder");
+    write_and_archive(&cluster, "meanwhile");
+    poll_until("a new snapshot", 60, || files_with_ending(&folder, "snap").pop());
+    assert_eq!(read_at(&cluster, write_and_archive(&cluster, "after")).as_deref(), Ok("after"));
+}

@@ -66,6 +66,7 @@ struct KnownFiles {
     inventory: Inventory,
     has_found_end: bool,
     last_segment: Option<EndHint>,
+    last_segment_path: Option<String>,
     /// Files that were stored since the last listing began.
     recent: Vec<(String, FileName, u64)>,
     /// Path of a file that the end of the timeline needed, and that a listing lacked. The next self-check reports it.
@@ -253,6 +254,13 @@ impl ArchiveWriter {
         let stored = self.folder.put(&name.path(&timeline), file).await;
         plant!("archive-skips-failed-upload", let stored = Ok(()));
         stored?;
+        let previous = self.files.lock().last_segment_path.replace(name.path(&timeline));
+        // A write also succeeds in the empty directory below a mount that is away.
+        if let (Some(previous), BackupFolder::Directory(..)) = (previous, &self.folder)
+            && self.folder.get(&previous, None).await.is_err()
+        {
+            self.needs_listing.store(true, Ordering::Relaxed);
+        }
         self.update_files(|files| {
             files.insert(&timeline, name, size);
             files.last_segment = Some(EndHint { timeline: timeline.clone(), after });
