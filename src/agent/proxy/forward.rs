@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use super::agent_api::{agent_endpoint, error_response};
 use super::body::{ProxyBody, buffer_body, chain_body};
 use super::cache::{CachedResponse, Entry};
+use super::redaction::{redact_token, returns_token};
 use super::renewable::Renewable;
 use super::request::{Digest, ProxyRequest, RevocationTarget, header_namespace};
 use super::single_flight::FlightGuard;
@@ -59,11 +60,16 @@ impl Proxy {
         if !is_own {
             self.prepend_namespace(&mut headers);
         }
-        let lacks_token = !is_own && !self.add_agent_token(&mut headers, &target).await;
+        let is_lent = !is_own && self.lends_token(&headers);
+        let lacks_token = is_lent && !self.add_agent_token(&mut headers, &target).await;
         let token = token_from_headers(&headers);
         let login = self
             .current_login()
             .filter(|login| token.as_ref().is_some_and(|token| token.constant_time_eq(login.token.danger_expose())));
+        let hidden = token_from_headers(&headers).filter(|_| is_lent && returns_token(&target));
+        if hidden.is_some() {
+            headers.remove(header::ACCEPT_ENCODING);
+        }
         let answer = match buffer_body(body).await {
             Err(error) => return error_response(StatusCode::BAD_REQUEST, &format!("failed to read the body: {error}")),
             Ok((first, Some(rest))) => {
@@ -98,7 +104,10 @@ impl Proxy {
                 if login.is_some() && answer.status() == StatusCode::FORBIDDEN {
                     self.shared.report_token_refused();
                 }
-                answer
+                let Some(token) = hidden else { return answer };
+                redact_token(answer, &token).await.unwrap_or_else(|error| {
+                    self.bad_gateway_response(&TransportError { reason: error.to_string(), sent: true })
+                })
             }
             Err(broken) => self.bad_gateway_response(&broken),
         }
@@ -116,17 +125,17 @@ impl Proxy {
         answer
     }
 
-    /// Adds the agent's token to the request, or replaces the request's token, as the configuration says. Returns
-    /// false if the agent should add its token but has none.
-    async fn add_agent_token(&self, headers: &mut HeaderMap, target: &str) -> bool {
-        let puts = match self.config.api_proxy.use_auto_auth_token {
+    /// Returns whether a client's request gets the agent's token.
+    fn lends_token(&self, headers: &HeaderMap) -> bool {
+        match self.config.api_proxy.use_auto_auth_token {
             UseToken::Never => false,
             UseToken::IfNone => token_from_headers(headers).is_none(),
             UseToken::Always => true,
-        };
-        if !puts {
-            return true;
         }
+    }
+
+    /// Replaces the request's token by the agent's. Returns false if the request needs one, but the agent has none.
+    async fn add_agent_token(&self, headers: &mut HeaderMap, target: &str) -> bool {
         headers.remove(TOKEN);
         headers.remove(header::AUTHORIZATION);
         let login = match self.current_login() {

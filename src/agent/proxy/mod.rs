@@ -14,6 +14,7 @@ mod in_process;
 mod listener;
 mod metrics;
 mod persist;
+mod redaction;
 mod renew;
 mod renewable;
 mod request;

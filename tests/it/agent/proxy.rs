@@ -200,7 +200,8 @@ fn the_cache_drops_refused_leases_and_tokens() {
     let folder = cluster.folder.path().join("agent");
     let rules = r#"path "*" { capabilities = ["create", "read", "update", "sudo"] }
                    path "secret/denied" { capabilities = ["deny"] }"#;
-    let method = create_approle(&cluster, &folder, rules);
+    let sink = format!("\nsink \"file\" {{ config = {{ path = \"{}\" }} }}", folder.join("token").display());
+    let method = create_approle(&cluster, &folder, rules) + &sink;
     let port = cluster.ports.next();
     let listener = format!(
         "cache {{ use_auto_auth_token = true }}\n\
@@ -243,9 +244,12 @@ fn the_cache_drops_refused_leases_and_tokens() {
     assert_eq!(cache(&third), miss);
     assert_ne!(token(&third), first);
 
-    // The agent's own token, which a client still uses.
-    let own = ask("GET", "auth/token/lookup-self", "", &Value::Null).ok()["data"]["id"].clone();
-    let own = own.as_str().expect("a token");
+    // The agent's own token, which a client gets only from the sink.
+    let own = &poll_until("the sink", 20, || std::fs::read_to_string(folder.join("token")).ok());
+    for endpoint in ["lookup-self", "%6cookup-self?a=b", "lookup", "renew-self"] {
+        let shown = ask("POST", &format!("auth/token/{endpoint}"), "", &json!({})).ok().to_string();
+        assert!(shown.contains("policies") && !shown.contains(own), "{endpoint}");
+    }
     let create = || ask("POST", "auth/token/create", own, &json!({ "ttl": "30m" }));
     assert_eq!((cache(&create()), cache(&create())), (miss, hit));
     revoke("auth/token/revoke", json!({ "token": own }));
