@@ -1,6 +1,7 @@
 //! Merges the rules of several policies, so that a request needs one lookup.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::parameters::Parameters;
 use super::parse::{PathRule, Policy};
 use super::path::{lowercase_policy_name, lowercase_segments};
 use super::pattern::Pattern;
-use super::template::{BudgetExceeded, TemplateBudget};
+use super::template::{AllowedChars, BudgetExceeded, TemplateBudget};
 use super::{name, root_paths, template};
 use crate::logical::Operation;
 use crate::logical::route::Field;
@@ -47,6 +48,9 @@ pub struct Acl {
     template_error: Option<BudgetExceeded>,
     /// The policies to which the grants of the rules refer.
     sources: Vec<PolicySource>,
+    /// A rule grants nothing if a value of its templates is empty or has a slash, but it may narrow a wider rule. If the
+    /// caller has such a value, a request must also pass these rules, which take each value as it is.
+    ceiling: Option<Box<Acl>>,
 }
 
 /// The policies that a caller has in one namespace.
@@ -87,6 +91,10 @@ struct Rule {
     grants: Grants,
 }
 
+/// Has the arguments and the result of [`expand_rule_paths`].
+type RuleExpansion<'a> =
+    dyn Fn(&Policy, &PathRule, &dyn Fn(&str) -> Option<String>) -> Vec<(String, Option<Pattern>)> + 'a;
+
 impl Acl {
     /// Merges policies as they are at `now`; their order does not matter. Rules with templates are left out.
     pub fn new<'a>(policies: impl IntoIterator<Item = &'a Arc<Policy>>, now: UnixTime) -> Acl {
@@ -111,6 +119,30 @@ impl Acl {
         now: UnixTime,
         value: &dyn Fn(usize, &str) -> Option<String>,
     ) -> Acl {
+        let needs_ceiling = Cell::new(false);
+        let mut acl = Acl::merge_layers(layers, now, value, &|policy, rule, value| {
+            let is_unusual = |text: &String| text.is_empty() || !policy.in_templates.slashes && text.contains('/');
+            let note = |text: &String| needs_ceiling.set(needs_ceiling.get() || is_unusual(text));
+            expand_rule_paths(policy, rule, &|name| value(name).inspect(note))
+        });
+        if needs_ceiling.get() && !acl.root && acl.template_error.is_none() {
+            let ceiling = Acl::merge_layers(layers, now, value, &|policy, rule, value| {
+                let allowed = AllowedChars { slashes: true, ..policy.in_templates };
+                expand_templates(rule, allowed, true, value)
+            });
+            acl.template_bytes += ceiling.template_bytes;
+            acl.has_capitals |= ceiling.has_capitals;
+            acl.ceiling = Some(Box::new(ceiling));
+        }
+        acl
+    }
+
+    fn merge_layers(
+        layers: &[PolicyLayer<'_>],
+        now: UnixTime,
+        value: &dyn Fn(usize, &str) -> Option<String>,
+        expand: &RuleExpansion<'_>,
+    ) -> Acl {
         let mut acl = Acl::default();
         let budget = TemplateBudget::of_policies();
         let mut patterns: BTreeMap<Pattern, Rule> = BTreeMap::new();
@@ -124,13 +156,7 @@ impl Acl {
                     acl.until = acl.until.into_iter().chain(rule.expires).min();
                     // A long prefix multiplies the size of short rules, as the value of a template does.
                     if budget.spend(layer.prefix.len()).is_ok() {
-                        acl.add_rule(
-                            &mut patterns,
-                            layer.prefix,
-                            source,
-                            rule,
-                            expand_rule_paths(policy, rule, &value),
-                        );
+                        acl.add_rule(&mut patterns, layer.prefix, source, rule, expand(policy, rule, &value));
                     }
                 }
             }
@@ -185,6 +211,7 @@ impl Acl {
         }
         let mut acl =
             Acl { prefix: format!("{}{prefix}", self.prefix), exact: BTreeMap::new(), patterns: Vec::new(), ..self };
+        acl.ceiling = acl.ceiling.map(|ceiling| Box::new(ceiling.below(prefix)));
         // The parser could not know that `a/sys/policies/acl/Admin` names a policy.
         let depth = acl.depth();
         let spell = |path: &str| {
@@ -276,6 +303,7 @@ impl Acl {
             exact,
             patterns: sort_by_priority(patterns),
             has_denials: self.has_denials,
+            ceiling: self.ceiling().map(|ceiling| Box::new(ceiling.lowercase_rules(lowered, segments))),
             ..Acl::default()
         }
     }
@@ -320,7 +348,13 @@ impl Acl {
                 demands.permit_fields(ask.operation, ask.data, ask.wrap_ttl, fields)
                     && (needed != Capability::Recover || demands.restricted_content().is_none())
             });
-        Verdict { allowed, sudo, root: false }
+        let own = Verdict { allowed, sudo, root: false };
+        let most = self.ceiling().map_or(own, |ceiling| ceiling.check_capability(ask, fields, Some(needed)));
+        Verdict { allowed: allowed && most.allowed, sudo: sudo && most.sudo, root: false }
+    }
+
+    pub(super) fn ceiling(&self) -> Option<&Acl> {
+        self.ceiling.as_deref()
     }
 
     /// Returns whether a rule denies the request's path or forbids its parameters. The rule need not grant anything.
@@ -333,7 +367,7 @@ impl Acl {
         let rule = self.find_rule(ask.path, ask.operation).filter(|_| !self.root);
         rule.is_some_and(|rule| {
             rule.capabilities.has(Capability::Deny) || rule.parameters.as_deref().is_some_and(refuses)
-        })
+        }) || self.ceiling().is_some_and(|ceiling| ceiling.forbids_fields(ask, fields))
     }
 
     /// Returns whether the rule of a folder forbids its list or scan in the loaded snapshot `id`.
@@ -403,6 +437,9 @@ impl Acl {
         // Another rule may decide about the scan of a folder.
         names.retain(|name| ![scan, deny].contains(name));
         names.extend(granted(Operation::Scan).has(Capability::Scan).then_some(scan));
+        if let Some(most) = self.ceiling().map(|ceiling| ceiling.capabilities(&path)) {
+            names.retain(|name| most.contains(name));
+        }
         names.sort_unstable();
         if names.is_empty() { vec![deny] } else { names }
     }
@@ -524,12 +561,21 @@ pub(super) fn expand_rule_paths(
     rule: &PathRule,
     value: &dyn Fn(&str) -> Option<String>,
 ) -> Vec<(String, Option<Pattern>)> {
+    expand_templates(rule, policy.in_templates, false, value)
+}
+
+fn expand_templates(
+    rule: &PathRule,
+    allowed: AllowedChars,
+    allows_empty: bool,
+    value: &dyn Fn(&str) -> Option<String>,
+) -> Vec<(String, Option<Pattern>)> {
     if !rule.templated {
         return vec![(rule.path.to_string(), Pattern::parse(&rule.path))];
     }
     let denies = rule.capabilities.has(Capability::Deny);
-    let fill = if denies { template::fill_with_empty_values } else { template::fill };
-    let Some(filled) = fill(&rule.path, policy.in_templates, value) else { return Vec::new() };
+    let fill = if denies || allows_empty { template::fill_with_empty_values } else { template::fill };
+    let Some(filled) = fill(&rule.path, allowed, value) else { return Vec::new() };
     let path = lowercase_policy_name(&filled.path);
     let mut paths = Vec::new();
     // A caller with a name such as `*` must not get more rights, and must not escape a rule that denies.
@@ -538,7 +584,7 @@ pub(super) fn expand_rule_paths(
     }
     // As a wildcard, such a name lowers the priority of the rule. So the rule also denies the name as plain text.
     let plain = |name: &str| value(name).map(|value| value.replace(['*', '+'], "x"));
-    if denies && let Some(shape) = fill(&rule.path, policy.in_templates, &plain) {
+    if denies && let Some(shape) = fill(&rule.path, allowed, &plain) {
         paths.push((path.clone(), Pattern::parse_with_wildcard_mask(&path, &lowercase_policy_name(&shape.path))));
     }
     paths

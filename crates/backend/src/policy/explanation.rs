@@ -175,7 +175,13 @@ impl Acl {
             false => 3 - u8::from(one.is_conditional),
         };
         let second = terms.second_path(&path, request.operation).filter(|_| !is_per_object).map(explain_path);
-        second.filter(|second| strictness(second) > strictness(&first)).unwrap_or(first)
+        let own = second.filter(|second| strictness(second) > strictness(&first)).unwrap_or(first);
+        match self.ceiling() {
+            Some(ceiling) if !verdict.allowed && matches!(own.reason, Reason::Granted | Reason::PerObject) => {
+                ceiling.explain_verdict(verdict, Some(needed), request, terms, fields, aliases)
+            }
+            _ => own,
+        }
     }
 }
 

@@ -93,7 +93,7 @@ pub fn fill(path: &str, allowed: AllowedChars, value: &dyn Fn(&str) -> Option<St
     fill_with_empty_values(path, allowed, &|name| value(name).filter(|value| !value.is_empty()))
 }
 
-/// Like [`fill`], but a value may be empty. This is for rules that deny, which must not vanish.
+/// Like [`fill`], but a value may be empty. This is for rules that restrict, which must not vanish.
 pub(super) fn fill_with_empty_values(
     path: &str,
     allowed: AllowedChars,

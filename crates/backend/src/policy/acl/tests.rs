@@ -565,3 +565,16 @@ fn the_rules_of_a_lower_layer_stay_in_its_namespace() {
     }
     assert_eq!(acl.list_rules("a/kv/").unwrap().filters[0].render("a/kv/", "k").as_deref(), Some("a/x/kv/k"));
 }
+
+#[test]
+fn a_rule_with_an_unusual_value_narrows_but_does_not_grant() {
+    let text = rule("team/kv/*", "read update") + &rule("team/kv/prod{{suffix}}/*", "read delete");
+    let policy = Arc::new(Policy::parse("p", &text).unwrap());
+    for suffix in ["", "a/b"] {
+        let acl = Acl::with_templates([&policy], UnixTime(0), &|_| Some(suffix.to_string())).below("team/");
+        let path = format!("kv/prod{suffix}/db");
+        let verdicts = [Operation::Read, Operation::Update, Operation::Delete].map(|one| is_allowed(&acl, one, &path));
+        assert_eq!((verdicts, acl.capabilities(&path)), ([true, false, false], vec!["read"]), "{suffix}");
+        assert!(is_allowed(&acl, Operation::Update, "kv/test/db"));
+    }
+}
