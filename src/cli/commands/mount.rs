@@ -249,7 +249,9 @@ pub async fn disable(context: &Context, kind: MountKind, disable: PathArg) -> Ou
         path = exact.to_string();
     }
     let done = context.send(&client, ApiRequest::delete(format!("{}/{path}", kind.api_path()))).await;
-    done.map_err(|failure| failure.context(format!("Error disabling {} at {path}/", kind.display_name())))?;
+    let done =
+        done.map_err(|failure| failure.context(format!("Error disabling {} at {path}/", kind.display_name())))?;
+    print_consequences(context, done.secret().unwrap_or_default().warnings());
     output::print_line(&format!("Success! Disabled the {} (if it existed) at: {path}/", kind.display_name()));
     Ok(0)
 }
@@ -278,12 +280,18 @@ pub async fn enable_versioning(context: &Context, path: &str) -> Outcome {
 async fn send_tune(context: &Context, kind: MountKind, path: &str, body: Value) -> Outcome {
     let below = if kind == MountKind::Auth { "auth/" } else { "" };
     let client = context.client().await?;
-    // The server may warn about the unknown field `force_no_cache`, which Vault's client sends too. This warning is
-    // hidden.
     let done = context.send(&client, ApiRequest::post(format!("sys/mounts/{below}{path}/tune"), body)).await;
-    done.map_err(|failure| failure.context(format!("Error tuning {} {path}/", kind.display_name())))?;
+    let done = done.map_err(|failure| failure.context(format!("Error tuning {} {path}/", kind.display_name())))?;
+    print_consequences(context, done.secret().unwrap_or_default().warnings());
     output::print_line(&format!("Success! Tuned the {} at: {path}/", kind.display_name()));
     Ok(0)
+}
+
+/// Prints the warnings about a change, except those that only report its progress or a field that this client always sends.
+fn print_consequences(context: &Context, warnings: &[String]) {
+    const ROUTINE: [&str; 3] = ["Mount move has been queued", "Upgrading mount from", "Endpoint ignored"];
+    let shown = warnings.iter().filter(|warning| !ROUTINE.iter().any(|start| warning.starts_with(start)));
+    super::policy_explain::print_warnings(context, &Vec::from_iter(shown.cloned()));
 }
 
 /// Moves a mount and waits until the move is complete.
@@ -298,6 +306,7 @@ pub async fn move_mount(context: &Context, kind: MountKind, relocate: Move) -> O
     let request = ApiRequest::post("sys/remount", json!({ "from": from, "to": to }));
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error moving {what}")))?.unwrap_or_default();
+    print_consequences(context, answer.warnings());
     let id = answer.get("migration_id").and_then(Value::as_str).unwrap_or_default().to_string();
     output::print_line(&format!("Started moving {what}, with migration ID {id}"));
     if !progress::with_spinner(&format!("Moving {what}"), wait_for_move(context, &client, &what, &id)).await? {

@@ -8,6 +8,7 @@ mod expansion_budgets;
 mod file_modes;
 mod identity_changes;
 mod join_abuse;
+mod lifted_restrictions;
 mod marked_secrets;
 mod policy_names;
 mod request_forgery;

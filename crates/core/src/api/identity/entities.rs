@@ -11,7 +11,7 @@ use crate::api::identity::{
     LookupBy, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store, required_text,
 };
 use crate::api::references::WARNINGS_MAX;
-use crate::api::references::policies::rename_warnings;
+use crate::api::references::policies::{merge_warnings, rename_warnings};
 use holdfast_backend::fields::check_write_path;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
@@ -167,6 +167,7 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
     }
     core.inherit_mfa_secrets(context.unsealed, context.txn, &to, &from).await?;
     let (mut merged, mut changed_groups, mut lost_policies) = (old.clone(), BTreeSet::new(), BTreeSet::new());
+    let (mut warnings, mut sources) = (merge_warnings(core, context, &from).await, Vec::new());
     for id in from {
         if id == to {
             return Err(Error::invalid("to_entity_id should not be present in from_entity_ids"));
@@ -201,6 +202,10 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
         merged.merged.push(ended.id.clone());
         merged.merged.extend(ended.merged.iter().cloned());
         store::change_entity(context.txn, Some(&ended), None);
+        sources.push(ended);
+    }
+    for owner in sources.iter().chain([&old]) {
+        warnings.extend(check_dropped_aliases(core, context, owner, &merged).await?);
     }
     // A request that sets a group's members has only the group's record in its read set, not the list of members. Without
     // this write it could miss the new member, which would keep the group's policies after its removal.
@@ -216,7 +221,28 @@ pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_
     let lost_policies = Vec::from_iter(&lost_policies - &BTreeSet::from_iter(merged.policies));
     let lost = core.restricting_policies(context.unsealed, context.namespace(), lost_policies).await?;
     let warning = |restriction| format!("A merged entity {restriction}, but a merge keeps only the target's policies.");
-    Ok(Response { warnings: lost.into_iter().take(WARNINGS_MAX).map(warning).collect(), ..Response::empty() })
+    warnings.extend(lost.into_iter().take(WARNINGS_MAX).map(warning));
+    Ok(Response { warnings, ..Response::empty() })
+}
+
+/// The next login with a dropped alias gets a new entity, without the restrictions of `owner`.
+async fn check_dropped_aliases(
+    core: &Core,
+    context: &EndpointContext<'_>,
+    owner: &Entity,
+    merged: &Entity,
+) -> Result<Vec<String>> {
+    let kept = BTreeSet::from_iter(merged.aliases.iter().map(|alias| &alias.id));
+    let Some(dropped) = owner.aliases.iter().find(|alias| !kept.contains(&alias.id)) else { return Ok(Vec::new()) };
+    if owner.disabled {
+        return Err(Error::invalid(format!(
+            "the entity {} is disabled, and its dropped alias {} could log in again: delete that user and its alias first",
+            owner.id, dropped.id
+        )));
+    }
+    let mut reads = core.state.begin_in(context.unsealed, context.namespace());
+    let found = Box::pin(core.entity_restrictions(context.unsealed, &mut reads, owner)).await;
+    Ok(super::lost_alias_warnings(&format!("entity {}", owner.id), found))
 }
 
 pub(super) async fn list_entities(core: &Core, context: &mut EndpointContext<'_>, by_name: bool) -> Result<Response> {

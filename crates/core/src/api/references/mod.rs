@@ -140,3 +140,24 @@ impl ReferenceUpdate<'_, '_> {
 pub(crate) fn warnings_or_failure(search: Result<Vec<String>>) -> Vec<String> {
     search.unwrap_or_else(|error| vec![format!("The server could not check what this change lifts: {error}")])
 }
+
+/// Keeps the most urgent [`WARNINGS_MAX`] warnings, and counts the others.
+#[derive(Default)]
+struct RankedWarnings {
+    kept: Vec<String>,
+    count: usize,
+}
+
+impl RankedWarnings {
+    fn push(&mut self, is_urgent: bool, warning: String) {
+        self.kept.insert(if is_urgent { 0 } else { self.kept.len() }, warning);
+        self.kept.truncate(WARNINGS_MAX);
+        self.count += 1;
+    }
+
+    fn into_list(mut self) -> Vec<String> {
+        let omitted = self.count - self.kept.len();
+        self.kept.extend((omitted > 0).then(|| format!("This list leaves out {omitted} more such warnings.")));
+        self.kept
+    }
+}

@@ -1,7 +1,7 @@
 //! The restrictions of an auth method's users. They stay behind when the method leaves its namespace, and they miss a
 //! method that replaces it, because that has another accessor.
 
-use super::{MountChange, ReferenceUpdate, SEARCHED_RECORDS_MAX, WARNINGS_MAX};
+use super::{MountChange, RankedWarnings, ReferenceUpdate, SEARCHED_RECORDS_MAX, WARNINGS_MAX};
 use crate::api::identity::records::RecordCursor;
 use crate::request::restrictions::Restriction;
 use holdfast_backend::logical::{Error, Result};
@@ -12,7 +12,7 @@ impl ReferenceUpdate<'_, '_> {
     pub(super) async fn check_entities(&mut self) -> Result<Vec<String>> {
         let (core, unsealed, source) = (self.core, self.context.unsealed, self.source.id());
         let (mut entities, mut warnings) =
-            (RecordCursor::in_namespace(core, unsealed, source, Kind::Entity, "")?, Vec::new());
+            (RecordCursor::in_namespace(core, unsealed, source, Kind::Entity, "")?, RankedWarnings::default());
         for _ in 0..self.records_max() {
             let Some(entity) = entities.next::<Entity>().await? else { break };
             if entity.alias_at(&self.mount.accessor).is_some() {
@@ -22,14 +22,14 @@ impl ReferenceUpdate<'_, '_> {
                 self.refuse_or_warn(&format!("entity {}", entity.id), found, &mut warnings).await?;
             }
         }
-        Ok(warnings)
+        Ok(warnings.into_list())
     }
 
     /// An external group gets a member only at its login, so the entities do not show all its users.
     pub(super) async fn check_groups(&mut self) -> Result<Vec<String>> {
         let (core, unsealed, source) = (self.core, self.context.unsealed, self.source.id());
         let (mut groups, mut warnings) =
-            (RecordCursor::in_namespace(core, unsealed, source, Kind::Group, "")?, Vec::new());
+            (RecordCursor::in_namespace(core, unsealed, source, Kind::Group, "")?, RankedWarnings::default());
         for _ in 0..self.records_max() {
             let Some(Group { id, alias, .. }) = groups.next().await? else { break };
             if alias.is_some_and(|alias| alias.mount_accessor == self.mount.accessor) {
@@ -37,7 +37,7 @@ impl ReferenceUpdate<'_, '_> {
                 self.refuse_or_warn(&format!("external group {id}"), found, &mut warnings).await?;
             }
         }
-        Ok(warnings)
+        Ok(warnings.into_list())
     }
 
     pub(super) async fn check_stays_enforced(&mut self) -> Result<()> {
@@ -57,7 +57,12 @@ impl ReferenceUpdate<'_, '_> {
         Ok(all.keys().take(WARNINGS_MAX).map(warning).collect())
     }
 
-    async fn refuse_or_warn(&mut self, owner: &str, found: Vec<Restriction>, warnings: &mut Vec<String>) -> Result<()> {
+    async fn refuse_or_warn(
+        &mut self,
+        owner: &str,
+        found: Vec<Restriction>,
+        warnings: &mut RankedWarnings,
+    ) -> Result<()> {
         for restriction in found {
             let effect = match (self.change, &restriction) {
                 (MountChange::Disable, _) => NEW_ACCESSOR,
@@ -69,9 +74,8 @@ impl ReferenceUpdate<'_, '_> {
                     return Err(move_error(&reason));
                 }
             };
-            if warnings.len() < WARNINGS_MAX {
-                warnings.push(format!("The {owner} {restriction}. {effect}"));
-            }
+            warnings
+                .push(!matches!(restriction, Restriction::Policy(_)), format!("The {owner} {restriction}. {effect}"));
         }
         Ok(())
     }

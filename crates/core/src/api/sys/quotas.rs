@@ -217,14 +217,26 @@ pub(crate) async fn move_with_mount(txn: &mut BarrierTxn, from: &str, to: &str) 
         None => (Some(path) == from.strip_suffix('/')).then(|| to.to_string()),
     };
     for folder in [RULES, lease_counts::RULES] {
-        let first = settings::key(folder);
+        let (first, mut targets) = (settings::key(folder), std::collections::BTreeMap::new());
+        // Only one of two quotas for the same path and role would apply.
+        let mut claim = |path: &str, role: &str| {
+            let (target, is_moved) = moved(path).map_or_else(|| (path.to_string(), false), |path| (path, true));
+            match targets.insert((target.trim_end_matches('/').to_string(), role.to_string()), is_moved) {
+                Some(other) if other != is_moved => {
+                    Err(Error::invalid("both the old and the new path have a quota: delete one of them first"))
+                }
+                _ => Ok(()),
+            }
+        };
         for (key, _, stored) in txn.scan(&first, &schema::prefix_end(&first), RULES_MAX).await? {
             if folder == RULES {
                 let rule = codec::decode::<RateLimit>(&key, &stored)?;
+                claim(&rule.path, &rule.role)?;
                 let Some(path) = moved(&rule.path) else { continue };
                 txn.put_record(key, &RateLimit { path, ..rule });
             } else {
                 let rule = codec::decode::<LeaseCountQuota>(&key, &stored)?;
+                claim(&rule.path, &rule.role)?;
                 let Some(path) = moved(&rule.path) else { continue };
                 txn.put_record(key, &LeaseCountQuota { path, ..rule });
             }
