@@ -130,7 +130,9 @@ impl Acl {
                 let allowed = AllowedChars { slashes: true, ..policy.in_templates };
                 expand_templates(rule, allowed, true, value)
             });
-            acl.template_bytes += ceiling.template_bytes;
+            let rules = layers.iter().flat_map(|layer| layer.policies).flat_map(|policy| policy.rules.iter());
+            let copied: usize = rules.map(|rule| size_of::<(Pattern, Rule)>() + rule.path.len()).sum();
+            acl.template_bytes += ceiling.template_bytes + copied;
             acl.has_capitals |= ceiling.has_capitals;
             acl.ceiling = Some(Box::new(ceiling));
         }
