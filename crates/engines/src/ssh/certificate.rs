@@ -220,7 +220,8 @@ fn resolve_principals(asked: Vec<String>, role: &Role, is_host: bool) -> Result<
     if asked.is_empty() && !role.allow_empty_principals {
         return Err(Error::invalid("empty valid principals not allowed by role"));
     }
-    let allows = |name: &str| if is_host { role.allows_host(name) } else { role.allows_user(name) };
+    let allows =
+        |name: &str| !name.trim().is_empty() && if is_host { role.allows_host(name) } else { role.allows_user(name) };
     match asked.iter().find(|name| !allows(name)) {
         Some(name) if !is_host && role.default_users().contains(name) => Err(Error::invalid(format!(
             "{name} is not a valid value for valid_principals: the role's allowed_users must also list its default_user"

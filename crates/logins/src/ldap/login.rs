@@ -146,7 +146,15 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
 /// The login of a user whom the directory has accepted.
 async fn build_login(txn: &mut dyn MountTxn, config: Config, name: &str, answer: UserLookup) -> Result<Login> {
     let folded = name.to_lowercase();
-    let known = mappings::get(txn, MappingKind::User, &config.normalize_name(name)).await?.unwrap_or_default();
+    let known = mappings::get(txn, MappingKind::User, &config.normalize_name(name)).await?;
+    // The directory ignores case, so other capitals would escape a `deny` in the user's mapping.
+    if known.is_none()
+        && answer.name.to_lowercase() == folded
+        && mappings::get(txn, MappingKind::User, &config.normalize_name(&answer.name)).await?.is_some()
+    {
+        return Err(Error::invalid(format!("names are case-sensitive here: log in as {:?}", answer.name)));
+    }
+    let known = known.unwrap_or_default();
     let groups: BTreeSet<String> = answer.groups.into_iter().chain(known.groups).collect();
     let mut policies = known.policies;
     for group in &groups {

@@ -393,3 +393,14 @@ async fn a_directory_without_the_password_operation_gets_an_attribute() {
         assert_eq!(directory.set_password(&config.password_change()).await, Ok(()), "{schema}");
     }
 }
+
+#[test]
+fn other_capitals_do_not_escape_the_mapping_of_a_user() {
+    let mut mount = mount_with_binddn();
+    mount.update("config", json!({"case_sensitive_names": true})).unwrap();
+    mount.update("users/ann", json!({"policies": "barred"})).unwrap();
+    mount.external_reply = Some(json!({"holds": true, "name": "ann", "found": "ann", "groups": []}));
+    let mut log_in = |path| mount.login(path, json!({"password": "sesame"}));
+    assert_eq!(log_in("login/ann").unwrap().policies, ["barred"]);
+    assert!(log_in("login/ANN").unwrap_err().to_string().contains("log in as"));
+}
