@@ -83,11 +83,11 @@ pub(super) fn parse_alt_names(request: &Request, own: Option<String>) -> Result<
             return Err(Error::field(field, &too_many_names_message()));
         }
     }
-    if list("alt_names")?.iter().any(|name| name.trim().is_empty()) {
-        return Err(Error::field("alt_names", "a name is blank"));
-    }
     let mut found = AltNames { uris: list("uri_sans")?, ..AltNames::default() };
-    for name in own.into_iter().chain(list("alt_names")?.iter().map(|name| names::to_ascii(name))) {
+    for name in own
+        .into_iter()
+        .chain(list("alt_names")?.iter().filter(|name| !name.trim().is_empty()).map(|name| names::to_ascii(name)))
+    {
         if name.contains('@') { found.emails.push(name) } else { found.dns.push(name) }
     }
     remove_duplicates(&mut found.dns);
