@@ -1,7 +1,7 @@
 // Names, durations and times as the pages show them.
 
 const ACRONYMS =
-  /\b(acme|aia|aws|cas|ca|cidr|crl|csr|dns|dn|hmac|iam|id|ip|jwks|jwt|ldap|mfa|ocsp|oidc|otp|pem|pki|san|ssh|sts|tls|totp|ttl|uri|url|arn|db|kv|gce|gcs|kms|s3)(s?)\b/g;
+  /\b(acme|aia|aws|cas|ca|cidr|crl|csr|dns|dn|hmac|iam|id|ip|jwks|jwt|ldap|ldif|mfa|ocsp|oidc|otp|pem|pki|san|ssh|sts|tls|totp|ttl|uri|url|arn|db|kv|gce|gcs|kms|s3)(s?)\b/g;
 
 // Turns the name of a field into a label: `max_ttl` becomes "Max TTL".
 export function label(name: string): string {

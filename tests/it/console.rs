@@ -66,6 +66,13 @@ fn a_user_gets_and_revokes_aws_keys() {
 }
 
 #[test]
+fn a_user_sets_up_ldap_rabbitmq_and_mongodb() {
+    needs!("slapd");
+    let directory = crate::logins::openldap::Directory::start();
+    run("tests/accounts.mjs", "-dev", &[("LDAP_URL", directory.url())]);
+}
+
+#[test]
 fn a_new_user_needs_only_the_browser() {
     needs!("postgresql");
     let database = Postgres::start();
