@@ -50,7 +50,8 @@ class Callers:
 
     def functions(self) -> dict[str, Function]:
         own = {"flawed_jwt": self.jwt, "chain": self.chain, "with_csr": self.with_csr, "consent": self.consent}
-        return own | {"identity": create_identity, "answers": set_answers, "joined": join, "as_text": lambda _, value: json.dumps(value)}
+        own |= {"identity": create_identity, "delete_identities": delete_identities}
+        return own | {"answers": set_answers, "joined": join, "as_text": lambda _, value: json.dumps(value)}
 
     def jwt(self, _: Server, claims: Json) -> str:
         """The times count from now, and keep their type."""
@@ -130,3 +131,10 @@ def create_identity(server: Server, request: Json) -> None:
     targets |= {name: {"identity_group_ids": [group]} for name, group in groups.items()}
     if "mfa" in traits:
         server.require("POST", "identity/mfa/login-enforcement/drawn", targets[traits["mfa"]] | {"mfa_method_ids": [request["method"]]})
+
+
+def delete_identities(server: Server, _: Json) -> None:
+    """Keeps a long run fast: the end of each mount searches all entities and groups."""
+    for folder in ("identity/group/id", "identity/entity/id"):
+        for name in server.send("LIST", folder)[1].get("data", {}).get("keys", []):
+            server.require("DELETE", f"{folder}/{name}")
