@@ -144,3 +144,29 @@ fn openbaos_static_seal_stanza_works_here() {
         assert_eq!(count(&own), count(&theirs), "{list}");
     }
 }
+
+#[test]
+fn a_recreated_key_does_not_replace_the_seal_and_a_moved_one_unseals() {
+    needs!("bao");
+    let (mut ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));
+    let server = TransitServer::start(&mut ports, folder.path());
+    for path in ["transit/keys/unseal", "transit/keys/unseal/rotate"] {
+        server.call("POST", path, &json!({})).ok();
+    }
+    let mut cluster = started(1, &stanza(&format!("http://127.0.0.1:{}", server.port), &server.root, "unseal"), &[]);
+    init(&mut cluster);
+    server.call("POST", "sys/remount", &json!({ "from": "transit", "to": "moved" })).ok();
+    poll_until("the move", 60, || (server.call("GET", "moved/keys/unseal", &Value::Null).status == 200).then_some(()));
+    server.call("POST", "sys/mounts/transit", &json!({ "type": "transit" })).ok();
+    server.call("POST", "transit/keys/unseal", &json!({})).ok();
+    cluster.nodes[0].signal(rustix::process::Signal::HUP);
+    poll_until("the advice", 60, || cluster.nodes[0].log().contains("Restore the right key").then_some(()));
+    // The next check begins only after the first one has acted.
+    super::rewrite(&cluster, "transit/", "missing/");
+    cluster.nodes[0].signal(rustix::process::Signal::HUP);
+    poll_until("the next check", 60, || cluster.nodes[0].log().contains("missing/unseal").then_some(()));
+    server.call("DELETE", "sys/mounts/transit", &Value::Null).ok();
+    super::rewrite(&cluster, "missing/", "moved/");
+    restart_all(&mut cluster);
+    all_open(&cluster);
+}

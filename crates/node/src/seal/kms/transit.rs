@@ -181,7 +181,12 @@ impl Kms for Transit {
             let text = String::from_utf8_lossy(&wrapped.blob);
             // The key that encrypted the copy, whatever key the configuration names now.
             let key = wrapped.key_id.rsplit_once(':').map_or(wrapped.key_id.as_str(), |(key, _)| key);
-            let data = self.call("decrypt", key, json!({ "ciphertext": text })).await?;
+            let (body, own) = (json!({ "ciphertext": text }), self.key_id());
+            let data = match self.call("decrypt", key, body.clone()).await {
+                // The key may have moved to the place that the configuration names.
+                Err(error) if key != own => self.call("decrypt", &own, body).await.map_err(|_| error)?,
+                decrypted => decrypted?,
+            };
             let plain = data.get("plaintext").and_then(Value::as_str).and_then(|plain| STANDARD.decode(plain).ok());
             plain.map(Zeroizing::new).ok_or_else(|| KmsError::transient("the transit engine returned no plaintext"))
         })

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ConfiguredSeals, lock};
+use super::{ConfiguredSeals, Seal, lock};
 use crate::Node;
 use crate::seal::auto::{AutoSeal, SealKeyCopy};
 use crate::seal::kms::RetryClass;
@@ -72,12 +72,25 @@ impl ConfiguredSeals {
         else {
             return Some(true);
         };
-        let Some(kms) = seal.kms.as_ref().filter(|_| !seal.disabled) else { return Some(false) };
+        if seal.kms.is_none() || seal.disabled {
+            return Some(false);
+        }
         let health = lock(&self.health).get(&seal.name)?.clone();
         if health.is_stale || health.key_id == copy.key_id {
             return Some(health.is_stale);
         }
-        match tokio::time::timeout(seal.checks.timeout, kms.check_offered_key(&copy.key_id)).await.ok()? {
+        seal.names_other_key(copy).await
+    }
+}
+
+impl Seal {
+    /// Returns whether the stanza names another key than the copy's, not only another version; `None` if the KMS does not
+    /// say it now.
+    pub(super) async fn names_other_key(&self, copy: &SealKeyCopy) -> Option<bool> {
+        match tokio::time::timeout(self.checks.timeout, self.kms.as_ref()?.check_offered_key(&copy.key_id))
+            .await
+            .ok()?
+        {
             Ok(()) => Some(false),
             Err(error) => (error.remedy == RetryClass::Configuration).then_some(true),
         }

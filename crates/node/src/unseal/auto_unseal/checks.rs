@@ -29,6 +29,9 @@ const IDLE: Duration = Duration::from_secs(5);
 /// Shortest time between two renewals of a KMS credential, and the time after one that has failed.
 const TEND_MIN: Duration = Duration::from_secs(5);
 
+const LOST_KEY: &str =
+    ". Restore the right key. If it is lost, write to sys/rotate/root while a node is still unsealed";
+
 /// Schedule of the checks.
 #[derive(Default)]
 struct CheckTimer {
@@ -141,7 +144,8 @@ async fn check_seals(node: &Node, auto: Option<&AutoSeal>) -> Duration {
             (true, None) => tracing::info!(seal = seal.name, "seal: works again"),
             (true, Some(error)) => {
                 let (seal, remedy) = (&seal.name, error.remedy.name());
-                tracing::warn!(seal, remedy, "seal: the next unseal by this KMS would fail: {error}");
+                let advice = if is_stale { LOST_KEY } else { "" };
+                tracing::warn!(seal, remedy, "seal: the next unseal by this KMS would fail: {error}{advice}");
             }
             (false, _) => {}
         }

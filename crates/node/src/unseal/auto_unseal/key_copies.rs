@@ -93,10 +93,19 @@ async fn plan_copy_changes(node: &Node, present: &SealConfig, auto: &AutoSeal) -
     // The key for shares that the configuration adds as a further seal.
     let people = shares_key(node, present).await?;
     let people = people.filter(|_| !auto.copies.iter().any(|copy| copy.kind == seal::key::SHAMIR));
-    let has_new_key =
-        |seal: &Seal| wraps(seal).is_some_and(|now| own(seal).is_none_or(|at| auto.copies[at].key_id != now.key_id));
-    let outdated =
-        Vec::from_iter(enabled.iter().filter(|seal| has_new_key(seal) || wraps(seal).is_some_and(|now| now.is_stale)));
+    // A wrong key file or a recreated key looks the same as a lost key, and the right key must still unseal afterwards. So
+    // an unreadable copy gives way only to a stanza that names another key.
+    let (mut outdated, mut has_other_key) = (Vec::new(), false);
+    for seal in &enabled {
+        let Some(now) = wraps(seal) else { continue };
+        let is_other = match own(seal).map(|at| &auto.copies[at]) {
+            None => true,
+            Some(copy) if copy.key_id == now.key_id => continue,
+            Some(copy) => seal.names_other_key(copy).await == Some(true),
+        };
+        outdated.extend((is_other || !now.is_stale).then_some(seal));
+        has_other_key |= is_other;
+    }
     // The copy of a removed seal is deleted only after all remaining seals have been checked.
     let configured = node.seals.all_seals();
     let is_kept = |copy: &SealKeyCopy| {
@@ -111,14 +120,8 @@ async fn plan_copy_changes(node: &Node, present: &SealConfig, auto: &AutoSeal) -
     let key = match unwrap_with_any_kms(node, auto).await {
         Ok(key) => key,
         // The KMS may come back, so its copy is replaced only after it has failed for a while.
-        Err(error) if error.remedy == RetryClass::Wait && !has_long_outage(node, &health) => {
+        Err(error) if !has_other_key || error.remedy == RetryClass::Wait && !has_long_outage(node, &health) => {
             return Err(unavailable_error(error));
-        }
-        // A wrong key file or address looks the same as a lost key, and the right key must still unseal afterwards.
-        Err(error) if !enabled.iter().any(has_new_key) => {
-            return Err(Error::Unavailable(format!(
-                "{error}. Restore the right key. If it is lost, write to sys/rotate/root before this node stops"
-            )));
         }
         Err(error) => {
             tracing::warn!("seal: no KMS can decrypt the present seal key, replacing it by a new one: {error}");
