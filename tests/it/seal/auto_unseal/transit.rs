@@ -81,9 +81,9 @@ fn a_failed_renewal_of_the_token_is_repeated_in_time() {
     let token = server.call("POST", "auth/token/create", &short).ok()["auth"]["client_token"].take();
     let renewed = || server.call("POST", "auth/token/lookup", &json!({ "token": token })).ok()["data"].take();
     let mut cluster = started(1, &stanza(&relay.address(), token.as_str().expect("a token"), "unseal"), &[]);
+    poll_until("a renewal by the sealed node", 30, || renewed()["last_renewal_time"].as_u64());
     init(&mut cluster);
     let node = &cluster.nodes[0];
-    poll_until("the first renewal", 30, || renewed()["last_renewal_time"].as_u64());
 
     relay.cut();
     node.signal(rustix::process::Signal::HUP);

@@ -57,7 +57,7 @@ struct SealCheckResult {
 
 /// Checks the seals while the node is unsealed, until it stops.
 pub async fn watch_seals(node: Node) {
-    let mut checks = CheckTimer::default();
+    let (mut checks, mut next_renewal) = (CheckTimer::default(), Duration::ZERO);
     loop {
         // Most clusters have no KMS, so they are checked less often.
         let has_none = node.seals.all_seals().is_empty() && !node.has_auto_seal().await.unwrap_or(false);
@@ -69,11 +69,27 @@ pub async fn watch_seals(node: Node) {
         } else {
             checks = CheckTimer::default();
             node.metrics.by_id(MetricId::RecoveryKeysMissing).clear();
+            if node.runtime.clock.boot() >= next_renewal {
+                next_renewal = node.runtime.clock.boot() + renew_credentials(&node).await;
+            }
         }
         if tokio::time::timeout(pause, node.seals.changed.notified()).await.is_ok() {
-            checks.next = Duration::ZERO;
+            (checks.next, next_renewal) = (Duration::ZERO, Duration::ZERO);
         }
     }
+}
+
+/// Keeps the credentials of a sealed node valid, which it needs for its unseal. Returns the time until the next renewal.
+async fn renew_credentials(node: &Node) -> Duration {
+    let mut pause = CHECK_MAX;
+    for seal in node.seals.all_seals().iter() {
+        let Some(service) = &seal.kms else { continue };
+        pause = pause.min(match tokio::time::timeout(seal.checks.timeout, service.tend()).await {
+            Ok(Ok(again)) => again.unwrap_or(CHECK_MAX),
+            _ => TEND_MIN,
+        });
+    }
+    pause.max(TEND_MIN)
 }
 
 async fn report_missing_recovery_keys(node: &Node) {
