@@ -69,6 +69,13 @@ impl Certificates {
         Ok(Certificates { chain, client_cas: load_client_cas(options, disk).await? })
     }
 
+    /// Returns whether this chain is a single certificate, whose issuer is an intermediate CA in `earlier`.
+    fn lacks_intermediate_of(&self, earlier: &Certificates) -> bool {
+        let Some(Ok((_, last))) = self.chain.last().map(|der| X509Certificate::from_der(der)) else { return false };
+        let mut known = earlier.chain.iter().filter_map(|der| X509Certificate::from_der(der).ok());
+        self.chain.len() == 1 && known.any(|(_, ca)| ca.subject() == last.issuer() && ca.subject() != ca.issuer())
+    }
+
     /// Returns the position of the chain's first certificate that is malformed or not valid at `now`, and the reason.
     fn first_invalid(&self, now: i64) -> Option<(usize, String)> {
         self.chain.iter().enumerate().find_map(|(position, der)| {
@@ -141,6 +148,10 @@ impl Tls {
         let found = seen.insert(Certificates::load(&self.options, &self.disk).await?);
         if *found == self.certificates() || before.as_ref() != Some(&*found) {
             return Ok(false);
+        }
+        if found.lacks_intermediate_of(&self.certificates()) {
+            let reason = "it lacks the intermediate certificate of the present chain: add it, or send SIGHUP".into();
+            return Err(TlsError::Content { key: "tls_cert_file", path: self.options.cert_file.clone(), reason });
         }
         let staged = self.stage().await?;
         let is_unchanged = staged.0.certificates == *found;
@@ -388,7 +399,9 @@ async fn load_certificates(
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bytes = read_file(disk, key, path).await?;
     let content = |reason: String| TlsError::Content { key, path: path.to_path_buf(), reason };
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(holdfast_base::text::decode_lossy(&bytes).as_bytes())
+    // `cat` joins the markers if a file has no final newline, and the parser would skip the second certificate.
+    let text = holdfast_base::text::decode_lossy(&bytes).replace("----------BEGIN", "-----\n-----BEGIN");
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|error| content(format!("not a PEM file: {error}")))?;
     match chain.is_empty() {

@@ -165,3 +165,23 @@ async fn a_listener_that_verifies_clients_resumes_no_session() {
         assert_eq!(loaded.config.session_storage.can_cache(), resumes);
     }
 }
+
+#[tokio::test]
+async fn a_chain_loses_its_intermediate_only_by_a_signal() {
+    let (files, key) = (TlsFiles::new(), rcgen::KeyPair::generate().unwrap());
+    let named = |name: &str| {
+        let mut params = rcgen::CertificateParams::default();
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        params
+    };
+    let [leaf, intermediate] = [("leaf", "intermediate"), ("intermediate", "root")]
+        .map(|(name, issuer)| named(name).signed_by(&key, &rcgen::Issuer::new(named(issuer), &key)).unwrap().pem());
+    files.write("key.pem", &key.serialize_pem()).await;
+    files.write("cert.pem", &format!("{}{intermediate}", leaf.trim_end())).await;
+    let (tls, mut seen) = (files.load(files.options()).await.unwrap(), None);
+    assert_eq!(tls.certificates().chain.len(), 2);
+    files.write("cert.pem", &leaf).await;
+    assert!(!tls.renew(&mut seen).await.unwrap());
+    assert!(tls.renew(&mut seen).await.unwrap_err().to_string().contains("intermediate"));
+    assert!(tls.stage().await.is_ok());
+}
