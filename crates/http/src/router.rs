@@ -10,7 +10,8 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, Method};
 use serde_json::{Map, Value};
 
-use holdfast_backend::logical::snapshot::{DRY_RUN, RECOVER_HEADER, RECOVER_PARAMETER, SOURCE_HEADER};
+use holdfast_backend::logical::contract::is_dry_run;
+use holdfast_backend::logical::snapshot::{RECOVER_HEADER, RECOVER_PARAMETER, SOURCE_HEADER};
 use holdfast_backend::logical::{Client, Operation, Request, namespace};
 use holdfast_backend::policy::path;
 use holdfast_base::secret::Secret;
@@ -105,9 +106,15 @@ impl RequestHead {
                 data.extend(fields::parse_body(body, self.is_form)?);
                 data
             }
-            Operation::Update if self.path.starts_with("sys/storage/") => {
+            Operation::Update
+                if self.path.starts_with("sys/") && self.query.iter().any(|(name, _)| is_dry_run(name)) =>
+            {
                 let mut data = fields::parse_body(body, self.is_form)?;
-                data.extend(fields::from_pairs(self.query.clone()).remove_entry(DRY_RUN));
+                for (name, value) in self.query.iter().filter(|(name, _)| is_dry_run(name)) {
+                    if data.insert(name.clone(), value.as_str().into()).is_some() {
+                        return Err(Refusal::invalid(format!("{name}: give it only once")));
+                    }
+                }
                 data
             }
             Operation::Update if header_text(headers, &CONTENT_TYPE) == Some("application/ocsp-request") => {

@@ -492,6 +492,10 @@ fn a_dry_run_in_the_query_is_not_ignored() {
         let answer = post(&cluster, &format!("sys/storage/raft/{path}?dry_run"), &json!({}));
         assert_contains_all(&answer.status_and_body(), &["400", "dry_run"]);
     }
+    let adopt = |query: &str, body| post(&cluster, &format!("{API}/adopt/log?{query}"), &body).status_and_body();
+    assert_contains_all(&adopt("dry-run=true", json!({})), &["400", "expected dry_run"]);
+    assert_contains_all(&adopt("dry_run=false", json!({ "dry_run": true })), &["400", "only once"]);
+    assert_eq!(post(&cluster, "sys/rotate?dry_run=true", &json!({})).status, 400);
 }
 
 #[test]

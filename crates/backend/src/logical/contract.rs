@@ -115,8 +115,8 @@ impl EndpointContract {
     }
 }
 
-/// A warning about such a field would come after the damage.
-fn is_dry_run(name: &str) -> bool {
+/// Returns whether a name is a spelling of `dry_run`. A warning about such a field would come after the damage.
+pub fn is_dry_run(name: &str) -> bool {
     name.len() <= DRY_RUN.len() && name.replace(['-', '_'], "").eq_ignore_ascii_case("dryrun")
 }
 
