@@ -121,7 +121,11 @@ impl LogFile {
             }
             end = end_of_entries(file, self.len).await?;
         }
-        if end < self.len {
+        if end < self.len && !is_log && !matches!(file.read_at(end, 1).await?[..], [b'{' | 0]) {
+            // Another program has written this text.
+            file.append_whole(Bytes::from_static(b"\n"), None).await.map_err(|failed| failed.error)?;
+            self.len += 1;
+        } else if end < self.len {
             tracing::warn!("the audit log {} ends with an incomplete entry: removing it", self.target.path.display());
             self.cut_to = Some(end);
         }
@@ -400,6 +404,10 @@ mod tests {
         LogFile::new(disk.clone(), &target, None).write(&line, UnixTime(0)).await.expect("written");
         let end = b":2}\n{\"time\":3}\n{\"time\":3}\n";
         assert!(disk.read(&path).await.expect("the log").ends_with(end));
+
+        disk.replace(&path, Bytes::from_static(b"foreign")).await.expect("a file");
+        LogFile::new(disk.clone(), &target, None).write(&line, UnixTime(0)).await.expect("written");
+        assert_eq!(disk.read(&path).await.expect("the log")[..], *b"foreign\n{\"time\":3}\n");
     }
 
     #[tokio::test]
