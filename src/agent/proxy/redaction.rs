@@ -14,9 +14,10 @@ use holdfast_base::text::json;
 /// Returns whether the response to this path and query can have the token of its request.
 pub(super) fn returns_token(target: &str) -> bool {
     let target = percent_decode_str(target).decode_utf8_lossy();
-    let path = target.split('?').next().unwrap_or_default().trim_end_matches('/');
-    let endpoint = path.rsplit_once("/auth/token/").map(|(_, endpoint)| endpoint);
-    matches!(endpoint, Some("lookup" | "lookup-self" | "renew" | "renew-self"))
+    let path = target.split('?').next().unwrap_or_default();
+    let mut segments = path.rsplit('/').filter(|segment| !["", "."].contains(segment));
+    matches!(segments.next(), Some("lookup" | "lookup-self" | "renew" | "renew-self"))
+        && segments.next() == Some("token")
 }
 
 /// Leaves out the same fields as Vault's agent. The body must not be compressed.
