@@ -121,7 +121,9 @@ impl Acl {
     ) -> Acl {
         let needs_ceiling = Cell::new(false);
         let mut acl = Acl::merge_layers(layers, now, value, &|policy, rule, value| {
-            let is_unusual = |text: &String| text.is_empty() || !policy.in_templates.slashes && text.contains('/');
+            let is_unusual = |text: &String| {
+                text.is_empty() || text.starts_with('/') || !policy.in_templates.slashes && text.contains('/')
+            };
             let note = |text: &String| needs_ceiling.set(needs_ceiling.get() || is_unusual(text));
             expand_rule_paths(policy, rule, &|name| value(name).inspect(note))
         });
@@ -395,6 +397,10 @@ impl Acl {
 
     /// Returns the limits for the answer to a list or scan of the path, if its rule has any.
     pub fn list_rules(&self, path: &str) -> Option<&ListRules> {
+        self.own_list_rules(path).or_else(|| self.ceiling()?.own_list_rules(path))
+    }
+
+    fn own_list_rules(&self, path: &str) -> Option<&ListRules> {
         let parameters = self.find_rule(path, Operation::List).filter(|_| !self.root)?.parameters.as_ref()?;
         Some(&parameters.lists).filter(|lists| **lists != ListRules::default())
     }
@@ -569,16 +575,19 @@ pub(super) fn expand_rule_paths(
 fn expand_templates(
     rule: &PathRule,
     allowed: AllowedChars,
-    allows_empty: bool,
+    only_restricts: bool,
     value: &dyn Fn(&str) -> Option<String>,
 ) -> Vec<(String, Option<Pattern>)> {
     if !rule.templated {
         return vec![(rule.path.to_string(), Pattern::parse(&rule.path))];
     }
     let denies = rule.capabilities.has(Capability::Deny);
-    let fill = if denies || allows_empty { template::fill_with_empty_values } else { template::fill };
+    let fill = if denies || only_restricts { template::fill_with_empty_values } else { template::fill };
     let Some(filled) = fill(&rule.path, allowed, value) else { return Vec::new() };
-    let path = lowercase_policy_name(&filled.path);
+    // As in a rule without templates, a slash at the start does not count. It must not give new rights, though.
+    let spell =
+        |path: &str| lowercase_policy_name(path.strip_prefix('/').filter(|_| denies || only_restricts).unwrap_or(path));
+    let path = spell(&filled.path);
     let mut paths = Vec::new();
     // A caller with a name such as `*` must not get more rights, and must not escape a rule that denies.
     if (denies || !filled.reaches_further) && !path.contains("+*") {
@@ -587,7 +596,7 @@ fn expand_templates(
     // As a wildcard, such a name lowers the priority of the rule. So the rule also denies the name as plain text.
     let plain = |name: &str| value(name).map(|value| value.replace(['*', '+'], "x"));
     if denies && let Some(shape) = fill(&rule.path, allowed, &plain) {
-        paths.push((path.clone(), Pattern::parse_with_wildcard_mask(&path, &lowercase_policy_name(&shape.path))));
+        paths.push((path.clone(), Pattern::parse_with_wildcard_mask(&path, &spell(&shape.path))));
     }
     paths
 }

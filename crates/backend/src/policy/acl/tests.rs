@@ -578,3 +578,12 @@ fn a_rule_with_an_unusual_value_narrows_but_does_not_grant() {
         assert!(is_allowed(&acl, Operation::Update, "kv/test/db"));
     }
 }
+
+#[test]
+fn a_restriction_holds_if_its_filled_path_begins_with_a_slash() {
+    for capability in ["deny", "list"] {
+        let policy = Arc::new(Policy::parse("p", &(rule("*", "read") + &rule("{{site}}/kv/*", capability))).unwrap());
+        let acl = Acl::with_templates([&policy], UnixTime(0), &|_| Some(String::new()));
+        assert!(!is_allowed(&acl, Operation::Read, "kv/a") && !is_allowed(&acl, Operation::List, "kv/a/"));
+    }
+}
