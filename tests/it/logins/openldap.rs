@@ -19,6 +19,7 @@ const CONFIG: &str = r#"
 include /etc/ldap/schema/core.schema
 include /etc/ldap/schema/cosine.schema
 include /etc/ldap/schema/inetorgperson.schema
+include /etc/ldap/schema/nis.schema
 modulepath /usr/lib/ldap
 moduleload back_mdb
 moduleload ppolicy
@@ -40,8 +41,6 @@ overlay ppolicy
 ppolicy_default "cn=passwords,dc=shop"
 "#;
 
-const PASSWORD_DATE: &str = "pwdChangedTime: 20200101000000Z";
-
 /// The entries without their common end `dc=shop`: name, class, and further attributes.
 const ENTRIES: &[(&str, &str, &[&str])] = &[
     ("", "organization", &["objectClass: dcObject", "o: shop"]),
@@ -56,8 +55,7 @@ const ENTRIES: &[(&str, &str, &[&str])] = &[
     ("uid=bob,ou=people", "inetOrgPerson", &["cn: Bob", "sn: Bob", "userPassword: sesame", "employeeType: contractor"]),
     ("uid=carl,ou=people", "inetOrgPerson", &["cn: Carl", "sn: Carl", "userPassword: sesame"]),
     ("uid=eu/eve,ou=people", "inetOrgPerson", &["cn: Eve", "sn: Eve", "userPassword: sesame"]),
-    ("uid=fay,ou=people", "inetOrgPerson", &["cn: Fay", "sn: Fay", "userPassword: sesame", PASSWORD_DATE]),
-    ("uid=gus,ou=people", "inetOrgPerson", &["cn: Gus", "sn: Gus", "userPassword: sesame", PASSWORD_DATE]),
+    ("uid=gus,ou=people", "inetOrgPerson", &["cn: Gus", "sn: Gus", "userPassword: sesame", "mail: gus@shop.test"]),
     ("ou=closed", "organizationalUnit", &[]),
     ("uid=dora,ou=closed", "inetOrgPerson", &["cn: Dora", "sn: Dora", "userPassword: sesame"]),
     ("ou=groups", "organizationalUnit", &[]),
@@ -65,6 +63,7 @@ const ENTRIES: &[(&str, &str, &[&str])] = &[
     ("cn=two,ou=groups", "groupOfNames", &["member: uid=Ann,ou=people,dc=shop"]),
     ("cn=Dev,ou=groups", "groupOfNames", &["member: uid=Ann,ou=people,dc=shop"]),
     ("cn=R&D/Ops,ou=groups", "groupOfNames", &["member: uid=eu/eve,ou=people,dc=shop"]),
+    ("cn=posix,ou=groups", "posixGroup", &["gidNumber: 1", "memberUid: gus"]),
     ("cn=other,ou=groups", "groupOfNames", &["member: uid=bob,ou=people,dc=shop"]),
 ];
 
@@ -207,24 +206,38 @@ async fn node_for(directory: &Directory) -> std::sync::Arc<LocalNode> {
 }
 
 #[tokio::test]
-async fn a_renewal_binds_as_the_user_only_if_binddn_cannot_see_a_lock() {
+async fn a_renewal_notices_a_lock_that_binddn_cannot_see() {
     needs!("slapd");
     let directory = Directory::start();
     let node = node_for(&directory).await;
-    for (name, has_password) in [("fay", false), ("gus", true)] {
-        let begin = async |password: &str| {
-            log_in(&node, &format!("auth/ldap/login/{name}"), json!({ "password": password })).await
-        };
-        let token = begin("sesame").await.unwrap().client_token;
-        let renew = async || node.call(Update, "auth/token/renew-self", &token, json!({})).await;
-        node.write("auth/ldap/config", json!({"binddn": ""})).await;
-        assert_eq!(renew().await.is_ok(), has_password, "{name}");
-        node.write("auth/ldap/config", json!({"binddn": "cn=vault,dc=shop", "bindpass": "own"})).await;
-        renew().await.expect("the account is not locked");
-        for _ in 0..3 {
-            assert!(begin("wrong").await.is_err());
-        }
-        assert!(renew().await.unwrap_err().to_string().contains("any more"), "{name}");
+    let begin = async |password: &str| log_in(&node, "auth/ldap/login/gus", json!({ "password": password })).await;
+    let token = begin("sesame").await.unwrap().client_token;
+    let renew = async || node.call(Update, "auth/token/renew-self", &token, json!({})).await;
+    renew().await.expect("the account is not locked");
+    for _ in 0..3 {
+        assert!(begin("wrong").await.is_err());
+    }
+    assert!(renew().await.unwrap_err().to_string().contains("any more"));
+}
+
+#[tokio::test]
+async fn each_spelling_of_a_name_has_the_same_entity_and_policies() {
+    needs!("slapd");
+    let directory = Directory::start();
+    let node = node_for(&directory).await;
+    let filter = "(|(uid={{.Username}})(mail={{.Username}}))";
+    node.write(
+        "auth/ldap/config",
+        json!({"userfilter": filter, "username_as_alias": true, "case_sensitive_names": true}),
+    )
+    .await;
+    node.write("auth/ldap/groups/posix", json!({"policies": "of-group"})).await;
+    node.write("auth/ldap/users/gus", json!({"policies": "of-user"})).await;
+    let mut entity = None;
+    for name in ["gus@shop.test", "gus", "GUS", "\u{ff47}us"] {
+        let login = log_in(&node, &format!("auth/ldap/login/{name}"), json!({"password": "sesame"})).await.unwrap();
+        assert_eq!(login.token_policies, ["default", "of-group", "of-user"], "{name}");
+        assert_eq!(*entity.get_or_insert(login.entity_id.clone()), login.entity_id, "{name}");
     }
 }
 

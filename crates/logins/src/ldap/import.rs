@@ -31,7 +31,7 @@ impl Importer for Ldap {
         login: &ForeignLogin<'_>,
     ) -> ImportResult<BTreeMap<String, String>> {
         let mut remembered = BTreeMap::from([(USERNAME.to_string(), login.require("username")?)]);
-        // An import cannot ask the directory whether `binddn` sees locks, so the token keeps the password that it has.
+        // With `binddn`, a token without a password can be renewed too.
         let password = login.require("password");
         if password.is_ok() || !import.get_object("config")?.is_some_and(|config| config.is_set("binddn")) {
             remembered.insert(PASSWORD.to_string(), password?);

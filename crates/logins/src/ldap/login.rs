@@ -17,8 +17,7 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_ldap::connection::{LdapConnection, Search, SearchEntry};
 use holdfast_ldap::filter::escape;
 
-/// Names of the values that a token remembers for its renewals. The password is among them only if no `binddn` can see
-/// the state of the account.
+/// Names of the values that a token remembers for its renewals. With `binddn`, a token from before 0.5.0 has no password.
 pub(super) const USERNAME: &str = "username";
 pub(super) const PASSWORD: &str = "password";
 /// Time of the login, in seconds since 1970.
@@ -34,11 +33,6 @@ const DISABLED: u32 = 2;
 /// Finds accounts that OpenLDAP and others have locked (draft-behera-ldap-password-policy, section 5.3.3). A directory
 /// without this attribute finds nothing.
 const LOCKED: &str = "(pwdAccountLockedTime=*)";
-
-/// Finds accounts whose lock and password change the searching user can see: in Active Directory, OpenLDAP and FreeIPA. A test of
-/// an attribute that the user may not search is undefined, and so is its negation (RFC 4511, section 4.5.1.7).
-const STATE_IS_VISIBLE: &str = "(|(&(userAccountControl=*)(pwdLastSet=*))(&(pwdChangedTime=*)(!(pwdAccountLockedTime=*)))\
-                                (&(krbLastPwdChange=*)(!(nsAccountLock=TRUE))))";
 
 /// The attribute of Active Directory with the ids of all groups of a user, including groups of groups. Only a search
 /// for a single entry returns it.
@@ -61,9 +55,9 @@ struct UserLookup {
     /// Whether the search before the check of the password has found an entry without `userattr`.
     #[serde(default)]
     lacks_name: bool,
-    /// Whether `binddn` would notice a lock or a new password. Otherwise only a bind as the user does.
+    /// Whether `name` differs from the name of the login, but would have found the same entry.
     #[serde(default)]
-    is_state_visible: bool,
+    is_respelled: bool,
     groups: Vec<String>,
 }
 
@@ -99,10 +93,8 @@ pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
             "the user's LDAP entry has no readable userattr for the alias: correct userattr, or set username_as_alias",
         ));
     }
-    let mut remembered = BTreeMap::from([(USERNAME.to_string(), name.clone())]);
-    if !answer.is_state_visible {
-        remembered.insert(PASSWORD.into(), password);
-    }
+    // Only a bind shows all reasons for which a directory refuses a user.
+    let mut remembered = BTreeMap::from([(USERNAME.to_string(), name.clone()), (PASSWORD.to_string(), password)]);
     if !config.binddn.is_empty() {
         remembered.insert(SINCE.into(), call.now.seconds().to_string());
     }
@@ -146,23 +138,21 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
 /// The login of a user whom the directory has accepted.
 async fn build_login(txn: &mut dyn MountTxn, config: Config, name: &str, answer: UserLookup) -> Result<Login> {
     let folded = name.to_lowercase();
-    let known = mappings::get(txn, MappingKind::User, &config.normalize_name(name)).await?;
-    // The directory ignores case, so other capitals would escape a `deny` in the user's mapping.
-    if known.is_none()
-        && answer.name.to_lowercase() == folded
-        && mappings::get(txn, MappingKind::User, &config.normalize_name(&answer.name)).await?.is_some()
-    {
-        return Err(Error::invalid(format!("names are case-sensitive here: log in as {:?}", answer.name)));
+    let (mut groups, mut policies) = (BTreeSet::from_iter(answer.groups), Vec::new());
+    let spellings = [Some(name), answer.is_respelled.then_some(answer.name.as_str())];
+    let spellings = BTreeSet::from_iter(spellings.into_iter().flatten().map(|name| config.normalize_name(name)));
+    for name in spellings {
+        let known = mappings::get(txn, MappingKind::User, &name).await?.unwrap_or_default();
+        groups.extend(known.groups);
+        policies.extend(known.policies);
     }
-    let known = known.unwrap_or_default();
-    let groups: BTreeSet<String> = answer.groups.into_iter().chain(known.groups).collect();
-    let mut policies = known.policies;
     for group in &groups {
         if let Some(group) = mappings::get(txn, MappingKind::Group, &config.normalize_name(group)).await? {
             policies.extend(group.policies);
         }
     }
     let alias = match config.username_as_alias || answer.name.is_empty() {
+        true if answer.is_respelled => answer.name.to_lowercase(),
         true => folded.clone(),
         false => answer.name,
     };
@@ -227,9 +217,6 @@ async fn check_user(
     if has_binddn && is_renewal && is_account_blocked(&mut directory, &search, &ended, dereference).await? {
         return Ok(UserLookup { found, ..UserLookup::default() });
     }
-    let is_state_visible = has_binddn
-        && !is_renewal
-        && matches_user(&mut directory, &search, STATE_IS_VISIBLE, dereference).await? == Some(true);
     let holds = match password {
         // A directory may treat an empty name with any password as an anonymous login.
         Some(password) => !dn.is_empty() && directory.bind(&dn, password).await?,
@@ -261,23 +248,52 @@ async fn check_user(
     }
     let user = user.unwrap_or_default();
     let dn = if user.dn.is_empty() { dn } else { user.dn };
-    // The user may not be allowed to search for groups.
-    if config.anonymous_group_search {
-        directory.bind("", "").await?;
-    } else if !config.binddn.is_empty() && !config.bind_as_server(&mut directory).await? {
+    let name = user.values.into_iter().next().unwrap_or_default();
+    let has_other_name = !name.is_empty() && name != username;
+    // The user may not be allowed to search.
+    if has_binddn
+        && (has_other_name || !config.anonymous_group_search)
+        && !config.bind_as_server(&mut directory).await?
+    {
         // A failed bind leaves the connection anonymous, and the search would miss the user's groups.
         return Err(binddn_error());
     }
-    let groups = search_groups(config, &mut directory, username, &dn, dereference).await?;
+    let is_respelled = has_other_name && is_login_name(config, &mut directory, &name, &dn, dereference).await?;
+    if config.anonymous_group_search {
+        directory.bind("", "").await?;
+    }
+    let mut groups = search_groups(config, &mut directory, username, &dn, dereference).await?;
+    if is_respelled && !config.use_token_groups {
+        groups.extend(search_groups(config, &mut directory, &name, &dn, dereference).await?);
+    }
     Ok(UserLookup {
         holds: true,
-        name: user.values.into_iter().next().unwrap_or_default(),
+        name,
         lacks_name: by_search && found.is_empty(),
         found,
         is_unknown: false,
-        is_state_visible,
+        is_respelled,
         groups,
     })
+}
+
+/// Returns whether a login as `name` would find only the entry `dn`. A directory accepts many spellings, such as capitals or
+/// an email address, and none may escape the groups, the mapping or the entity of the usual one.
+async fn is_login_name(
+    config: &Config,
+    directory: &mut LdapConnection,
+    name: &str,
+    dn: &str,
+    dereference: u32,
+) -> Result<bool> {
+    let filter = build_user_filter(config, name, config.discoverdn || !config.binddn.is_empty())?;
+    match directory
+        .search(&Search { base: &config.userdn, filter: &filter, attribute: NO_ATTRIBUTES }, dereference)
+        .await
+    {
+        Err(Error::Forbidden(_)) => Ok(false),
+        found => Ok(matches!(&found?[..], [only] if only.dn == dn)),
+    }
 }
 
 fn binddn_error() -> Error {
@@ -332,25 +348,15 @@ async fn is_account_blocked(
         return Ok(true);
     }
     for condition in [ended, LOCKED] {
-        if let Some(is_blocked) = matches_user(directory, user, condition, dereference).await? {
-            return Ok(is_blocked);
+        let filter = format!("(&{}{condition})", user.filter);
+        let search = Search { base: user.base, filter: &filter, attribute: NO_ATTRIBUTES };
+        match directory.search(&search, dereference).await {
+            // Some directories refuse filters with attributes that they do not know, or that this user may not read.
+            Err(Error::Invalid(_) | Error::Forbidden(_)) => {}
+            found => return Ok(!found?.is_empty()),
         }
     }
     Ok(false)
-}
-
-/// Returns `None` if the directory refuses the condition. Some do so for attributes that they do not know or do not show.
-async fn matches_user(
-    directory: &mut LdapConnection,
-    user: &Search<'_>,
-    condition: &str,
-    dereference: u32,
-) -> Result<Option<bool>> {
-    let filter = format!("(&{}{condition})", user.filter);
-    match directory.search(&Search { base: user.base, filter: &filter, attribute: NO_ATTRIBUTES }, dereference).await {
-        Err(Error::Invalid(_) | Error::Forbidden(_)) => Ok(None),
-        found => Ok(Some(!found?.is_empty())),
-    }
 }
 
 async fn search_groups(
