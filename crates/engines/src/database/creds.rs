@@ -120,7 +120,17 @@ pub(super) async fn rotate_root(mut call: Call<'_>, name: &str) -> Result<Effect
 
 /// `rotate-role/{name}`: changes the password of a static role.
 pub(super) async fn rotate_static_role(mut call: Call<'_>, name: &str) -> Result<Effect> {
+    load_allowed_static_role(&mut call, name).await?;
     Ok(Effect::Act(static_intent(StaticRotation::begin_by_name::<StaticRole>(&mut call, name).await?)))
+}
+
+/// Fails if the role's connection has dropped it from `allowed_roles`.
+async fn load_allowed_static_role(call: &mut Call<'_>, name: &str) -> Result<Option<StaticRole>> {
+    let role: Option<StaticRole> = json::get(call.txn, &role::static_role_key(name)).await?;
+    let Some(role) = role else { return Ok(None) };
+    let connection: Option<Connection> = json::get(call.txn, &config::connection_key(&role.database)).await?;
+    connection.map_or(Ok(()), |connection| connection.check_role_allowed(name))?;
+    Ok(Some(role))
 }
 
 pub(super) fn static_intent(rotation: StaticRotation) -> ExternalIntent {
@@ -128,8 +138,8 @@ pub(super) fn static_intent(rotation: StaticRotation) -> ExternalIntent {
 }
 
 /// `static-creds/{name}`: returns the password of a static role.
-pub(super) async fn read_static_credentials(call: Call<'_>, name: &str) -> Result<Response> {
-    let role: Option<StaticRole> = json::get(call.txn, &role::static_role_key(name)).await?;
+pub(super) async fn read_static_credentials(mut call: Call<'_>, name: &str) -> Result<Response> {
+    let role = load_allowed_static_role(&mut call, name).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("unknown role: {name}")))?;
     let held: Option<StaticPassword> = json::get(call.txn, &role::static_password_key(name)).await?;
     let held = held.filter(|held| !held.password.is_empty());
