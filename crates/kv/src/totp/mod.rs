@@ -85,7 +85,7 @@ async fn create_key(call: Call<'_>, name: &str) -> Result<Response> {
             decode_base32(&given)?
         }
     };
-    let key = Key {
+    let mut key = Key {
         issuer: if described.issuer.is_empty() { text("issuer")? } else { described.issuer },
         account: if described.account.is_empty() { text("account_name")? } else { described.account },
         period: match described.period.or(request.duration("period")?) {
@@ -109,6 +109,10 @@ async fn create_key(call: Call<'_>, name: &str) -> Result<Response> {
         },
         ..Key::new(&secret)
     };
+    let old: Option<Key> = json::get(call.txn, &storage_key(name)).await?;
+    if let Some(old) = old {
+        key.used = old.used.iter().copied().filter(|step| old.code(*step) == key.code(*step)).collect();
+    }
     let answer = if is_own { export_new_key(request, &key)? } else { None };
     call.txn.put(&storage_key(name), &zeroize::Zeroizing::new(json::encode(&key)));
     Ok(answer.map_or_else(Response::empty, Response::data))
@@ -340,6 +344,8 @@ mod tests {
         let check = |mount: &mut TestMount<Totp>, code: &Value| mount.update("code/a", json!({ "code": code }));
         let first = code(&mut mount);
         assert_eq!(check(&mut mount, &first).expect("an answer").data.expect("data")["valid"], true);
+        assert!(check(&mut mount, &first).is_err());
+        mount.update("keys/a", json!({ "url": made["url"] })).expect("the same key");
         assert!(check(&mut mount, &first).expect_err("used").to_string().contains("already used"));
         let second = {
             mount.now = mount.now.plus(std::time::Duration::from_secs(30));
