@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use holdfast_base::limits::Limits;
 use holdfast_core::journal::bundle::Bundle;
 
 use crate::base::outcome::{RunOutcome, Violation, ViolationClass};
@@ -16,8 +17,10 @@ use crate::cluster::ClusterHandle;
 use crate::config::installation::audit_log_path;
 use crate::driver::{Driver, DriverReport, RunHistory};
 use crate::fault::delays::{DelayLevel, Delays};
+use crate::fault::dependencies::Failure;
 use crate::program::child_process::Coverage;
-use crate::scenario::{Scenario, extend_timeouts};
+use crate::scenario::steps::DependencyAction;
+use crate::scenario::{Action, Scenario, Step, extend_timeouts};
 use crate::world::World;
 use crate::world::clock::EPOCH;
 use crate::world::node::Node;
@@ -59,7 +62,7 @@ pub fn run(
         stand_in,
         // The toy server has no places for delays.
         delays: if stand_in { DelayLevel::None } else { DelayLevel::from_seed(seed, scenario.stalls) },
-        limits: None,
+        limits: scenario.steps.iter().any(slows_audit_collector).then_some(&Limits::PRODUCTION),
     };
     let mut violations = match World::new(settings, trace.clone()) {
         Ok(world) => {
@@ -210,4 +213,10 @@ pub(crate) fn install_panic_hook() {
 
 pub(crate) fn last_panic() -> Option<String> {
     PANIC.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+/// A slow collector takes the same time for each batch. With the drawn batches of one entry, it could not keep up with any load.
+fn slows_audit_collector(step: &Step) -> bool {
+    let Action::Dependency(DependencyAction::Break { dependency, failure, .. }) = &step.action else { return false };
+    (dependency.name, *failure) == ("audit-collector", Failure::Slow)
 }
