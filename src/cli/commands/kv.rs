@@ -371,6 +371,7 @@ async fn delete(context: &Context, delete: Delete) -> Outcome {
     let [path] = exact_args(delete.args)?;
     let client = context.client().await?;
     let place = KvPath::find(context, &client, &delete.mount, &path).await?;
+    place.check_deletion(&delete.mount)?;
     let path = place.path("data");
     let request = match delete.versions.is_empty() || !place.v2 {
         true => ApiRequest::delete(path.clone()),
@@ -390,6 +391,9 @@ async fn change_versions(context: &Context, args: VersionsArgs, what: &str) -> O
     }
     let client = context.client().await?;
     let place = KvPath::find(context, &client, &args.mount, &path).await?;
+    if what == "destroy" {
+        place.check_deletion(&args.mount)?;
+    }
     if !place.v2 {
         let (first, rest) = what.split_at(1);
         return Err(Failure::local(format!("{}{rest} not supported on KV Version 1", first.to_uppercase())));

@@ -29,6 +29,15 @@ impl KvPath {
         Ok(KvPath { mount, v2, input_path: given, by_flag })
     }
 
+    /// The commands ignore a folder in `-mount`, as Vault's do. A deletion would then hit another secret.
+    pub(super) fn check_deletion(&self, mount: &MountFlag) -> Result<(), Failure> {
+        let flag = clean_path(&mount.mount) + "/";
+        match flag.strip_prefix(&self.mount).filter(|_| !flag.ends_with(&self.mount)) {
+            Some("data/" | "metadata/") | None => Ok(()),
+            Some(folder) => Err(Failure::local(format!("-mount: {folder} is a folder; put it in front of the path"))),
+        }
+    }
+
     /// Returns the place of another path in the same mount.
     pub fn at(&self, path: &str) -> KvPath {
         KvPath { mount: self.mount.clone(), v2: self.v2, input_path: path.to_string(), by_flag: false }

@@ -193,3 +193,14 @@ fn a_proxy_forwards_requests_and_has_paths_of_its_own() {
     let status = poll_until("it ends", 40, || proxy.try_wait().expect("a child"));
     assert!(status.success() && !user.home.join("file").exists());
 }
+
+#[test]
+fn a_folder_in_the_mount_flag_deletes_no_other_secret() {
+    let cluster = Cluster::start_ready(1);
+    assert!(cluster.put(0, "app", "kept"));
+    for command in ["delete", "destroy -versions=1", "metadata delete"] {
+        let (_, output) = cluster.run_own_cli(0, &format!("kv {command} -mount=secret/test app"));
+        assert_contains_all(&output, &["test/ is a folder"]);
+    }
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("kept"));
+}
