@@ -78,7 +78,8 @@ class GrantComparison:
         self.refusals += is_refused
         if found := self.first_difference(*recordings):
             self.shrink_and_report(draw, found, recordings)
-        elif not is_refused:
+        # A drawn `change` would undo an `update`, and so only repeat the change of that field under another name.
+        elif not is_refused and not any(key.startswith("update.") for key in draw):
             self.granted_draws.append(draw)
         return is_refused
 
