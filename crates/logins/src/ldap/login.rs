@@ -259,8 +259,8 @@ async fn check_user(
         return Err(binddn_error());
     }
     let is_respelled = has_other_name && is_login_name(config, &mut directory, &name, &dn, dereference).await?;
-    if config.anonymous_group_search {
-        directory.bind("", "").await?;
+    if config.anonymous_group_search && !directory.bind("", "").await? {
+        return Err(Error::Unavailable("the LDAP directory refused the bind of anonymous_group_search".into()));
     }
     let mut groups = search_groups(config, &mut directory, username, &dn, dereference).await?;
     if is_respelled && !config.use_token_groups {
