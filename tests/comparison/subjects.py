@@ -42,7 +42,8 @@ class Subject:
     def blanked_restrictions(self) -> Iterator[Draw]:
         for draw in self.refused:
             key, value = next(iter(draw.items()))
-            yield from (draw | {key.replace("role.", "update."): blank} for blank in blanks_for(value))
+            if key.startswith("role."):
+                yield from (draw | {key.replace("role.", "update."): blank} for blank in blanks_for(value))
 
     def random_draw(self, source: random.Random) -> Draw:
         """Varies more of the role than of each other group, because one bad credential hides the effect of all other values."""

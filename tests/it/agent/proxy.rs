@@ -247,7 +247,8 @@ fn the_cache_drops_refused_leases_and_tokens() {
     // The agent's own token, which a client gets only from the sink.
     let own = &poll_until("the sink", 20, || std::fs::read_to_string(folder.join("token")).ok());
     for endpoint in ["lookup-self", "/lookup-self", "%6cookup-self?a=b", "lookup", "renew-self"] {
-        let shown = ask("POST", &format!("auth/token/{endpoint}"), "", &json!({})).ok().to_string();
+        let method = if endpoint == "renew-self" { "POST" } else { "GET" };
+        let shown = ask(method, &format!("auth/token/{endpoint}"), "", &Value::Null).ok().to_string();
         assert!(shown.contains("policies") && !shown.contains(own), "{endpoint}");
     }
     let create = || ask("POST", "auth/token/create", own, &json!({ "ttl": "30m" }));
