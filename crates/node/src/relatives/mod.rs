@@ -285,6 +285,12 @@ async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_str
     };
     let mut strangers = if asks_strangers { node.relatives.0.lock().strangers.clone() } else { BTreeSet::new() };
     strangers.extend(freeze::unasked_targets(node));
+    // Another node may have been recovered at the same time. The regular search would find it only after half a minute.
+    let is_new_recovery =
+        !record.lost_members.is_empty() && node.runtime.clock.now().since(record.first_served) < BREAK;
+    if is_new_recovery && node.is_active_in(term) {
+        strangers.extend(node.relatives.0.lock().targets.clone());
+    }
     strangers.extend(removed.iter().map(|(_, address)| address.clone()));
     plant!("relatives-not-asked", let strangers = BTreeSet::<String>::new());
     let public = unsealed.secrets.cluster_key.public();
