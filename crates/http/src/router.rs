@@ -106,8 +106,9 @@ impl RequestHead {
                 data.extend(fields::parse_body(body, self.is_form)?);
                 data
             }
-            Operation::Update
-                if self.path.starts_with("sys/") && self.query.iter().any(|(name, _)| is_dry_run(name)) =>
+            Operation::Update | Operation::Patch
+                if self.query.iter().any(|(name, _)| is_dry_run(name))
+                    && self.path.split('/').any(|segment| segment == "sys") =>
             {
                 let mut data = fields::parse_body(body, self.is_form)?;
                 for (name, value) in self.query.iter().filter(|(name, _)| is_dry_run(name)) {

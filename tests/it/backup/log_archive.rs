@@ -495,7 +495,13 @@ fn a_dry_run_in_the_query_is_not_ignored() {
     let adopt = |query: &str, body| post(&cluster, &format!("{API}/adopt/log?{query}"), &body).status_and_body();
     assert_contains_all(&adopt("dry-run=true", json!({})), &["400", "expected dry_run"]);
     assert_contains_all(&adopt("dry_run=false", json!({ "dry_run": true })), &["400", "only once"]);
-    assert_eq!(post(&cluster, "sys/rotate?dry_run=true", &json!({})).status, 400);
+    post(&cluster, "sys/namespaces/team", &json!({})).ok();
+    for path in ["sys/rotate", "team/sys/namespaces/child"] {
+        assert_contains_all(
+            &post(&cluster, &format!("{path}?dry_run=true"), &json!({})).status_and_body(),
+            &["no dry run"],
+        );
+    }
 }
 
 #[test]
