@@ -249,8 +249,9 @@ impl StaticAccount for StaticRole {
         [vec![self.database, self.username], statements].concat()
     }
 
-    async fn generate_password(&self, call: &mut Call<'_>) -> Result<String> {
+    async fn generate_password(&self, call: &mut Call<'_>, name: &str) -> Result<String> {
         let connection = config::load(call.txn, &self.database).await?.connection;
+        connection.check_role_allowed(name)?;
         connection.check_other_user(&self.username, &self.rotation)?;
         let policy = if self.password_policy.is_empty() { &connection.password_policy } else { &self.password_policy };
         passwords::generate_offloaded(call.txn, policy, call.entropy, call.offload).await

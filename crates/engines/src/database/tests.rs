@@ -158,6 +158,8 @@ fn a_static_password_is_rotated_after_its_period() {
     assert_eq!(mount.due_intents().unwrap().len(), 0, "it is under way");
     assert_eq!(mount.read("static-creds/reader", json!({})).unwrap().data.unwrap()["password"], "x");
     mount.update("config/main", json!({"allowed_roles": "app", "verify_connection": false})).unwrap();
+    mount.store("static-passwords/reader", &json::encode(&changed));
+    assert_eq!(mount.due_intents().unwrap().len(), 0, "nobody could read the new password");
     for (operation, path) in [(Operation::Read, "static-creds/reader"), (Operation::Update, "rotate-role/reader")] {
         assert!(
             mount.run_for_effect(operation, path, json!({})).unwrap_err().to_string().contains("not an allowed role")

@@ -65,7 +65,7 @@ impl StaticAccount for StaticRole {
         self.account_names().into_iter().map(|name| names::account_key(OWNERS, name)).collect()
     }
 
-    async fn generate_password(&self, call: &mut Call<'_>) -> Result<String> {
+    async fn generate_password(&self, call: &mut Call<'_>, _: &str) -> Result<String> {
         config::load(call.txn).await?.generate_password(call).await
     }
 

@@ -39,7 +39,8 @@ pub(crate) trait StaticAccount: DeserializeOwned + Send + Sync + 'static {
         Vec::new()
     }
 
-    fn generate_password(&self, call: &mut Call<'_>) -> impl Future<Output = Result<String>> + Send;
+    /// Fails if the role `name` may not get a new password.
+    fn generate_password(&self, call: &mut Call<'_>, name: &str) -> impl Future<Output = Result<String>> + Send;
 
     /// Must call [`MountTxn::confirm_reads`] just before it sends the change. [`Error::Invalid`] is a refusal, and
     /// [`Error::Unavailable`] means that nothing was sent.
@@ -130,7 +131,7 @@ impl StaticRotation {
     ) -> Result<StaticRotation> {
         let mut held: StaticPassword = json::get(call.txn, &static_password_key(name)).await?.unwrap_or_default();
         if held.next.is_none() {
-            held.next = Some(role.generate_password(call).await?);
+            held.next = Some(role.generate_password(call, name).await?);
             json::put(call.txn, &static_password_key(name), &held);
         }
         Ok(StaticRotation { role: name.to_string(), is_new, password: held.next })
