@@ -239,6 +239,9 @@ async fn each_spelling_of_a_name_has_the_same_entity_and_policies() {
         assert_eq!(login.token_policies, ["default", "of-group", "of-user"], "{name}");
         assert_eq!(*entity.get_or_insert(login.entity_id.clone()), login.entity_id, "{name}");
     }
+    node.write("auth/ldap/config", json!({"userattr": "mail"})).await;
+    let login = log_in(&node, "auth/ldap/login/gus", json!({"password": "sesame"})).await.unwrap();
+    assert_eq!(Some(login.entity_id), entity, "the address does not replace the name in the DN");
 }
 
 #[tokio::test]

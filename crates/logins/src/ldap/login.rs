@@ -58,6 +58,9 @@ struct UserLookup {
     /// Whether `name` differs from the name of the login, but would have found the same entry.
     #[serde(default)]
     is_respelled: bool,
+    /// Whether the distinguished name begins with `userattr`.
+    #[serde(default)]
+    is_named_by_userattr: bool,
     groups: Vec<String>,
 }
 
@@ -137,7 +140,9 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
 
 /// The login of a user whom the directory has accepted.
 async fn build_login(txn: &mut dyn MountTxn, config: Config, name: &str, answer: UserLookup) -> Result<Login> {
-    let folded = name.to_lowercase();
+    // Vault's alias follows the distinguished name. Elsewhere a second name may have its own entity, and must not leave it.
+    let takes_usual_name = answer.is_respelled && (answer.is_named_by_userattr || !name.is_ascii());
+    let folded = if config.username_as_alias && takes_usual_name { &answer.name } else { name }.to_lowercase();
     let (mut groups, mut policies) = (BTreeSet::from_iter(answer.groups), Vec::new());
     let spellings = [Some(name), answer.is_respelled.then_some(answer.name.as_str())];
     let spellings = BTreeSet::from_iter(spellings.into_iter().flatten().map(|name| config.normalize_name(name)));
@@ -152,7 +157,6 @@ async fn build_login(txn: &mut dyn MountTxn, config: Config, name: &str, answer:
         }
     }
     let alias = match config.username_as_alias || answer.name.is_empty() {
-        true if answer.is_respelled => answer.name.to_lowercase(),
         true => folded.clone(),
         false => answer.name,
     };
@@ -273,6 +277,9 @@ async fn check_user(
         found,
         is_unknown: false,
         is_respelled,
+        is_named_by_userattr: dn
+            .split_once('=')
+            .is_some_and(|(first, _)| first.eq_ignore_ascii_case(config.userattr())),
         groups,
     })
 }
