@@ -121,7 +121,7 @@ impl LogFile {
             }
             end = end_of_entries(file, self.len).await?;
         }
-        if end < self.len && !is_log && !matches!(file.read_at(end, 1).await?[..], [b'{' | 0]) {
+        if end < self.len && !is_log && !is_incomplete_entry(file, end, self.len).await? {
             // Another program has written this text.
             file.append_whole(Bytes::from_static(b"\n"), None).await.map_err(|failed| failed.error)?;
             self.len += 1;
@@ -272,6 +272,12 @@ async fn end_of_entries(file: &File, len: u64) -> io::Result<u64> {
     Ok(end)
 }
 
+/// Returns whether the bytes from `from` to `len` begin like an entry, or like a hole.
+async fn is_incomplete_entry(file: &File, from: u64, len: u64) -> io::Result<bool> {
+    let start = file.read_at(from, usize::try_from(len - from).unwrap_or(usize::MAX).min(TIME.len())).await?;
+    Ok(TIME.starts_with(&start) || start.contains(&0))
+}
+
 /// Returns the start of the first entry with a hole, and the complete entries after it. After a power failure, unsynced
 /// data may be missing in the middle of the file and reads as zeros. Entries never contain zeros.
 async fn entries_after_hole(file: &File, end: u64) -> io::Result<Option<(u64, Bytes)>> {
@@ -405,9 +411,9 @@ mod tests {
         let end = b":2}\n{\"time\":3}\n{\"time\":3}\n";
         assert!(disk.read(&path).await.expect("the log").ends_with(end));
 
-        disk.replace(&path, Bytes::from_static(b"foreign")).await.expect("a file");
+        disk.replace(&path, Bytes::from_static(b"{foreign}")).await.expect("a file");
         LogFile::new(disk.clone(), &target, None).write(&line, UnixTime(0)).await.expect("written");
-        assert_eq!(disk.read(&path).await.expect("the log")[..], *b"foreign\n{\"time\":3}\n");
+        assert_eq!(disk.read(&path).await.expect("the log")[..], *b"{foreign}\n{\"time\":3}\n");
     }
 
     #[tokio::test]
