@@ -191,6 +191,8 @@ impl Node {
             Err(error) => matches!(error, holdfast_raft::transport::DialError::Refused(_)),
         };
         self.relatives.set_stranger(address, is_stranger);
+        let is_postponing = matches!(found, Err(holdfast_raft::transport::DialError::Retry(_)));
+        crate::relatives::recoveries::set_postponing(self, address, is_postponing);
         found.is_ok()
     }
 

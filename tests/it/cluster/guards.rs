@@ -86,13 +86,64 @@ fn an_old_copy_of_a_stopped_node_does_not_lock_its_original_out() {
     write(&cluster, follower, "by the follower and the original");
 }
 
-#[test]
-fn an_abandoned_recovery_yields_to_the_serving_majority() {
+/// Returns three stopped nodes with the value `old`, of which these were recovered separately.
+fn stop_and_recover(nodes: &[usize]) -> Cluster {
     let mut cluster = Cluster::start_ready(3);
     write(&cluster, 0, "old");
-    assert_served(&cluster, &[0], "old");
+    assert_served(&cluster, &[0, 1, 2], "old");
     cluster.nodes.iter_mut().for_each(Node::kill);
-    assert_eq!(recover(&cluster.nodes[0]).0, Some(0));
+    nodes.iter().for_each(|node| assert_eq!(recover(&cluster.nodes[*node]).0, Some(0)));
+    cluster
+}
+
+#[test]
+fn the_old_majority_waits_until_a_recovered_node_is_unsealed_or_stopped() {
+    for keeps_recovery in [true, false] {
+        let mut cluster = stop_and_recover(&[0]);
+        start_and_unseal(&mut cluster, &[0]);
+        write(&cluster, 0, "new");
+        cluster.nodes[0].kill();
+        cluster.nodes.iter_mut().for_each(Node::start);
+        cluster.nodes[1..].iter().for_each(|node| drop(cluster.enter_shares(node)));
+        poll_until("the old leader waits", 60, || {
+            cluster.nodes.iter().find(|node| node.log().contains("waits for a recovered node"))
+        });
+        assert_eq!([1, 2].map(|node| cluster.read(node, "app")), [None, None]);
+        if keeps_recovery {
+            cluster.unseal(&cluster.nodes[0]);
+            poll_until("the old majority stops", 60, || {
+                cluster.nodes[1..].iter().all(|node| node.health() == 530).then_some(())
+            });
+            assert_served(&cluster, &[0], "new");
+        } else {
+            cluster.nodes[0].kill();
+            assert_served(&cluster, &[1, 2], "old");
+        }
+    }
+}
+
+#[test]
+fn of_two_recovered_nodes_only_one_ever_serves() {
+    let mut cluster = stop_and_recover(&[0, 1]);
+    // The silent target delays both nodes, so that their starts overlap.
+    cluster.nodes[2].start();
+    cluster.nodes[2].pause();
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    let starts = |node: usize| cluster.nodes[node].log().matches("this node is active").count();
+    let before = [0, 1].map(starts);
+    std::thread::scope(|scope| {
+        for node in &cluster.nodes[..2] {
+            scope.spawn(|| drop(cluster.enter_shares(node)));
+        }
+    });
+    let stopped = poll_until("one node stops", 60, || cluster.nodes[..2].iter().position(|node| node.health() == 530));
+    assert_eq!(starts(stopped), before[stopped]);
+    write(&cluster, 1 - stopped, "new");
+}
+
+#[test]
+fn an_abandoned_recovery_yields_to_the_serving_majority() {
+    let mut cluster = stop_and_recover(&[0]);
     start_and_unseal(&mut cluster, &[0]);
     assert_served(&cluster, &[0], "old");
     cluster.nodes[0].terminate();
@@ -258,11 +309,7 @@ fn a_cleaner_of_log_files_takes_no_data() {
 
 #[test]
 fn a_majority_that_has_yielded_yields_again_after_a_power_cut() {
-    let mut cluster = Cluster::start_ready(3);
-    write(&cluster, 0, "old");
-    assert_served(&cluster, &[0], "old");
-    cluster.nodes.iter_mut().for_each(Node::kill);
-    assert_eq!(recover(&cluster.nodes[0]).0, Some(0));
+    let mut cluster = stop_and_recover(&[0]);
     start_and_unseal(&mut cluster, &[0]);
     write(&cluster, 0, "new");
     for node in &mut cluster.nodes[1..] {

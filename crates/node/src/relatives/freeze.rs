@@ -34,6 +34,7 @@ pub(crate) fn has_just_woken(node: &Node) -> bool {
 pub fn allows_standby_reads(node: &Node) -> bool {
     sole_voter(&node.raft)
         .is_none_or(|voter| voter != node.raft.identity().incarnation() && require_proof(node).is_ok())
+        && !super::recoveries::may_be_waiting(node)
 }
 
 /// Counts a long time since the last call as a break. A sole voter then asks its targets before it serves again.

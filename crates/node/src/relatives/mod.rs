@@ -7,6 +7,7 @@
 mod claim;
 pub mod founder;
 pub mod freeze;
+pub(crate) mod recoveries;
 pub(crate) mod removed;
 
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ use tokio::sync::Notify;
 use self::claim::{COUNTS_ALL_BREAKS, Claim, Decision};
 use self::founder::FoundingState;
 use self::freeze::{Awake, detect_freeze};
+use self::recoveries::SignedReport;
 use self::removed::RemovedMembers;
 use crate::Node;
 use crate::state::UnsealedKeys;
@@ -30,6 +32,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
+use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::grant::{PublicKey, SignatureBytes};
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::lineage::{self, HISTORY_VERSION, SERVICE, ServiceRecord};
@@ -75,6 +78,11 @@ struct RelativesState {
     targets: BTreeSet<String>,
     /// Whether the targets were not asked since the last freeze.
     has_frozen: bool,
+    /// Cluster addresses of targets that have told this node to try again later.
+    postponing: BTreeSet<String>,
+    /// The term in which this recovered node has announced its first service.
+    starting_term: Option<u64>,
+    throttle: LogThrottle,
     founding: FoundingState,
     removed: RemovedMembers,
 }
@@ -100,6 +108,10 @@ struct MemberAnswer {
 }
 
 impl Relatives {
+    fn strangers(&self) -> BTreeSet<String> {
+        self.0.lock().strangers.clone()
+    }
+
     pub(crate) fn set_stranger(&self, address: &str, is_stranger: bool) {
         let strangers = &mut self.0.lock().strangers;
         if !is_stranger {
@@ -134,7 +146,10 @@ pub fn serve_questions(node: &Node) {
             let node = this.clone();
             Box::pin(async move {
                 let nonce: Nonce = decode(&body).map_err(|error| error.to_string())?;
-                Ok(encode(&answer(&node, &nonce).await.map_err(|error| error.to_string())?))
+                // In this order, a node that becomes active meanwhile shows either its start or its claim.
+                let report = recoveries::own_report(&node, &nonce).await.unwrap_or_default();
+                let answer = answer(&node, &nonce).await.map_err(|error| error.to_string())?;
+                Ok(report.map_or_else(|| encode(&answer), |report| encode(&(&answer, report))))
             })
         }),
     );
@@ -164,11 +179,20 @@ async fn answer(node: &Node, nonce: &Nonce) -> Result<Answer> {
 }
 
 async fn ask(node: &Node, address: &str, nonce: &Nonce) -> std::result::Result<(Incarnation, Answer), DialError> {
+    ask_with_report(node, address, nonce).await.map(|(incarnation, answer, _)| (incarnation, answer))
+}
+
+async fn ask_with_report(
+    node: &Node,
+    address: &str,
+    nonce: &Nonce,
+) -> std::result::Result<(Incarnation, Answer, Option<SignedReport>), DialError> {
     let unreachable = |reason: String| DialError::Unreachable { address: address.into(), reason };
     let asked = ask_about_cluster(node.raft.transport(), address, Bytes::copy_from_slice(nonce), ANSWER_DEADLINE);
     let asked = tokio::time::timeout(ANSWER_DEADLINE, asked).await;
     let (incarnation, body) = asked.map_err(|_| unreachable("no answer in time".into()))??;
-    Ok((incarnation, decode(&body).map_err(|error| unreachable(error.to_string()))?))
+    let (answer, rest) = postcard::take_from_bytes(&body).map_err(|error| unreachable(error.to_string()))?;
+    Ok((incarnation, answer, decode(rest).ok()))
 }
 
 /// Returns the claim of a stranger's cluster, if that is a relative and serves.
@@ -248,7 +272,12 @@ pub(crate) async fn check_before_service(node: &Node, unsealed: &UnsealedKeys, t
     };
     // The previous active node may have stopped the cluster.
     node.load_lineage().await?;
-    match update_record(node, unsealed, term, has_break).await {
+    let mut strangers = BTreeSet::new();
+    if has_break {
+        strangers = recoveries::wait_for_recoveries(node, unsealed.secrets.cluster_key.public(), term).await?;
+        strangers.extend(node.relatives.strangers());
+    }
+    match update_record(node, unsealed, term, strangers).await {
         Err(error @ (Error::Unknown(_) | Error::Conflict | Error::Standby)) => return Err(error),
         // A cluster with full disks must still serve reads.
         Err(error) => tracing::warn!(%error, "could not record since when the cluster serves, will retry"),
@@ -263,7 +292,9 @@ pub(crate) async fn run(node: &Node) {
         let _ = tokio::time::timeout(ASK_INTERVAL, node.relatives.1.notified()).await;
         let round = async {
             match node.active_term() {
-                Some(term) => update_record(node, &node.require_unsealed().await?, term, true).await,
+                Some(term) => {
+                    update_record(node, &node.require_unsealed().await?, term, node.relatives.strangers()).await
+                }
                 None => removed::release_notices(node).await,
             }
         };
@@ -273,7 +304,7 @@ pub(crate) async fn run(node: &Node) {
     }
 }
 
-async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_strangers: bool) -> Result<()> {
+async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, mut strangers: BTreeSet<String>) -> Result<()> {
     let (key, mut txn) = (lineage::key(SERVICE), node.state.begin_job(unsealed, NamespaceId::ROOT, term));
     let stored = txn.raw_txn().get(&key).await?.map(|found| found.value);
     let removed = node.relatives.0.lock().removed.unasked();
@@ -283,14 +314,7 @@ async fn update_record(node: &Node, unsealed: &UnsealedKeys, term: u64, asks_str
         set_asked();
         return Ok(());
     };
-    let mut strangers = if asks_strangers { node.relatives.0.lock().strangers.clone() } else { BTreeSet::new() };
     strangers.extend(freeze::unasked_targets(node));
-    // Another node may have been recovered at the same time. The regular search would find it only after half a minute.
-    let is_new_recovery =
-        !record.lost_members.is_empty() && node.runtime.clock.now().since(record.first_served) < BREAK;
-    if is_new_recovery && node.is_active_in(term) {
-        strangers.extend(node.relatives.0.lock().targets.clone());
-    }
     strangers.extend(removed.iter().map(|(_, address)| address.clone()));
     plant!("relatives-not-asked", let strangers = BTreeSet::<String>::new());
     let public = unsealed.secrets.cluster_key.public();
