@@ -89,6 +89,12 @@ pub trait MountTxn: Send {
     /// Returns the text of a password policy. These policies are the same for all mounts.
     fn password_policy<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<String>>>;
 
+    /// Returns whether a login with this alias at the auth mount `accessor` would find an entity.
+    fn has_entity_alias<'a>(&'a mut self, accessor: &'a str, name: &'a str) -> BoxFuture<'a, Result<bool>> {
+        let _ = (accessor, name);
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
     /// Returns at most `limit` records of a folder without subfolders, by their names after `after`. Like a list, they do
     /// not join the read set, which has no space for many thousand keys. The transaction's own writes may be missing.
     fn records<'a>(

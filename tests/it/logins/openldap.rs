@@ -245,6 +245,35 @@ async fn each_spelling_of_a_name_has_the_same_entity_and_policies() {
 }
 
 #[tokio::test]
+async fn each_name_finds_the_existing_alias_of_any_other() {
+    needs!("slapd");
+    let directory = Directory::start();
+    let names = ["gus", "gus@shop.test", "\u{ff47}us"];
+    for (userattr, first) in
+        ["uid", "mail", "objectClass"].into_iter().flat_map(|userattr| names.map(|name| (userattr, name)))
+    {
+        let node = node_for(&directory).await;
+        let filter = "(|(uid={{.Username}})(mail={{.Username}}))";
+        node.write("auth/ldap/config", json!({"userfilter": filter, "username_as_alias": true, "userattr": userattr}))
+            .await;
+        let begin =
+            async |name: &str| log_in(&node, &format!("auth/ldap/login/{name}"), json!({"password": "sesame"})).await;
+        if first.is_ascii() {
+            // Release 0.4.0 has created an alias for each typed name.
+            let alias = json!({"name": first, "mount_accessor": super::accessor(&node, "ldap").await});
+            node.write("identity/entity-alias", alias).await;
+        }
+        let login = begin(first).await.unwrap();
+        assert_eq!(login.metadata["username"], if first.is_ascii() { first } else { "gus" });
+        node.write(&format!("identity/entity/id/{}", login.entity_id), json!({"disabled": true})).await;
+        for name in names {
+            assert!(begin(name).await.unwrap_err().contains("permission denied"), "{userattr}: {first}, then {name}");
+        }
+        begin("carl").await.expect("another user");
+    }
+}
+
+#[tokio::test]
 async fn users_and_groups_may_have_slashes() {
     needs!("slapd");
     let directory = Directory::start();

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::config::{self, Config, DEREFERENCE, fill_filter_template};
 use super::mappings::{self, MappingKind};
+use super::names::{UserEntry, choose_alias};
 use crate::cloud_api::{attach_question, current_reply};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Alias, Call, Effect, ExternalContext, Login, MountTxn, RenewalLimits, fields};
@@ -61,6 +62,9 @@ struct UserLookup {
     /// Whether the distinguished name begins with `userattr`.
     #[serde(default)]
     is_named_by_userattr: bool,
+    /// With `username_as_alias`: the names by which the user can log in.
+    #[serde(default)]
+    login_names: Vec<String>,
     groups: Vec<String>,
 }
 
@@ -101,7 +105,7 @@ pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     if !config.binddn.is_empty() {
         remembered.insert(SINCE.into(), call.now.seconds().to_string());
     }
-    let login = build_login(call.txn, config, &name, answer).await?;
+    let login = build_login(call.txn, call.accessor, config, &name, answer).await?;
     Ok(Effect::Login(Box::new(Login { tried: Some(tried), remembered, ..login })))
 }
 
@@ -133,16 +137,27 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
     if !answer.holds {
         return Err(Error::invalid("the owner of this token cannot log in at the LDAP directory any more"));
     }
-    let login = build_login(call.txn, config, name, answer).await?;
+    let login = build_login(call.txn, call.accessor, config, name, answer).await?;
     let renewal = login.token.renewal_limits();
     Ok(RenewalLimits { login: Some(Box::new(login)), ..renewal })
 }
 
 /// The login of a user whom the directory has accepted.
-async fn build_login(txn: &mut dyn MountTxn, config: Config, name: &str, answer: UserLookup) -> Result<Login> {
-    // Vault's alias follows the distinguished name. Elsewhere a second name may have its own entity, and must not leave it.
-    let takes_usual_name = answer.is_respelled && (answer.is_named_by_userattr || !name.is_ascii());
-    let folded = if config.username_as_alias && takes_usual_name { &answer.name } else { name }.to_lowercase();
+async fn build_login(
+    txn: &mut dyn MountTxn,
+    accessor: &str,
+    config: Config,
+    name: &str,
+    answer: UserLookup,
+) -> Result<Login> {
+    let mut folded = name.to_lowercase();
+    if config.username_as_alias {
+        let in_directory = answer.is_respelled.then(|| answer.name.to_lowercase());
+        // Vault's alias follows the distinguished name.
+        let usual = in_directory.clone().filter(|_| answer.is_named_by_userattr);
+        let names = Vec::from_iter(answer.login_names.into_iter().chain(in_directory));
+        folded = choose_alias(txn, accessor, folded, usual, &names).await?;
+    }
     let (mut groups, mut policies) = (BTreeSet::from_iter(answer.groups), Vec::new());
     let spellings = [Some(name), answer.is_respelled.then_some(answer.name.as_str())];
     let spellings = BTreeSet::from_iter(spellings.into_iter().flatten().map(|name| config.normalize_name(name)));
@@ -250,19 +265,23 @@ async fn check_user(
             return Ok(UserLookup::default());
         }
     }
+    let needs_names = config.username_as_alias && user.is_some() && !is_renewal;
     let user = user.unwrap_or_default();
     let dn = if user.dn.is_empty() { dn } else { user.dn };
     let name = user.values.into_iter().next().unwrap_or_default();
     let has_other_name = !name.is_empty() && name != username;
     // The user may not be allowed to search.
     if has_binddn
-        && (has_other_name || !config.anonymous_group_search)
+        && (has_other_name || needs_names || !config.anonymous_group_search)
         && !config.bind_as_server(&mut directory).await?
     {
         // A failed bind leaves the connection anonymous, and the search would miss the user's groups.
         return Err(binddn_error());
     }
-    let is_respelled = has_other_name && is_login_name(config, &mut directory, &name, &dn, dereference).await?;
+    let entry = UserEntry { config, dn: &dn, dereference };
+    // No spelling may escape the groups and the mapping of the usual one.
+    let is_respelled = has_other_name && entry.has_login_name(&mut directory, &name).await?;
+    let login_names = if needs_names { entry.login_names(&mut directory, username).await? } else { Vec::new() };
     if config.anonymous_group_search && !directory.bind("", "").await? {
         return Err(Error::Unavailable("the LDAP directory refused the bind of anonymous_group_search".into()));
     }
@@ -277,30 +296,12 @@ async fn check_user(
         found,
         is_unknown: false,
         is_respelled,
+        login_names,
         is_named_by_userattr: dn
             .split_once('=')
             .is_some_and(|(first, _)| first.eq_ignore_ascii_case(config.userattr())),
         groups,
     })
-}
-
-/// Returns whether a login as `name` would find only the entry `dn`. A directory accepts many spellings, such as capitals or
-/// an email address, and none may escape the groups, the mapping or the entity of the usual one.
-async fn is_login_name(
-    config: &Config,
-    directory: &mut LdapConnection,
-    name: &str,
-    dn: &str,
-    dereference: u32,
-) -> Result<bool> {
-    let filter = build_user_filter(config, name, config.discoverdn || !config.binddn.is_empty())?;
-    match directory
-        .search(&Search { base: &config.userdn, filter: &filter, attribute: NO_ATTRIBUTES }, dereference)
-        .await
-    {
-        Err(Error::Forbidden(_)) => Ok(false),
-        found => Ok(matches!(&found?[..], [only] if only.dn == dn)),
-    }
 }
 
 fn binddn_error() -> Error {
@@ -310,7 +311,7 @@ fn binddn_error() -> Error {
 /// The search filter for a user: `userfilter`, which may keep out people who have a right password. If the user has
 /// already logged in at the directory with one name, the filter has only that name: another name could belong to another
 /// user.
-fn build_user_filter(config: &Config, username: &str, by_search: bool) -> Result<String> {
+pub(super) fn build_user_filter(config: &Config, username: &str, by_search: bool) -> Result<String> {
     let name = escape(username);
     let with = |attribute: &str, name: &str| {
         fill_filter_template("userfilter", config.userfilter(), &[("UserAttr", attribute), ("Username", name)])
@@ -386,7 +387,7 @@ async fn search_groups(
 }
 
 /// Asks for an entry without attributes (RFC 4511, section 4.5.1.8).
-const NO_ATTRIBUTES: &str = "1.1";
+pub(super) const NO_ATTRIBUTES: &str = "1.1";
 
 async fn search_token_groups(
     config: &Config,

@@ -4,6 +4,7 @@ mod config;
 mod import;
 mod login;
 mod mappings;
+mod names;
 mod rotation;
 mod routes;
 

@@ -121,6 +121,10 @@ impl MountTxn for MountView<'_> {
         Box::pin(async move { Ok(self.txn.list(&prefix, after, limit).await?) })
     }
 
+    fn has_entity_alias<'a>(&'a mut self, accessor: &'a str, name: &'a str) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move { Ok(crate::identity::store::entity_by_alias(self.txn, accessor, name).await?.is_some()) })
+    }
+
     fn password_policy<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<String>>> {
         Box::pin(async move {
             let key = passwords::policy_key(name);
