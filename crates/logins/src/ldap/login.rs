@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::config::{self, Config, DEREFERENCE, fill_filter_template};
 use super::mappings::{self, MappingKind};
 use super::names::{UserEntry, choose_alias};
+use super::refused_passwords::RefusedPasswords;
 use crate::cloud_api::{attach_question, current_reply};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Alias, Call, Effect, ExternalContext, Login, MountTxn, RenewalLimits, fields};
@@ -53,6 +54,9 @@ struct UserLookup {
     /// Whether a search has shown that no single user has the name.
     #[serde(default)]
     is_unknown: bool,
+    /// Whether the bind as the user has failed.
+    #[serde(default)]
+    is_bind_refused: bool,
     /// Whether the search before the check of the password has found an entry without `userattr`.
     #[serde(default)]
     lacks_name: bool,
@@ -100,6 +104,7 @@ pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
             "the user's LDAP entry has no readable userattr for the alias: correct userattr, or set username_as_alias",
         ));
     }
+    RefusedPasswords::of(call.kept).remove(&name, &password);
     // Only a bind shows all reasons for which a directory refuses a user.
     let mut remembered = BTreeMap::from([(USERNAME.to_string(), name.clone()), (PASSWORD.to_string(), password)]);
     if !config.binddn.is_empty() {
@@ -127,6 +132,11 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
     let name = name.ok_or_else(|| {
         Error::invalid("cannot ask the LDAP directory about the owner of this token any more: log in again")
     })?;
+    let departed = || Error::invalid("the owner of this token cannot log in at the LDAP directory any more");
+    let refused = RefusedPasswords::of(call.kept);
+    if password.is_some_and(|password| refused.contains(name, password, call.now)) {
+        return Err(departed());
+    }
     let mut question = build_query(&config, name, password.map(String::as_str));
     question[SINCE] = json!(remembered.get(SINCE).and_then(|seconds| seconds.parse::<u32>().ok()));
     let Some(reply) = current_reply(call.told, &question) else {
@@ -135,7 +145,10 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
     let answer = UserLookup::from_json(reply)?;
     plant!("departed-user-renews", let answer = UserLookup { holds: true, ..answer });
     if !answer.holds {
-        return Err(Error::invalid("the owner of this token cannot log in at the LDAP directory any more"));
+        if let Some(password) = password.filter(|_| answer.is_bind_refused) {
+            refused.insert(name, password, call.now);
+        }
+        return Err(departed());
     }
     let login = build_login(call.txn, call.accessor, config, name, answer).await?;
     let renewal = login.token.renewal_limits();
@@ -242,7 +255,7 @@ async fn check_user(
         None => has_binddn,
     };
     if !holds {
-        return Ok(UserLookup { found, ..UserLookup::default() });
+        return Ok(UserLookup { found, is_bind_refused: true, ..UserLookup::default() });
     }
     if user.is_none() && (!config.userdn.is_empty() || config.has_restrictive_filter()) {
         let found = match config.upndomain.is_empty() {
@@ -295,6 +308,7 @@ async fn check_user(
         lacks_name: by_search && found.is_empty(),
         found,
         is_unknown: false,
+        is_bind_refused: false,
         is_respelled,
         login_names,
         is_named_by_userattr: dn

@@ -5,6 +5,7 @@ mod import;
 mod login;
 mod mappings;
 mod names;
+mod refused_passwords;
 mod rotation;
 mod routes;
 

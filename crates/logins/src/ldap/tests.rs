@@ -129,6 +129,25 @@ fn a_renewal_asks_the_directory_again() {
     assert!(mount.renew(&login.remembered).unwrap_err().to_string().contains("any more"));
 }
 
+#[tokio::test]
+async fn a_refused_password_is_sent_again_only_after_a_login_or_an_hour() {
+    let directory = |code: u8| runtime_with_directory(move |asked| vec![encode_result(asked, code)]);
+    let (accepting, refusing, mut mount) = (directory(0), directory(49), TestMount::new(Ldap));
+    mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
+    for _ in 0..2 {
+        let remembered = log_in(&mut mount, &accepting).await.unwrap().remembered;
+        mount.external_reply = None;
+        for seconds in [0, 3600] {
+            mount.now = mount.now.plus(std::time::Duration::from_secs(seconds));
+            let question = mount.renew(&remembered).unwrap().question.unwrap();
+            for reply in [Some(mount.query_external(&question, &refusing).await.unwrap()), None] {
+                mount.external_reply = reply;
+                assert!(mount.renew(&remembered).unwrap_err().to_string().contains("any more"));
+            }
+        }
+    }
+}
+
 #[test]
 fn a_renewal_without_binddn_uses_the_password() {
     let mut mount = TestMount::new(Ldap);
