@@ -82,6 +82,8 @@ struct RelativesState {
     postponing: BTreeSet<String>,
     /// The term in which this recovered node has announced its first service.
     starting_term: Option<u64>,
+    /// The boot time until which this node waits for a recovered node, and the cluster address of that node.
+    awaited: Option<(Duration, String)>,
     throttle: LogThrottle,
     founding: FoundingState,
     removed: RemovedMembers,
