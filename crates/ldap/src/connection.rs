@@ -104,6 +104,14 @@ pub struct Search<'a> {
     pub attribute: &'a str,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BindResult {
+    Accepted,
+    /// Some directories also say this of a locked account.
+    WrongPassword,
+    Refused,
+}
+
 impl LdapConnection {
     /// Connects to the first of the configured servers that answers.
     ///
@@ -163,8 +171,13 @@ impl LdapConnection {
     /// Logs in at the directory. Returns whether the password is right. An empty password is never sent: a directory
     /// treats it as an anonymous login, which succeeds (RFC 4513, section 5.1.2).
     pub async fn bind(&mut self, dn: &str, password: &str) -> Result<bool> {
+        Ok(self.try_password(dn, password).await? == BindResult::Accepted)
+    }
+
+    /// Like [`LdapConnection::bind`], but tells a wrong password from other refusals.
+    pub async fn try_password(&mut self, dn: &str, password: &str) -> Result<BindResult> {
         if password.is_empty() && !dn.is_empty() {
-            return Ok(false);
+            return Ok(BindResult::WrongPassword);
         }
         let request = encode_sequence(
             0x60,
@@ -172,18 +185,18 @@ impl LdapConnection {
         );
         let answer = self.send_and_receive(request, 0x61).await.map_err(unavailable_error)?;
         match answer.code {
-            SUCCESS => Ok(true),
+            SUCCESS => Ok(BindResult::Accepted),
             // The same result for an unknown name, so that it does not reveal which users exist.
-            INVALID_CREDENTIALS | NO_SUCH_OBJECT => Ok(false),
+            INVALID_CREDENTIALS | NO_SUCH_OBJECT => Ok(BindResult::WrongPassword),
             // The directory has not checked the password, so the login must not count for the lockout.
             code @ (BUSY | UNAVAILABLE) => {
-                plant!("busy-directory-refuses", return Ok(false));
+                plant!("busy-directory-refuses", return Ok(BindResult::Refused));
                 Err(Error::Unavailable(format!("the LDAP bind failed with code {code}: {}", answer.text)))
             }
             code => {
                 // The line keeps the logger that releases have given it.
                 tracing::warn!(target: "holdfast_logins::ldap::directory", code, "login refused by the LDAP directory: {}", answer.text);
-                Ok(false)
+                Ok(BindResult::Refused)
             }
         }
     }

@@ -245,7 +245,7 @@ async fn each_spelling_of_a_name_has_the_same_entity_and_policies() {
 }
 
 #[tokio::test]
-async fn each_name_finds_the_existing_alias_of_any_other() {
+async fn no_name_escapes_the_entity_of_another() {
     needs!("slapd");
     let directory = Directory::start();
     let names = ["gus", "gus@shop.test", "\u{ff47}us"];
@@ -264,7 +264,10 @@ async fn each_name_finds_the_existing_alias_of_any_other() {
             node.write("identity/entity-alias", alias).await;
         }
         let login = begin(first).await.unwrap();
-        assert_eq!(login.metadata["username"], if first.is_ascii() { first } else { "gus" });
+        assert_eq!(
+            login.metadata["username"],
+            if first.is_ascii() { first } else { names[usize::from(userattr == "mail")] }
+        );
         node.write(&format!("identity/entity/id/{}", login.entity_id), json!({"disabled": true})).await;
         for name in names {
             assert!(begin(name).await.unwrap_err().contains("permission denied"), "{userattr}: {first}, then {name}");

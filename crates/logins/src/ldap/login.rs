@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::config::{self, Config, DEREFERENCE, fill_filter_template};
 use super::mappings::{self, MappingKind};
-use super::names::{UserEntry, choose_alias};
+use super::names::{UserEntry, UserNames};
 use super::refused_passwords::RefusedPasswords;
 use crate::cloud_api::{attach_question, current_reply};
 use holdfast_backend::logical::{Error, Result};
@@ -16,7 +16,7 @@ use holdfast_backend::{Alias, Call, Effect, ExternalContext, Login, MountTxn, Re
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_ldap::connection::{LdapConnection, Search, SearchEntry};
+use holdfast_ldap::connection::{BindResult, LdapConnection, Search, SearchEntry};
 use holdfast_ldap::filter::escape;
 
 /// Names of the values that a token remembers for its renewals. With `binddn`, a token from before 0.5.0 has no password.
@@ -54,9 +54,9 @@ struct UserLookup {
     /// Whether a search has shown that no single user has the name.
     #[serde(default)]
     is_unknown: bool,
-    /// Whether the bind as the user has failed.
+    /// Whether the bind has failed in a way that counts towards a lock.
     #[serde(default)]
-    is_bind_refused: bool,
+    has_wrong_password: bool,
     /// Whether the search before the check of the password has found an entry without `userattr`.
     #[serde(default)]
     lacks_name: bool,
@@ -145,7 +145,7 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
     let answer = UserLookup::from_json(reply)?;
     plant!("departed-user-renews", let answer = UserLookup { holds: true, ..answer });
     if !answer.holds {
-        if let Some(password) = password.filter(|_| answer.is_bind_refused) {
+        if let Some(password) = password.filter(|_| answer.has_wrong_password) {
             refused.insert(name, password, call.now);
         }
         return Err(departed());
@@ -165,11 +165,10 @@ async fn build_login(
 ) -> Result<Login> {
     let mut folded = name.to_lowercase();
     if config.username_as_alias {
-        let in_directory = answer.is_respelled.then(|| answer.name.to_lowercase());
-        // Vault's alias follows the distinguished name.
-        let usual = in_directory.clone().filter(|_| answer.is_named_by_userattr);
-        let names = Vec::from_iter(answer.login_names.into_iter().chain(in_directory));
-        folded = choose_alias(txn, accessor, folded, usual, &names).await?;
+        let usual = answer.is_respelled.then(|| answer.name.to_lowercase());
+        let names =
+            UserNames { typed: folded, usual, prefers_usual: answer.is_named_by_userattr, all: answer.login_names };
+        folded = names.choose_alias(txn, accessor).await?;
     }
     let (mut groups, mut policies) = (BTreeSet::from_iter(answer.groups), Vec::new());
     let spellings = [Some(name), answer.is_respelled.then_some(answer.name.as_str())];
@@ -249,13 +248,18 @@ async fn check_user(
     if has_binddn && is_renewal && is_account_blocked(&mut directory, &search, &ended, dereference).await? {
         return Ok(UserLookup { found, ..UserLookup::default() });
     }
-    let holds = match password {
+    let bound = match password {
         // A directory may treat an empty name with any password as an anonymous login.
-        Some(password) => !dn.is_empty() && directory.bind(&dn, password).await?,
-        None => has_binddn,
+        Some(password) if !dn.is_empty() => directory.try_password(&dn, password).await?,
+        None if has_binddn => BindResult::Accepted,
+        _ => BindResult::Refused,
     };
-    if !holds {
-        return Ok(UserLookup { found, is_bind_refused: true, ..UserLookup::default() });
+    if bound != BindResult::Accepted {
+        return Ok(UserLookup {
+            found,
+            has_wrong_password: bound == BindResult::WrongPassword,
+            ..UserLookup::default()
+        });
     }
     if user.is_none() && (!config.userdn.is_empty() || config.has_restrictive_filter()) {
         let found = match config.upndomain.is_empty() {
@@ -278,7 +282,7 @@ async fn check_user(
             return Ok(UserLookup::default());
         }
     }
-    let needs_names = config.username_as_alias && user.is_some() && !is_renewal;
+    let needs_names = config.username_as_alias && by_search && !is_renewal;
     let user = user.unwrap_or_default();
     let dn = if user.dn.is_empty() { dn } else { user.dn };
     let name = user.values.into_iter().next().unwrap_or_default();
@@ -294,7 +298,12 @@ async fn check_user(
     let entry = UserEntry { config, dn: &dn, dereference };
     // No spelling may escape the groups and the mapping of the usual one.
     let is_respelled = has_other_name && entry.has_login_name(&mut directory, &name).await?;
-    let login_names = if needs_names { entry.login_names(&mut directory, username).await? } else { Vec::new() };
+    // Without a search, the bind has accepted only spellings of one name.
+    let login_names = if needs_names {
+        entry.login_names(&mut directory, username).await?
+    } else {
+        Vec::from_iter(username.is_ascii().then(|| username.to_lowercase()))
+    };
     if config.anonymous_group_search && !directory.bind("", "").await? {
         return Err(Error::Unavailable("the LDAP directory refused the bind of anonymous_group_search".into()));
     }
@@ -308,7 +317,7 @@ async fn check_user(
         lacks_name: by_search && found.is_empty(),
         found,
         is_unknown: false,
-        is_bind_refused: false,
+        has_wrong_password: false,
         is_respelled,
         login_names,
         is_named_by_userattr: dn

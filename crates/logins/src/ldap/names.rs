@@ -66,22 +66,40 @@ fn find_comparisons(filter: &str) -> Vec<[&str; 3]> {
     comparisons.collect()
 }
 
-/// Prefers a name that has an alias. `usual` is the name that Vault would take instead of `typed`. All are in lower case.
-pub(super) async fn choose_alias(
-    txn: &mut dyn MountTxn,
-    accessor: &str,
-    typed: String,
-    usual: Option<String>,
-    names: &[String],
-) -> Result<String> {
-    let candidates: Vec<_> = usual.iter().chain([&typed]).chain(names).collect();
-    for name in candidates {
-        if txn.has_entity_alias(accessor, name).await? {
-            return Ok(name.clone());
+/// The names of one user, in lower case.
+pub(super) struct UserNames {
+    pub typed: String,
+    /// The value of `userattr`, if the user could log in by it too.
+    pub usual: Option<String>,
+    /// Whether the distinguished name begins with `userattr`. Vault then takes the usual name.
+    pub prefers_usual: bool,
+    pub all: Vec<String>,
+}
+
+impl UserNames {
+    /// Prefers a name that has an alias.
+    pub(super) async fn choose_alias(self, txn: &mut dyn MountTxn, accessor: &str) -> Result<String> {
+        let UserNames { typed, usual, prefers_usual, all } = self;
+        let mut own = Vec::from_iter(usual.clone());
+        own.insert(if prefers_usual { own.len() } else { 0 }, typed.clone());
+        for name in &own {
+            if txn.has_entity_alias(accessor, name).await? {
+                return Ok(name.clone());
+            }
         }
+        for name in &all {
+            // The login does not get that entity, because a user can inherit the email address of a former colleague.
+            if txn.has_entity_alias(accessor, name).await? {
+                return Err(Error::Forbidden(format!(
+                    "permission denied: this user's name {name:?} already has an entity alias. Use that name if it is your \
+                     own, or ask an operator to rename or delete the alias"
+                )));
+            }
+        }
+        // A later login would not find the alias of a spelling that the entry lacks.
+        let listed = own.into_iter().find(|name| all.contains(name) || usual.as_ref() == Some(name));
+        Ok(listed.or(all.into_iter().next()).unwrap_or(typed))
     }
-    // A later login would not find the alias of a spelling that the entry lacks.
-    Ok(usual.or(names.first().filter(|_| !names.contains(&typed)).cloned()).unwrap_or(typed))
 }
 
 #[cfg(test)]
