@@ -124,9 +124,10 @@ impl Transport {
         let id = self.0.accepted.add(&mux);
         let incarnation = mux.peer().incarnation;
         // The member may have been removed during the handshake. That removal has not closed this connection.
-        if !self.is_stopped() && self.removal_index(incarnation).is_none() {
+        let is_joiner = mux.peer().purpose == ConnectionPurpose::Join;
+        if !self.is_stopped() && (is_joiner || self.removal_index(incarnation).is_none()) {
             let run = mux.clone().run(entered.stream, entered.input, self.0.dispatch.clone());
-            if mux.peer().purpose == ConnectionPurpose::Join {
+            if is_joiner {
                 let _ = tokio::time::timeout(self.0.config.joiner_lifetime, run).await;
             } else if mux.peer().purpose == ConnectionPurpose::Site {
                 run.await;
@@ -220,13 +221,15 @@ impl Transport {
         let has_log = self.peer_table().last_log.is_some();
         let is_restoring = self.peer_table().is_restoring;
         let has_quorum = self.peer_table().leader.is_some();
+        // Until it gets its notice, a removed node may ask about this cluster like any stranger. It gets no grant.
+        let may_ask = || hello.purpose == ConnectionPurpose::Join && self.postpones_removal(hello);
         let rules = AdmissionContext {
             has_quorum,
             identity: &self.0.identity,
             book: &self.0.book,
             has_log,
             is_restoring,
-            removed: &|incarnation| self.removal_index(incarnation),
+            removed: &|incarnation| self.removal_index(incarnation).filter(|_| !may_ask()),
             old_grant: &|cluster_id| self.peer_table().old_grants.get(cluster_id).cloned(),
             cluster_version: &|| self.peer_table().cluster_version,
             member_key: &|incarnation| self.peer_table().members.get(&incarnation).map(|member| member.public_key),
