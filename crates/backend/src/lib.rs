@@ -89,7 +89,8 @@ pub trait MountTxn: Send {
     /// Returns the text of a password policy. These policies are the same for all mounts.
     fn password_policy<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<String>>>;
 
-    /// Returns whether a login with this alias at the auth mount `accessor` would find an entity.
+    /// Returns whether a login with this alias at the auth mount `accessor` would find an entity. Outside a request to an
+    /// endpoint, it returns `false`.
     fn has_entity_alias<'a>(&'a mut self, accessor: &'a str, name: &'a str) -> BoxFuture<'a, Result<bool>> {
         let _ = (accessor, name);
         Box::pin(std::future::ready(Ok(false)))

@@ -8,7 +8,6 @@
 //! | [`replication`] | disaster recovery: keeps a second cluster in step with this one |
 //! | this file and all others | the state of this node: sealed or not, active or standby, and the members of the cluster |
 //! | [`discovery`] | the addresses at which a node looks for its cluster: written ones, and those from DNS, Kubernetes or AWS |
-//! | [`mounts::view`] | a mount's part of a transaction |
 //! | [`identity`] | entities, aliases and groups; the entity of a login and its policies |
 //! | [`mounts`] | the mount table: finds the engine that serves a path |
 //! | [`namespace`] | the tree of namespaces: their records and indexes |

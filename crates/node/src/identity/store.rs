@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{Alias, Entity, Group, alias, twins};
+use crate::mounts::view::MountView;
 use crate::record_writer::RecordWriter;
 use holdfast_backend::token::id::Salt;
 use holdfast_base::records::codec::{self, Record};
@@ -109,6 +110,13 @@ pub async fn entity_by_alias(txn: &mut BarrierTxn, accessor: &str, name: &str) -
     }
     let mut owners = twins::entities(txn, accessor, name).await?.unwrap_or_default();
     Ok(owners.pop().filter(|_| owners.is_empty()))
+}
+
+/// Enables [`holdfast_backend::MountTxn::has_entity_alias`].
+pub fn with_aliases(view: MountView<'_>) -> MountView<'_> {
+    view.with_alias_lookup(|txn, accessor, name| {
+        Box::pin(async move { Ok(entity_by_alias(txn, accessor, name).await?.is_some()) })
+    })
 }
 
 async fn entity_by_exact_alias(

@@ -26,7 +26,11 @@ pub struct MountView<'a> {
     state: Option<&'a SharedState>,
     accepts_data_text: bool,
     tenant_ttl_max: Option<Duration>,
+    alias_lookup: Option<AliasLookup>,
 }
+
+/// Takes the accessor of a mount and the name of an alias.
+type AliasLookup = for<'a> fn(&'a mut BarrierTxn, &'a str, &'a str) -> BoxFuture<'a, Result<bool>>;
 
 /// Sets [`MountTxn::tenant_ttl_max`].
 pub fn within_tenant<'a>(view: MountView<'a>, namespace: &Namespace) -> MountView<'a> {
@@ -43,6 +47,7 @@ impl<'a> MountView<'a> {
             state: None,
             accepts_data_text: false,
             tenant_ttl_max: None,
+            alias_lookup: None,
         }
     }
 
@@ -57,6 +62,10 @@ impl<'a> MountView<'a> {
     #[must_use]
     pub fn with_confirmation(self, state: &'a SharedState) -> MountView<'a> {
         MountView { state: Some(state), ..self }
+    }
+
+    pub(crate) fn with_alias_lookup(self, lookup: AliasLookup) -> MountView<'a> {
+        MountView { alias_lookup: Some(lookup), ..self }
     }
 
     /// Sets [`MountTxn::accepts_data_text`].
@@ -122,7 +131,10 @@ impl MountTxn for MountView<'_> {
     }
 
     fn has_entity_alias<'a>(&'a mut self, accessor: &'a str, name: &'a str) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(async move { Ok(crate::identity::store::entity_by_alias(self.txn, accessor, name).await?.is_some()) })
+        match self.alias_lookup {
+            Some(lookup) => lookup(self.txn, accessor, name),
+            None => Box::pin(std::future::ready(Ok(false))),
+        }
     }
 
     fn password_policy<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<String>>> {

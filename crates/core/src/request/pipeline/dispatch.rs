@@ -178,6 +178,7 @@ impl Dispatch<'_> {
         let kept = if is_live { core.mounts.open_cache(unsealed, mount).await? } else { Arc::default() };
         let identity = |name: &str| caller.and_then(|caller| caller.template_value(authorized.namespace.id(), name));
         let view = core.view_for_caller(self.txn, mount, caller).await?.with_data_text(state.accepts_data_text);
+        let view = holdfast_node::identity::store::with_aliases(view);
         let mut view = holdfast_node::mounts::view::within_tenant(view, &authorized.namespace);
         let offload = core.runtime.offload.for_client(&request.client.address);
         let bounds = authorized.namespace.limit_ttls(core.mounts.lease_bounds(mount));
