@@ -314,8 +314,7 @@ impl DiskSource for FaultDisk {
             let call = if open.create { IoKind::Write } else { IoKind::Read };
             let file = layer.run_with_faults(call, "open", inner.open(&path, open)).await?;
             let name = path.to_string_lossy().into_owned();
-            let audit_disk = path.starts_with(AUDIT).then_some(inner);
-            Ok(Box::new(FaultFile { inner: file, audit_disk, name: name.into(), layer, unsynced })
+            Ok(Box::new(FaultFile { inner: file, disk: inner, name: name.into(), layer, unsynced })
                 as Box<dyn FileSource>)
         })
     }
@@ -394,8 +393,7 @@ impl DiskSource for FaultDisk {
 
 struct FaultFile {
     inner: File,
-    /// The disk of an audit log. As on a real disk, an append fails if the file was deleted.
-    audit_disk: Option<Disk>,
+    disk: Disk,
     name: Arc<str>,
     layer: FaultLayer,
     unsynced: Arc<AtomicBool>,
@@ -410,7 +408,8 @@ impl FileSource for FaultFile {
     fn write_at(&self, offset: u64, bytes: Bytes) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer, name) = (self.inner.clone(), self.layer.clone(), Arc::clone(&self.name));
         self.unsynced.store(true, Ordering::Relaxed);
-        let audit_disk = self.audit_disk.clone();
+        // As on a real disk, an append fails if the file was deleted.
+        let audit_disk = layer.path.starts_with(AUDIT).then(|| self.disk.clone());
         Box::pin(async move {
             if let Some(disk) = audit_disk {
                 disk.open(&layer.path, FileOptions::READ).await?;
@@ -439,6 +438,16 @@ impl FileSource for FaultFile {
     fn len(&self) -> BoxFuture<'static, io::Result<u64>> {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
         Box::pin(async move { layer.run_with_faults(IoKind::Read, "len", inner.size()).await })
+    }
+
+    fn is_gone_from(&self, path: PathBuf) -> BoxFuture<'static, io::Result<bool>> {
+        let disk = self.disk.clone();
+        Box::pin(async move {
+            match disk.open(&path, FileOptions::READ).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+                found => found.map(|_| false),
+            }
+        })
     }
 
     fn set_len(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
@@ -480,6 +489,17 @@ mod tests {
             faults.heal();
             file.write_at(0, Bytes::from_static(b"x")).await.unwrap();
             file.sync().await.unwrap();
+        });
+    }
+
+    #[test]
+    fn an_open_file_notices_its_deletion() {
+        run(async {
+            let (disk, path) = (faulty_disk(&DiskFaults::default()), Path::new("/log"));
+            let file = disk.open(path, FileOptions::WRITE).await.unwrap();
+            assert!(!file.is_gone_from(path.into()).await.unwrap());
+            disk.remove(path).await.unwrap();
+            assert!(file.is_gone_from(path.into()).await.unwrap());
         });
     }
 
