@@ -88,7 +88,7 @@ impl NodeCondition {
                 LastResort,
                 true,
                 "a file of its Raft log was deleted",
-                "save a snapshot before this node stops",
+                "save a snapshot before this node stops; once the other nodes are healthy, replace it",
             ),
             Self::DiskFull => (
                 "disk_full",

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use holdfast_raft::conditions::NodeCondition;
 use hyper::Method;
 use serde_json::json;
 use tokio::time::Instant;
@@ -94,10 +95,22 @@ impl Driver {
         let own = servers.into_iter().flatten().filter(|server| server["node_id"] == name.as_str());
         let votes: Vec<bool> = own.map(|server| server["voter"] == true).collect();
         match votes[..] {
-            [true] => None,
+            [true] => self.read_condition(node).await,
             [false] => Some((Advice::PromoteVoter, list.to_string())),
             _ => Some((Advice::Wait, list.to_string())),
         }
+    }
+
+    /// A standby with a condition may pass its health check. The operator looks up autopilot's reason in the manual's table.
+    async fn read_condition(&self, node: usize) -> Option<(Advice, String)> {
+        let state = json_body(self.call(node, Method::GET, "/v1/sys/storage/raft/autopilot/state", None).await);
+        let (name, servers) = (node_name(node), state["servers"].as_object()?);
+        let reason = servers.get(&name)?["reason"].as_str()?;
+        let mut verdicts = NodeCondition::ALL.iter().map(|condition| condition.verdict());
+        let remedy = verdicts.find(|verdict| reason.contains(verdict.summary))?.remedy;
+        let are_others_healthy = servers.iter().all(|(other, server)| *other == name || server["healthy"] == true);
+        let advice = if are_others_healthy { Advice::MoveDataAside } else { Advice::Wait };
+        remedy.contains("once the other nodes are healthy, replace it").then(|| (advice, format!("{reason}: {remedy}")))
     }
 
     async fn apply_advice(&self, node: usize, advice: Advice) -> StepResult {
