@@ -38,11 +38,19 @@ pub(super) struct Loan {
     /// The entry whose password the borrower has.
     #[serde(default)]
     dn: Option<String>,
+    /// Whether the check-out is still under way. Its intent completes or releases the loan, so no check-in sees it.
+    #[serde(default)]
+    is_pending: bool,
 }
 
 impl Loan {
     pub fn is_reservation_of(&self, set: &str) -> bool {
         self.set == set && self.borrower.token.is_empty()
+    }
+
+    fn store(self, txn: &mut dyn MountTxn, account: &str) -> LoanId {
+        record::put(txn, &storage_key(account), &self);
+        LoanId { account: account.into(), id: self.id }
     }
 }
 
@@ -145,7 +153,7 @@ impl CheckOut {
         let lock = loan.password_lock(outside);
         let _turn = lock.lock().await;
         if !loan.is_open(outside.data).await? {
-            return Err(Error::Unavailable("the account was checked in meanwhile".into()));
+            return Err(Error::Unavailable("the account was released meanwhile".into()));
         }
         // Each run has its own password, because a password history would refuse a repetition.
         let config = config::load(outside.data).await?;
@@ -156,12 +164,9 @@ impl CheckOut {
         let dn = directory.require_user(&loan.account).await.inspect_err(note_refusal)?;
         directory.set_password(outside.data, &dn, &password).await.inspect_err(note_refusal)?;
         let data = json!({ "service_account_name": loan.account, "password": password }).as_object().cloned();
-        // This write makes an overlapping check-in run again. Otherwise the borrower could keep the password.
-        let writes = Vec::from_iter(
-            load(outside.data, &loan.account)
-                .await?
-                .map(|stored| build_record_write(storage_key(&loan.account), &Loan { dn: Some(dn), ..stored })),
-        );
+        let writes = Vec::from_iter(load(outside.data, &loan.account).await?.map(|stored| {
+            build_record_write(storage_key(&loan.account), &Loan { dn: Some(dn), is_pending: false, ..stored })
+        }));
         let (ttl, max_ttl) = (self.ttl, self.lease.max_ttl);
         let lease = NewLease { secret: json!(LeaseSecret::Loan(self.lease)), ttl, max_ttl, renewable: true };
         Ok(ExternalResult { data, lease: Some(lease), writes, ..ExternalResult::default() })
@@ -214,8 +219,7 @@ pub(super) async fn load(txn: &mut dyn MountTxn, account: &str) -> Result<Option
 
 /// Makes an account unavailable. `set` is a storage key.
 pub(super) fn open(txn: &mut dyn MountTxn, account: &str, set: &str, id: String, borrower: Borrower) -> LoanId {
-    record::put(txn, &storage_key(account), &Loan { id: id.clone(), set: set.into(), borrower, dn: None });
-    LoanId { account: account.into(), id }
+    Loan { id, set: set.into(), borrower, dn: None, is_pending: false }.store(txn, account)
 }
 
 /// Returns a deletion for each of these loans that is still open.
@@ -237,8 +241,8 @@ pub(super) async fn check_out(call: Call<'_>, name: &str) -> Result<Effect> {
     let (last, first) = set.accounts.split_at(start.unwrap_or(0) as usize);
     for account in first.iter().chain(last) {
         if load(call.txn, account).await?.is_none() {
-            let borrower = Borrower::of(&call);
-            let loan = open(call.txn, account, &names::storage_key(SETS, name), call.entropy.uuid(), borrower);
+            let (id, key, borrower) = (call.entropy.uuid(), names::storage_key(SETS, name), Borrower::of(&call));
+            let loan = Loan { id, set: key, borrower, dn: None, is_pending: true }.store(call.txn, account);
             let lease = LeasedLoan { loan, set: name.into(), issued: call.now, max_ttl: set.max_ttl };
             return Ok(Intent::CheckOut(CheckOut { lease, ttl }).into());
         }
@@ -255,7 +259,7 @@ pub(super) async fn check_in(call: Call<'_>, name: &str, is_forced: bool) -> Res
         if !remaining.remove(&normalize_account(account)) {
             return Err(Error::field(ACCOUNTS_FIELD, &format!("{account:?} is not in this set, or is named twice")));
         }
-        let Some(loan) = load(call.txn, account).await? else { continue };
+        let Some(loan) = load(call.txn, account).await?.filter(|loan| !loan.is_pending) else { continue };
         if is_forced || set.allows_any_check_in || loan.borrower.is_same(&caller) {
             loans.push(LoanId { account: account.clone(), id: loan.id });
         } else if !named.is_empty() {

@@ -158,6 +158,10 @@ pub(super) async fn delete(call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 pub(super) async fn rotate(mut call: Call<'_>, name: &str) -> Result<Effect> {
+    // The rotation would only share the first password, and leave no `last_password`.
+    if load(call.txn, name).await?.is_some_and(|(_, held)| held.is_being_created()) {
+        return Err(Error::Unavailable("this role is still being created: try again".into()));
+    }
     Ok(Intent::RotateStatic(StaticRotation::begin_by_name::<StaticRole>(&mut call, &name.to_lowercase()).await?).into())
 }
 
