@@ -176,6 +176,15 @@ pub(crate) async fn resume<A: RootAccount>(
             }
             Some(root)
         }
+        // Endless failed logins could lock the user. The next password stays stored, because the service may have it.
+        Err(error @ Error::Unavailable(_)) if rejects_all_passwords(&account, outside, name).await? => {
+            tracing::warn!(
+                connection = name,
+                %error,
+                "could not rotate the root password, and will not retry: write a password that works"
+            );
+            None
+        }
         changed => changed?,
     };
     plant!("unconfirmed-password-forgotten", return Ok(root_writes(name, changed)));
@@ -189,6 +198,20 @@ pub(crate) async fn resume<A: RootAccount>(
         root.add_unconfirmed(password);
     }
     Ok(root_writes(name, (root != stored).then_some(root)))
+}
+
+async fn rejects_all_passwords(
+    account: &impl RootAccount,
+    outside: &mut ExternalContext<'_>,
+    name: &str,
+) -> Result<bool> {
+    let root = load(outside.data, name).await?;
+    for password in [&root.password].into_iter().chain(root.alternatives()) {
+        if account.accepts_login(outside, password).await.unwrap_or(true) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Merges a password for a rollback. A password that a client wrote is a setting. A rotated one exists nowhere else.
