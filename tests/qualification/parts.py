@@ -27,12 +27,14 @@ COMPARED = r"^\d+ .*(differences|cases|cells)"
 BENCHMARK = 'ci/setup --tests && benches/load/run --bao "$HOLDFAST_VENV/bin/bao" --dir "$WORK"'
 REAL_CELLS = "$(ci/optimised --committed ci/simulator faults --list | sed -n 's/ holdfast-chaos$//p')"
 CHAOS = 'HOLDFAST_SERVER="$HOLDFAST_TESTED_PROGRAM" ci/optimised --committed ci/chaos'
+CONDITIONS = 'python3 -B ci/lib/conditions.py "$WORK/cases" && ' + simulate('sweep "$WORK"/cases/*.toml --seeds 1..3')
 DEPLOYED = ': "${HOLDFAST_PREVIOUS:?name the folder with the packed files of the last release}"; ci/deployed dist'
 
 PARTS = [
     Part("known-faults", "no grave fault of a stable feature is open inside the fault model", "python3 tests/qualification/gate.py", "."),
     Part("ci", "the checks of each change", ".ci/run", r"^ +Summary|^== failed"),
     Part("faults", "each dependency in each way of failing, and each cut of links", simulate("faults"), r"^summary: | promises less: "),
+    Part("conditions", "each condition of a node, each pair of them, and their remedies", CONDITIONS),
     Part("scripts", "each request under each disturbance, and each refusal through each change", simulate("search --all --keep-going script+")),
     Part("lag", "each procedure with lagging nodes", simulate("search --all --keep-going lag+")),
     Part("fields", "each field and each blank value, beside Vault", "ci/optimised --committed ci/compare", COMPARED),
