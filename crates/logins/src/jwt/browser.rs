@@ -298,6 +298,9 @@ fn check_id_token(
     if !claims.get("exp").and_then(Value::as_f64).is_some_and(|seconds| seconds > 0.0) {
         return Err(invalid_claims("the ID token has no exp"));
     }
+    if text("sub").is_empty() {
+        return Err(invalid_claims("the ID token has no sub"));
+    }
     let audiences = claims::claim_strings(claims.get("aud"));
     if !audiences.contains(&config.oidc_client_id) {
         return Err(invalid_claims("the audience is another client"));
@@ -321,8 +324,8 @@ fn check_id_token(
 /// Checks a claim that binds the ID token to `value`, if the token has that claim. The standard names no hash for EdDSA.
 fn check_hash_claim(token: &str, claims: &Map<String, Value>, name: &str, value: &str) -> Result<()> {
     let header = JwsHeader::from_token(token.trim()).filter(|header| header.algorithm != "EdDSA");
-    match header.zip(claims.get(name).and_then(Value::as_str)) {
-        Some((header, hash)) if hash != half_hash(&header.algorithm, value) => {
+    match header.zip(claims.get(name).filter(|hash| !hash.is_null())) {
+        Some((header, hash)) if *hash != half_hash(&header.algorithm, value) => {
             Err(invalid_claims(&format!("{name} belongs to another login")))
         }
         _ => Ok(()),
