@@ -440,6 +440,40 @@ async fn a_code_allows_one_login() {
     assert!(end(&request, &code).await.is_err());
 }
 
+#[tokio::test]
+async fn an_enforcement_covers_a_login_that_already_waits() {
+    // Each change names the enforcement that it writes, and its only method.
+    for (enforcement, method, is_admitted) in [("more", "key", false), ("all", "key", false), ("more", "phone", true)] {
+        let node = enabled("userpass").await;
+        let password = json!({"password": "sesame"});
+        node.write("auth/userpass/users/ann", password.clone()).await;
+        let entity = log_in(&node, "auth/userpass/login/ann", password.clone()).await.unwrap().entity_id;
+        let mut ids = json!({});
+        for name in ["phone", "key"] {
+            let settings = json!({"issuer": "us", "method_name": name, "period": 3600});
+            ids[name] = node.write("identity/mfa/method/totp", settings).await["method_id"].clone();
+        }
+        let secret = json!({"method_id": ids["phone"], "entity_id": entity});
+        let secret = node.write("identity/mfa/method/totp/admin-generate", secret).await;
+        node.write("sys/mounts/totp", json!({"type": "totp"})).await;
+        node.write("totp/keys/app", json!({"url": secret["url"]})).await;
+        let enforce = async |name: &str, method: &str| {
+            let rule = json!({"mfa_method_ids": [ids[method]], "auth_method_types": ["userpass"]});
+            node.write(&format!("identity/mfa/login-enforcement/{name}"), rule).await;
+        };
+        enforce("all", "phone").await;
+        let waiting = log_in(&node, "auth/userpass/login/ann", password).await.unwrap().mfa_requirement.unwrap();
+        enforce(enforcement, method).await;
+
+        let code = node.call(Read, "totp/code/app", &node.root, json!({})).await.unwrap().data.unwrap()["code"].clone();
+        let payload = json!({"mfa_request_id": waiting["mfa_request_id"], "mfa_payload": {"phone": [code]}});
+        match node.call(Update, "sys/mfa/validate", "", payload).await {
+            Ok(answer) => assert!(is_admitted && answer.auth.is_some(), "{enforcement} with {method}"),
+            Err(error) => assert!(!is_admitted && error.to_string().contains("log in again"), "{error}"),
+        }
+    }
+}
+
 /// A secret id allows its number of logins, even with simultaneous attempts, and none after its role was deleted.
 #[tokio::test]
 async fn a_secret_id_of_a_deleted_role_is_refused() {

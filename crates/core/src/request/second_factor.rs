@@ -172,20 +172,13 @@ impl Core {
         login: &Login,
         entity: &Entity,
     ) -> Result<Option<Response>> {
-        let all = self.enforcements(unsealed, txn).await?;
-        if all.is_empty() {
-            return Ok(None);
-        }
-        let groups = self.access.entities.groups_in_txn(txn, entity).await?;
-        let holds = |one: &Enforcement| names_mount(one, mount) || names_entity(one, entity, &groups);
-        let wanted: BTreeMap<String, Vec<String>> =
-            all.into_iter().filter(|(_, one)| holds(one)).map(|(name, one)| (name, one.mfa_method_ids)).collect();
+        let wanted = self.required_factors(unsealed, txn, mount, entity).await?;
         if wanted.is_empty() {
             return Ok(None);
         }
         if let Some(given) = request.headers.get("x-vault-mfa") {
             let given = parse_mfa_header(given);
-            return self.check_factors(unsealed, txn, &entity.id, &wanted, &given).await.map(|()| None);
+            return self.check_factors(unsealed, txn, &entity.id, &wanted, &given).await.map(|_| None);
         }
         let mut constraints = Map::new();
         for (name, methods) in &wanted {
@@ -225,6 +218,23 @@ impl Core {
         let text = "A login request was issued that is subject to MFA validation. Please make sure to validate the login by \
                     sending another request to sys/mfa/validate endpoint.";
         Ok(Some(Response { auth: Some(auth), ..Response::default() }.warn(text)))
+    }
+
+    /// Returns the accepted methods of each enforcement that covers this login.
+    async fn required_factors(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        mount: &Mount,
+        entity: &Entity,
+    ) -> Result<BTreeMap<String, Vec<String>>> {
+        let all = self.enforcements(unsealed, txn).await?;
+        if all.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let groups = self.access.entities.groups_in_txn(txn, entity).await?;
+        let holds = |one: &Enforcement| names_mount(one, mount) || names_entity(one, entity, &groups);
+        Ok(all.into_iter().filter(|(_, one)| holds(one)).map(|(name, one)| (name, one.mfa_method_ids)).collect())
     }
 
     /// Returns whether an enforcement names the entity or one of its groups. Those of a mount hold for any entity.
@@ -307,7 +317,7 @@ impl Core {
         let waiting: Option<PendingLogin> = record::get(&mut data, &place).await?;
         let waiting = waiting.filter(|waiting| waiting.until > self.runtime.clock.now());
         let waiting = waiting.ok_or_else(|| Error::invalid("invalid request ID"))?;
-        self.check_factors(unsealed, txn, &waiting.entity, &waiting.wanted, &given).await?;
+        let passed = self.check_factors(unsealed, txn, &waiting.entity, &waiting.wanted, &given).await?;
         let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
         plant!("mfa-login-reused", let place = format!("{WAITING}another"));
         // The commit that creates the token also deletes the login, so that a login gives only one token.
@@ -324,16 +334,23 @@ impl Core {
         let mount = mount.ok_or_else(|| Error::invalid("the auth method of this login was disabled or moved"))?;
         let (entity, has_new_entity) = self.resolve_login_entity(unsealed, txn, &mount, &waiting.login).await?;
         // The code has proved only the entity that the login had at first.
-        if entity.as_ref().is_none_or(|entity| entity.id != waiting.entity) {
+        let Some(proved) = entity.as_ref().filter(|entity| entity.id == waiting.entity) else {
             return Err(Error::Forbidden(
                 "permission denied: the entity of this login has changed; log in again".into(),
             ));
+        };
+        // An enforcement or a membership may be newer than the login.
+        let required = self.required_factors(unsealed, txn, &mount, proved).await?;
+        if let Some((name, _)) = required.iter().find(|(_, methods)| !methods.iter().any(|id| passed.contains(id))) {
+            return Err(Error::Forbidden(format!(
+                "permission denied: the enforcement {name:?} now requires another second factor; log in again"
+            )));
         }
         let login = ResolvedLogin { login: waiting.login, path: &waiting.path, entity, has_new_entity };
         self.create_login_token(unsealed, txn, &mount, request, login).await
     }
 
-    /// Checks that the codes satisfy all enforcements. Each code is accepted only once.
+    /// Checks that the codes satisfy all enforcements, and returns the ids of their methods. Each code is accepted only once.
     async fn check_factors(
         &self,
         unsealed: &UnsealedKeys,
@@ -341,14 +358,14 @@ impl Core {
         entity: &str,
         wanted: &BTreeMap<String, Vec<String>>,
         given: &BTreeMap<String, String>,
-    ) -> Result<()> {
+    ) -> Result<BTreeSet<String>> {
         let identity = self.identity_mount(unsealed, txn.namespace()).await?;
         let namespace = self.mounts.namespaces.require(unsealed, txn.namespace()).await?;
-        let mut passed: Vec<&String> = Vec::new();
+        let mut passed = BTreeSet::new();
         for (name, methods) in wanted {
             let mut reason = format!("{name:?} requires a code of one of the methods {}", methods.join(", "));
             for id in methods {
-                if passed.contains(&id) {
+                if passed.contains(id) {
                     reason.clear();
                     break;
                 }
@@ -360,7 +377,7 @@ impl Core {
                 let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
                 match self.check_code(&namespace, &mut data, entity, id, &method, code).await? {
                     Ok(()) => {
-                        passed.push(id);
+                        passed.insert(id.clone());
                         reason.clear();
                         break;
                     }
@@ -371,7 +388,7 @@ impl Core {
                 return Err(Error::Denied(vec![format!("failed to satisfy enforcement {name}. error: {reason}")]));
             }
         }
-        Ok(())
+        Ok(passed)
     }
 
     async fn check_code(
