@@ -70,6 +70,16 @@ fn requests_for_a_snapshot_do_not_reach_live_data() {
 }
 
 #[test]
+fn a_mistyped_scope_seals_nothing() {
+    let server = DevServer::holdfast();
+    for (path, body) in [("sys/seal?scope=Node", ""), ("sys/seal", r#"{"scope": "nodes"}"#)] {
+        let answer = server.request("PUT", path, "root", body);
+        assert!(answer.status == 400 && answer.text().contains("scope"), "{}", answer.status_and_body());
+        assert_eq!(server.get("sys/seal-status").ok()["sealed"], false);
+    }
+}
+
+#[test]
 fn rules_read_a_value_as_the_endpoint_does() {
     let server = DevServer::holdfast();
     server.post("sys/auth/approle", json!({ "type": "approle" }));

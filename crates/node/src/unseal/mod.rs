@@ -39,10 +39,15 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// Serves `PUT sys/seal`: seals the whole cluster, or with `scope=node` only this node.
 pub async fn seal_cluster(node: &Node, request: &Request) -> Result<Response> {
-    if request.text("scope")?.as_deref() == Some("node") {
-        node.seals.suspend_auto_unseal();
-        node.seal_locally("an operator sealed this node");
-        return Ok(Response::empty());
+    match request.text("scope")?.unwrap_or_default().as_str() {
+        "" | "cluster" => {}
+        "node" => {
+            node.seals.suspend_auto_unseal();
+            node.seal_locally("an operator sealed this node");
+            return Ok(Response::empty());
+        }
+        // A mistyped `node` must not stop the whole cluster.
+        _ => return Err(Error::field("scope", "expected node or cluster; nothing was sealed")),
     }
     let id = node.runtime.entropy.bytes();
     match tokio::time::timeout(SEAL_WAIT, propose_seal(node, id)).await {
