@@ -21,6 +21,18 @@ fn a_standby_of_a_leader_without_a_quorum_is_unhealthy() {
     wait_for_statuses(&cluster, [200; 3]);
 }
 
+#[test]
+fn redact_addresses_hides_the_reason_of_a_failed_check() {
+    let hiding = ExtraConfig { listener: "redact_addresses = true".into(), quick: true, ..ExtraConfig::default() };
+    let mut cluster = Cluster::start_ready_with(2, &hiding);
+    cluster.nodes[1].kill();
+    poll_until("the quorum is lost", 30, || (cluster.nodes[0].health() == 474).then_some(()));
+    for path in ["sys/health", "sys/health/ready", "sys/health/write"] {
+        let text = cluster.nodes[0].get(path, "").text();
+        assert!(text.contains(r#""reason":"""#), "{path}: {text}");
+    }
+}
+
 fn diagnose(cluster: &Cluster, node: usize) -> String {
     let config = cluster.nodes[node].config_path();
     cluster.run_own_cli(node, &format!("operator diagnose -skip=limits,disk,listen -config={}", config.display())).1
