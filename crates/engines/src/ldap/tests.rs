@@ -57,6 +57,24 @@ async fn an_account_has_one_owner() {
     assert_eq!(mount.keys(), ["config", "root/directory"]);
 }
 
+#[test]
+fn no_check_in_sees_an_unfinished_check_out() {
+    let mut mount = mount();
+    let set = library::AccountSet { accounts: vec!["ann".into()], ..library::AccountSet::default() };
+    mount.store(&names::storage_key(library::SETS, "set"), &holdfast_backend::json::encode(&set));
+    begin(&mut mount, Operation::Update, "library/set/check-out", json!({}));
+    let checked_in = mount.update("library/manage/set/check-in", json!({ "service_account_names": "ann" })).unwrap();
+    assert_eq!(checked_in.data.unwrap()["check_ins"], json!([]));
+}
+
+#[test]
+fn an_unfinished_role_is_not_rotated() {
+    let mut mount = mount();
+    begin(&mut mount, Operation::Update, "static-role/app", json!({ "username": "ann", "rotation_period": "1h" }));
+    let refusal = mount.update("rotate-role/app", json!({})).unwrap_err();
+    assert!(refusal.to_string().contains("still being created"), "{refusal}");
+}
+
 #[tokio::test]
 async fn a_deferred_role_in_a_folder_outlives_a_refused_rotation() {
     let mut mount = mount();
