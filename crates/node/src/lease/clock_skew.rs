@@ -50,13 +50,16 @@ impl ClockSkew {
         let quorum = members.len() / 2 + 1;
         let ahead = known.get(quorum - 1).filter(|ms| **ms >= SKEW_MIN_MS);
         let behind = known.iter().rev().nth(quorum - 1).filter(|ms| **ms <= -SKEW_MIN_MS);
-        let majority_ms = ahead.or(behind).copied().unwrap_or(0);
+        let count_near =
+            |offset: i64| known.iter().filter(|ms| ms.saturating_sub(offset).saturating_abs() < SKEW_MIN_MS).count();
+        // The silence of a member does not correct this node's clock. The last verdict holds while another member confirms it.
+        let last = Some(self.verdict().majority_ms).filter(|ms| count_near(*ms) > 0 && count_near(0) < quorum);
+        let majority_ms = ahead.or(behind).copied().or(last).unwrap_or(0);
         let confirmed = known.get(quorum - 1).or(known.last()).filter(|ms| **ms <= -SKEW_MIN_MS);
         let verdict = SkewVerdict {
             majority_ms,
             confirmed_ms: confirmed.copied().unwrap_or(0),
-            is_agreed: known.iter().filter(|ms| ms.saturating_sub(majority_ms).saturating_abs() < SKEW_MIN_MS).count()
-                >= quorum,
+            is_agreed: count_near(majority_ms) >= quorum,
             is_behind_leader: leader.and_then(|leader| offsets.get(&leader)).is_some_and(|ms| *ms >= BEHIND_LEADER_MS),
         };
         *self.verdict.lock() = verdict;
@@ -68,9 +71,23 @@ impl ClockSkew {
 mod tests {
     use super::*;
 
+    const HOUR: i64 = 3_600_000;
+
+    #[test]
+    fn a_wrong_clock_stays_known_while_one_member_confirms_it() {
+        for error in [HOUR, -HOUR] {
+            // The other member's answer that ends the verdict: a corrected clock, another time, or silence.
+            for end in [Some(0), Some(2 * error), None] {
+                let skew = ClockSkew::default();
+                let record = |member, offset| skew.record((&[0, 1, 2], None), member, offset).majority_ms;
+                assert_eq!([record(1, Some(error)), record(2, Some(error)), record(1, None)], [0, error, error]);
+                assert_eq!([record(2, end), record(2, Some(error))], [0, 0], "one member alone begins no verdict");
+            }
+        }
+    }
+
     #[test]
     fn only_a_majority_corrects_a_clock_but_one_member_delays_deletions() {
-        const HOUR: i64 = 3_600_000;
         for (offsets, expected) in [
             ([Some(-HOUR), None], (0, -HOUR, false, false)),
             ([Some(HOUR), None], (0, 0, false, true)),
@@ -81,7 +98,7 @@ mod tests {
         ] {
             let skew = ClockSkew::default();
             skew.record((&[0, 1, 2], Some(1)), 2, Some(9 * HOUR));
-            for (member, offset) in (1..).zip(offsets) {
+            for (member, offset) in [1, 2].into_iter().zip(offsets).rev() {
                 skew.record((&[0, 1, 2], Some(1)), member, offset);
             }
             let SkewVerdict { majority_ms, confirmed_ms, is_agreed, is_behind_leader } = skew.verdict();
