@@ -101,6 +101,12 @@ pub(crate) async fn confirm_clock(core: &Core) {
 
 fn start_probes(core: &Core) -> Vec<JoinHandle<()>> {
     let (mut members, mut probes) = (core.raft.member_map(), Vec::new());
+    // No probe would ever replace the offsets of removed members.
+    let is_alone = members.len() == 1;
+    plant!("offset-outlives-members", let is_alone = false);
+    if is_alone {
+        core.access.time.forget_offsets();
+    }
     for peer in core.raft.transport().peers() {
         if peer.connected
             && peer.knows >= Some(JOURNAL_VERSION)

@@ -35,6 +35,12 @@ impl ClockSkew {
         *self.verdict.lock()
     }
 
+    pub fn clear(&self) {
+        let mut offsets = self.offsets_ms.lock();
+        offsets.clear();
+        *self.verdict.lock() = SkewVerdict::default();
+    }
+
     /// `members` includes this node. `offset_ms` is `None` if the member does not answer.
     pub fn record(
         &self,

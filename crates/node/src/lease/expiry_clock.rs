@@ -47,7 +47,7 @@ impl ClusterTime {
         ClusterTime { clock, steady, skew, majority_ms, is_confirmed }
     }
 
-    /// Returns the time by which a token is refused: the later of this node's and that of most members.
+    /// Returns the time by which a token is dated and refused: the later of this node's and that of most members.
     pub fn for_access(&self) -> UnixTime {
         self.shifted(self.majority_ms.load(Ordering::Relaxed).max(0))
     }
@@ -87,6 +87,12 @@ impl ClusterTime {
             // The earlier readings may be from a clock that was wrong at the start.
             *self.steady.0.lock() = None;
         }
+    }
+
+    /// Returns to this node's own clock.
+    pub fn forget_offsets(&self) {
+        self.skew.clear();
+        self.majority_ms.store(0, Ordering::Relaxed);
     }
 
     fn shifted(&self, offset_ms: i64) -> UnixTime {
