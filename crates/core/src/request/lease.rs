@@ -80,7 +80,7 @@ impl Core {
             // A batch token has no record that ends its leases. So a lease ends at the token's expiry, or with its
             // parent.
             Some(caller) if caller.entry.batch => {
-                let now = self.runtime.clock.now();
+                let now = self.access.time.for_access();
                 let left = caller.entry.expires.map_or(Duration::MAX, |expires| expires.since(now));
                 life = life.min(left);
                 // A renewal does not extend the lease beyond that.

@@ -210,7 +210,7 @@ impl Core {
         let (ttl, period, explicit_max) = (params.ttl, params.period, params.explicit_max_ttl);
         let (life, warning) = bounds.grant(&ttl::TtlRequest { ttl, period, explicit_max, root: false });
         warnings.extend(warning);
-        let now = self.runtime.clock.now();
+        let now = self.access.time.for_access();
         let prefix = mount.api_path().trim_end_matches('/').replace('/', "-");
         let mut entry = Entry {
             policies,

@@ -185,7 +185,7 @@ impl Core {
     ) -> Result<WrapInfo> {
         let namespace = self.mounts.namespaces.require(unsealed, txn.namespace()).await?;
         let ttl = namespace.limit_ttls(token::ttl::TtlBounds { default: ttl, max: ttl }).max;
-        let now = self.runtime.clock.now();
+        let now = self.access.time.for_access();
         let entropy = &self.runtime.entropy;
         let (id, accessor) = (token::id::new_service_id(entropy), self.new_accessor(unsealed, txn.namespace()).await?);
         let hash = unsealed.secrets.salt.hash(&id);

@@ -179,7 +179,7 @@ fn new_entry(
         // The token has the entity of its creator, unless it is an orphan or of another namespace.
         entity_id: if orphan || is_from_above { String::new() } else { caller.entry.entity_id.clone() },
         metadata: wish.metadata.clone(),
-        created: core.runtime.clock.now(),
+        created: core.access.time.for_access(),
         explicit_max_ttl: role
             .map_or(wish.explicit_max_ttl, |role| stored_ttl_limit(wish.explicit_max_ttl, role.explicit_max_ttl)),
         period: role.map_or(wish.period, |role| stored_ttl_limit(wish.period, role.period)),

@@ -125,7 +125,7 @@ async fn lookup_response(
     identity: &Identity,
 ) -> Result<Response> {
     let lower = core.lower_policies(context.unsealed, NamespaceId::new(entry.namespace), identity).await?;
-    let (now, inherited) = (context.now, &identity.policies);
+    let (now, inherited) = (core.access.time.for_access(), &identity.policies);
     let mut data = json!({
         "accessor": entry.accessor,
         "creation_time": entry.created.seconds(),

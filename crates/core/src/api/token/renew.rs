@@ -119,7 +119,7 @@ async fn renew_login(
     // increment.
     let as_now = Entry { period: renewal.period, ..old.clone() };
     let increment = if increment.is_zero() { renewal.ttl } else { increment };
-    let (life, warning) = bounds.renew(&as_now, None, core.runtime.clock.now(), increment);
+    let (life, warning) = bounds.renew(&as_now, None, core.access.time.for_access(), increment);
     store_renewal(core, context, hash, old, life, warning, id)
 }
 
@@ -153,7 +153,7 @@ async fn renew_by_role(
     increment: Duration,
     id: &str,
 ) -> Result<Response> {
-    let now = core.runtime.clock.now();
+    let now = core.access.time.for_access();
     let (life, warning) = ttl_bounds(core, context).await?.renew(old, role, now, increment);
     plant!("renewed-beyond-maximum", let life = old.last_ttl());
     store_renewal(core, context, hash, old, life, warning, id)
@@ -168,7 +168,7 @@ fn store_renewal(
     warning: Option<String>,
     id: &str,
 ) -> Result<Response> {
-    let now = core.runtime.clock.now();
+    let now = core.access.time.for_access();
     let new = Entry { expires: Some(now.plus(life)), renewed: Some(now), ..old.clone() };
     token_store::update(context.txn, hash, old, &new);
     let warnings = Vec::from_iter(warning);
