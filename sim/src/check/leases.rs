@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Evidence;
 use super::support::rewind::Rewind;
 use crate::base::outcome::Violation;
-use crate::check::support::restores::RESTORED;
+use crate::check::support::restores::{HOLD, restore_times_ns};
 use crate::history::SKEW;
 use crate::history::kv::KvOutcome;
 use crate::history::leases::{Account, LeaseCall, LeaseRecord, Outage};
@@ -17,9 +17,6 @@ const SLACK: Duration = Duration::from_secs(60);
 
 /// The longest pause before a revocation that failed is tried again.
 const RETRY: Duration = Duration::from_secs(330);
-
-/// Time for which a restore without a merge spares the accounts of its leases.
-const HOLD: Duration = Duration::from_secs(15 * 60);
 
 /// Longest duration of a call whose outcome is unknown.
 const CALL: Duration = Duration::from_secs(60);
@@ -44,12 +41,10 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         }
         // A restore holds the leases of its data, but no later ones.
         let mut outages = outages.clone();
-        let restores = evidence.events.iter().filter(|event| event.kind == "world" && event.text.starts_with(RESTORED));
-        for restored in restores.filter(|restored| {
-            loan.made.start_ns <= restored.ns
-                && account.is_some_and(|account| account.removed_ns.is_none_or(|at| at > restored.ns))
+        for restored_ns in restore_times_ns(&evidence.events).filter(|ns| {
+            loan.made.start_ns <= *ns && account.is_some_and(|account| account.removed_ns.is_none_or(|at| at > *ns))
         }) {
-            outages.insert(0, Outage { start_ns: 0, end_ns: restored.ns + to_nanos(HOLD) });
+            outages.insert(0, Outage { start_ns: 0, end_ns: restored_ns + to_nanos(HOLD) });
         }
         // Otherwise nobody removes the account of a lost lease.
         check_lease(&loan, account, &outages, if is_lease_lost { 0 } else { evidence.end_ns })

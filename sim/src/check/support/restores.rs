@@ -2,8 +2,10 @@
 //! those after the restore. Each must look like one cluster, so a restore loses exactly the writes after its snapshot.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use super::failovers::{CallSurvival, surviving_calls};
+use crate::base::trace::Event;
 use crate::check::Evidence;
 use crate::check::raft::{RaftEvent, events_of_kind};
 
@@ -14,6 +16,13 @@ pub const RESTORED: &str = "restored";
 /// The driver's event after the step `roll-back`, which is a restore for the clients. Its keys are `node`, `copied` in
 /// nanoseconds, and `keepers`: the nodes that have the lost writes.
 pub const ROLLED_BACK: &str = "rolled-back";
+
+/// Time for which a restore without a merge spares the accounts of its leases, and pauses scheduled rotations.
+pub(crate) const HOLD: Duration = Duration::from_secs(15 * 60);
+
+pub(crate) fn restore_times_ns(events: &[Event]) -> impl Iterator<Item = u64> {
+    events.iter().filter(|event| event.kind == "world" && event.text.starts_with(RESTORED)).map(|event| event.ns)
+}
 
 /// Returns the branches of the clients' history, or nothing if no snapshot was restored.
 pub fn history_branches(evidence: &Evidence) -> Vec<Evidence> {

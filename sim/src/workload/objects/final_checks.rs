@@ -12,6 +12,7 @@ use super::{Object, ObjectWorkload, WorkloadInner, lock};
 use crate::base::outcome::Violation;
 use crate::base::rng::SeededRng;
 use crate::check::objects::check_round;
+use crate::check::support::restores::{HOLD, restore_times_ns};
 use crate::check::support::rewind::Rewind;
 use crate::history::objects::{ObjectCall, Reply};
 
@@ -37,8 +38,13 @@ impl ObjectWorkload {
         let were_well = load.cluster.accounts().is_none_or(|accounts| accounts.outages().is_empty());
         let end = Instant::now() + if were_well { JOBS_WITHIN_IF_WELL } else { JOBS_WITHIN };
         let (objects, rewind) = (lock(&load.objects).clone(), load.cluster.trace().with_events(Rewind::from_events));
+        let restored_ns = load.cluster.trace().with_events(|events| restore_times_ns(events).last());
+        let hold_end = restored_ns.map(|ns| Duration::from_nanos(ns) + HOLD).unwrap_or_default();
+        let end_after_hold = end + hold_end.saturating_sub(load.cluster.trace().now());
+        let end_of = |object: &Object| if object.kind.is_held_by_restore { end_after_hold } else { end };
         // The futures are collected first: the compiler cannot prove that a closure in a stream is `Send`.
-        let all: Vec<_> = objects.iter().map(|object| load.check_object(object, nodes, rewind, end)).collect();
+        let all: Vec<_> =
+            objects.iter().map(|object| load.check_object(object, nodes, rewind, end_of(object))).collect();
         let results: Vec<Result<(), String>> = futures_util::stream::iter(all).buffer_unordered(6).collect().await;
         let unanswered = results.into_iter().filter_map(Result::err);
         let untested = (!has_object).then(|| Violation::harness("the clients of [objects] could set up no object"));

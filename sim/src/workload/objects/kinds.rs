@@ -32,6 +32,8 @@ pub struct ObjectKind {
     pub expires_unused: bool,
     /// Whether a scenario without the key `kinds` has this kind.
     pub is_default: bool,
+    /// Whether the server pauses its background work for some time after a restore.
+    pub(super) is_held_by_restore: bool,
     pub(super) plan: fn(&PlanParams) -> RequestPlan,
 }
 
@@ -41,7 +43,16 @@ const fn object_kind(
     variants: usize,
     plan: fn(&PlanParams) -> RequestPlan,
 ) -> ObjectKind {
-    ObjectKind { name, weight, variants, is_single: false, expires_unused: false, is_default: true, plan }
+    ObjectKind {
+        name,
+        weight,
+        variants,
+        is_single: false,
+        expires_unused: false,
+        is_default: true,
+        is_held_by_restore: false,
+        plan,
+    }
 }
 
 const fn singleton_kind(
@@ -120,7 +131,7 @@ pub static KINDS: &[ObjectKind] = &[
     ObjectKind { variants: 2, ..optional_kind("pki-tidy", jobs::plan_pki_tidy) },
     ObjectKind { variants: 2, ..optional_kind("expiring-crl", expiry::plan_expiring_crl) },
     optional_kind("aws-deleted-role", expiry::plan_deleted_static_role),
-    optional_kind("due-key", jobs::plan_due_keys),
+    ObjectKind { is_held_by_restore: true, ..optional_kind("due-key", jobs::plan_due_keys) },
     optional_kind("fetched-crl", jobs::plan_fetched_crl),
     ObjectKind { variants: 2, ..optional_kind("lockout", jobs::plan_lockout) },
     ObjectKind { variants: 2, ..optional_kind("aws-root-key", jobs::plan_aws_root_key) },
