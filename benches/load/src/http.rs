@@ -49,22 +49,52 @@ impl Connection {
         Ok(Connection { stream, input: Vec::with_capacity(4096) })
     }
 
-    /// Sends a complete request and reads the answer, which must have a length.
+    /// Sends a complete request and reads the answer, which must have a length or consist of chunks.
     pub async fn send(&mut self, request: &[u8]) -> io::Result<HttpResponse<'_>> {
         self.stream.write_all(request).await?;
         self.stream.flush().await?;
         self.input.clear();
-        loop {
+        let (status, start, length) = loop {
+            self.read_up_to(self.input.len() + 1).await?;
+            if let Some(head) = parse_head(&self.input)? {
+                break head;
+            }
+        };
+        let end = match length {
+            Some(length) => start + length,
+            None => self.join_chunks(start).await?,
+        };
+        self.read_up_to(end).await?;
+        Ok(HttpResponse { status, body: &self.input[start..end] })
+    }
+
+    /// Reads until the input has at least this length.
+    async fn read_up_to(&mut self, length: usize) -> io::Result<()> {
+        while self.input.len() < length {
             if self.stream.read_buf(&mut self.input).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            if let Some((status, start, length)) = parse_head(&self.input)? {
-                while self.input.len() < start + length {
-                    if self.stream.read_buf(&mut self.input).await? == 0 {
-                        return Err(io::ErrorKind::UnexpectedEof.into());
-                    }
-                }
-                return Ok(HttpResponse { status, body: &self.input[start..start + length] });
+        }
+        Ok(())
+    }
+
+    /// Reads a body of chunks that begins at `start`, removes their frames, and returns its end. Go's servers send
+    /// larger answers in this form.
+    async fn join_chunks(&mut self, start: usize) -> io::Result<usize> {
+        let mut end = start;
+        loop {
+            let Some(digits) = self.input[end..].windows(2).position(|two| two == b"\r\n") else {
+                self.read_up_to(self.input.len() + 1).await?;
+                continue;
+            };
+            let size = u32::from_str_radix(&String::from_utf8_lossy(&self.input[end..end + digits]), 16);
+            let size = size.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "a chunk has no size"))? as usize;
+            self.input.drain(end..end + digits + 2);
+            end += size;
+            self.read_up_to(end + 2).await?;
+            self.input.drain(end..end + 2);
+            if size == 0 {
+                return Ok(end);
             }
         }
     }
@@ -114,8 +144,8 @@ pub fn format_request(method: &str, path: &str, token: &str, body: &str) -> Vec<
         .into_bytes()
 }
 
-/// Returns the status, the start of the body and its length, once all headers have arrived.
-fn parse_head(input: &[u8]) -> io::Result<Option<(u16, usize, usize)>> {
+/// Returns the status, the start of the body and its length, once all headers have arrived. Chunks have no length.
+fn parse_head(input: &[u8]) -> io::Result<Option<(u16, usize, Option<usize>)>> {
     let Some(end) = input.windows(4).position(|four| four == b"\r\n\r\n") else { return Ok(None) };
     let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_string());
     let text = std::str::from_utf8(&input[..end]).map_err(|_| invalid("the headers are no text"))?;
@@ -127,11 +157,13 @@ fn parse_head(input: &[u8]) -> io::Result<Option<(u16, usize, usize)>> {
         let Some((name, value)) = line.split_once(':') else { continue };
         if name.eq_ignore_ascii_case("content-length") {
             length = value.trim().parse().ok();
+        } else if name.eq_ignore_ascii_case("transfer-encoding") && value.trim() == "chunked" {
+            return Ok(Some((status, end + 4, None)));
         }
     }
     match length {
-        Some(length) => Ok(Some((status, end + 4, length))),
-        None if status == 204 => Ok(Some((status, end + 4, 0))),
+        Some(length) => Ok(Some((status, end + 4, Some(length)))),
+        None if status == 204 => Ok(Some((status, end + 4, Some(0)))),
         None => Err(invalid("the answer has no length")),
     }
 }
