@@ -94,7 +94,7 @@ pub(crate) struct EndpointContext<'a> {
     pub request: &'a Request,
     /// Parameters of the path, in order.
     pub params: Params<'a>,
-    /// Time at which the endpoint was called.
+    /// Time at which the endpoint was called, by the clock that dates and refuses tokens and policies.
     pub now: UnixTime,
     /// Answer of another service to the `question` of an earlier attempt.
     pub external_answer: Option<&'a Value>,
@@ -216,7 +216,7 @@ pub(crate) async fn call_builtin(
     })?;
     let params = endpoint.params(path).ok_or_else(Error::unsupported_path)?;
     let serve = served.serve.checked.ok_or(Error::Unsupported)?;
-    let now = core.runtime.clock.now();
+    let now = core.access.time.for_access();
     let mut admitted = endpoint.contract().filter_request(request)?;
     if served.refuses_unknown_fields {
         refuse_dropped_fields(request, &admitted)?;

@@ -310,7 +310,7 @@ async fn name_largest(core: &Core, counts: Vec<(u32, u64)>) -> Result<BTreeMap<u
 
 /// Decrypts and counts all tokens, page by page.
 async fn count_tokens(core: &Core, unsealed: &UnsealedKeys) -> Result<TokenCounts> {
-    let now = core.runtime.clock.now();
+    let now = core.access.time.for_access();
     let mut tokens =
         TokenCounts { ends: ExpiryHistogram::new(core.settings.lease_steps, now), ..TokenCounts::default() };
     let mut pages = core.raft.state().pages(&[Kind::Token as u8]);

@@ -742,7 +742,7 @@ impl AccessControl {
             txn.raw_txn().allow_last_disk_space();
         }
         txn.expect_revision(&keys::token(&caller.hash), caller.revision);
-        let used = caller.entry.after_use(self.runtime.clock.now(), limits::LAST_USE);
+        let used = caller.entry.after_use(self.time.for_access(), limits::LAST_USE);
         token_store::update(&mut txn, &caller.hash, &caller.entry, &used);
         self.state.commit(txn).await
     }

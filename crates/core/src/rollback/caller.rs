@@ -43,7 +43,7 @@ impl Merge<'_> {
 
     /// Judges by the entity, groups and policies of the backup.
     async fn may_roll_back(&self, past: &mut BarrierTxn, entry: &Entry) -> Result<bool> {
-        let (mut names, mut parsed, now) = (entry.policies.clone(), Vec::new(), self.core.runtime.clock.now());
+        let (mut names, mut parsed, now) = (entry.policies.clone(), Vec::new(), self.core.access.time.for_access());
         if !entry.entity_id.is_empty() {
             let entity = find_entity(past, &entry.entity_id).await?.filter(|entity| !entity.disabled);
             let Some(entity) = entity else { return Ok(false) };

@@ -54,7 +54,9 @@ impl Merge<'_> {
         let now = self.valid_token(hash).await?.filter(|now| now.accessor == then.accessor);
         let ends = match &now {
             Some(_) => false,
-            None if then.is_expired(self.core.runtime.clock.now()) || then.is_used_up() => denials == Denials::Keep,
+            None if then.is_expired(self.core.access.time.for_access()) || then.is_used_up() => {
+                denials == Denials::Keep
+            }
             None => self.summary.report.keeps_denial(&denials, None, (!was_kept).then_some(then.created)),
         };
         plant!("rollback-revives-tokens", let ends = false);

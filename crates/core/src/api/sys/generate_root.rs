@@ -347,7 +347,7 @@ async fn create_token(
     let entropy = &core.runtime.entropy;
     let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, attempt.term);
     let id = Zeroizing::new(token::id::new_service_id_of_length(entropy, attempt.purpose.token_length()));
-    let entry = root_token_entry(token::id::new_accessor(entropy), core.runtime.clock.now());
+    let entry = root_token_entry(token::id::new_accessor(entropy), core.access.time.for_access());
     let encoded = attempt.purpose.encode_token(&id, entropy)?;
     let salt = &unsealed.secrets.salt;
     let hash = salt.hash(&id);

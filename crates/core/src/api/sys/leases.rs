@@ -214,7 +214,7 @@ async fn lease_details(core: &Core, context: &mut EndpointContext<'_>) -> Result
         "expire_time": entry.expires.map(UnixTime::rfc3339),
         "last_renewal": entry.renewed.map(UnixTime::rfc3339),
         "renewable": entry.renewable,
-        "ttl": entry.ttl(core.runtime.clock.now()).as_secs(),
+        "ttl": entry.ttl(context.now).as_secs(),
     }))
 }
 

@@ -105,7 +105,7 @@ async fn create_token(core: &Core, request: &Request, kind: TokenKind) -> Result
     let node_id = local_access::redeem_proof(node, &unsealed, &codec::decode(&key, &config.value)?, &proof)?;
 
     let (id, salt) = (Zeroizing::new(token::id::new_service_id(entropy)), &unsealed.secrets.salt);
-    let mut entry = root_token_entry(token::id::new_accessor(entropy), core.runtime.clock.now());
+    let mut entry = root_token_entry(token::id::new_accessor(entropy), core.access.time.for_access());
     entry.metadata =
         BTreeMap::from([("local_node_id".into(), node_id.clone()), ("local_user".into(), proof.user.clone())]);
     match kind {

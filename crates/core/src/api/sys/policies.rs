@@ -246,7 +246,7 @@ pub(crate) async fn recover_policy(
     source: &str,
 ) -> Result<()> {
     let name = policy::name::check_writable(name).map_err(|error| Error::invalid(error.to_string()))?;
-    let now = core.runtime.clock.now();
+    let now = core.access.time.for_access();
     let old = policy_in_snapshot(snapshot, &policy::name::normalize(source), now).await?.stored;
     let found = core.access.policy_record(unsealed, txn.namespace(), &name).await?;
     let mut new = StoredPolicy { name, modified: now, ..old };
@@ -272,13 +272,13 @@ async fn write_policy_legacy(core: &Core, context: &mut EndpointContext<'_>) -> 
 /// Writes a policy. `rules` is its text if the request uses the older name.
 async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules: Option<String>) -> Result<Response> {
     let name = policy::name::check_writable(context.param()).map_err(|error| Error::invalid(error.to_string()))?;
-    let EndpointContext { unsealed, ref mut txn, request, .. } = *context;
+    let EndpointContext { unsealed, ref mut txn, request, now, .. } = *context;
     let is_old = request.text("policy")?.is_none_or(|text| text.is_empty()) && rules.is_some();
     let text = match request.text("policy")?.filter(|text| !text.is_empty()).or(rules) {
         Some(text) if !text.is_empty() => decode_base64(text),
         _ => return Err(Error::invalid(NO_TEXT)),
     };
-    let new = StoredPolicy::new(&name, &text, core.runtime.clock.now());
+    let new = StoredPolicy::new(&name, &text, now);
     let found = core.access.policy_record(unsealed, txn.namespace(), &name).await?;
     let present = unexpired_policy(found.as_ref(), new.modified);
     let cas = request.integer("cas")?;
@@ -304,8 +304,7 @@ async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules
 async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name =
         policy::name::check_writable(&requested_name(context)).map_err(|error| Error::invalid(error.to_string()))?;
-    let EndpointContext { unsealed, ref mut txn, request, .. } = *context;
-    let now = core.runtime.clock.now();
+    let EndpointContext { unsealed, ref mut txn, request, now, .. } = *context;
     let found = core.access.policy_record(unsealed, txn.namespace(), &name).await?;
     let present = unexpired_policy(found.as_ref(), now).ok_or_else(|| Error::invalid("policy not found"))?;
     let mut patched = StoredPolicy { modified: now, ..present.clone() };

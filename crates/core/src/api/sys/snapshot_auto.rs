@@ -286,6 +286,11 @@ async fn load_snapshot(core: &Core, context: &mut EndpointContext<'_>) -> Result
     begin_load(core, context, LoadSource { schedule: Some(name), url, ..LoadSource::default() }, progress, fill).await
 }
 
+/// A schedule's dates are compared with those of files and restores, which come from this node's own clock.
+fn backup_time(core: &Core) -> Option<UnixTime> {
+    Some(core.runtime.clock.now())
+}
+
 async fn adopt_snapshots(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name = context.param().to_string();
     let dry_run = context.request.flag("dry_run")?.unwrap_or(false);
@@ -293,7 +298,7 @@ async fn adopt_snapshots(core: &Core, context: &mut EndpointContext<'_>) -> Resu
     let schedule = schedule.ok_or_else(|| Error::invalid(format!("there is no schedule {name:?}")))?;
     let names = Destination::open(core, context.unsealed, &schedule).await?.adopt(context.txn, dry_run).await?;
     if !dry_run && schedule.protection(core, context.unsealed).await?.exists() {
-        records::put_schedule(context.txn, &name, &Schedule { adopted: Some(context.now), ..schedule }).await?;
+        records::put_schedule(context.txn, &name, &Schedule { adopted: backup_time(core), ..schedule }).await?;
     }
     Ok(Response::data(json!({ "snapshots": names })))
 }
@@ -308,7 +313,7 @@ async fn delete_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resu
         // A schedule without a tag counts the snapshots of this one from now on.
         for (other, twin, _) in load_schedules(core, context.unsealed).await.unwrap_or_default() {
             if other != name && twin.destination() == found.destination() {
-                records::put_schedule(context.txn, &other, &Schedule { began: Some(context.now), ..twin }).await?;
+                records::put_schedule(context.txn, &other, &Schedule { began: backup_time(core), ..twin }).await?;
             }
         }
     }
@@ -326,7 +331,7 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     let has_archived = before.as_ref().is_some_and(Schedule::archives);
     let mut schedule = update_schedule(before.clone(), context.request)?;
     if before.is_none_or(|before| before.destination() != schedule.destination()) {
-        (schedule.began, schedule.tag) = (Some(context.now), None);
+        (schedule.began, schedule.tag) = (backup_time(core), None);
     }
     if schedule.archives() {
         require_only_archive(context, &name).await?;

@@ -41,7 +41,7 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
     let mut wish = CreateTokenParams::from_request(context.request, context.authorized.sudo)?;
     check_namespace(context, &wish)?;
     let alias = requested_entity_alias(context.request, role.as_ref())?;
-    let mut entry = new_entry(core, context, &wish, role_name, role.as_ref(), orphan)?;
+    let mut entry = new_entry(context, &wish, role_name, role.as_ref(), orphan)?;
     let mut warnings = Vec::new();
     if let Some(role) = &role {
         wish.apply_role_limits(role, entry.batch, &mut warnings);
@@ -136,7 +136,6 @@ fn check_namespace(context: &EndpointContext<'_>, wish: &CreateTokenParams) -> R
 
 /// Returns the record of the new token without its TTL, accessor and id.
 fn new_entry(
-    core: &Core,
     context: &EndpointContext<'_>,
     wish: &CreateTokenParams,
     role_name: Option<&str>,
@@ -179,7 +178,7 @@ fn new_entry(
         // The token has the entity of its creator, unless it is an orphan or of another namespace.
         entity_id: if orphan || is_from_above { String::new() } else { caller.entry.entity_id.clone() },
         metadata: wish.metadata.clone(),
-        created: core.access.time.for_access(),
+        created: context.now,
         explicit_max_ttl: role
             .map_or(wish.explicit_max_ttl, |role| stored_ttl_limit(wish.explicit_max_ttl, role.explicit_max_ttl)),
         period: role.map_or(wish.period, |role| stored_ttl_limit(wish.period, role.period)),

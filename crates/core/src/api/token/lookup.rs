@@ -45,7 +45,7 @@ pub(super) async fn list_accessors(core: &Core, context: &EndpointContext<'_>) -
     let mut list = ListPage::default();
     while let Some(page) = pages.records().await? {
         let last = page.last().and_then(|(key, _)| keys::parse_token(key));
-        accessors_in_page(core, context, page)?.into_iter().for_each(|accessor| list.push_name(accessor));
+        accessors_in_page(context, page)?.into_iter().for_each(|accessor| list.push_name(accessor));
         if let Some(last) = last.filter(|_| list.is_full()) {
             return list.continue_at(&hex::encode(last));
         }
@@ -59,7 +59,7 @@ pub(super) async fn accessor_of_hash(core: &Core, context: &EndpointContext<'_>,
     let is_it = |accessor: &String| redactors.iter().any(|(_, redactor)| redactor.hash(accessor.as_bytes()) == hash);
     let mut pages = core.state.reader(context.namespace()).token_pages(&[]);
     while let Some(page) = pages.records().await? {
-        if let Some(found) = accessors_in_page(core, context, page)?.into_iter().find(is_it) {
+        if let Some(found) = accessors_in_page(context, page)?.into_iter().find(is_it) {
             return Ok(Some(found));
         }
     }
@@ -70,14 +70,14 @@ pub(super) async fn accessor_of_hash(core: &Core, context: &EndpointContext<'_>,
 pub(crate) async fn count_tokens(core: &Core, context: &EndpointContext<'_>) -> Result<usize> {
     let (mut pages, mut count) = (core.state.reader(context.namespace()).token_pages(&[]), 0);
     while let Some(page) = pages.records().await? {
-        count += accessors_in_page(core, context, page)?.len();
+        count += accessors_in_page(context, page)?.len();
     }
     Ok(count)
 }
 
 /// Returns the accessors of a page of token records.
-fn accessors_in_page(core: &Core, context: &EndpointContext<'_>, page: Vec<Pair>) -> Result<Vec<String>> {
-    decrypt_accessors(&page, &context.unsealed.keyring, context.namespace().number(), core.runtime.clock.now())
+fn accessors_in_page(context: &EndpointContext<'_>, page: Vec<Pair>) -> Result<Vec<String>> {
+    decrypt_accessors(&page, &context.unsealed.keyring, context.namespace().number(), context.now)
 }
 
 /// Returns the answer to a lookup of another token than the caller's.
@@ -125,7 +125,7 @@ async fn lookup_response(
     identity: &Identity,
 ) -> Result<Response> {
     let lower = core.lower_policies(context.unsealed, NamespaceId::new(entry.namespace), identity).await?;
-    let (now, inherited) = (core.access.time.for_access(), &identity.policies);
+    let (now, inherited) = (context.now, &identity.policies);
     let mut data = json!({
         "accessor": entry.accessor,
         "creation_time": entry.created.seconds(),

@@ -119,8 +119,8 @@ async fn renew_login(
     // increment.
     let as_now = Entry { period: renewal.period, ..old.clone() };
     let increment = if increment.is_zero() { renewal.ttl } else { increment };
-    let (life, warning) = bounds.renew(&as_now, None, core.access.time.for_access(), increment);
-    store_renewal(core, context, hash, old, life, warning, id)
+    let (life, warning) = bounds.renew(&as_now, None, context.now, increment);
+    store_renewal(context, hash, old, life, warning, id)
 }
 
 /// Checks that a login now would give the token the same policies, and updates the groups that the auth method
@@ -153,14 +153,12 @@ async fn renew_by_role(
     increment: Duration,
     id: &str,
 ) -> Result<Response> {
-    let now = core.access.time.for_access();
-    let (life, warning) = ttl_bounds(core, context).await?.renew(old, role, now, increment);
+    let (life, warning) = ttl_bounds(core, context).await?.renew(old, role, context.now, increment);
     plant!("renewed-beyond-maximum", let life = old.last_ttl());
-    store_renewal(core, context, hash, old, life, warning, id)
+    store_renewal(context, hash, old, life, warning, id)
 }
 
 fn store_renewal(
-    core: &Core,
     context: &mut EndpointContext<'_>,
     hash: &Hash,
     old: &Entry,
@@ -168,8 +166,7 @@ fn store_renewal(
     warning: Option<String>,
     id: &str,
 ) -> Result<Response> {
-    let now = core.access.time.for_access();
-    let new = Entry { expires: Some(now.plus(life)), renewed: Some(now), ..old.clone() };
+    let new = Entry { expires: Some(context.now.plus(life)), renewed: Some(context.now), ..old.clone() };
     token_store::update(context.txn, hash, old, &new);
     let warnings = Vec::from_iter(warning);
     // The TTL is rounded, because a limit may have shortened it by some milliseconds. The client expects the exact
