@@ -167,3 +167,21 @@ fn parse_head(input: &[u8]) -> io::Result<Option<(u16, usize, Option<usize>)>> {
         None => Err(invalid("the answer has no length")),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn chunks_are_joined_however_they_arrive() {
+        let answer =
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\na\r\nb\r\nA\r\n0123456789\r\n0\r\n\r\n";
+        for bytes_per_read in 1..=answer.len() {
+            let (client, mut server) = tokio::io::duplex(bytes_per_read);
+            let mut connection = Connection { stream: Box::new(client), input: Vec::new() };
+            tokio::spawn(async move { server.write_all(answer).await });
+            let response = connection.send(b"").await.expect("the answer is complete");
+            assert_eq!((response.status, response.body), (200, &b"a\r\nb0123456789"[..]));
+        }
+    }
+}
