@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_backend::logical::Operation::{Read, Update};
+use holdfast_base::runtime::Runtime;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -189,4 +190,33 @@ async fn a_rollback_ends_later_batch_tokens_and_its_undo_returns_them() {
     assert_eq!(accepted().await, [true, false, true]);
     undo(&node).await;
     assert_eq!(accepted().await, [true, true, false]);
+}
+
+#[tokio::test]
+async fn a_leader_whose_clock_is_behind_ends_later_batch_tokens() {
+    let data = [(); 3].map(|()| tempfile::tempdir().expect("a folder"));
+    let (others, skew) = skewed_runtime();
+    let node = LocalNode::start_on(Runtime::real(), Some(data[0].path()), &[], |_, _| {}).await;
+    let mut members = Vec::new();
+    for (name, data) in ["second", "third"].into_iter().zip(&data[1..]) {
+        let runtime = Runtime { clock: others.clock.clone(), ..Runtime::real() };
+        members.push(node.start_non_voter_on(runtime, name, data.path()).await);
+    }
+    let create = async || node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await.0;
+    let fall_behind = async |seconds: u64| {
+        skew.store(seconds, Ordering::SeqCst);
+        wait_until("the leader dates tokens by the other clocks", async || {
+            let token = node.write("auth/token/lookup", json!({ "token": create().await })).await;
+            token["creation_time"].as_i64().expect("a time").abs_diff(others.clock.now().seconds()) < 60
+        })
+        .await;
+    };
+    let snapshot = node.save_snapshot(&node.root).await.expect("a snapshot");
+    fall_behind(3600).await;
+    let later = create().await;
+    // Each probe measures a slightly different offset, so the rollback needs a clear distance from the token.
+    fall_behind(7200).await;
+    assert!(Credential::Token.is_accepted(&node, &later).await);
+    roll_back(&node, snapshot).await;
+    assert!(!Credential::Token.is_accepted(&node, &later).await);
 }

@@ -87,16 +87,21 @@ impl LocalNode {
         Arc::new(local)
     }
 
-    /// Adds the unsealed non-voter `standby` to the cluster of this node, which needs a data directory too.
+    /// Does the same as [`LocalNode::start_non_voter_on`], with the real runtime and the name `standby`.
     #[cfg(feature = "mutants")]
     pub async fn start_non_voter(&self, data: &Path) -> Arc<LocalNode> {
+        self.start_non_voter_on(Runtime::real(), "standby", data).await
+    }
+
+    /// Adds an unsealed non-voter to the cluster of this node, which needs a data directory too.
+    pub async fn start_non_voter_on(&self, runtime: Runtime, name: &str, data: &Path) -> Arc<LocalNode> {
         let mut ports = Ports::reserve();
         let listen = format!("127.0.0.1:{}", ports.next());
         let leader = self.config.api_addr.at.to_string();
-        let mut config = Config::dev_member(&listen, "standby", data, &[&leader]).expect("a configuration");
+        let mut config = Config::dev_member(&listen, name, data, &[&leader]).expect("a configuration");
         config.storage.retry_join_as_non_voter = true;
         config.storage.performance_multiplier = self.config.storage.performance_multiplier;
-        let runtime = Runtime { limits: self.node.core().runtime.limits, ..Runtime::real() };
+        let runtime = Runtime { limits: self.node.core().runtime.limits, ..runtime };
         let (root, share, tuning) = (self.root.clone(), self.share.clone(), self.tuning.clone());
         let node = Node::start(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
         let standby = LocalNode { node, root, share, config, tuning, _ports: ports };

@@ -762,8 +762,8 @@ pub(crate) async fn prefix_cutoff(
     Ok(latest.max(revocation_cutoff(core)))
 }
 
-/// Returns the present time for a revocation. Tokens are dated by the system clock, leases by a
-/// clock without jumps, so it is the later of the two.
+/// Returns the present time for a revocation. Tokens are dated by the system clock, unless most members are ahead of it.
+/// The clock of leases follows those members and has no jumps, so it is the later of the two.
 pub(crate) fn revocation_cutoff(core: &Core) -> UnixTime {
     core.runtime.clock.now().max(core.lease_time())
 }

@@ -199,7 +199,9 @@ async fn publish_undo_file(core: &Core, saved: Result<()>, name: &str, options: 
 }
 
 fn new_entry(core: &Core, cause: Cause, options: RestoreOptions) -> Entry {
-    let (id, cluster_id, time) = (core.runtime.entropy.uuid(), core.node.health().cluster_id, core.runtime.clock.now());
+    let (id, cluster_id) = (core.runtime.entropy.uuid(), core.node.health().cluster_id);
+    // A rollback ends the batch tokens up to its time, so it needs the clock that has dated them.
+    let time = if cause == Cause::Rollback { core.access.time.for_access() } else { core.runtime.clock.now() };
     Entry { id, cluster_id, cause, time, is_undo: options.is_undo, ..Entry::default() }
 }
 
