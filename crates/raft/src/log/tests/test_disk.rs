@@ -123,9 +123,9 @@ impl TestDisk {
     }
 }
 
-/// Runs a test on one thread.
+/// Runs a test on one thread. Its time passes only while all tasks wait, so no timer fires between a write and its sync.
 pub(super) fn run<T>(test: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(test)
 }
 
