@@ -262,24 +262,28 @@ pub(super) async fn handle_callback(mut call: Call<'_>) -> Result<Effect> {
     login::build_login(&claims, bound, state.role)
 }
 
-/// Adds the claims of the provider's userinfo endpoint, if they are about the same user.
+/// Adds the claims of the provider's userinfo endpoint, if they are about the same user of the same issuer.
 fn add_userinfo(claims: &mut Map<String, Value>, userinfo: &Value) {
-    if userinfo.get("sub") == claims.get("sub") {
+    let issuer = userinfo["iss"].as_str().filter(|issuer| !issuer.is_empty());
+    let is_same_issuer = issuer.is_none_or(|issuer| claims.get("iss").is_some_and(|own| own == issuer));
+    if is_same_issuer && userinfo.get("sub") == claims.get("sub") {
         merge_claims(claims, userinfo);
     }
 }
 
-/// Adds further claims. A claim of the token is never replaced.
+/// These claims say whether the ID token is valid, so only the token can have them.
+const TOKEN_CLAIMS: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
+
+/// Adds further claims about the user. They replace those of the token, because roles from Vault rely on that.
 fn merge_claims(claims: &mut Map<String, Value>, more: &Value) {
-    // Whether an address is verified is best known to the source of that address.
+    // The token's verdict on its own address says nothing about another address.
     for (name, is_verified) in [("email", "email_verified"), ("phone_number", "phone_number_verified")] {
-        if !claims.contains_key(name) && more.get(name).is_some() && more.get(is_verified).is_some() {
+        if claims.get(name).zip(more.get(name)).is_some_and(|(old, new)| old != new) {
             claims.remove(is_verified);
         }
     }
-    for (name, value) in more.as_object().into_iter().flatten() {
-        claims.entry(name.clone()).or_insert_with(|| value.clone());
-    }
+    let about_user = more.as_object().into_iter().flatten().filter(|(name, _)| !TOKEN_CLAIMS.contains(&name.as_str()));
+    claims.extend(about_user.map(|(name, value)| (name.clone(), value.clone())));
 }
 
 /// Makes the checks that OpenID Connect requires for a token (Core, section 3.1.3.7), except for the signature and the
@@ -455,6 +459,28 @@ mod tests {
         let mut claims = Map::from_iter([("email_verified".to_string(), true.into())]);
         merge_claims(&mut claims, &json!({ "email": "a@example.com", "email_verified": false }));
         assert_eq!(claims["email_verified"], false);
+        for (address, is_verified) in [("a@example.com", Some(&json!(true))), ("b@example.com", None)] {
+            claims.insert("email_verified".into(), true.into());
+            merge_claims(&mut claims, &json!({ "email": address }));
+            assert_eq!(claims.get("email_verified"), is_verified, "{address}");
+        }
+    }
+
+    #[test]
+    fn userinfo_replaces_only_claims_about_the_same_user() {
+        let token = json!({ "iss": "a", "sub": "ann", "aud": "shop", "exp": 9, "team": "web" });
+        for (userinfo, team) in [
+            (json!({ "sub": "ann", "team": "ops" }), "ops"),
+            (json!({ "sub": "ann", "team": "ops", "iss": "a", "aud": "other", "exp": 99, "nbf": 99 }), "ops"),
+            (json!({ "sub": "ann", "team": "ops", "iss": "b" }), "web"),
+            (json!({ "sub": "bob", "team": "ops" }), "web"),
+            (Value::Null, "web"),
+        ] {
+            let (mut claims, mut expected) = (token.as_object().unwrap().clone(), token.clone());
+            add_userinfo(&mut claims, &userinfo);
+            expected["team"] = team.into();
+            assert_eq!(Value::Object(claims), expected, "{userinfo}");
+        }
     }
 
     #[test]
