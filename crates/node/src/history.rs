@@ -331,6 +331,8 @@ pub struct Hold {
     pub end: UnixTime,
     /// The revision of the restored records.
     pub revision: u64,
+    /// Whether a rollback has followed the restore. It has given this revision to the later records too.
+    pub has_rollback: bool,
 }
 
 /// Returns the hold that lasts at this time.
@@ -339,7 +341,9 @@ pub struct Hold {
 /// If the record cannot be read.
 pub async fn hold(node: &Node, now: UnixTime) -> Result<Option<Hold>> {
     let Some((history, revision)) = stored(node).await? else { return Ok(None) };
-    Ok(history.holding_restore(now).map(|entry| Hold { start: entry.time, end: entry.time.plus(HOLD_TIME), revision }))
+    let Some(start) = history.holding_restore(now).map(|entry| entry.time) else { return Ok(None) };
+    let has_rollback = history.last().cause == Cause::Rollback;
+    Ok(Some(Hold { start, end: start.plus(HOLD_TIME), revision, has_rollback }))
 }
 
 #[cfg(test)]

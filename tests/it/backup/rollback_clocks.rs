@@ -89,6 +89,15 @@ impl Credential {
 
 #[tokio::test]
 async fn a_restore_pauses_the_expiry_of_its_leases_and_scheduled_rotations() {
+    check_pause(false).await;
+}
+
+#[tokio::test]
+async fn a_rollback_neither_ends_the_pause_nor_extends_it_to_later_leases() {
+    check_pause(true).await;
+}
+
+async fn check_pause(has_rollback: bool) {
     let data = tempfile::tempdir().expect("a folder");
     let node = LocalNode::start_on(skewed_runtime().0, Some(data.path()), &[], |_, _| {}).await;
     node.mount_one_time_passwords().await;
@@ -106,14 +115,21 @@ async fn a_restore_pauses_the_expiry_of_its_leases_and_scheduled_rotations() {
     };
     let node = restart_at(node, 55).await;
     node.restore_snapshot(snapshot).await.expect("a restore");
+    let (later_token, _) = node.create_token(&node.root, json!({ "ttl": "6m" })).await;
+    let of_later_token = node.create_lease(&later_token).await;
     node.write("sys/mounts/ssh/tune", json!({ "default_lease_ttl": "6m" })).await;
     let later = node.create_lease(&node.root).await;
     node.write("sys/leases/revoke", json!({ "lease_id": revoked })).await;
+    if has_rollback {
+        roll_back(&node, node.save_snapshot(&node.root).await.expect("a snapshot")).await;
+    }
 
     let node = restart_at(node, 65).await;
     let version =
         async |node: &LocalNode| live(node, "transit/keys/app").await.expect("a key")["latest_version"].take();
-    wait_until("the later lease ends", async || !node.has_key_with(&later).await).await;
+    for lease in [later, of_later_token] {
+        wait_until("a later lease ends", async || !node.has_key_with(&lease).await).await;
+    }
     assert!(node.has_key_with(&held).await && !node.has_key_with(&revoked).await);
     assert!(!Credential::Token.is_accepted(&node, &token).await);
     assert_eq!(version(&node).await, 1);

@@ -9,10 +9,11 @@ use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::history;
 use holdfast_node::lease::keys::DueTime;
 use holdfast_node::lease::{self, MountId};
-use holdfast_node::token_store::queues;
+use holdfast_node::token_store::{self, queues};
 use holdfast_raft::barrier::Txn;
 
 /// The earlier times in an index stand for revocations, which no hold delays.
@@ -58,11 +59,37 @@ impl ExpiryIndex<'_> {
             let page = core.raft.state().scan(&from, to, core.runtime.limits.scan_page).await?;
             let Some((last, _)) = page.last() else { break };
             from = schema::key_after(last);
-            keys.extend(page.into_iter().filter(|(_, found)| found.revision > hold.revision).map(|(key, _)| key));
+            let has_rollback = hold.has_rollback;
+            plant!("rollback-holds-later-leases", let has_rollback = false);
+            for (key, found) in page {
+                if found.revision > hold.revision
+                    || has_rollback && self.creation_time(core, &key).await? > Some(hold.start)
+                {
+                    keys.push(key);
+                }
+            }
             tokio::task::yield_now().await;
         }
         keys.truncate(limit);
         Ok(keys)
+    }
+
+    /// Returns the time at which the token or lease of an entry was created. It never changes, so no commit checks this read.
+    async fn creation_time(self, core: &Core, key: &[u8]) -> Result<Option<UnixTime>> {
+        let unsealed = core.node.require_unsealed().await?;
+        Ok(match self {
+            ExpiryIndex::Tokens(namespace) => {
+                let Some(hash) = queues::parse_token(key) else { return Ok(None) };
+                token_store::get(&mut core.state.begin_in(&unsealed, namespace), &hash)
+                    .await?
+                    .map(|entry| entry.created)
+            }
+            ExpiryIndex::Leases(mount) => {
+                let Some((_, _, id)) = lease::keys::parse_schedule_key(key) else { return Ok(None) };
+                let namespace = core.mounts.namespaces.of_mount(&unsealed, mount).await?.unwrap_or(NamespaceId::ROOT);
+                lease::store::get(&mut core.state.begin_in(&unsealed, namespace), id).await?.map(|lease| lease.issued)
+            }
+        })
     }
 
     /// Returns the entry below `prefix` for which a job must wake up. It may turn out to be held when it is due.
