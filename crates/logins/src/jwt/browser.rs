@@ -282,8 +282,22 @@ fn merge_claims(claims: &mut Map<String, Value>, more: &Value) {
             claims.remove(is_verified);
         }
     }
-    let about_user = more.as_object().into_iter().flatten().filter(|(name, _)| !TOKEN_CLAIMS.contains(&name.as_str()));
-    claims.extend(about_user.map(|(name, value)| (name.clone(), value.clone())));
+    for (name, value) in more.as_object().into_iter().flatten() {
+        if !TOKEN_CLAIMS.contains(&name.as_str()) && !claims.get(name).is_some_and(|own| is_encoded_copy(value, own)) {
+            claims.insert(name.clone(), value.clone());
+        }
+    }
+}
+
+/// Returns whether a claim repeats the token's claim as JSON in a text, which would match no role and no group. Cognito
+/// sends `"true"`, and version 1 of Entra ID sends lists in this way.
+fn is_encoded_copy(value: &Value, own: &Value) -> bool {
+    let text = match value.as_array().map(Vec::as_slice) {
+        Some([only]) => only.as_str(),
+        _ => value.as_str(),
+    };
+    let decoded = text.and_then(|text| serde_json::from_str::<Value>(text).ok());
+    decoded.is_some_and(|decoded| decoded == *own || decoded.is_array() && own.is_array())
 }
 
 /// Makes the checks that OpenID Connect requires for a token (Core, section 3.1.3.7), except for the signature and the
@@ -480,6 +494,23 @@ mod tests {
             add_userinfo(&mut claims, &userinfo);
             expected["team"] = team.into();
             assert_eq!(Value::Object(claims), expected, "{userinfo}");
+        }
+    }
+
+    #[test]
+    fn a_claim_as_json_in_a_text_does_not_replace_the_original() {
+        for (own, other, is_kept) in [
+            (json!(true), json!("true"), true),
+            (json!(true), json!("false"), false),
+            (json!(["pwd", "mfa"]), json!(r#"["pwd","mfa"]"#), true),
+            (json!(["a", "b"]), json!([r#"["b","a"]"#]), true),
+            (json!([r#"["admins"]"#]), json!([r#"["admins"]"#]), true),
+            (json!(["a", "b"]), json!(["a"]), false),
+            (json!(["a", "b"]), json!(["7"]), false),
+        ] {
+            let mut claims = Map::from_iter([("claim".to_string(), own.clone())]);
+            merge_claims(&mut claims, &json!({ "claim": other }));
+            assert_eq!(&claims["claim"], if is_kept { &own } else { &other }, "{own} {other}");
         }
     }
 
