@@ -15,6 +15,7 @@ use crate::address_book::SignedPeer;
 use crate::grant::PublicKey;
 use crate::types::Incarnation;
 use holdfast_base::runtime::Stream;
+use holdfast_base::runtime::failpoint::plant;
 
 /// The reason why a connection to a peer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -233,10 +234,15 @@ impl Transport {
 
     /// Records that the node with `key` has refused this directory as outdated. Only a member is trusted to report that.
     async fn mark_outdated(&self, key: PublicKey) {
-        let is_member = self.0.book.signed_peers().iter().any(|peer| peer.grant.public_key == key);
-        if is_member && let Err(error) = self.0.identity.mark_outdated().await {
+        if self.is_member_key(key)
+            && let Err(error) = self.0.identity.mark_outdated().await
+        {
             tracing::warn!(%error, "cannot record that the data directory is outdated: retrying at the next refusal");
         }
+    }
+
+    fn is_member_key(&self, key: PublicKey) -> bool {
+        self.0.book.signed_peers().iter().any(|peer| peer.grant.public_key == key)
     }
 
     /// Evaluates the answer to a hello.
@@ -282,9 +288,11 @@ impl Transport {
             }
             HelloReply::LogLost(reason) => {
                 self.record_refusal(address, &reason);
-                // An unexpected node at the address is not trusted to report this.
+                // Only a member is trusted to report this. After a change of its address, it answers where none was expected.
+                let is_trusted = expected.is_some() || self.is_member_key(key);
+                plant!("moved-witness-ignored", let is_trusted = expected.is_some());
                 let hook = self.0.hooks.read().log_lost.clone();
-                if let Some(hook) = hook.filter(|_| expected.is_some()) {
+                if let Some(hook) = hook.filter(|_| is_trusted) {
                     hook(&reason);
                 }
                 Err(DialError::Refused(reason))
