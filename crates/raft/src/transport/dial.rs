@@ -171,14 +171,8 @@ impl Transport {
         let (stream, input, key, encoded) =
             exchange.inspect_err(|_| drop(self.peer_table().refusals.remove(address)))?;
         let (answer, knows) = admission::decode_versioned(&encoded).map_err(|error| unreachable(error.to_string()))?;
-        // At a mere `retry_join` target, the copy of a member may answer. It cannot overrule the members that have admitted this node.
-        let is_binding = expected.is_some() || self.peer_table().peers.is_empty();
-        let is_outdated = RefusalCode::decode(&encoded) == RefusalCode::OutdatedDirectory;
-        if !is_binding && (is_outdated || matches!(answer, HelloReply::LogLost(_))) {
-            return Err(DialError::Refused(answer.to_string()));
-        }
-        if is_outdated {
-            self.mark_outdated(key).await;
+        if purpose == ConnectionPurpose::Member {
+            self.check_directory_refusal(&answer, RefusalCode::decode(&encoded), key, expected.is_some()).await?;
         }
         if let (HelloReply::Admitted(theirs), ConnectionPurpose::Member) = (&answer, purpose) {
             let is_single = self.refuse_duplicate(theirs, key).await;
@@ -232,17 +226,36 @@ impl Transport {
         tokio::time::timeout(deadline, exchange).await.unwrap_or_else(|_| Err(unreachable("no answer in time".into())))
     }
 
-    /// Records that the node with `key` has refused this directory as outdated. Only a member is trusted to report that.
-    async fn mark_outdated(&self, key: PublicKey) {
-        if self.is_member_key(key)
-            && let Err(error) = self.0.identity.mark_outdated().await
-        {
+    /// Acts on an answer that calls this node's directory outdated, or its log incomplete, if the node with `key` is trusted.
+    async fn check_directory_refusal(
+        &self,
+        answer: &HelloReply,
+        code: RefusalCode,
+        key: PublicKey,
+        is_expected: bool,
+    ) -> Result<(), DialError> {
+        if code != RefusalCode::OutdatedDirectory && !matches!(answer, HelloReply::LogLost(_)) {
+            return Ok(());
+        }
+        // At a mere `retry_join` target, the copy of a member may answer. It cannot overrule the members that have admitted this node.
+        if !is_expected && !self.peer_table().peers.is_empty() {
+            return Err(DialError::Refused(answer.to_string()));
+        }
+        // After a change of its address, a member answers where none was expected.
+        let is_member = is_expected || self.0.book.signed_peers().iter().any(|peer| peer.grant.public_key == key);
+        plant!("moved-witness-ignored", let is_member = is_expected);
+        if !is_member {
+            return Ok(());
+        }
+        if let HelloReply::LogLost(reason) = answer {
+            let hook = self.0.hooks.read().log_lost.clone();
+            if let Some(hook) = hook {
+                hook(reason);
+            }
+        } else if let Err(error) = self.0.identity.mark_outdated().await {
             tracing::warn!(%error, "cannot record that the data directory is outdated: retrying at the next refusal");
         }
-    }
-
-    fn is_member_key(&self, key: PublicKey) -> bool {
-        self.0.book.signed_peers().iter().any(|peer| peer.grant.public_key == key)
+        Ok(())
     }
 
     /// Evaluates the answer to a hello.
@@ -282,19 +295,8 @@ impl Transport {
                 }
                 Err(DialError::Retry(reason))
             }
-            HelloReply::Refused(reason) => {
+            HelloReply::Refused(reason) | HelloReply::LogLost(reason) => {
                 self.record_refusal(address, &reason);
-                Err(DialError::Refused(reason))
-            }
-            HelloReply::LogLost(reason) => {
-                self.record_refusal(address, &reason);
-                // Only a member is trusted to report this. After a change of its address, it answers where none was expected.
-                let is_trusted = expected.is_some() || self.is_member_key(key);
-                plant!("moved-witness-ignored", let is_trusted = expected.is_some());
-                let hook = self.0.hooks.read().log_lost.clone();
-                if let Some(hook) = hook.filter(|_| is_trusted) {
-                    hook(&reason);
-                }
                 Err(DialError::Refused(reason))
             }
             HelloReply::Removed(removal) => {
