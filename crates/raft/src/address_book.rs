@@ -23,8 +23,8 @@ use crate::grant::{Grant, PublicKey, SignatureBytes};
 use crate::identity::{Cluster, Identity};
 use crate::node_file;
 use crate::types::{Incarnation, LogEndDisplay, LogId};
-use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::failpoint::plant;
+use holdfast_base::runtime::{Runtime, TaskLock};
 use holdfast_base::sync::Mutex;
 
 /// An address, signed by the incarnation that can be reached there.
@@ -120,6 +120,8 @@ struct BookInner {
     path: PathBuf,
     entries: Mutex<BookEntries>,
     changed: tokio::sync::Notify,
+    /// All saves use one temporary file, and the save at a shutdown must outlast one that is under way.
+    saving: TaskLock,
 }
 
 #[derive(Default)]
@@ -173,8 +175,8 @@ impl AddressBook {
         let by_incarnation = read_map(runtime, &path, MAGIC).await?;
         let listed = read_map(runtime, &directory.join(LISTED_FILE), LISTED_MAGIC).await?;
         let entries = Mutex::new(BookEntries { by_incarnation, listed, ..BookEntries::default() });
-        let changed = tokio::sync::Notify::new();
-        Ok(AddressBook(Arc::new(BookInner { runtime: runtime.clone(), path, entries, changed })))
+        let (changed, saving) = (tokio::sync::Notify::new(), TaskLock::default());
+        Ok(AddressBook(Arc::new(BookInner { runtime: runtime.clone(), path, entries, changed, saving })))
     }
 
     pub fn address(&self, incarnation: Incarnation) -> Option<String> {
@@ -303,11 +305,12 @@ impl AddressBook {
         }
     }
 
-    /// Writes the file if the address book has changed.
+    /// Writes the file if the address book has changed. It also waits for a save that is under way.
     ///
     /// # Errors
     /// I/O errors. The next call tries again.
     pub async fn save(&self) -> io::Result<()> {
+        let _saving = self.0.saving.lock().await;
         let bytes = {
             let mut entries = self.entries();
             if !entries.dirty {
@@ -482,6 +485,20 @@ mod tests {
         assert_eq!(again.check_start(7, start(2, 6), Some(id(5, 19))), Ok(()));
         assert_eq!(book.check_start(7, start(2, 5), Some(id(5, 20))), Ok(()));
         assert_eq!(book.check_start(7, start(3, 5), Some(id(6, 12))), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn a_save_waits_for_the_one_under_way() {
+        let (directory, runtime) = (tempfile::tempdir().unwrap(), Runtime::real());
+        let book = AddressBook::open(&runtime, directory.path()).await.unwrap();
+        book.check_start(7, StartInfo { counter: 1, nonce: 1, term: 1 }, None).unwrap();
+        let at_shutdown = async {
+            book.save().await.unwrap();
+            runtime.disk.read(&directory.path().join(PEERS_FILE)).await.is_ok()
+        };
+        let (under_way, is_stored) = futures_util::future::join(book.save(), at_shutdown).await;
+        under_way.unwrap();
+        assert!(is_stored);
     }
 
     #[tokio::test]
