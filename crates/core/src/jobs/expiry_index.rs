@@ -14,7 +14,7 @@ use holdfast_node::history;
 use holdfast_node::lease::keys::DueTime;
 use holdfast_node::lease::{self, MountId};
 use holdfast_node::token_store::{self, queues};
-use holdfast_raft::barrier::Txn;
+use holdfast_raft::barrier::{BarrierTxn, Txn};
 
 /// The earlier times in an index stand for revocations, which no hold delays.
 pub(super) const FIRST_EXPIRY: UnixTime = UnixTime(2);
@@ -61,33 +61,54 @@ impl ExpiryIndex<'_> {
             from = schema::key_after(last);
             let has_rollback = hold.has_rollback;
             plant!("rollback-holds-later-leases", let has_rollback = false);
+            let old = page.iter().filter(|(_, found)| found.revision <= hold.revision).map(|(key, _)| key);
+            let mut records = if has_rollback { Some(self.prefetch_records(core, old).await?) } else { None };
             for (key, found) in page {
-                if found.revision > hold.revision
-                    || has_rollback && self.creation_time(core, &key).await? > Some(hold.start)
-                {
+                let is_held = match &mut records {
+                    _ if found.revision > hold.revision => false,
+                    Some(records) => self.creation_time(records, &key).await? <= Some(hold.start),
+                    None => true,
+                };
+                if !is_held {
                     keys.push(key);
+                }
+                if keys.len() == limit {
+                    break;
                 }
             }
             tokio::task::yield_now().await;
         }
-        keys.truncate(limit);
         Ok(keys)
     }
 
-    /// Returns the time at which the token or lease of an entry was created. It never changes, so no commit checks this read.
-    async fn creation_time(self, core: &Core, key: &[u8]) -> Result<Option<UnixTime>> {
+    /// Reads the tokens or leases of some entries. A creation time never changes, so no commit checks these reads.
+    async fn prefetch_records(self, core: &Core, entries: impl Iterator<Item = &Bytes>) -> Result<BarrierTxn> {
         let unsealed = core.node.require_unsealed().await?;
-        Ok(match self {
+        let (namespace, keys) = match self {
             ExpiryIndex::Tokens(namespace) => {
-                let Some(hash) = queues::parse_token(key) else { return Ok(None) };
-                token_store::get(&mut core.state.begin_in(&unsealed, namespace), &hash)
-                    .await?
-                    .map(|entry| entry.created)
+                (namespace, entries.filter_map(|key| Some(token::keys::token(&queues::parse_token(key)?))).collect())
             }
             ExpiryIndex::Leases(mount) => {
+                let ids = entries.filter_map(|key| Some(lease::keys::parse_schedule_key(key)?.2));
+                let keys = ids.map(lease::keys::record_key).collect();
+                (core.mounts.namespaces.of_mount(&unsealed, mount).await?.unwrap_or(NamespaceId::ROOT), keys)
+            }
+        };
+        let mut records = core.state.begin_in(&unsealed, namespace);
+        records.prefetch(keys).await?;
+        Ok(records)
+    }
+
+    /// Returns the time at which the token or lease of an entry was created.
+    async fn creation_time(self, records: &mut BarrierTxn, key: &[u8]) -> Result<Option<UnixTime>> {
+        Ok(match self {
+            ExpiryIndex::Tokens(_) => {
+                let Some(hash) = queues::parse_token(key) else { return Ok(None) };
+                token_store::get(records, &hash).await?.map(|entry| entry.created)
+            }
+            ExpiryIndex::Leases(_) => {
                 let Some((_, _, id)) = lease::keys::parse_schedule_key(key) else { return Ok(None) };
-                let namespace = core.mounts.namespaces.of_mount(&unsealed, mount).await?.unwrap_or(NamespaceId::ROOT);
-                lease::store::get(&mut core.state.begin_in(&unsealed, namespace), id).await?.map(|lease| lease.issued)
+                lease::store::get(records, id).await?.map(|lease| lease.issued)
             }
         })
     }
