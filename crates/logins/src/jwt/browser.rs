@@ -289,8 +289,8 @@ fn merge_claims(claims: &mut Map<String, Value>, more: &Value) {
     }
 }
 
-/// Returns whether a claim repeats the token's claim as JSON in a text, which would match no role and no group. Cognito
-/// sends `"true"`, and version 1 of Entra ID sends lists in this way.
+/// Returns whether a claim is JSON in a text, which would match no role and no group, and encodes the token's value. Any list
+/// counts for the token's list, whose order may differ. Cognito sends `"true"`, and version 1 of Entra ID sends lists in this way.
 fn is_encoded_copy(value: &Value, own: &Value) -> bool {
     let text = match value.as_array().map(Vec::as_slice) {
         Some([only]) => only.as_str(),
