@@ -61,7 +61,10 @@ def install(node: Machine, release: Path, values: dict[str, int]) -> Application
     node.run(block(PAGE, "openssl req") + f"{KUBECTL} create secret generic aws --from-env-file=aws.env")
     address = node.run(f"{KUBECTL} get service vault --output=jsonpath={{.spec.clusterIP}}") + ":8200"
     node.run(f"export VAULT_ADDR=https://{address} VAULT_TOKEN=; {KUBECTL} rollout status statefulset vault --timeout=5m")
-    node.run(block(PAGE, "kubectl create token"))
+    # kube-proxy refuses connections to the service until it has learnt of the ready pods.
+    node.wait_for("vault status")
+    # `export` succeeds even if the login fails.
+    node.run(block(PAGE, "kubectl create token") + 'test -n "$VAULT_TOKEN"')
     wait_until_healthy(node)
     report(f"the chart of {images(node)} gives three voters and an administrator")
     return Application(node, address, has_tls=True)
