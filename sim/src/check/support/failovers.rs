@@ -286,4 +286,15 @@ mod tests {
         };
         assert!(is_found(10) && !is_found(20));
     }
+
+    #[test]
+    fn a_branch_keeps_the_error_of_the_clocks() {
+        let is_found = |clock_error_ns: u64| {
+            let used_late = AccessOp { node: 1, ..acknowledged_op(1, use_token(1), (103, 104)) };
+            let access_ops = vec![create_token_op(0, 1, None, 0), used_late];
+            let found = check_all(&Evidence { access_ops, clock_error_ns, ..failover_evidence(UNPLANNED, Vec::new()) });
+            found.iter().any(|violation| violation.property == "lifetime")
+        };
+        assert!(is_found(1_000_000_000) && !is_found(2_000_000_000));
+    }
 }
