@@ -134,6 +134,8 @@ pub(super) async fn repeat_seals(node: &Node) {
     }
 }
 
+/// Returns the replies of the members. Other connected nodes get the message too: a node whose removal is not committed
+/// yet is no member here, but it has the keys.
 async fn send(
     node: &Node,
     message: &SealMessage,
@@ -143,12 +145,12 @@ async fn send(
     let (transport, members) = (node.raft.transport(), node.raft.member_map());
     let mut calls = Vec::new();
     for peer in transport.peers() {
-        if members.contains_key(&peer.incarnation) && is_receiver(&peer) {
+        if (peer.connected || members.contains_key(&peer.incarnation)) && is_receiver(&peer) {
             let call = transport.call_by_type(peer.incarnation, MessageType::Seal, encode(message), deadline);
             calls.push(async move { Some((peer.incarnation, decode::<SealReply>(&call.await.ok()?).ok()?)) });
         }
     }
-    join_all(calls).await.into_iter().flatten().collect()
+    join_all(calls).await.into_iter().flatten().filter(|(sender, _)| members.contains_key(sender)).collect()
 }
 
 #[cfg(test)]
