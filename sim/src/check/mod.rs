@@ -181,9 +181,6 @@ pub fn check_all(evidence: &Evidence) -> Vec<Violation> {
     if branches.is_empty() {
         branches = support::restores::history_branches(evidence);
     }
-    for branch in &mut branches {
-        branch.clock_error_ns = evidence.clock_error_ns;
-    }
     let judge = |property: &Property| match property.name {
         name if OF_ONE_CLUSTER.contains(&name) && !clusters.is_empty() => {
             clusters.iter().flat_map(property.check).collect()

@@ -151,8 +151,13 @@ impl Failover {
         let op = |op: &&KvOp| has(op.node, matches!(op.outcome, KvOutcome::Unknown { .. }), op.start_ns, op.end_ns);
         let act = |act: &&AccessOp| has(act.node, act.end_ns == u64::MAX, act.start_ns, act.end_ns);
         let (ops, acts) = (history.ops.iter().filter(op).cloned(), history.access_ops.iter().filter(act).cloned());
-        Evidence { ops: ops.collect(), access_ops: acts.collect(), sites: history.sites, ..Evidence::default() }
+        branch_of(history, ops.collect(), acts.collect())
     }
+}
+
+/// Returns a history with only these calls, and with the facts of the run that the checkers need for them.
+fn branch_of(history: &Evidence, ops: Vec<KvOp>, access_ops: Vec<AccessOp>) -> Evidence {
+    Evidence { ops, access_ops, sites: history.sites, clock_error_ns: history.clock_error_ns, ..Evidence::default() }
 }
 
 /// Returns a history without its lost calls, and without the outcomes of the uncertain ones. `survival` gets the site, the
@@ -176,7 +181,7 @@ pub(super) fn surviving_calls(history: &Evidence, survival: impl Fn(Site, u64, u
         CallSurvival::Lost => None,
     };
     let (ops, acts) = (history.ops.iter().filter_map(op), history.access_ops.iter().filter_map(act));
-    Evidence { ops: ops.collect(), access_ops: acts.collect(), sites: history.sites, ..Evidence::default() }
+    branch_of(history, ops.collect(), acts.collect())
 }
 
 /// Returns the branches of the clients' history, or nothing if it did not branch. A planned switch makes no branch.
