@@ -106,7 +106,9 @@ pub(super) async fn send_pending_seal(node: &Node, id: SealId) -> BTreeMap<Incar
 /// Takes over the pending seals of the connected members, which this node may have missed while it was stopped. Returns
 /// whether a seal is pending now.
 pub(super) async fn fetch_pending_seals(node: &Node) -> bool {
-    for reply in send(node, &SealMessage::Query, |peer| peer.connected, QUERY_WAIT).await.into_values() {
+    let members = node.raft.member_map();
+    let is_asked = |peer: &PeerStatus| peer.connected && members.contains_key(&peer.incarnation);
+    for reply in send(node, &SealMessage::Query, is_asked, QUERY_WAIT).await.into_values() {
         if let SealReply::Pending(ids) = reply {
             for id in ids {
                 accept_seal(node, id).await;
@@ -145,7 +147,9 @@ async fn send(
     let (transport, members) = (node.raft.transport(), node.raft.member_map());
     let mut calls = Vec::new();
     for peer in transport.peers() {
-        if (peer.connected || members.contains_key(&peer.incarnation)) && is_receiver(&peer) {
+        let is_member = members.contains_key(&peer.incarnation);
+        plant!("seal-skips-leaving-node" if !is_member, continue);
+        if (is_member || peer.connected) && is_receiver(&peer) {
             let call = transport.call_by_type(peer.incarnation, MessageType::Seal, encode(message), deadline);
             calls.push(async move { Some((peer.incarnation, decode::<SealReply>(&call.await.ok()?).ok()?)) });
         }
