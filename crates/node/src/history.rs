@@ -129,6 +129,13 @@ impl BackupOrigin {
         stored.unwrap_or_else(|| History::first(&self.cluster_id, created))
     }
 
+    /// Returns the time of the data, which follows the backup's own rollbacks. Its date may precede them, because it has only
+    /// whole seconds, and may come from a clock that was behind.
+    pub fn data_time(&self) -> Option<UnixTime> {
+        let rollbacks = self.history.iter().flat_map(|it| &it.entries).filter(|entry| entry.cause == Cause::Rollback);
+        Some(rollbacks.map(|entry| entry.time.plus(Duration::from_nanos(1))).fold(self.time?, UnixTime::max))
+    }
+
     /// Returns the history of a cluster that takes all of its state from the backup.
     pub fn continued_by(&self, entry: Entry) -> History {
         let history = self.history();
@@ -181,7 +188,7 @@ impl History {
             .entries
             .rsplit(|entry| entry.id == theirs || entry.is_undo || entry.cause != Cause::Rollback)
             .next()?;
-        later.first().filter(|_| later.iter().any(|entry| entry.data_time <= origin.time))
+        later.first().filter(|_| later.iter().any(|entry| entry.data_time <= origin.data_time()))
     }
 
     /// Returns the restore whose [`Hold`] lasts at this time. A rollback does not end it, since it keeps the restored leases.

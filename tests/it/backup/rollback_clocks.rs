@@ -209,6 +209,23 @@ async fn a_rollback_ends_later_batch_tokens_and_its_undo_returns_them() {
 }
 
 #[tokio::test]
+async fn a_backup_that_is_dated_before_its_own_rollback_revives_no_batch_token() {
+    let (_data, node, skew) = start().await;
+    let create = async || node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await.0;
+    let (earlier, first) = (create().await, node.save_snapshot(&node.root).await.expect("a snapshot"));
+    skew.store(4000, Ordering::SeqCst);
+    let later = create().await;
+    skew.store(6000, Ordering::SeqCst);
+    roll_back(&node, first).await;
+    skew.store(5000, Ordering::SeqCst);
+    let second = node.save_snapshot(&node.root).await.expect("a snapshot");
+    skew.store(7000, Ordering::SeqCst);
+    roll_back(&node, second).await;
+    assert!(Credential::Token.is_accepted(&node, &earlier).await);
+    assert!(!Credential::Token.is_accepted(&node, &later).await);
+}
+
+#[tokio::test]
 async fn a_leader_whose_clock_is_behind_ends_later_batch_tokens() {
     let data = [(); 3].map(|()| tempfile::tempdir().expect("a folder"));
     let (others, skew) = skewed_runtime();
