@@ -156,6 +156,7 @@ fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &
         leases: loans,
         accounts,
         outages,
+        slow_quorums: cluster.slow_quorums(),
         end_ns,
         audit,
         audit_socket_output: collected,

@@ -54,18 +54,14 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 }
 
 /// Returns the long times without an acknowledged write that end when the operator begins a repair. A cluster that is down
-/// or sealed cannot revoke. Slow links and disks let a write pass now and then, so their outages may also end before the repair.
+/// or sealed cannot revoke. A slow quorum lets a write pass now and then, so its outages may also end before the repair.
 fn find_cluster_outages(evidence: &Evidence) -> Vec<Outage> {
     let writes = evidence.ops.iter().filter(|op| matches!(op.outcome, KvOutcome::Written { .. }));
     let writes: BTreeSet<u64> = writes.map(|op| op.end_ns).collect();
-    let (mut slow_since, mut ends) = (None, Vec::new());
-    for event in &evidence.events {
-        if event.is_step_of(&["degrade", "slow-disk"]) {
-            slow_since.get_or_insert(event.ns);
-        } else if event.is_step_of(&["follow-advice"]) {
-            ends.extend(writes.range(slow_since.take().unwrap_or(event.ns)..event.ns).chain([&event.ns]));
-        }
-    }
+    let repairs = evidence.events.iter().filter(|event| event.is_step_of(&["follow-advice"])).map(|event| event.ns);
+    let slow =
+        evidence.slow_quorums.iter().flat_map(|slow| writes.range(slow.start_ns..slow.end_ns).chain([&slow.end_ns]));
+    let ends: BTreeSet<u64> = repairs.chain(slow.copied().filter(|end_ns| *end_ns != u64::MAX)).collect();
     let outages = ends.into_iter().filter_map(|end_ns| {
         let start_ns = writes.range(..end_ns).next_back().copied().unwrap_or(0);
         (end_ns - start_ns > to_nanos(SLACK / 3)).then_some(Outage { start_ns, end_ns })
@@ -181,18 +177,18 @@ mod tests {
     }
 
     #[test]
-    fn only_the_outage_of_a_slow_cluster_may_end_before_the_repair() {
-        let count = |(fault, writes): (&str, &[u64])| {
-            let steps = [fault, "step line=9 follow-advice all"];
+    fn only_the_outage_of_a_slow_quorum_may_end_before_the_repair() {
+        let count = |(slow_since, writes): (u64, &[u64])| {
+            let steps = ["step line=8 degrade quorum latency 400ms", "step line=9 follow-advice all"];
             let mut evidence = evidence_from_events(&steps.map(|text| ("world", "world", text)));
             evidence.events.iter_mut().zip([30, 110]).for_each(|(event, at)| event.ns = at * SECOND);
             evidence.ops = writes.iter().map(|at| put(0, 1, (0, at * SECOND), 1)).collect();
+            evidence.slow_quorums = vec![Outage { start_ns: slow_since * SECOND, end_ns: 110 * SECOND }];
             let accounts = vec![Account { name: "a".into(), created_ns: 0, removed_ns: Some(115 * SECOND) }];
             check(&Evidence { leases: vec![sample_lease()], accounts, end_ns: 1000 * SECOND, ..evidence }).len()
         };
-        let (slow, other) = ("step line=8 degrade quorum latency 400ms", "step line=8 step-down leader");
-        let (down, serving) = (&[29, 109][..], &[29, 45, 61, 77, 93, 109][..]);
-        assert_eq!([(slow, down), (slow, serving), (other, down)].map(count), [0, 1, 1]);
+        let (down, serving) = (&[29, 108][..], &[29, 45, 61, 77, 93, 108][..]);
+        assert_eq!([(30, down), (30, serving), (109, down)].map(count), [0, 1, 1]);
     }
 
     #[test]

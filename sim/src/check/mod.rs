@@ -104,6 +104,8 @@ pub struct Evidence {
     pub accounts: Vec<Account>,
     /// Times at which the outside services were disturbed.
     pub outages: Vec<Outage>,
+    /// Times at which each majority of a site had a round trip above the election timeout.
+    pub slow_quorums: Vec<Outage>,
     /// End of the run in nanoseconds.
     pub end_ns: u64,
     /// The audit log of each node, if the run has audit logs.

@@ -4,6 +4,7 @@ pub mod clock;
 #[cfg(test)]
 mod contracts;
 pub mod host;
+mod links;
 pub mod net;
 pub mod node;
 pub mod offload;

@@ -1,7 +1,7 @@
 //! The simulated world: a turmoil host for each node, each service and the load. turmoil runs the hosts in steps, and
 //! the driver's changes (crash, cut, heal) are made between the steps.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use super::clock::{ClockSkew, EPOCH, SimClock};
 use super::host;
+use super::links::{LinkFaults, link_pairs};
 use super::net::{AddressTable, SimNetwork};
 use super::node::Node;
 use super::offload::SimOffload;
@@ -37,6 +38,7 @@ use crate::fault::delays::{DelayLevel, Delays};
 use crate::fault::disk::{FaultDisk, MemDisk};
 use crate::fault::gate::IoGate;
 use crate::fault::{AuditFault, KmsFaultMode, ServiceFaultMode, damage};
+use crate::history::leases::Outage;
 use crate::services::accounts::Accounts;
 use crate::services::bucket::{self, Bucket};
 use crate::services::kms::{self, Kms, SealConfig};
@@ -134,22 +136,13 @@ struct ClusterInner {
     jumps: ClockSkew,
     commands: Mutex<VecDeque<(WorldCommand, oneshot::Sender<()>)>>,
     faults: Mutex<LinkFaults>,
+    /// See [`SimCluster::slow_quorums`].
+    slow_quorums: Mutex<Vec<Outage>>,
     /// Searches for secrets in all bytes that leave a machine.
     wire: Arc<PlaintextScanner>,
     images: Mutex<BTreeMap<String, Arc<damage::NodeImage>>>,
     /// See [`Cluster::extend_time_limit`].
     extra_time: Mutex<Duration>,
-}
-
-/// Faults of the links between nodes. The network is set from them.
-#[derive(Clone, Default)]
-struct LinkFaults {
-    /// Cuts in one direction, as (from, to) with node numbers. The load's machine is never cut off.
-    cut: BTreeSet<(usize, usize)>,
-    /// Maximum latency of links between nodes, where it differs from the normal one.
-    latency_max: BTreeMap<(usize, usize), Duration>,
-    /// Lost messages in a million, for each link between nodes.
-    loss_millionths: BTreeMap<(usize, usize), u64>,
 }
 
 enum WorldCommand {
@@ -216,6 +209,7 @@ impl World {
             faults,
             wire,
             images,
+            slow_quorums: Mutex::default(),
             extra_time: Mutex::default(),
             settings,
         };
@@ -312,7 +306,27 @@ impl World {
                 WorldCommand::Bucket if self.hosts.iter().any(|host| **host == *BUCKET) => {}
                 WorldCommand::Bucket => self.add_service(BUCKET, Service::Bucket(Bucket::new(self.cluster.seed()))),
             }
+            self.record_slow_quorum();
             let _ = done.send(());
+        }
+    }
+
+    /// Begins or ends an entry of [`SimCluster::slow_quorums`].
+    fn record_slow_quorum(&self) {
+        let ClusterInner { faults, nodes, settings, slow_quorums, trace, .. } = &*self.cluster.0;
+        let faults = faults.lock().unwrap_or_else(PoisonError::into_inner);
+        let election_timeout = Timing::new(settings.performance_multiplier).election_min;
+        let is_slow = settings.sites.all().map(|site| settings.sites.nodes(site)).any(|site| {
+            let running: Vec<usize> =
+                site.clone().filter(|node| nodes[*node].status() == ProcessStatus::Running).collect();
+            faults.is_quorum_slow(&running, site.len(), election_timeout)
+        });
+        let (mut periods, now) =
+            (slow_quorums.lock().unwrap_or_else(PoisonError::into_inner), trace.now().as_nanos() as u64);
+        match periods.last_mut().filter(|last| last.end_ns == u64::MAX) {
+            Some(open) if !is_slow => open.end_ns = now,
+            None if is_slow => periods.push(Outage { start_ns: now, end_ns: u64::MAX }),
+            _ => {}
         }
     }
 
@@ -406,6 +420,11 @@ impl SimCluster {
     /// Returns the accounts of the database and the service.
     pub fn accounts(&self) -> &Accounts {
         &self.0.accounts
+    }
+
+    /// Returns the times at which the links of a site were too slow for each of its majorities.
+    pub fn slow_quorums(&self) -> Vec<Outage> {
+        self.0.slow_quorums.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Lets this time pass at once on all machines. Timers that are running do not notice it.
@@ -777,10 +796,6 @@ fn turmoil_builder(settings: &WorldSettings) -> turmoil::Builder {
 /// keep it in memory.
 fn uses_rocksdb(seed: u64) -> bool {
     cfg!(feature = "rocksdb") && seed.is_multiple_of(ROCKS_SHARE)
-}
-
-fn link_pairs(from: &[usize], to: &[usize]) -> Vec<(usize, usize)> {
-    from.iter().flat_map(|a| to.iter().map(|b| (*a, *b))).filter(|(a, b)| a != b).collect()
 }
 
 /// RocksDB is used for one of this number of seeds.
