@@ -58,15 +58,17 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 fn find_cluster_outages(evidence: &Evidence) -> Vec<Outage> {
     let writes = evidence.ops.iter().filter(|op| matches!(op.outcome, KvOutcome::Written { .. }));
     let writes: BTreeSet<u64> = writes.map(|op| op.end_ns).collect();
-    let repairs = evidence.events.iter().filter(|event| event.is_step_of(&["follow-advice"])).map(|event| event.ns);
-    let slow =
-        evidence.slow_quorums.iter().flat_map(|slow| writes.range(slow.start_ns..slow.end_ns).chain([&slow.end_ns]));
-    let ends: BTreeSet<u64> = repairs.chain(slow.copied().filter(|end_ns| *end_ns != u64::MAX)).collect();
-    let outages = ends.into_iter().filter_map(|end_ns| {
-        let start_ns = writes.range(..end_ns).next_back().copied().unwrap_or(0);
-        (end_ns - start_ns > to_nanos(SLACK / 3)).then_some(Outage { start_ns, end_ns })
-    });
-    outages.collect()
+    let pause_until =
+        |end_ns: u64| Outage { start_ns: writes.range(..end_ns).next_back().copied().unwrap_or(0), end_ns };
+    let repairs = evidence.events.iter().filter(|event| event.is_step_of(&["follow-advice"]));
+    let mut outages: Vec<Outage> = repairs.map(|repair| pause_until(repair.ns)).collect();
+    for slow in &evidence.slow_quorums {
+        let ends = writes.range(slow.start_ns..slow.end_ns).copied().chain([slow.end_ns.min(evidence.end_ns)]);
+        outages
+            .extend(ends.map(pause_until).map(|pause| Outage { start_ns: pause.start_ns.max(slow.start_ns), ..pause }));
+    }
+    outages.retain(|outage| outage.end_ns.saturating_sub(outage.start_ns) > to_nanos(SLACK / 3));
+    outages
 }
 
 fn check_lease(loan: &LeaseRecord, account: Option<&Account>, outages: &[Outage], end_ns: u64) -> Option<String> {
@@ -188,7 +190,7 @@ mod tests {
             check(&Evidence { leases: vec![sample_lease()], accounts, end_ns: 1000 * SECOND, ..evidence }).len()
         };
         let (down, serving) = (&[29, 108][..], &[29, 45, 61, 77, 93, 108][..]);
-        assert_eq!([(30, down), (30, serving), (109, down)].map(count), [0, 1, 1]);
+        assert_eq!([(30, down), (30, serving), (100, down)].map(count), [0, 1, 1]);
     }
 
     #[test]

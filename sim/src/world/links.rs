@@ -21,12 +21,21 @@ impl LinkFaults {
         let has_quorum_within = |round_trip: Duration| {
             let reaches = |a: usize, b: usize| {
                 let is_cut = self.cut.contains(&(a, b)) || self.cut.contains(&(b, a));
-                !is_cut && self.latency_max.get(&(a.min(b), a.max(b))).is_none_or(|latency| *latency * 2 < round_trip)
+                !is_cut
+                    && self
+                        .latency_max
+                        .get(&(a.min(b), a.max(b)))
+                        .is_none_or(|latency| mean_round_trip(*latency) < round_trip)
             };
             running.iter().any(|a| running.iter().filter(|b| reaches(*a, **b)).count() > size / 2)
         };
         !has_quorum_within(election_timeout) && has_quorum_within(Duration::MAX)
     }
+}
+
+/// turmoil's mean latency is about a fifth of the maximum.
+fn mean_round_trip(latency_max: Duration) -> Duration {
+    latency_max * 2 / 5
 }
 
 /// Returns each link from one of these nodes to another one of those.
@@ -50,8 +59,8 @@ mod tests {
     fn a_quorum_is_slow_only_if_each_majority_needs_a_slow_link() {
         let is_slow =
             |faults: LinkFaults, running: &[usize]| faults.is_quorum_slow(running, 3, Duration::from_millis(150));
-        assert!(is_slow(slow_links(&[0, 1], 75), &ALL));
-        assert!(!is_slow(slow_links(&[0, 1], 74), &ALL), "the round trip is below the timeout");
+        assert!(is_slow(slow_links(&[0, 1], 375), &ALL));
+        assert!(!is_slow(slow_links(&[0, 1], 374), &ALL), "the round trip is below the timeout");
         assert!(!is_slow(slow_links(&[0], 400), &ALL), "the two others are a majority");
         assert!(is_slow(slow_links(&[0], 400), &[0, 1]), "the majority needs the slow node");
         assert!(is_slow(LinkFaults { cut: [(2, 1)].into(), ..slow_links(&[0], 400) }, &ALL));
