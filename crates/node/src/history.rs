@@ -129,13 +129,6 @@ impl BackupOrigin {
         stored.unwrap_or_else(|| History::first(&self.cluster_id, created))
     }
 
-    /// Returns the time of the data, which follows the backup's own rollbacks. Its date may precede them, because it has only
-    /// whole seconds, and may come from a clock that was behind.
-    pub fn data_time(&self) -> Option<UnixTime> {
-        let rollbacks = self.history.iter().flat_map(|it| &it.entries).filter(|entry| entry.cause == Cause::Rollback);
-        Some(rollbacks.map(|entry| entry.time.plus(Duration::from_nanos(1))).fold(self.time?, UnixTime::max))
-    }
-
     /// Returns the history of a cluster that takes all of its state from the backup.
     pub fn continued_by(&self, entry: Entry) -> History {
         let history = self.history();
@@ -188,7 +181,7 @@ impl History {
             .entries
             .rsplit(|entry| entry.id == theirs || entry.is_undo || entry.cause != Cause::Rollback)
             .next()?;
-        later.first().filter(|_| later.iter().any(|entry| entry.data_time <= origin.data_time()))
+        later.first().filter(|_| later.iter().any(|entry| entry.data_time <= origin.time))
     }
 
     /// Returns the restore whose [`Hold`] lasts at this time. A rollback does not end it, since it keeps the restored leases.
@@ -198,16 +191,18 @@ impl History {
             .then_some(last)
     }
 
-    /// Returns whether a rollback has discarded the changes of this time, and no later one has returned to them.
+    /// Returns whether a rollback has discarded the changes of this time. Only the undo that follows it directly returns them,
+    /// until a rollback discards that undo. So the dates of other rollbacks, which may be wrong, can only discard more.
     pub fn has_discarded(&self, time: UnixTime) -> bool {
-        let (mut horizon, mut is_undone) = (UnixTime(i64::MAX), false);
+        let (mut oldest_backup, mut is_undone) = (UnixTime(i64::MAX), false);
         for entry in self.entries.iter().rev() {
-            let is_skipped = std::mem::take(&mut is_undone) || entry.time >= horizon || entry.cause != Cause::Rollback;
-            let Some(data_time) = entry.data_time.filter(|_| !is_skipped) else { continue };
-            if is_after_backup(time, data_time) {
-                return time <= entry.time;
+            let is_in_force = !std::mem::take(&mut is_undone) && entry.cause == Cause::Rollback;
+            let Some(backup) = entry.data_time.filter(|_| is_in_force) else { continue };
+            if is_after_backup(time, backup) && time <= entry.time {
+                return true;
             }
-            (horizon, is_undone) = (data_time, entry.is_undo);
+            is_undone = entry.is_undo && entry.time < oldest_backup;
+            oldest_backup = oldest_backup.min(backup);
         }
         false
     }
@@ -396,6 +391,59 @@ mod tests {
             [lacks(51, 99, 0), lacks(50, 99, 0), lacks(51, 101, 0), lacks(51, 99, 100)],
             [true, false, false, false]
         );
+    }
+
+    fn at(seconds: i64) -> UnixTime {
+        UnixTime(seconds * 1_000_000_000)
+    }
+
+    fn rollback((backup, time): (i64, i64), is_undo: bool) -> Entry {
+        Entry { data_time: Some(at(backup)), time: at(time), is_undo, ..entry("r", "a", Cause::Rollback, 0) }
+    }
+
+    /// Creates a token, a backup, another token and an undo file. Then rolls back to each of the `files` so far, which
+    /// have a date and the dates of their tokens, and repeats all this from there.
+    fn check_each_rollback(history: &History, tokens: &[i64], files: &[(i64, Vec<i64>)]) {
+        let now = 10 * history.entries.len() as i64;
+        let in_backup = [tokens, &[now]].concat();
+        let in_undo_file = [&in_backup[..], &[now + 4]].concat();
+        let files = [files, &[(now + 2, in_backup), (now + 6, in_undo_file)]].concat();
+        let valid = |history: &History, until: i64| -> Vec<i64> {
+            let created = (0..until).filter(|second| matches!(second % 10, 0 | 4));
+            created.filter(|second| !history.has_discarded(at(*second))).collect()
+        };
+        for (date, kept) in &files {
+            let is_undo = *date == now - 4;
+            let after = history.clone().with(rollback((*date, now + 6), is_undo));
+            assert!(valid(&after, now + 6).iter().all(|token| kept.contains(token)), "a token returned: {after:?}");
+            assert!(!after.has_discarded(at(now + 7)), "a new token is refused: {after:?}");
+            if is_undo || history.entries.is_empty() {
+                let before = History { entries: history.entries[..history.entries.len().saturating_sub(1)].to_vec() };
+                assert_eq!(valid(&after, now + 6), valid(&before, *date), "{after:?}");
+            }
+            if after.entries.len() < 5 {
+                check_each_rollback(&after, kept, &files);
+            }
+        }
+    }
+
+    #[test]
+    fn no_series_of_rollbacks_returns_a_token_that_the_restored_state_lacks() {
+        check_each_rollback(&History::default(), &[], &[]);
+    }
+
+    #[test]
+    fn wrong_dates_of_other_rollbacks_return_no_token() {
+        let (judged, dates) = (rollback((40, 60), false), [10, 40, 45, 55, 60, 65, 900]);
+        for period in dates.into_iter().flat_map(|backup| dates.map(|time| (backup, time))) {
+            let others = [rollback(period, false), rollback((period.1, 70), true)];
+            for (count, position) in [(1, 0), (1, 1), (2, 0), (2, 2)] {
+                let mut entries = others[..count].to_vec();
+                entries.insert(position, judged.clone());
+                let history = History { entries };
+                assert!(history.has_discarded(at(50)), "{history:?}");
+            }
+        }
     }
 
     #[test]

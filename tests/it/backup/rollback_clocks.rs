@@ -226,6 +226,25 @@ async fn a_backup_that_is_dated_before_its_own_rollback_revives_no_batch_token()
 }
 
 #[tokio::test]
+async fn a_rollback_that_was_dated_ahead_spares_no_batch_token_of_the_next_one() {
+    let (_data, node, skew) = start().await;
+    let first = node.save_snapshot(&node.root).await.expect("a snapshot");
+    skew.store(90_000, Ordering::SeqCst);
+    roll_back(&node, first).await;
+    skew.store(4000, Ordering::SeqCst);
+    undo(&node).await;
+    let create = async || {
+        skew.fetch_add(2, Ordering::SeqCst);
+        node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await.0
+    };
+    let (earlier, second, later) =
+        (create().await, node.save_snapshot(&node.root).await.expect("a snapshot"), create().await);
+    roll_back(&node, second).await;
+    assert!(Credential::Token.is_accepted(&node, &earlier).await);
+    assert!(!Credential::Token.is_accepted(&node, &later).await);
+}
+
+#[tokio::test]
 async fn a_leader_whose_clock_is_behind_ends_later_batch_tokens() {
     let data = [(); 3].map(|()| tempfile::tempdir().expect("a folder"));
     let (others, skew) = skewed_runtime();

@@ -175,7 +175,7 @@ async fn prepare_rollback(
     let (predecessor_end, undo_file) = (core.raft.state().applied(), undo.file.is_ok().then_some(name));
     let history = history::load(&core.node).await?;
     let discarded = std::mem::take(&mut summary.creation_times).into_periods(&history.last().discarded);
-    let entry = Entry { data_time: origin.data_time(), kept_tokens: summary.kept_tokens.clone(), discarded, ..entry };
+    let entry = Entry { data_time: origin.time, kept_tokens: summary.kept_tokens.clone(), discarded, ..entry };
     let history = history.with(Entry { predecessor_end, undo_file, ..entry });
     merged.set(Bytes::from_static(history::KEY), Some(codec::encode(&history))).await?;
     let (file, exceptions) = merged.write_file(core, size).await?;
