@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_backend::logical::Operation::{Read, Update};
 use holdfast_base::runtime::Runtime;
+use holdfast_raft::conditions::{self, NodeCondition};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -241,6 +242,26 @@ async fn a_rollback_that_was_dated_ahead_spares_no_batch_token_of_the_next_one()
         (create().await, node.save_snapshot(&node.root).await.expect("a snapshot"), create().await);
     roll_back(&node, second).await;
     assert!(Credential::Token.is_accepted(&node, &earlier).await);
+    assert!(!Credential::Token.is_accepted(&node, &later).await);
+}
+
+#[tokio::test]
+async fn the_backup_of_a_standby_whose_clock_is_ahead_spares_no_later_batch_token() {
+    let data = [(); 3].map(|()| tempfile::tempdir().expect("a folder"));
+    let ((right, skew), (wrong, error)) = (skewed_runtime(), skewed_runtime());
+    error.store(3600, Ordering::SeqCst);
+    let other = Runtime { clock: right.clock.clone(), ..Runtime::real() };
+    let node = LocalNode::start_on(right, Some(data[0].path()), &[], |_, _| {}).await;
+    let _second = node.start_non_voter_on(other, "second", data[1].path()).await;
+    let standby = node.start_non_voter_on(wrong, "third", data[2].path()).await;
+    let has_noticed = async || conditions::is_reported(&standby.core().raft, NodeCondition::WrongClock);
+    wait_until("the standby knows that its clock is wrong", has_noticed).await;
+    let snapshot = standby.save_snapshot(&node.root).await.expect("a snapshot");
+    // The standby knows the others' time only up to a round trip.
+    skew.store(30, Ordering::SeqCst);
+    let (later, _) = node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await;
+    assert!(Credential::Token.is_accepted(&node, &later).await);
+    roll_back(&node, snapshot).await;
     assert!(!Credential::Token.is_accepted(&node, &later).await);
 }
 

@@ -52,6 +52,12 @@ impl ClusterTime {
         self.shifted(self.majority_ms.load(Ordering::Relaxed).max(0))
     }
 
+    /// Returns the time by which a backup is dated: the earlier of this node's and that of most members. So no later token
+    /// has an earlier date.
+    pub fn for_backups(&self) -> UnixTime {
+        self.shifted(self.majority_ms.load(Ordering::Relaxed).min(0))
+    }
+
     /// Like [`ExpiryClock::now`], but never far from most members: the system clock may have been wrong from the start.
     pub fn for_leases(&self) -> UnixTime {
         self.steady.time_from_readings(self.shifted(self.majority_ms.load(Ordering::Relaxed)), self.clock.boot())
