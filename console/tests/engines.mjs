@@ -30,6 +30,7 @@ await runCases({
     const document = await api("GET", "sys/internal/specs/openapi?mount=sys/");
     await open(page, "");
     await follow(page, "Enable a secrets engine");
+    await heading(page, "Enable a secrets engine");
     await check(page, "enable");
     for (const { type, class: kind } of document["x-holdfast-mountTypes"].filter(({ type }) => type !== "kv")) {
       await api("POST", `sys/${kind === "auth" ? "auth" : "mounts"}/each-${type}`, { type });

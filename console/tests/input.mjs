@@ -47,6 +47,7 @@ await runCases({
     await menu(page, "Tools");
     await field(page, "Secret").fill("not wrapped yet");
     await menu(page, "Policies");
+    await page.getByRole("dialog").waitFor();
     await check(page, "unsaved");
     await discard(page);
     await heading(page, "Policies");
@@ -77,6 +78,7 @@ await runCases({
     await put("lines", { pasted: "old\n", typed: "old\n", extended: "a\r\nb\r\n", untouched: "a\r\nb\n" });
     await open(page, "secrets/secret/lines");
     await click(page, "Edit");
+    await field(page, "Value of pasted").waitFor();
     await check(page, "line-breaks");
     await field(page, "Value of pasted").press("Control+A");
     await paste(page, "new");

@@ -147,6 +147,7 @@ await runCases({
     await open(page, "logins/");
     await enable(page, "Enable an auth method", "ldap");
     await follow(page, "Directory");
+    await field(page.locator("form"), "URL").waitFor();
     await check(page, "ldap");
     await submit(page, "Save", { URL: `ldap://${ADDRESS}`, "User DN": "dc=example,dc=com" });
     await text(page, "Saved.");

@@ -61,6 +61,7 @@ await runCases({
     await text(page, "The policy was saved.");
 
     await menu(page, "Auth methods");
+    await heading(page, "Auth methods");
     await check(page, "logins");
     await enable(page, "Enable an auth method", "userpass");
     await tab(page, "Users");

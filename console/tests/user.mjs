@@ -114,6 +114,7 @@ export async function open(page, place, token) {
 }
 
 // Checks the page with axe-core, narrow and dark, then wide and light. It must not scroll sideways.
+// After a click, first wait for a part of the new page: the old one may still be there, and vanish during the check.
 export async function check(page, name) {
   await page.getByText("Loading…").first().waitFor({ state: "hidden" });
   if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(AXE);
