@@ -46,6 +46,10 @@ async fn undo(node: &LocalNode) {
     roll_back_to_loaded(node, status).await;
 }
 
+async fn create_batch_token(node: &LocalNode) -> String {
+    node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await.0
+}
+
 async fn logs_in(node: &LocalNode, user: &str, password: &str) -> bool {
     node.call(Update, &format!("auth/userpass/login/{user}"), "", json!({ "password": password })).await.is_ok()
 }
@@ -196,7 +200,7 @@ async fn a_rollback_ends_later_batch_tokens_and_its_undo_returns_them() {
     let (_data, node, skew) = start().await;
     let create = async || {
         skew.fetch_add(2, Ordering::SeqCst);
-        node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await.0
+        create_batch_token(&node).await
     };
     let (earlier, snapshot, later) =
         (create().await, node.save_snapshot(&node.root).await.expect("a snapshot"), create().await);
@@ -212,7 +216,7 @@ async fn a_rollback_ends_later_batch_tokens_and_its_undo_returns_them() {
 #[tokio::test]
 async fn a_backup_that_is_dated_before_its_own_rollback_revives_no_batch_token() {
     let (_data, node, skew) = start().await;
-    let create = async || node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await.0;
+    let create = async || create_batch_token(&node).await;
     let (earlier, first) = (create().await, node.save_snapshot(&node.root).await.expect("a snapshot"));
     skew.store(4000, Ordering::SeqCst);
     let later = create().await;
@@ -236,7 +240,7 @@ async fn a_rollback_that_was_dated_ahead_spares_no_batch_token_of_the_next_one()
     undo(&node).await;
     let create = async || {
         skew.fetch_add(2, Ordering::SeqCst);
-        node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await.0
+        create_batch_token(&node).await
     };
     let (earlier, second, later) =
         (create().await, node.save_snapshot(&node.root).await.expect("a snapshot"), create().await);
@@ -259,7 +263,7 @@ async fn the_backup_of_a_standby_whose_clock_is_ahead_spares_no_later_batch_toke
     let snapshot = standby.save_snapshot(&node.root).await.expect("a snapshot");
     // The standby knows the others' time only up to a round trip.
     skew.store(30, Ordering::SeqCst);
-    let (later, _) = node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await;
+    let later = create_batch_token(&node).await;
     assert!(Credential::Token.is_accepted(&node, &later).await);
     roll_back(&node, snapshot).await;
     assert!(!Credential::Token.is_accepted(&node, &later).await);
@@ -275,7 +279,7 @@ async fn a_leader_whose_clock_is_behind_ends_later_batch_tokens() {
         let runtime = Runtime { clock: others.clock.clone(), ..Runtime::real() };
         members.push(node.start_non_voter_on(runtime, name, data.path()).await);
     }
-    let create = async || node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await.0;
+    let create = async || create_batch_token(&node).await;
     let fall_behind = async |seconds: u64| {
         skew.store(seconds, Ordering::SeqCst);
         wait_until("the leader dates tokens by the other clocks", async || {
