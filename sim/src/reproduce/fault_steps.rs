@@ -9,6 +9,7 @@ use crate::incident::Incident;
 use crate::incident::fault::{Fault, FaultKind};
 use crate::incident::period::SECOND;
 use crate::scenario::write::build_step;
+use crate::world::latency_max_ms;
 
 /// Time for which a recovery looks for the other members, before the journal starts.
 const RECOVERY_WAIT: i64 = 5 * SECOND;
@@ -153,8 +154,7 @@ fn fault_steps(draft: &Draft<'_>, fault: &Fault, who: &str) -> (Vec<Table>, Opti
             return (vec![cut(who, &peer), cut(&peer, who)], heal_links);
         }
         FaultKind::BadNetwork { round_trip_ms, is_lossy } => {
-            // A simulated message takes a fifth of the maximum latency on average.
-            let slow = with(on_node("degrade"), "latency_max", format!("{}ms", round_trip_ms * 5 / 2));
+            let slow = with(on_node("degrade"), "latency_max", format!("{}ms", latency_max_ms(*round_trip_ms)));
             (with(slow, "loss_percent", if *is_lossy { 2.0_f64 } else { 0.0 }), heal_links)
         }
         FaultKind::SlowDisk { sync_ms } => {

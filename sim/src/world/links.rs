@@ -34,8 +34,15 @@ impl LinkFaults {
 }
 
 /// turmoil's mean latency is about a fifth of the maximum.
+const MAX_TO_MEAN_LATENCY: u32 = 5;
+
 fn mean_round_trip(latency_max: Duration) -> Duration {
-    latency_max * 2 / 5
+    latency_max * 2 / MAX_TO_MEAN_LATENCY
+}
+
+/// Returns the maximum latency of a link that has this mean round trip.
+pub(crate) fn latency_max_ms(round_trip_ms: i64) -> i64 {
+    round_trip_ms * i64::from(MAX_TO_MEAN_LATENCY) / 2
 }
 
 /// Returns each link from one of these nodes to another one of those.

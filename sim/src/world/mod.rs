@@ -12,4 +12,5 @@ mod rules;
 pub mod simulated;
 pub mod toy_server;
 
+pub(crate) use links::latency_max_ms;
 pub use simulated::{SimCluster, World};
