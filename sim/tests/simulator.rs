@@ -267,10 +267,10 @@ fn every_mark_has_a_line_with_a_scenario_of_ci() {
         holdfast_sim::program::MARKS,
         Some(include_str!("../../scenarios/marks.txt")),
     );
-    let (marks, folder) = (marks.unwrap(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios"));
+    let marks = marks.unwrap();
     assert!(marks.scenarios().count() > 20);
     for scenario in marks.scenarios() {
-        assert!(folder.join(format!("{scenario}.toml")).is_file(), "{scenario} is not in scenarios/");
+        assert!(holdfast_sim::scenario::is_built_in(scenario), "{scenario} is not in scenarios/");
     }
 }
 

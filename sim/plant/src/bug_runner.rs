@@ -32,6 +32,20 @@ impl fmt::Display for Check {
     }
 }
 
+/// Returns the names of the scenarios in all folders of `scenarios/` except `negative/`.
+fn scenario_names(copy: &Path) -> std::io::Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for topic in fs::read_dir(copy.join("scenarios"))? {
+        let topic = topic?.path();
+        if topic.is_dir() && !topic.ends_with("negative") {
+            for file in fs::read_dir(topic)? {
+                names.extend(file?.file_name().to_string_lossy().strip_suffix(".toml").map(String::from));
+            }
+        }
+    }
+    Ok(names)
+}
+
 /// Returns the runs of `scenarios/marks.txt`. They meet races that few other seeds meet.
 fn runs_that_reach_marks(copy: &Path) -> Result<Vec<Check>, String> {
     let path = copy.join("scenarios/marks.txt");
@@ -82,10 +96,7 @@ impl BugRunner {
         }
         if let Some(simulator) = simulator {
             judge.simulator = simulator.clone();
-            let files = fs::read_dir(copy.join("scenarios")).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-            let files = files.map_err(|error| format!("could not list the scenarios: {error}"))?;
-            let name = |file: &fs::DirEntry| file.file_name().to_str()?.strip_suffix(".toml").map(String::from);
-            let names: BTreeSet<String> = files.iter().filter_map(name).collect();
+            let names = scenario_names(copy).map_err(|error| format!("could not list the scenarios: {error}"))?;
             let all = seeds.iter().flat_map(|seed| names.iter().map(|name| Check::Scenario(name.to_string(), *seed)));
             let all: BTreeSet<Check> = all.chain(runs_that_reach_marks(copy)?).collect();
             judge.record_baselines("reached-by-scenarios", &simulator, all.into_iter().collect())?;
