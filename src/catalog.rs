@@ -30,8 +30,6 @@ use holdfast_logins::userpass::Userpass;
 
 pub use holdfast_backend::catalog::{check_options, is_versioned};
 
-pub use crate::compat::program::catalog::*;
-
 /// The built-in backends, and those that [`register_backends`] adds.
 pub static ALL: Catalog =
     Catalog { engine_kinds: KINDS, auth_kinds: AUTH_KINDS, has: is_mountable, find: find_backend, cluster_version };

@@ -19,7 +19,6 @@
 //! | [`agent`] | runs beside an application: logs in for it, forwards its requests, writes secrets to files |
 //! | [`server`] | starts a node from its configuration and runtime |
 //! | [`client`] | a typed client for the HTTP API |
-//! | [`core`] | creates the core with the catalog |
 //! | [`catalog`] | the list of all engines and auth methods, by the type of a mount |
 //! -->
 #![forbid(unsafe_code)]
@@ -35,9 +34,6 @@ pub mod cli;
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub mod client;
-mod compat;
-#[doc(hidden)]
-pub mod core;
 pub mod extension;
 #[cfg(not(madsim))]
 #[doc(hidden)]
@@ -64,6 +60,3 @@ pub use holdfast_base::secret::Secret;
 #[cfg(not(madsim))]
 #[doc(inline)]
 pub use server::{Node, start_in_memory};
-
-#[doc(hidden)]
-pub use compat::paths::*;

@@ -6,7 +6,7 @@ compile_error!("the feature `mutants` adds deliberate bugs: it is for simulation
 
 // A package can also enable the feature in the lowest crate alone.
 const _: () = assert!(
-    cfg!(debug_assertions) || !holdfast::runtime::failpoint::HAS_MUTANTS,
+    cfg!(debug_assertions) || !holdfast_base::runtime::failpoint::HAS_MUTANTS,
     "holdfast-base has the feature `mutants`, which is never for a release of the server"
 );
 

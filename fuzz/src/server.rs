@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 use std::sync::LazyLock;
 
-use holdfast::core::Core;
 use holdfast::server::{Node, start_in_memory};
 use holdfast_backend::logical::{Client, Error, Operation};
 use holdfast_base::runtime::Runtime;
+use holdfast_core::Core;
 use holdfast_http::{error, response, router};
 
 use crate::wire;

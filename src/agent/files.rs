@@ -8,8 +8,6 @@ use bytes::Bytes;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::{Pool, Runtime, real};
 
-pub use crate::compat::program::agent_files::*;
-
 /// Owner and permissions of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileAccess {

@@ -25,8 +25,6 @@ use crate::client::Client;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::secret::Secret;
 
-pub use crate::compat::program::agent::*;
-
 /// The result of a part. `Ok` means that the part has finished: it was stopped ([`AgentContext::stop`]), or, with
 /// `exit_after_auth`, it has done its work once. An error ends the agent with code 1. Its text is for operators, and
 /// names the file or address.

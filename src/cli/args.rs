@@ -12,8 +12,6 @@ use super::commands::ProgramCommand;
 use super::context::GlobalFlags;
 use super::{output, suggest};
 
-pub use crate::compat::program::cli_args::*;
-
 #[derive(Debug, Parser)]
 #[command(
     name = "holdfast",

@@ -14,8 +14,6 @@ use super::context::Context;
 use super::{Failure, Outcome, output};
 use crate::client::ApiRequest;
 
-pub use crate::compat::program::cli_completion::*;
-
 /// Prints a completion script, or installs or removes it.
 #[derive(Debug, clap::Args)]
 pub struct Completion {

@@ -15,8 +15,6 @@ use holdfast_backend::policy::root_paths;
 use holdfast_base::runtime::Runtime;
 use holdfast_outbound::error_text::tls_setup_problem;
 
-pub use crate::compat::program::cli_context::*;
-
 /// Flags that every command takes.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct GlobalFlags {

@@ -10,8 +10,6 @@ use serde_json::{Map, Value};
 use super::Failure;
 use holdfast_base::runtime::Runtime;
 
-pub use crate::compat::program::cli_data::*;
-
 /// Parses the arguments. A key that is given several times becomes a list.
 pub async fn parse(runtime: &Runtime, args: &[String]) -> Result<Map<String, Value>, Failure> {
     let mut data = Map::new();

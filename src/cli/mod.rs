@@ -33,8 +33,6 @@ use env::{Brand, Env};
 
 use holdfast_base::runtime::Runtime;
 
-pub use crate::compat::program::cli::*;
-
 /// Runs the program. The first of `args` is its name.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     // The rest is not generic. So the library compiles it, in parallel with its other parts, and `main` need not.

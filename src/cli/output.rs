@@ -11,8 +11,6 @@ use super::env::Brand;
 use super::{Failure, Outcome, suggest, table, value, yaml};
 use crate::client::ApiSecret;
 
-pub use crate::compat::program::cli_output::*;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// Tables for users.

@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, interval_at};
 
-pub use crate::compat::program::cli_progress::*;
-
 /// Counts the bytes or steps that have been processed.
 #[derive(Clone, Debug, Default)]
 pub struct Progress(Arc<Counts>);

@@ -4,8 +4,6 @@ use std::io::{Read, Write};
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
-pub use crate::compat::program::cli_prompt::*;
-
 /// Prints `question` to `to` and reads a line from standard input without echo. If standard input is not a terminal,
 /// the error has the text of Vault's client. Ctrl-C cancels.
 pub fn read_hidden(question: &str, mut to: impl Write) -> Result<String, String> {

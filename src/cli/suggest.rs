@@ -1,7 +1,5 @@
 //! Suggestions for mistyped names.
 
-pub use crate::compat::program::cli_suggest::*;
-
 /// Returns the candidate that is nearest to `word`. Returns `None` if even that has more than one mistake, or more
 /// than one in three letters. A name that begins with `word` counts as near.
 pub fn closest_match<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {

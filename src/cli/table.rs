@@ -5,8 +5,6 @@ use serde_json::{Map, Value};
 use super::value::{field_text, format_go_time, format_like_go, human_duration, quoted_list};
 use crate::client::ApiSecret;
 
-pub use crate::compat::program::cli_table::*;
-
 pub type Row = (String, String);
 
 pub fn format_table(header: &[&str], rows: &[Vec<String>]) -> String {

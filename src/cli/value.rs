@@ -7,8 +7,6 @@ use serde_json::{Map, Value};
 use crate::client::ApiSecret;
 use crate::client::secret::{ApiAuth, WrapInfo};
 
-pub use crate::compat::program::cli_value::*;
-
 /// Formats a value like Go: `map[a:1 b:[x y]]`, `<nil>`, `true`, `text`.
 pub fn format_like_go(value: &Value) -> String {
     match value {

@@ -16,8 +16,6 @@ use holdfast_outbound::{Address, Body};
 
 pub use holdfast_outbound::TransportError;
 
-pub use crate::compat::program::client_forward::*;
-
 /// A request of another client.
 pub struct Passed {
     pub method: Method,

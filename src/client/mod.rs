@@ -40,8 +40,6 @@ pub use error::{ApiError, ClientError};
 pub use holdfast_outbound::{Address, TlsFiles};
 pub use secret::ApiSecret;
 
-pub use crate::compat::program::client::*;
-
 /// A client for one server address. Clones are cheap and share connections.
 #[derive(Clone)]
 pub struct Client(Arc<ClientState>);

@@ -10,8 +10,6 @@ use holdfast_base::runtime::Runtime;
 use holdfast_config::Config;
 use holdfast_node::audit::{DefinitionSource, EmergencyDevice, Options};
 
-pub use crate::compat::program::server_audit_override::*;
-
 const FILE: &str = "audit-override.json";
 
 /// Returns the device in this node's data; `None` if there is none. An unreadable file is logged.

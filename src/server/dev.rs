@@ -10,7 +10,6 @@ use super::process::{
     write_pid_file, write_private,
 };
 use super::{Environment, Node, ServerArgs, Tuning};
-use crate::core::Core;
 use holdfast_backend::logical::{Client, Operation, Request, Response};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::mem_disk::MemDisk;
@@ -19,6 +18,7 @@ use holdfast_base::telemetry::{self, Metrics};
 use holdfast_config::Config;
 use holdfast_config::listener::Tls;
 use holdfast_config::storage::Pem;
+use holdfast_core::Core;
 use holdfast_core::request::pipeline;
 use holdfast_core::snapshots::note_memory_disk;
 use holdfast_raft::state::EngineKind;
@@ -71,7 +71,7 @@ pub(super) async fn serve(
     first.accept_clients();
     let mut nodes = vec![first];
     for (config, own) in others {
-        let node = Node::launch(config, own, dev_tuning(environment.clone())).await;
+        let node = Node::start(config, own, dev_tuning(environment.clone())).await;
         nodes.push(node.map_err(|error| error.to_string())?);
     }
     for node in &nodes[1..] {

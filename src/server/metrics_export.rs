@@ -7,11 +7,11 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use crate::core::Core;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::telemetry::export::{Host, LineFormat};
 use holdfast_base::telemetry::{Exporter, LogThrottle, MetricNaming, Metrics};
 use holdfast_config::telemetry::Telemetry;
+use holdfast_core::Core;
 use holdfast_core::jobs::gauges::update_gauges;
 
 /// Deadline for a connection and for each message.

@@ -27,7 +27,6 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
 
-use crate::core::Core;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_base::limits;
 use holdfast_base::runtime::Runtime;
@@ -36,6 +35,7 @@ use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::telemetry::{Metric, Metrics};
 use holdfast_config::{Config, StorageKind};
 use holdfast_core::AuditSettings;
+use holdfast_core::Core;
 use holdfast_core::api;
 use holdfast_core::journal::JournalTasks;
 use holdfast_core::journal::counters::AnswerCounters;
@@ -62,8 +62,6 @@ pub use build::{Environment, Tuning};
 pub use dev::start_in_memory;
 pub(crate) use process::run_rehearsal;
 pub use process::{check_rereadable, environment_variables, install_signal_handlers, interfaces, run, write_pid_file};
-
-pub use crate::compat::program::server::*;
 
 /// Maximum time that a stopping node waits for running requests.
 const DRAIN: Duration = Duration::from_secs(10);
@@ -101,22 +99,12 @@ pub enum ServerError {
     Listen(#[from] holdfast_http::ListenError),
 }
 
-/// Starts a node with all keys of the configuration, for the simulator. [`Node::start`] takes only the released ones.
-///
-/// # Errors
-/// If the node cannot start.
-#[cfg(feature = "mutants")]
-pub async fn launch(config: Config, runtime: Runtime, tuning: Tuning) -> std::result::Result<Node, ServerError> {
-    Node::launch(config, runtime, tuning).await
-}
-
 impl Node {
     /// Starts a node: Raft first, then the core, and the listeners last.
-    pub(crate) async fn launch(
-        config: Config,
-        runtime: Runtime,
-        tuning: Tuning,
-    ) -> std::result::Result<Node, ServerError> {
+    ///
+    /// # Errors
+    /// If the node cannot start.
+    pub async fn start(config: Config, runtime: Runtime, tuning: Tuning) -> std::result::Result<Node, ServerError> {
         let metrics = Metrics::new(runtime.clock.clone());
         Node::start_boxed(config, runtime, tuning, metrics, holdfast_http::Server::accept, || {}).await
     }
@@ -136,7 +124,7 @@ impl Node {
     /// The future is boxed so that this crate compiles it. Otherwise the simulator and each test program would compile
     /// most of the server again.
     #[inline(never)]
-    pub(crate) fn start_boxed(
+    fn start_boxed(
         config: Config,
         runtime: Runtime,
         tuning: Tuning,
@@ -200,7 +188,8 @@ impl Node {
         }
         let mut settings = build::core_settings(&config);
         settings.audit.stand_in = audit_override::load_device(&config, &data).await;
-        let core = Core::new(runtime.clone(), settings, raft.clone(), Barrier::new(), metrics.clone());
+        let core =
+            Core::new(&crate::catalog::ALL, runtime.clone(), settings, raft.clone(), Barrier::new(), metrics.clone());
         if config.storage.kind == StorageKind::Inmem {
             holdfast_core::snapshots::note_memory_disk(&core);
         }
@@ -272,7 +261,7 @@ impl Node {
             tokio::spawn(core.replication.clone().run()),
             tokio::spawn(join::run_join_loop(core.node.clone(), runtime.clone(), targets.clone())),
             tokio::spawn(Arc::clone(&self_init).run()),
-            tokio::spawn(expire_undo_files(holdfast_core::Core::clone(&core))),
+            tokio::spawn(expire_undo_files(core.clone())),
         ]);
         if !config.storage.auto_join.is_empty() {
             tasks.push(tokio::spawn(targets.clone().run()));
@@ -325,7 +314,7 @@ impl Node {
     ///
     /// # Errors
     /// The error names the listener and the header.
-    pub(crate) fn apply_headers(&self, config: &Config) -> Result<(), holdfast_http::ListenError> {
+    fn apply_headers(&self, config: &Config) -> Result<(), holdfast_http::ListenError> {
         let headers: Vec<_> = config.listeners.iter().map(|listener| listener.response_headers.as_slice()).collect();
         self.http.set_headers(&headers)
     }
@@ -336,7 +325,7 @@ impl Node {
     }
 
     /// Sets the audit devices of a configuration that was read again.
-    pub(crate) async fn apply_audit(&self, config: &Config) {
+    async fn apply_audit(&self, config: &Config) {
         if self.runtime.is_rehearsal() {
             return;
         }
@@ -345,7 +334,7 @@ impl Node {
     }
 
     /// Sets the `initialize` stanzas of a configuration that was read again. They have no effect on a finished cluster.
-    pub(crate) fn apply_initialize(&self, config: &Config) {
+    fn apply_initialize(&self, config: &Config) {
         self.self_init.set_stanzas(config);
     }
 
@@ -353,7 +342,7 @@ impl Node {
     ///
     /// # Errors
     /// The error names the stanza. The current seals stay.
-    pub(crate) async fn apply_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
+    pub async fn apply_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
         let seals = build::build_seals(config, &self.runtime, &self.environment).await?;
         self.core.node.seals.note_stanzas(&config.seals);
         self.core.node.set_seals(seals);

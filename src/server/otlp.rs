@@ -9,11 +9,11 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::core::Core;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::telemetry::otlp::{self, Resource, Span, Tracer};
 use holdfast_base::telemetry::{LogThrottle, Metrics};
 use holdfast_config::telemetry::Otlp;
+use holdfast_core::Core;
 use holdfast_core::jobs::gauges::update_gauges;
 use holdfast_outbound::{BufferedResponse, Http, HttpOptions, Proxies, Request, TlsFiles};
 

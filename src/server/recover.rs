@@ -19,8 +19,6 @@ pub use holdfast_raft::recover::RecoveryOutcome;
 use holdfast_raft::recover::{PEERS, RecoveryHost, apply_peers_file, recover_stopped_node};
 use holdfast_raft::start::Setup;
 
-pub use crate::compat::program::server_recover::*;
-
 /// Time for the answers of the API after a refused recovery.
 const DRAIN: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,6 @@
 //! House rules that the compiler does not check.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "it reads the sources")]
 
-mod border;
 mod scripts;
 
 use std::collections::BTreeMap;
@@ -28,7 +27,7 @@ const ROOMS: &[(&str, &[&str], &str)] = &[
         &["crates/base/src/records/schema.rs", "crates/base/src/records/namespace.rs"],
         "records::schema",
     ),
-    ("outbound::pool::", &["src/client/", "src/compat/"], "Http, whose answers have a budget"),
+    ("outbound::pool::", &["src/client/"], "Http, whose answers have a budget"),
     // These lists count their bytes themselves, or have few entries.
     (
         "\"key_info\":",
@@ -64,7 +63,6 @@ const WITHOUT: &[(&str, &[&str], &str)] = &[
         "src/cli/",
         &[
             "holdfast_http",
-            "crate::core",
             "holdfast_core::Core",
             "holdfast_core::jobs",
             "holdfast_core::snapshots",
@@ -77,7 +75,6 @@ const WITHOUT: &[(&str, &[&str], &str)] = &[
         "src/client/",
         &[
             "holdfast_http",
-            "crate::core",
             "holdfast_core::Core",
             "holdfast_core::jobs",
             "holdfast_core::snapshots",
@@ -136,14 +133,21 @@ fn no_exit_runs_the_destructors_of_libraries() {
 
 /// A path shows in which crate and file an item is.
 #[test]
-fn paths_name_their_crate_once() {
-    let unclear = r"\bholdfast_(\w+::\*|(engines|kv)::engines\b|logins::auth\b)";
-    let doubled = ["backend", "config", "core", "http", "node", "outbound", "raft"]
-        .map(|name| format!("holdfast_{name}::{name}::"));
-    let unclear = regex::Regex::new(&format!("{unclear}|{}", doubled.join("|"))).expect("a pattern");
-    let found = |(path, text): (String, String)| Some(format!("{path}: {}", unclear.find(&text)?.as_str()));
+fn imports_from_our_crates_name_their_items() {
+    let glob = regex::Regex::new(r"\bholdfast_\w+::\*").expect("a pattern");
+    let found = |(path, text): (String, String)| Some(format!("{path}: {}", glob.find(&text)?.as_str()));
     let broken: Vec<String> = sources().into_iter().filter_map(found).collect();
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+/// A renamed item keeps no forwarder. If the manual shows the name, the name stays.
+#[test]
+fn no_code_is_kept_for_old_programs() {
+    let mut broken = Vec::new();
+    for (path, text) in sources() {
+        broken.extend(["#[deprecated", "mod compat"].into_iter().flat_map(|mark| lines_with(&path, &text, mark)));
+    }
+    assert!(broken.is_empty(), "delete these, and give the upgrade step in the changelog: {broken:#?}");
 }
 
 #[test]
@@ -403,7 +407,7 @@ fn lines_with<'a>(path: &'a str, text: &'a str, what: &'a str) -> impl Iterator<
 fn module_of(path: &str) -> Option<String> {
     let first = path.split_once("src/")?.1.split('/').next()?;
     let name = first.trim_end_matches(".rs");
-    (!matches!(name, "lib" | "main" | "compat")).then(|| name.to_string())
+    (!matches!(name, "lib" | "main")).then(|| name.to_string())
 }
 
 /// Whether a whole file is for tests.

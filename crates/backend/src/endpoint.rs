@@ -70,19 +70,6 @@ macro_rules! argument {
     ($params:ident, { value($value:expr) }) => {
         $value
     };
-    // Backends written for 0.2.0 use these short forms.
-    ($params:ident, [$at:literal]) => {
-        $crate::argument!($params, { optional_param($at) })
-    };
-    ($params:ident, ($value:expr)) => {
-        $value
-    };
-    ($params:ident, ..) => {
-        &$params
-    };
-    ($params:ident, $at:literal) => {
-        $crate::argument!($params, { param($at) })
-    };
 }
 pub use {argument, serve};
 

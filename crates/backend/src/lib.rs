@@ -25,7 +25,6 @@
 #![forbid(unsafe_code)]
 
 pub mod catalog;
-mod compat;
 pub mod creation_times;
 pub mod der;
 pub mod endpoint;
@@ -683,7 +682,3 @@ impl RenewalLimits {
         RenewalLimits { question: Some(question), ..RenewalLimits::default() }
     }
 }
-
-// Programs written for 0.2.0 have this module in their paths.
-#[doc(hidden)]
-pub use crate as backend;

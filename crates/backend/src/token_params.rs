@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::RenewalLimits;
-pub use crate::compat::with_token_fields;
 use crate::logical::metadata::check_metadata;
 use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Result};

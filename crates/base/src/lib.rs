@@ -18,7 +18,6 @@
 
 pub mod archive;
 pub mod cidr;
-mod compat;
 pub mod duration;
 pub mod error;
 pub mod flag;

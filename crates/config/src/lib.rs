@@ -21,8 +21,6 @@ pub mod agent;
 pub mod audit;
 pub mod auto_join;
 mod check;
-#[doc(hidden)]
-pub mod compat;
 mod consequences;
 pub mod consul;
 mod error;
@@ -235,15 +233,7 @@ pub async fn load_dev(
     interfaces: &[Interface],
     listen: &str,
 ) -> Result<Config, ConfigError> {
-    read_dev(load_sources(disk, paths, env).await?, env, interfaces, listen)
-}
-
-fn read_dev(
-    mut sources: Vec<Source>,
-    env: &BTreeMap<String, String>,
-    interfaces: &[Interface],
-    listen: &str,
-) -> Result<Config, ConfigError> {
+    let mut sources = load_sources(disk, paths, env).await?;
     let dev = Config::dev(listen)?;
     let mut left_out = Vec::new();
     for Source { file, body, .. } in &mut sources {
@@ -658,10 +648,3 @@ const LATER_FLAGS: &[&str] = &[
 
 #[cfg(test)]
 mod tests;
-
-// Programs written for 0.2.0 have this module in their paths.
-#[doc(hidden)]
-pub mod config {
-    pub use crate::compat::{Config, load, load_dev, load_with_interfaces};
-    pub use crate::*;
-}

@@ -18,7 +18,6 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
-mod compat;
 pub mod jobs;
 pub mod journal;
 #[cfg(not(madsim))]
@@ -123,7 +122,7 @@ impl std::ops::Deref for Core {
 
 impl Core {
     /// Creates the core on top of a running Raft. It serves mounts with the backends of `catalog`.
-    pub fn with_catalog(
+    pub fn new(
         catalog: &'static Catalog,
         runtime: Runtime,
         settings: Settings,
@@ -136,7 +135,7 @@ impl Core {
         let bounds = TtlBounds { default: settings.default_lease_ttl, max: settings.max_lease_ttl };
         let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), bounds).with_catalog(catalog));
         let entities = Arc::new(EntityCache::new(runtime.clone(), state.clone()));
-        let access = AccessControl::with_mounts(runtime.clone(), state.clone(), entities, Arc::clone(&mounts));
+        let access = AccessControl::new(runtime.clone(), state.clone(), entities, Arc::clone(&mounts));
         let work_came = Arc::new(tokio::sync::Notify::new());
         let lockout_rules = settings.user_lockout.clone();
         let limits =
@@ -289,7 +288,3 @@ impl holdfast_node::NodeHooks for CoreNodeHooks {
         }
     }
 }
-
-// Programs written for 0.2.0 have this module in their paths.
-#[doc(hidden)]
-pub use crate as core;

@@ -17,7 +17,3 @@ pub mod transit;
 /// Records of real servers, for the tests of imports.
 #[cfg(test)]
 const EXAMPLES: &str = include_str!("../testdata/imports.json");
-
-// Programs written for 0.2.0 have this module in their paths.
-#[doc(hidden)]
-pub use crate as engines;

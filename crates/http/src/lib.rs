@@ -11,7 +11,6 @@
 
 pub mod app;
 pub mod body;
-mod compat;
 mod completeness;
 pub mod connection;
 pub mod connections;
@@ -120,7 +119,3 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 }
-
-// Programs written for 0.2.0 have this module in their paths.
-#[doc(hidden)]
-pub use crate as http;

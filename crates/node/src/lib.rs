@@ -23,7 +23,6 @@
 pub mod admit;
 pub mod audit;
 pub mod autopilot;
-mod compat;
 mod copies;
 pub mod discovery;
 pub mod health;
@@ -193,7 +192,3 @@ impl Node {
         }
     }
 }
-
-// Programs written for 0.2.0 have this module in their paths.
-#[doc(hidden)]
-pub use compat::node;

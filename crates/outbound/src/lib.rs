@@ -23,7 +23,6 @@ pub mod aws;
 pub mod body;
 pub mod budget;
 pub mod cloud;
-mod compat;
 mod connect_error;
 pub mod dns;
 pub mod error_text;
@@ -297,7 +296,3 @@ mod sandbox_tests;
 pub mod testing;
 #[cfg(test)]
 mod tests;
-
-// Programs written for 0.2.0 have this module in their paths.
-#[doc(hidden)]
-pub use crate as outbound;

@@ -13,7 +13,6 @@
 pub mod address_book;
 pub mod barrier;
 pub mod command;
-mod compat;
 pub mod conditions;
 pub mod divergence;
 mod failover;
@@ -57,7 +56,3 @@ pub mod version;
 
 pub use node::{MemberStatus, ProposeError, Raft};
 pub use read_index::ReadIndexError;
-
-// Programs written for 0.2.0 have this module in their paths.
-#[doc(hidden)]
-pub use crate as raft;

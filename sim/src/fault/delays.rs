@@ -1,4 +1,4 @@
-//! Draws how long the tasks of the nodes wait where production can suspend them (`holdfast::runtime::delay`).
+//! Draws how long the tasks of the nodes wait where production can suspend them (`holdfast_base::runtime::delay`).
 //!
 //! A *delay* is shorter than an election, and is no fault: delays never end. A *stall* is longer than an election. It
 //! holds one task while its node goes on, and is a fault: stalls begin with the first step, and end with the finale.

@@ -1,4 +1,4 @@
-//! Tasks that a scenario stops at a hold point of the server's code (`holdfast::runtime::delay`), to provoke a race.
+//! Tasks that a scenario stops at a hold point of the server's code (`holdfast_base::runtime::delay`), to provoke a race.
 
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};

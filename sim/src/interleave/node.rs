@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast::core::Core;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::telemetry::Metrics;
+use holdfast_core::Core;
 use holdfast_core::Settings;
 use holdfast_node::Node;
 use holdfast_node::admit::{JoinReply, serve_cluster_port};
@@ -80,7 +80,7 @@ pub async fn start(spec: ProcessSpec, runtime: Runtime) -> Result<Core, String> 
         sanitized: Default::default(),
     };
     let metrics = Metrics::new(runtime.clock.clone());
-    let core = Core::new(runtime, settings, raft, Barrier::new(), metrics);
+    let core = Core::new(&holdfast::catalog::ALL, runtime, settings, raft, Barrier::new(), metrics);
     core.node.load_cluster_state().await.map_err(|error| error.to_string())?;
     serve_cluster_port(&core.node);
     tokio::spawn(core.node.clone().follow_role());

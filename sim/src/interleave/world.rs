@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use holdfast::core::Core;
 use holdfast_backend::logical::{Error, Request, Response};
 use holdfast_base::runtime::clock::ClockSource;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::runtime::offload::{Job, OffloadSource, Pool};
 use holdfast_base::runtime::{Clock, Entropy, Offload, Runtime, UnixTime, raft_rt, real};
+use holdfast_core::Core;
 use holdfast_sim::base::rng::{SeededRng, stream_seed};
 use holdfast_sim::base::trace::TraceLog;
 use holdfast_sim::config::limits;

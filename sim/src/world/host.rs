@@ -11,7 +11,7 @@ use crate::services::providers;
 use bytes::Bytes;
 use holdfast::server::{Environment, Node, Tuning};
 use holdfast_base::runtime::{Disk, Runtime};
-use holdfast_config::compat;
+use holdfast_config::Config;
 use holdfast_http::health::reply_for_path;
 use holdfast_raft::state::EngineKind;
 use tokio::sync::Notify;
@@ -81,7 +81,7 @@ pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
         environment: Environment(Arc::new(environment)),
         ..Tuning::default()
     };
-    let node = holdfast::server::launch(config, runtime.clone(), tuning).await.map_err(|error| error.to_string())?;
+    let node = Node::start(config, runtime.clone(), tuning).await.map_err(|error| error.to_string())?;
     loop {
         tokio::select! {
             biased;
@@ -90,7 +90,7 @@ pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
             () = trace_health(&node, &spec.gate, &runtime) => {}
         }
         let config = load_config(&spec, &tls, &runtime).await?;
-        node.set_seals(&config).await.map_err(|error| error.to_string())?;
+        node.apply_seals(&config).await.map_err(|error| error.to_string())?;
     }
     runtime.trace.event(true_health::EVENT, format_args!("{}", Verdict::Absent.name()));
     node.shutdown().await;
@@ -122,9 +122,9 @@ async fn trace_health(node: &Node, gate: &IoGate, runtime: &Runtime) {
 const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Writes the configuration, and reads it with the server's parser.
-async fn load_config(spec: &ProcessSpec, tls: &Tls, runtime: &Runtime) -> Result<compat::Config, String> {
+async fn load_config(spec: &ProcessSpec, tls: &Tls, runtime: &Runtime) -> Result<Config, String> {
     let files = install_files(spec, tls).await.map_err(|error| error.to_string())?;
-    compat::load(&runtime.disk, &files, &BTreeMap::new()).await.map_err(|error| error.to_string())
+    holdfast_config::load(&runtime.disk, &files, &BTreeMap::new(), &[]).await.map_err(|error| error.to_string())
 }
 
 /// Writes the files that an operator would write: the configuration, whose path it returns, and the certificates.

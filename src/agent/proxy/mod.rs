@@ -37,8 +37,6 @@ use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_config::agent::AgentConfig;
 
-pub use crate::compat::program::agent_proxy::*;
-
 /// The proxy behind all listeners of the agent.
 pub struct Proxy {
     shared: AgentContext,

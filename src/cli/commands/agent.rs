@@ -11,8 +11,6 @@ use crate::client::Client;
 use crate::server;
 use holdfast_config::agent::AgentConfig;
 
-pub use crate::compat::program::cli_agent::*;
-
 #[derive(Debug, clap::Args)]
 pub struct Agent {
     #[command(flatten)]

@@ -10,8 +10,6 @@ use crate::cli::progress::Progress;
 use holdfast_base::runtime::Disk;
 use holdfast_base::runtime::disk::{File, FileOptions};
 
-pub use crate::compat::program::cli_audit_files::*;
-
 /// Adds the rotated files of each log, oldest first: `audit.log.2.gz`, `audit.log-20260323`, `audit.log.1`,
 /// `audit.log`.
 pub async fn with_archives(disk: &Disk, files: &[String]) -> Vec<PathBuf> {

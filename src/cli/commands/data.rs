@@ -9,8 +9,6 @@ use crate::cli::{Failure, Outcome, data};
 use crate::client::{ApiRequest, ApiSecret};
 use holdfast_backend::logical::snapshot::READ_PARAMETER;
 
-pub use crate::compat::program::cli_data_commands::*;
-
 #[derive(Debug, clap::Args)]
 pub struct Read {
     /// Read in the loaded snapshot with this id.

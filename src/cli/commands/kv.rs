@@ -14,8 +14,6 @@ use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, table};
 use crate::client::{ApiRequest, ApiSecret, Client};
 
-pub use crate::compat::program::cli_kv::*;
-
 /// Interact with the key-value store.
 #[derive(Debug, clap::Subcommand)]
 pub enum Kv {

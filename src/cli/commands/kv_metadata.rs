@@ -13,8 +13,6 @@ use crate::cli::{Failure, Outcome};
 use crate::client::{ApiRequest, ApiSecret, Client};
 use holdfast_base::duration::format_like_go;
 
-pub use crate::compat::program::cli_kv_metadata::*;
-
 /// This command has subcommands for the metadata of a key: its versions, its settings, its custom metadata.
 #[derive(Debug, clap::Subcommand)]
 pub enum Metadata {

@@ -8,8 +8,6 @@ use crate::cli::context::{Context, to_failure};
 use crate::cli::{EXIT_SERVER, Failure, output};
 use crate::client::{ApiRequest, Client, ClientError};
 
-pub use crate::compat::program::cli_kv_path::*;
-
 pub struct KvPath {
     /// Path of the mount, with a slash at its end.
     pub mount: String,

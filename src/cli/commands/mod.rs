@@ -60,8 +60,6 @@ pub mod version;
 use super::context::Context;
 use super::{Failure, Outcome, completion, output};
 
-pub use crate::compat::program::cli_commands::*;
-
 /// The commands of the program.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ProgramCommand {

@@ -12,8 +12,6 @@ use crate::cli::{Failure, Outcome, progress, table, value};
 use crate::client::{ApiRequest, Client};
 use holdfast_base::duration::format_like_go;
 
-pub use crate::compat::program::cli_mount::*;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MountKind {
     Secrets,

@@ -16,8 +16,6 @@ use crate::client::api::{InitRequest, InitResponse, SealStatus};
 use crate::client::{ApiRequest, Client};
 use holdfast_node::seal::pgp;
 
-pub use crate::compat::program::cli_operator::*;
-
 /// This command groups the subcommands for a cluster: initialize it, seal and unseal its nodes, manage its keys and
 /// its peers.
 #[derive(Debug, clap::Subcommand)]

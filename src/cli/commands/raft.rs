@@ -14,8 +14,6 @@ use crate::client::ApiRequest;
 use crate::client::api::RaftPeer;
 use crate::server::recover::RecoveryOutcome;
 
-pub use crate::compat::program::cli_raft::*;
-
 /// This command groups the subcommands for a Raft cluster: join a node, list and remove peers.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum RaftCommand {

@@ -10,8 +10,6 @@ use crate::cli::output::{self, Format, wrap_text};
 use crate::cli::{Failure, Outcome, table, value};
 use crate::client::{ApiRequest, Client};
 
-pub use crate::compat::program::cli_rekey::*;
-
 #[derive(Debug, clap::Args)]
 pub struct Rekey {
     /// Cancel the attempt. With -verify, drop only the new keys that were entered.

@@ -22,8 +22,6 @@ use holdfast_base::records::key_text;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::{File, FileOptions};
 
-pub use crate::compat::program::cli_snapshot::*;
-
 /// This command groups the subcommands for snapshots of a cluster's whole state.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum SnapshotCommand {

@@ -8,8 +8,6 @@ use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, table};
 use crate::client::ApiRequest;
 
-pub use crate::compat::program::cli_snapshot_auto::*;
-
 /// This command groups the subcommands for schedules, by which the active node takes snapshots.
 #[derive(Debug, clap::Subcommand)]
 pub enum Auto {

@@ -5,8 +5,6 @@ use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, table};
 use crate::client::ApiRequest;
 
-pub use crate::compat::program::cli_version::*;
-
 #[derive(Debug, clap::Args)]
 pub struct Version {
     #[arg(hide = true)]

@@ -12,8 +12,6 @@ use super::env::Brand;
 use super::output::wrap_text;
 use super::suggest;
 
-pub use crate::compat::program::cli_help::*;
-
 /// Returns the help of the command at `path`.
 pub fn command_help(path: &[String], brand: &Brand) -> String {
     let mut root = command_tree();

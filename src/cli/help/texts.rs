@@ -4,8 +4,6 @@ use super::texts_migrate::MIGRATE;
 use super::texts_namespace::NAMESPACE;
 use super::texts_stores::{KV, LEASE, OPERATOR, POLICY, SECRETS};
 
-pub use crate::compat::program::cli_help_texts::*;
-
 #[derive(Debug)]
 pub struct CommandHelp {
     /// The words of the command; empty for the program itself.

@@ -35,7 +35,7 @@ impl Cluster {
             config.storage.performance_multiplier = PERFORMANCE_MULTIPLIER;
             // Each node has its own threads for the disk, as on a machine of its own.
             let runtime = Runtime { net: network.clone(), ..Runtime::real() };
-            let node = Node::launch(config, runtime, Tuning::default()).await.map_err(|error| error.to_string())?;
+            let node = Node::start(config, runtime, Tuning::default()).await.map_err(|error| error.to_string())?;
             let core = node.core().clone();
             self.nodes.push(node);
             match number {

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::{DEADLINE, LEAVE, ROLE_POLL};
-use crate::core::Core;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_config::{Config, ServiceRegistration};
+use holdfast_core::Core;
 use holdfast_node::node_info::HealthStatus;
 use holdfast_outbound::{Http, HttpOptions, Request, TlsFiles};
 

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
-use crate::core::Core;
 use holdfast_config::Config;
+use holdfast_core::Core;
 
 /// Interval at which the role is checked.
 const ROLE_POLL: Duration = Duration::from_millis(500);

@@ -7,7 +7,6 @@ use serde_json::Value;
 use super::Setback;
 use super::lint::lint_requests;
 use super::values::{Evaluator, to_flag, to_map, to_text, to_text_list};
-use crate::core::Core;
 use crate::server::Environment;
 use holdfast_backend::logical::{Error, Operation, Request, namespace};
 use holdfast_backend::policy::path;
@@ -15,6 +14,7 @@ use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::mark;
 use holdfast_base::secret::Secret;
 use holdfast_config::initialize::{Expression, InitRequest};
+use holdfast_core::Core;
 use holdfast_core::request::{init_exchange, pipeline};
 use holdfast_node::self_init::progress::{self, Exchange};
 

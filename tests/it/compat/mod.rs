@@ -8,7 +8,6 @@ mod drawn_policies;
 mod engine_options;
 mod field_forms;
 mod generated;
-mod library;
 mod pki_chains;
 mod releases;
 mod scripts_and_probes;

@@ -159,7 +159,7 @@ fn after_restore_pause(cluster: &mut Cluster, check: impl FnOnce()) {
         let (runtime, skew) = crate::support::clock::skewed_runtime();
         skew.store(16 * 60, std::sync::atomic::Ordering::SeqCst);
         let variables = NO_METADATA.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let config = holdfast_config::compat::load(&runtime.disk, &[cluster.nodes[0].config_path()], &variables).await;
+        let config = holdfast_config::load(&runtime.disk, &[cluster.nodes[0].config_path()], &variables, &[]).await;
         let tuning =
             server::Tuning { environment: server::Environment(std::sync::Arc::new(variables)), ..Default::default() };
         server::Node::start(config.expect("a configuration"), runtime, tuning).await.expect("the node starts")

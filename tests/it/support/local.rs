@@ -10,7 +10,7 @@ use holdfast_backend::logical::{Client, Error, Operation, Request, Response, Upl
 use holdfast_base::limits::Limits;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::secret::Secret;
-use holdfast_config::compat::Config;
+use holdfast_config::Config;
 use holdfast_raft::state::EngineKind;
 use serde_json::{Value, json};
 

@@ -186,14 +186,7 @@ pub struct AccessControl {
 
 impl AccessControl {
     /// Creates empty caches for the tokens and policies in `state`.
-    pub fn new(runtime: Runtime, state: SharedState, entities: Arc<EntityCache>) -> AccessControl {
-        let bounds = TtlBounds { default: Duration::ZERO, max: Duration::ZERO };
-        let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), bounds));
-        AccessControl::with_mounts(runtime, state, entities, mounts)
-    }
-
-    /// Does the same as [`AccessControl::new`], with the mount table that also routes the requests.
-    pub(crate) fn with_mounts(
+    pub(crate) fn new(
         runtime: Runtime,
         state: SharedState,
         entities: Arc<EntityCache>,

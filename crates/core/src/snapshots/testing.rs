@@ -30,7 +30,7 @@ pub(crate) async fn empty_core() -> Core {
         sanitized: Map::new(),
     };
     let metrics = Metrics::new(runtime.clock.clone());
-    Core::with_catalog(&Catalog::EMPTY, runtime, settings, raft, Barrier::new(), metrics)
+    Core::new(&Catalog::EMPTY, runtime, settings, raft, Barrier::new(), metrics)
 }
 
 /// Starts a cluster of one node. The node stays sealed: the returned keys decrypt only the records of the test.

@@ -203,13 +203,6 @@ impl Options {
         }
     }
 
-    /// Sets whether the device comes from the configuration. Then its file needs no checks.
-    pub fn set_trusted(&mut self, trusted: bool) {
-        if let Target::File(file) = &mut self.target {
-            file.careful = !trusted;
-        }
-    }
-
     /// Checks the options of a device of type `kind`.
     ///
     /// # Errors

@@ -33,7 +33,7 @@ use holdfast_backend::policy::path::{canonicalize, with_trailing_slash};
 use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::secret::Secret;
-use holdfast_config::compat::Config;
+use holdfast_config::Config;
 use holdfast_core::api::sys::{RowScope, row_scope};
 use holdfast_core::request::pipeline::process_request;
 use holdfast_raft::state::EngineKind;
