@@ -30,7 +30,6 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_base::limits;
 use holdfast_base::runtime::Runtime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::telemetry::{Metric, Metrics};
 use holdfast_config::{Config, StorageKind};
@@ -154,9 +153,7 @@ impl Node {
         if let Some(directory) = rehearsal::find_directory(&config, &runtime).await.map_err(unreadable)? {
             tracing::warn!("{}", holdfast_node::REHEARSAL);
             rehearsal::strip_config(&mut config);
-            let confined = runtime.for_rehearsal(&directory);
-            plant!("rehearsal-not-confined", let confined = runtime.clone());
-            runtime = confined;
+            runtime = runtime.for_rehearsal(&directory);
         }
         // Certificates are always files, whatever the storage is.
         let data = match config.storage.kind {
@@ -531,7 +528,6 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
             let may_abandon = async {
                 wait_until_replaced(raft, leader).await;
                 let Ok(request) = decode(bytes.clone()).await else { return false };
-                plant!("silent-leader-awaited", return false);
                 pipeline::may_resend(core, &request, is_plain_read).await
             };
             let result = tokio::select! {

@@ -333,7 +333,6 @@ async fn roll_back(
     outside: &mut ExternalContext<'_>,
 ) -> Result<Vec<RecordWrite>> {
     let latest = record::get::<String>(outside.data, ATTEMPT).await?;
-    plant!("late-root-key-stays" if latest.as_ref() != Some(&attempt.id), return Ok(Vec::new()));
     let mut writes = match latest {
         Some(id) if id == attempt.id => vec![RecordWrite { key: ATTEMPT.into(), value: None }],
         Some(_) => return Err(Error::Unavailable("a later rotation has not ended yet".into())),

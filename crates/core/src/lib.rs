@@ -199,9 +199,6 @@ impl CoreInner {
     /// Marks cached data that was read from `key` as outdated; `None` marks all of it. `apply` calls this before
     /// readers see the write.
     fn mark_dirty(&self, key: Option<&[u8]>) {
-        plant!("stale-views-after-copy" if key.is_none() && self.replication.is_secondary(), {
-            return self.node.on_write(key);
-        });
         self.access.on_write(key);
         self.limits.on_write(key);
         self.mounts.on_write(key);

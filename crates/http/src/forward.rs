@@ -14,7 +14,6 @@ use holdfast_backend::logical::envelope;
 use holdfast_backend::logical::namespace::builtin_suffix;
 use holdfast_backend::logical::{Client, Error, Operation, Request};
 use holdfast_base::runtime::Offload;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 use holdfast_base::telemetry::Metrics;
 
@@ -76,7 +75,6 @@ impl From<Request> for ForwardedRequest {
         let mut data = Vec::new();
         envelope::write_json(&mut data, &request.data);
         let mut headers = request.headers;
-        plant!("forwarded-to-root", headers.remove(holdfast_backend::logical::namespace::HEADER));
         if !request.client.certificates.is_empty()
             && builtin_suffix(&request.path).is_some_and(|path| path.starts_with("auth/"))
         {

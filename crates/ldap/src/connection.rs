@@ -8,7 +8,6 @@ use super::ber::{self, BerReader, encode_integer, encode_sequence, encode_value}
 use super::change::EntryChange;
 use super::settings::ConnectionSettings;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Runtime, Stream};
 use holdfast_base::text::split_list;
 use holdfast_base::url::{UrlParts, split_port};
@@ -190,7 +189,6 @@ impl LdapConnection {
             INVALID_CREDENTIALS | NO_SUCH_OBJECT => Ok(BindResult::WrongPassword),
             // The directory has not checked the password, so the login must not count for the lockout.
             code @ (BUSY | UNAVAILABLE) => {
-                plant!("busy-directory-refuses", return Ok(BindResult::Refused));
                 Err(Error::Unavailable(format!("the LDAP bind failed with code {code}: {}", answer.text)))
             }
             code => {

@@ -11,7 +11,6 @@ use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{self, Error, Result};
 use holdfast_backend::{Effect, RenewalLimits, jws};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_outbound::{TransportError, percent_encode};
 
 /// Number of pages that a login reads of one list.
@@ -65,7 +64,6 @@ pub(crate) fn attach_question(mut reply: Value, question: &Value) -> Value {
 /// Returns the provider's reply only if it was requested with the current settings. Otherwise a login could pass the old
 /// restrictions and get the new policies.
 pub(crate) fn current_reply<'a>(reply: Option<&'a Value>, question: &Value) -> Option<&'a Value> {
-    plant!("login-uses-old-reply", return reply);
     reply.filter(|reply| reply.get("asked").is_none_or(|asked| asked == question))
 }
 

@@ -23,7 +23,6 @@ use holdfast_backend::{
     Alias, Backend, Call, Effect, ExternalContext, Login, RenewalLimits, TokenParams, json as record, jws,
 };
 use holdfast_base::limits;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_outbound::Http;
 
 pub struct Kubernetes;
@@ -509,7 +508,6 @@ async fn review_token(question: &Value, outside: ExternalContext<'_>) -> Result<
         match fetch_json(&http, namespace.clone(), &bearer).await? {
             (200, found) => status["namespace_labels"] = found["metadata"]["labels"].clone(),
             (status @ (429 | 500..), refused) => {
-                plant!("throttled-labels-deny", return Ok(review["status"].clone()));
                 return Err(Error::Unavailable(format!(
                     "cannot read the labels of a namespace: the Kubernetes API server returned status {status}: {}",
                     refusal_reason(&refused)

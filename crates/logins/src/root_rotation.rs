@@ -5,7 +5,6 @@ use serde_json::Value;
 use holdfast_backend::logical::Result;
 use holdfast_backend::root_key::{self, RootKey};
 use holdfast_backend::{ExternalContext, ExternalResult, MountTxn, RecordWrite};
-use holdfast_base::runtime::failpoint::plant;
 
 /// The settings of an auth method that has `rotate-root`.
 pub(crate) trait RootKeyConfig: RootKey + Sized + 'static {
@@ -78,6 +77,5 @@ pub(crate) async fn delete_unused_key<C: RootKeyConfig>(
     outside: ExternalContext<'_>,
 ) -> Result<Vec<RecordWrite>> {
     let config = C::load(outside.data).await?;
-    plant!("old-root-key-stays", return Ok(Vec::new()));
     root_key::delete_unused_key(intent, &config, outside).await
 }

@@ -21,7 +21,7 @@ use holdfast_base::records::plain;
 use holdfast_base::records::schema::Kind as Record;
 use holdfast_base::runtime::Entropy;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, plant};
+use holdfast_base::runtime::failpoint::mark;
 use holdfast_raft::MemberStatus;
 use holdfast_raft::command::CommandBody;
 use holdfast_raft::grant::PublicKey;
@@ -147,7 +147,6 @@ pub async fn promote_learners(node: &Node, unsealed: &UnsealedKeys) -> Result<bo
     let peer = |id| peers.iter().find(|peer| peer.incarnation == id && peer.connected);
     let own = node.raft.identity().incarnation();
     // A demoted node leads until a voter can take over. It has no connection to itself.
-    plant!("leader-not-promoted", let own = 0);
     let is_leader = |id: Incarnation| id == own;
     // Promotes only connected learners: a learner that was lost after it caught up would replace its own successor.
     let ready = |member: &&MemberStatus| {

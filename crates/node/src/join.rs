@@ -17,7 +17,6 @@ use crate::seal::key::SHAMIR;
 use crate::unseal::response_without_envelope;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::records::plain;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_config::storage::{Pem, RetryJoin};
 use holdfast_config::{SealKind, Url};
@@ -290,7 +289,6 @@ impl Node {
         // The cluster has replaced its seal key since the last challenge. The driver of the seal needs this challenge to
         // ask the KMS for the new key, and a failed answer would delete it.
         let auto = AutoSeal::from_config(&challenge.seal_config).ok().flatten();
-        plant!("join-keeps-replaced-key", let auto = None);
         if auto.is_some_and(|auto| auto.check_key != key.check_key()) {
             return None;
         }

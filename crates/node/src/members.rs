@@ -62,7 +62,6 @@ impl MemberTracker {
     /// Reacts to a write at the log index `index`. Returns the incarnation that the write removes, if any.
     pub(crate) fn on_write(&self, key: Option<&[u8]>, index: u64) -> Option<Incarnation> {
         let is = |kind: Kind| key.is_some_and(|key| key.first() == Some(&(kind as u8)));
-        plant!("removal-lost-in-snapshot" if key.is_none(), return None);
         if is(Kind::Lineage) || key.is_none() {
             self.removed_is_stale.store(true, Ordering::SeqCst);
         }
@@ -391,7 +390,6 @@ impl Node {
     /// Signs and loads these grants before a restored cluster serves. Without them, a returning quorum of the lost cluster
     /// would not recognise its successor, and both would accept writes.
     pub(crate) async fn prepare_succession(&self, unsealed: &UnsealedKeys) -> Result<()> {
-        plant!("serves-before-old-grants", return Ok(()));
         if self.runtime.is_rehearsal() {
             return Ok(());
         }

@@ -14,7 +14,7 @@ use crate::{Node, relatives};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
+use holdfast_base::runtime::failpoint::{mark, mark_if};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::types::Incarnation;
@@ -228,7 +228,6 @@ impl Node {
     fn leader_process(&self) -> Option<LeaderProcess> {
         let incarnation = self.raft.leader()?;
         let (counter, _) = self.raft.transport().address_book().record_order(incarnation);
-        plant!("leader-address-stays", let counter = 0);
         Some(LeaderProcess { incarnation, start_counter: counter })
     }
 

@@ -101,8 +101,6 @@ pub async fn answer(raft: &Raft, question: &[u8], read_index: u64) -> Result<Vec
     if question.is_empty() || raft.supported_version() < COMPARISON_VERSION {
         return Ok(Vec::new());
     }
-    plant!("standbys-ahead", return Ok(Vec::new()));
-    plant!("split-replicas-serve", return Ok(Vec::new()));
     let Question { applied, node, compared } =
         postcard::from_bytes(question).map_err(|_| ReadIndexError("a malformed question".into()))?;
     raft.inner().reads.members_compared.lock().insert(node, compared);
@@ -139,7 +137,6 @@ impl ReadPoint {
             None => self.index,
             Some((_, Answer::Hash { index, .. })) => index.max(self.index),
             Some((leader, Answer::ShortLog { end })) => {
-                plant!("short-log-accepted", return Ok(Some(self.index)));
                 let applied = raft.state().observed_index();
                 return Err(diverge(
                     raft,
@@ -153,7 +150,6 @@ impl ReadPoint {
             Err(_) => return Err(ReadIndexError(format!("index {index} was not applied in time"))),
         }
         if let Some((leader, Answer::Hash { index, hash })) = self.answer {
-            plant!("hashes-not-compared", return Ok(Some(index)));
             plant!("latest-hashes-compared" if raft.state().set_hash() != hash, {
                 return Err(diverge(raft, leader, "has another state"));
             });

@@ -90,7 +90,6 @@ impl Raft {
         }
         loop {
             self.transport().wait_for_disconnect().await;
-            plant!("dead-leader-awaited", continue);
             // After this time the leases have expired, and ordinary elections work.
             let lease = self.inner().options.timing.election_max;
             let _ = tokio::time::timeout(lease, self.replace_leader_if_dead()).await;
@@ -111,7 +110,6 @@ impl Raft {
                 let mut replies = self.poll_voters(&state).await;
                 replies.insert(own, PollReply::LeaderDead { last_log: state.last_log, candidacy });
                 let winner = state.poll_winner(&replies);
-                plant!("all-survivors-stand", let winner = winner.and(Some(own)));
                 plant!("one-refusal-deposes", let winner = Some(own));
                 if winner == Some(own) {
                     return self.start_election(state.vote).await;
@@ -197,7 +195,6 @@ impl Raft {
         } else if conditions::of_this_node(self).rank() == Rank::Sound {
             Candidacy::Fit
         } else {
-            plant!("sealed-survivor-waits", return Candidacy::Ineligible);
             Candidacy::Caretaker
         }
     }
@@ -210,7 +207,6 @@ impl Raft {
     async fn is_process_dead(&self, member: Incarnation) -> bool {
         let peer = self.transport().peer(member).filter(|peer| !peer.connected);
         let Some(address) = peer.and_then(|peer| peer.address) else { return false };
-        plant!("reset-means-dead", return true);
         let connecting = self.inner().runtime.net.connect(&address);
         let connected = tokio::time::timeout(self.inner().options.timing.heartbeat, connecting).await;
         matches!(connected, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused)

@@ -61,7 +61,6 @@ impl Raft {
     /// A secondary learns of new shares at the end of an entry, so writes of the site's own records stay alone.
     fn may_join_group(&self, batch: &Batch) -> bool {
         let version = self.cluster_version();
-        plant!("groups-too-early", let version = GROUPS);
         version >= GROUPS && !batch.writes.iter().any(|write| schema::is_site_local(write.key()))
     }
 

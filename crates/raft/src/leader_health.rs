@@ -13,7 +13,6 @@ use crate::Raft;
 use crate::join::{decode, encode};
 use crate::transport::MessageType;
 use crate::types::Incarnation;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,8 +87,6 @@ impl Raft {
     /// Returns a refusal if each quorum needs a voter whose disk is nearly full. Further writes would use up the logs of
     /// those voters, and then no seal, unseal or deletion could be committed.
     pub(crate) fn full_quorum_reason(&self) -> Option<String> {
-        plant!("full-followers-ignored", return None);
-        plant!("leads-without-space", return None);
         if !self.transport().has_full_peer() {
             return None;
         }
@@ -116,7 +113,6 @@ impl Raft {
     }
 
     pub(crate) fn has_leader_lost_quorum(&self) -> bool {
-        plant!("follows-leader-without-quorum", return false);
         self.leader_problem() == Some(LeaderProblem::NoQuorum)
     }
 
@@ -163,7 +159,6 @@ impl Raft {
                 (applied, progress_at) = (now_applied, clock.boot());
             }
             let active_term = *self.inner().leader_health.active_term.lock();
-            plant!("inactive-leader-unreported", let active_term = None);
             if !leads || active_term.is_none_or(|active| active == term) {
                 activation_began = clock.boot();
             }
@@ -200,7 +195,6 @@ impl Raft {
     /// Tries a read. The attempt ends before the previous report expires.
     async fn can_read(&self) -> bool {
         let patience = self.inner().options.timing.max_leaderless_time();
-        plant!("stalled-reads-unreported", return true);
         matches!(tokio::time::timeout(patience, self.read_index()).await, Ok(Ok(_)))
     }
 }

@@ -226,16 +226,13 @@ impl Raft {
                 if self.is_leader() && self.is_leader_stalled() { stalled + timing.heartbeat } else { Duration::ZERO };
             let is_state_stuck =
                 stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
-            plant!("leads-with-stuck-state", let is_state_stuck = false);
             conditions::report(&self, NodeCondition::DiskStuck, is_state_stuck || self.is_log_stuck());
             self.transport().set_conditions(conditions::beyond_fitness(&self));
             self.transport().set_leader(self.leader().filter(|_| self.has_leader()));
             if self.is_leader() {
                 leaderless = Duration::ZERO;
                 // openraft lets a leader continue after its demotion.
-                let votes = self.is_voter();
-                plant!("non-voter-keeps-leading", let votes = true);
-                let rank = if votes { conditions::of_this_node(&self).rank() } else { Rank::Never };
+                let rank = if self.is_voter() { conditions::of_this_node(&self).rank() } else { Rank::Never };
                 plant!("keep-leadership", continue);
                 if rank > Rank::Sound {
                     self.hand_over_if_possible(rank).await;
@@ -250,7 +247,6 @@ impl Raft {
                 // A leader without a quorum returns before the delay ends, and this node alone may have its last entries.
                 let now = self.inner().runtime.clock.boot();
                 let lacks_quorum = silences.is_repeated(now, leaderless, timing.max_leaderless_time());
-                plant!("sealed-voter-ignores-silences", let lacks_quorum = false);
                 if lacks_quorum || leaderless > self.election_delay(turn) {
                     silences = LeaderSilences::default();
                     if stood.allows(&self.inner().runtime.clock, "") {

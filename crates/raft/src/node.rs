@@ -348,7 +348,6 @@ impl Raft {
         if let Some(fault) = self.fault() {
             return Err(ProposeError::Refused(format!("this node is faulted: {fault}")));
         }
-        plant!("leads-without-space", return Ok(()));
         let (what, condition) = match (self.0.log.has_space(), self.0.log.is_deleted()) {
             (true, _) => return Ok(()),
             (false, true) => ("a file of the Raft log was deleted", NodeCondition::LogDeleted),
@@ -372,7 +371,6 @@ impl Raft {
             return None;
         }
         let is_deposed = self.0.served.newest_leader_term() > metrics.current_term;
-        plant!("deposed-leader-stays-active", let is_deposed = false);
         if is_deposed {
             return None;
         }

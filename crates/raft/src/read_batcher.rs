@@ -6,7 +6,6 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use crate::read_index::ReadIndexError;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 
 /// Maximum number of times that other tasks may run before the shared work begins.
@@ -62,9 +61,6 @@ impl<T: Clone + Send + 'static> ReadBatcher<T> {
                 std::mem::take(&mut waiting.waiters)
             };
             let answer = confirm().await;
-            plant!("late-readers-share", let waiters = {
-                waiters.into_iter().chain(self.lock().waiters.drain(..)).collect()
-            });
             for waiter in waiters {
                 let _ = waiter.send(answer.clone());
             }

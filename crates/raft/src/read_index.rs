@@ -13,7 +13,6 @@ use crate::read_batcher::ReadBatcher;
 use crate::transport::MessageKind;
 use crate::types::{Incarnation, TypeConfig};
 use holdfast_base::runtime::delay::{DelayPoint, delay};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 
 /// The reason why there is no read index.
@@ -145,7 +144,6 @@ impl Raft {
     /// include everything that the other node returns up to that index.
     pub async fn read_index_for_peer(&self) -> ReadIndexResult {
         let index = self.confirm_leadership().await?;
-        plant!("standbys-ahead", return Ok(index));
         self.inner().state.wait_applied(index).await.map_err(|error| ReadIndexError(error.to_string()))?;
         Ok(index)
     }

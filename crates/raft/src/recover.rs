@@ -31,7 +31,6 @@ use crate::transport::{REMOVED, Transport};
 use crate::types::{Entry, Incarnation, LogEndDisplay, LogId, Member, Vote};
 use holdfast_base::records::schema::{self, Kind as Record};
 use holdfast_base::records::{codec, plain};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Pool, Runtime};
 
 pub use crate::survivors::RecoveryHost;
@@ -242,7 +241,6 @@ async fn recover_data_dir(
             LogEndDisplay(peer_reply.end),
             LogEndDisplay(end)
         );
-        plant!("refused-recovery-repeats", return refused(reason));
         // The operator stops that member next. If a supervisor restarted this node then, both would recover.
         return Err(refuse_and_remove_peers_file(runtime, setup, &reason).await);
     }

@@ -425,10 +425,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         loop {
             let (chunk, responders) = next_entry_batch(&mut entries, self.home.limits).await?;
             let Some(first) = chunk.first() else { return Ok(()) };
-            // Delays only this node, like a slow flush. The simulator cannot find this bug if the leader applies first.
-            plant!("standbys-ahead", {
-                tokio::time::sleep(std::time::Duration::from_millis(self.options.incarnation % 50)).await;
-            });
             let answers = match restore::Restore::from_entry(first, &self.shared) {
                 Some(restore) => {
                     let answer = self.restore(first, restore).await?;

@@ -148,7 +148,6 @@ impl Search<'_> {
 
     /// Returns the address of a node that was recovered and is still sealed.
     pub(crate) fn recovered_peer(&self) -> Option<String> {
-        plant!("recovers-beside-sealed", return None);
         self.transport.recovered_peer()
     }
 
@@ -177,7 +176,7 @@ impl Search<'_> {
         let silent = self.silent(survivors);
         let stored: BTreeSet<String> = silent.iter().flat_map(|id| self.transport.member_addresses(*id)).collect();
         let mut addresses = stored.clone();
-        addresses.extend(self.target_addresses());
+        addresses.extend(self.host.target_addresses());
         // A member that has answered may finish its recovery first. It must not count as another recovered node then.
         addresses.retain(|address| survivors.found.get(address).is_none_or(|id| silent.contains(id)));
         let peers = join_all(addresses.iter().map(|address| self.greet(address))).await;
@@ -189,11 +188,6 @@ impl Search<'_> {
                 survivors.newer = Some(grant.label);
             }
         }
-    }
-
-    fn target_addresses(&self) -> Vec<String> {
-        plant!("recovery-skips-targets", return Vec::new());
-        self.host.target_addresses()
     }
 
     async fn greet(&self, address: &str) -> Option<SignedPeer> {

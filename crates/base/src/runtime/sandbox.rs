@@ -15,7 +15,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::dial::connect_to_any;
 use super::disk::{DirEntry, DiskSource, FileOptions, FileSource};
-use super::failpoint::plant;
 use super::net::{NetworkSource, SocketFile};
 use super::shares::{SemaphoreTable, Share, ShareTable, TenantId};
 use super::{Disk, Listener, Network, Runtime, Stream, answer_memory};
@@ -195,10 +194,6 @@ impl SandboxNetwork {
 
     /// Connects to the addresses that were checked, because the name may resolve differently the next time.
     async fn connect_if_allowed(self, address: String) -> io::Result<Stream> {
-        plant!("tenant-checks-only-literal-addresses" if address.parse::<SocketAddr>().is_err(), {
-            let found = self.lookup(address).await?;
-            return connect_to_any(found, move |address| self.connect_to_address(address)).await;
-        });
         let mut found = self.lookup(address).await?;
         found.retain(|found| self.rules.access.allows_address(*found));
         if found.is_empty() {

@@ -15,7 +15,6 @@ use crate::jobs::{RoundResult, is_namespace_pressed, log_failure};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
@@ -46,7 +45,6 @@ impl TokenJob<'_> {
     async fn find_due_namespaces(&self) {
         let (core, mut unread) = (self.core, Vec::new());
         while core.node.is_active_in(self.term) {
-            plant!("tokens-of-earlier-terms-forgotten", self.inbox.lock().needs_scan = false);
             if std::mem::take(&mut self.inbox.lock().needs_scan) {
                 unread = queues::CHILD_PREFIXES.map(|prefix| (prefix.to_vec(), schema::prefix_end(&prefix))).to_vec();
             }

@@ -9,7 +9,6 @@ use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::history;
 use holdfast_node::lease::keys::DueTime;
 use holdfast_node::lease::{self, MountId};
@@ -60,7 +59,6 @@ impl ExpiryIndex<'_> {
             let Some((last, _)) = page.last() else { break };
             from = schema::key_after(last);
             let has_rollback = hold.has_rollback;
-            plant!("rollback-holds-later-leases", let has_rollback = false);
             let old = page.iter().filter(|(_, found)| found.revision <= hold.revision).map(|(key, _)| key);
             let mut records = if has_rollback { Some(self.prefetch_records(core, old).await?) } else { None };
             for (key, found) in page {

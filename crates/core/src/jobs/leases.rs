@@ -166,7 +166,6 @@ impl ExpiryJob<'_> {
         let core = self.core;
         let mut position: Option<Vec<u8>> = None;
         while core.node.is_active_in(self.term) {
-            plant!("leases-of-earlier-terms-forgotten", self.inbox.lock().needs_scan = false);
             if std::mem::take(&mut self.inbox.lock().needs_scan) {
                 position = Some(vec![Kind::LeaseDue as u8]);
             }
@@ -268,7 +267,6 @@ async fn first_due_time(core: &Core, mount: &MountId) -> Result<Option<UnixTime>
     let [by_expiry, by_retry] = ORDERS.map(|kind| keys::mount_prefix(kind, mount));
     let next = ExpiryIndex::Leases(mount).next(core, &by_expiry).await?;
     let retry = core.raft.state().keys(&by_retry, &schema::prefix_end(&by_retry), 1).await?.pop();
-    plant!("retry-waits-for-other-leases", let retry = None);
     let mut times = Vec::from_iter(next.hold_end);
     for key in next.key.into_iter().chain(retry) {
         times.push(parse_due_time(&key).ok_or_else(malformed_key_error)?.1);
@@ -305,9 +303,7 @@ async fn revoke_due_page(
     let most = size.most.max(1);
     let (unsealed, limits) = (core.node.require_unsealed().await?, core.runtime.limits);
     let epoch = core.raft.state().epoch();
-    let namespace = core.mounts.namespaces.of_mount(&unsealed, mount).await?;
-    plant!("child-leases-sought-in-root", let namespace = None);
-    let namespace = namespace.unwrap_or(NamespaceId::ROOT);
+    let namespace = core.mounts.namespaces.of_mount(&unsealed, mount).await?.unwrap_or(NamespaceId::ROOT);
     let now = core.deletion_time();
     let mut page = PageResult::default();
     let mut places = Vec::new();
@@ -343,7 +339,6 @@ async fn revoke_due_page(
         if !claims.contains_key(id) {
             claims.insert(id.to_string(), core.leases.locks.try_lock(id));
         }
-        plant!("revoke-during-renewal", return true);
         !mark_if("due-lease-is-being-renewed", claims[id].is_none())
     });
     // No commit can undo what the engine does. A later leader may have renewed these leases, so a quorum must confirm
@@ -443,8 +438,6 @@ async fn block_renewals(
     endings: &BTreeMap<String, DueLease>,
     places: &mut Vec<Bytes>,
 ) -> Result<()> {
-    plant!("expiry-not-committed-first", return Ok(()));
-    plant!("revoke-during-renewal", return Ok(()));
     for DueLease { id, lease, is_forced, .. } in endings.values() {
         let place = keys::due_key(&lease.mount, DueTime::Now, id);
         if lease.renewable && lease.failures == 0 && !is_forced && !places.contains(&place) {
@@ -490,7 +483,6 @@ pub(crate) async fn expire_token_leases(
     epoch: u64,
     token: &Hash,
 ) -> Result<bool> {
-    plant!("token-keeps-leases", return Ok(false));
     let from = keys::token_index_prefix(token);
     for _ in 0..core.runtime.limits.job_steps {
         let found =

@@ -230,7 +230,6 @@ fn is_namespace_pressed(core: &Core, namespace: NamespaceId) -> bool {
 
 /// Leaves time to requests. `pause` is a multiple of the time that the step took.
 async fn pause_after_step(pause: Duration) {
-    plant!("job-pause-unlimited", return tokio::time::sleep(pause).await);
     tokio::time::sleep(pause.min(STEP_PAUSE_MAX)).await;
 }
 
@@ -279,9 +278,6 @@ async fn run_round(
 /// restarts before it has recorded its copy obeys that copy.
 async fn repeat_urgent_jobs(core: &Core, term: u64, finished: &Notify) {
     while tokio::time::timeout(core.runtime.limits.job_pause, finished.notified()).await.is_err() {
-        plant!("urgent-jobs-wait", continue);
-        // These jobs would sign the missing grants within a second, and so hide this bug.
-        plant!("serves-before-old-grants", continue);
         if !core.node.is_active_in(term) || core.state.linearize().await.is_err() {
             continue;
         }

@@ -118,7 +118,6 @@ pub(crate) async fn continue_recovery(core: &Core, unsealed: &UnsealedKeys, term
     ending.delete(mark_key());
     plant!("unfinished-copy-stays", return core.state.commit(ending).await.map(|()| true));
     let abandoned = Mount { disabling: true, ..mount.clone() };
-    plant!("unfinished-copy-mounted", let abandoned = Mount { disabling: false, ..abandoned });
     abandoned.store(&mut ending)?;
     core.state.commit(ending).await?;
     tracing::warn!(mount = mount.path, %error, "could not recover a mount; its unfinished copy will be deleted");

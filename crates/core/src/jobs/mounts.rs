@@ -221,12 +221,10 @@ async fn delete_mount_page(core: &Core, unsealed: &UnsealedKeys, term: u64, epoc
     }
     // The engine needs the data to revoke its leases, which may take long if a database is down.
     let awaits_leases = has_leases(core, &mount.uuid).await?;
-    plant!("mount-deleted-before-leases", let awaits_leases = false);
     if mark_if("disabled-mount-awaits-leases", awaits_leases) || core.mounts.has_intents(&mount.uuid).await? {
         return Ok(false);
     }
     let is_being_copied = core.raft.state().get(&mount_transfer::mark_key(&mount.uuid)).await?.is_some();
-    plant!("moved-mount-deleted-before-copy", let is_being_copied = false);
     if is_being_copied {
         return Ok(false);
     }

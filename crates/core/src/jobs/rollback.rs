@@ -11,7 +11,7 @@ use crate::jobs::scheduler::{Scheduler, tenant_of_mount};
 use holdfast_backend::logical::Error;
 use holdfast_base::limits::tenant::UNFINISHED_CHANGES;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::{mark, plant};
+use holdfast_base::runtime::failpoint::mark;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_node::lease::MountId;
 
@@ -29,7 +29,6 @@ async fn find_due_mounts(core: &Core, term: u64, scheduler: &Scheduler<MountId>)
         match core.raft.state().all_keys(&[Kind::Intent as u8]).await {
             Ok(keys) => {
                 let keys = BTreeSet::from_iter(keys);
-                plant!("intents-left-behind", let keys = BTreeSet::new());
                 for mount in core.mounts.intents.due_by_mount(&keys, core.runtime.clock.boot()).into_keys() {
                     scheduler.add_mount(core, mount).await;
                 }

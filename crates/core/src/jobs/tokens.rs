@@ -12,7 +12,7 @@ use holdfast_backend::token::{Hash, keys};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_kv::cubbyhole;
 use holdfast_node::lease;
 use holdfast_node::state::UnsealedKeys;
@@ -78,7 +78,6 @@ async fn try_make_bare(txn: &mut BarrierTxn, prefixes: [Vec<u8>; 3], are_empty: 
     let ([children, cubbyhole, leases], [true, has_no_cubbyhole, true]) = (prefixes, are_empty) else {
         return Ok(false);
     };
-    plant!("expiry-misses-late-additions", return Ok(has_no_cubbyhole));
     if has_no_cubbyhole {
         txn.raw_txn().expect_empty(&cubbyhole);
     } else {
@@ -134,7 +133,6 @@ pub(crate) async fn finish_revocations(
                 tokio::task::yield_now().await;
             }
             if let Some(entry) = token_store::get(&mut txn, &child).await? {
-                plant!("child-token-keeps-leases", let is_bare = true);
                 token_store::revoke_in_background(&mut txn, &unsealed.secrets.salt, &child, &entry, is_bare);
             }
         }
@@ -210,7 +208,6 @@ pub(crate) async fn finish_orphaning(
         let count = token_store::orphans_per_commit(&mut txn, &children, core.raft.entry_bytes_max()).await?;
         token_store::make_orphans(&mut txn, &children[..count]).await?;
         let is_last_page = count == children.len() && count < page;
-        plant!("orphans-one-page", let is_last_page = true);
         if is_last_page {
             // The last child is an orphan, so the token can be deleted. The new mark lets the next step delete its
             // cubbyhole.

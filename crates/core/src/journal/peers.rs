@@ -10,7 +10,6 @@ use super::event::Event;
 use super::recorder::{READ_DEADLINE, millis};
 use crate::Core;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::MessageType;
@@ -81,9 +80,6 @@ pub(super) async fn probe_members(core: Core) {
         core.lease_time();
         let seconds = core.access.time.skew().majority_ms / 1000;
         wrong_rounds = if seconds == 0 { 0 } else { wrong_rounds.wrapping_add(1) };
-        plant!("clock-believed-at-once", wrong_rounds = 0);
-        plant!("leader-ignores-other-clocks" if core.node.is_active(), wrong_rounds = 0);
-        plant!("standby-ignores-other-clocks" if !core.node.is_active(), wrong_rounds = 0);
         if wrong_rounds >= WRONG_ROUNDS && throttle.allows(&core.runtime.clock, "") {
             tracing::error!(seconds, "most members have another time: correct this node's clock; it avoids leading");
         }
@@ -102,9 +98,7 @@ pub(crate) async fn confirm_clock(core: &Core) {
 fn start_probes(core: &Core) -> Vec<JoinHandle<()>> {
     let (mut members, mut probes) = (core.raft.member_map(), Vec::new());
     // No probe would ever replace the offsets of removed members.
-    let is_alone = members.len() == 1;
-    plant!("offset-outlives-members", let is_alone = false);
-    if is_alone {
+    if members.len() == 1 {
         core.access.time.forget_offsets();
     }
     for peer in core.raft.transport().peers() {

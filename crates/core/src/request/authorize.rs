@@ -224,7 +224,6 @@ impl AccessControl {
             self.tokens.mark_dirty(key);
         }
         plant!("view-not-marked", return);
-        plant!("stale-policy-after-install" if key.is_none(), return);
         if is(Kind::Policy) {
             self.policies.mark_dirty(key);
         }
@@ -358,7 +357,6 @@ impl AccessControl {
             Some(token) => {
                 let present = self.mounts.namespaces.get(unsealed, NamespaceId::new(token.entry.namespace)).await?;
                 let is_same = present.is_some_and(|present| present.record().map(|own| own.uuid) == token.namespace);
-                plant!("batch-token-by-number", let is_same = true);
                 (is_same.then_some(token.entry), Duration::ZERO)
             }
             // Vault and OpenBao note only the second in which a batch token was created.
@@ -384,7 +382,6 @@ impl AccessControl {
             return Ok(None);
         }
         txn.expect_revision(&key, found.revision);
-        plant!("token-not-in-read-set", txn.raw_txn().retain_reads(|read| read != &key[..]));
         let VersionedRecord { record: entry, revision } = found;
         let checked = self.check_parents(unsealed, txn, &prefixes, &entry, Duration::ZERO).await?;
         Ok(checked.map(|(depth, sources)| ValidToken { hash: *hash, entry, revision, depth, sources }))
@@ -406,7 +403,6 @@ impl AccessControl {
             return Ok(None);
         }
         let mut next = entry.parent;
-        plant!("parents-not-asked", next = None);
         let (mut depth, mut sources, mut child_namespace) = (0, SourceEntities::stored_in(entry), entry.namespace);
         while let Some(hash) = next {
             let key = keys::token(&hash);
@@ -476,15 +472,11 @@ impl AccessControl {
         let with_aliases = routed.filter(|routed| operation.lists() || routed.mount.kind != "kv");
         let aliases = with_aliases.map(|routed| mount_aliases(&self.mounts, &routed.mount)).unwrap_or_default();
         let fields = contract.map(|row| row.fields).unwrap_or_default();
-        let is_recovery = source.is_recovery();
-        plant!("update-allows-recovery", let is_recovery = false);
-        let verdict = match is_recovery {
+        let verdict = match source.is_recovery() {
             true => acl.decide_recovery(&ask, &terms, recovery_needs_sudo, aliases),
             false => acl.decide_with_fields(&ask, &terms, fields, aliases),
         };
-        let is_allowed = verdict.allowed;
-        plant!("snapshot-read-unchecked" if source.snapshot_id().is_some(), let is_allowed = true);
-        if !is_allowed {
+        if !verdict.allowed {
             let of_templates = |error| Error::Forbidden(format!("permission denied: in the token's policies, {error}"));
             return Err(acl.template_error().map_or_else(|| denial_error(source), of_templates));
         }
@@ -630,7 +622,6 @@ pub(super) fn missing_caller_error(request: &Request, wrapping: WrappingUse) -> 
 }
 
 fn expect_namespace(txn: &mut BarrierTxn, namespace: &Namespace) {
-    plant!("namespace-not-in-read-set", return);
     if !namespace.is_root() {
         namespace.expect_unchanged(txn);
     }
@@ -686,7 +677,6 @@ impl AclCache {
         value: &dyn Fn(usize, &str) -> Option<String>,
     ) -> Arc<Acl> {
         let is_plain = namespace.is_root() && prefix.is_empty();
-        plant!("acl-without-namespace", let is_plain = true);
         let key;
         let (names, prefix) = match is_plain {
             true => (names, ""),

@@ -16,7 +16,7 @@ use holdfast_base::limits;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::{mark, plant};
+use holdfast_base::runtime::failpoint::mark;
 use holdfast_node::lease::locks::LeaseLocks;
 use holdfast_node::lease::{self, Lease, store};
 use holdfast_node::mounts::engine_memory::run_with_timeout;
@@ -159,7 +159,6 @@ impl Core {
         owner.expect_unchanged(&mut txn);
         let Some(old) = store::get(&mut txn, id).await? else { return Err(Error::invalid("lease not found")) };
         let is_revoked = self.access.is_lease_revoked(unsealed, namespace, id, &old).await?;
-        plant!("revoked-lease-renewed", let is_revoked = false);
         let now = self.lease_time();
         if is_revoked || old.expires <= now || store::is_revocation_requested(&mut txn, id, &old).await? {
             return Err(Error::invalid("lease expired"));
@@ -191,7 +190,6 @@ impl Core {
         let renew = backend.renew(&secret, until, self.mounts.external_context(&mount, &mut view, &kept));
         run_with_timeout(&mount, kept.answer_memory().scope(renew)).await?;
         holdfast_base::runtime::delay::hold_point("lease-renewal").await;
-        plant!("renewal-not-kept", let until = old.expires);
         store::update(&mut txn, id, &old, &Lease { renewed: Some(now), expires: until, ..old.clone() });
         self.state.commit(txn).await?;
         let shown = logical::Lease { id: id.to_string(), duration: life, renewable: old.renewable };

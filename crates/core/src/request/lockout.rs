@@ -14,7 +14,6 @@ use holdfast_base::limits;
 use holdfast_base::records::codec::Record;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_config::lockout as config;
 use holdfast_node::mounts::table::{Mount, TuneValue};
@@ -399,7 +398,6 @@ impl ClientLimits {
         if !is_taken_over {
             let written: Option<StoredLockouts> =
                 settings::get(&mut self.state.begin_in(unsealed, NamespaceId::ROOT), SETTING).await?;
-            plant!("lockouts-lost-at-restart", let written = None);
             self.lockouts.load_stored_lockouts(written, term, now, boot);
         }
         Ok(())

@@ -5,7 +5,6 @@ use crate::request::authorize::{Caller, RouteMatch};
 use holdfast_backend::logical::{Error, Request, Result, namespace};
 use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_kv::cubbyhole::lower_folder;
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::mounts::view::MountView;
@@ -92,9 +91,6 @@ impl Core {
         let unsealed = Box::pin(self.node.require_unsealed()).await?;
         let shared = Box::pin(self.cubbyhole_mount(&unsealed)).await?;
         let view = MountView::new(txn, shared.namespace, &shared.uuid);
-        plant!("cubbyhole-by-number" if caller.entry.namespace != mount.namespace, {
-            return Ok(view.with_folder(&lower_folder(&caller.hash, &u128::from(mount.namespace).to_be_bytes())));
-        });
         Ok(match caller.entry.namespace == mount.namespace {
             true => view,
             // A later namespace may have the same number, but its mount has another UUID.

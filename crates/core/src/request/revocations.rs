@@ -18,7 +18,6 @@ use holdfast_base::records::codec::{self, AddedFields, Record};
 use holdfast_base::records::namespace::{self, NamespaceId};
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_node::history::{self, History};
 use holdfast_node::lease::{self, Lease, MountId};
@@ -92,7 +91,6 @@ impl PrefixRevocation {
         mount: Option<&MountId>,
         path: &str,
     ) -> Result<bool> {
-        plant!("late-leases-stay", let mount = None);
         let Some(mount) = mount.filter(|_| created > self.until) else {
             return Ok(created <= self.until);
         };
@@ -259,9 +257,7 @@ impl AccessControl {
         prefixes: &RevokedPrefixes,
         entry: &Entry,
     ) -> Result<bool> {
-        let is_covered = prefixes.covers_token(entry);
-        plant!("prefix-revoked-only-by-job", let is_covered = false);
-        if is_covered || entry.batch && is_discarded_by_rollback(txn, entry).await? {
+        if prefixes.covers_token(entry) || entry.batch && is_discarded_by_rollback(txn, entry).await? {
             return Ok(true);
         }
         let mut txn = txn.enter(NamespaceId::new(entry.namespace));
@@ -269,7 +265,6 @@ impl AccessControl {
         if may_be_vacated && Box::pin(is_vacated_in_child(unsealed, &mut txn, &entry.path)).await? {
             return Ok(true);
         }
-        plant!("logins-outlive-their-mount", return Ok(false));
         let Some(login) = &entry.login else {
             return Ok(false);
         };

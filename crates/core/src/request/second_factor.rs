@@ -319,7 +319,6 @@ impl Core {
         let waiting = waiting.ok_or_else(|| Error::invalid("invalid request ID"))?;
         let passed = self.check_factors(unsealed, txn, &waiting.entity, &waiting.wanted, &given).await?;
         let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
-        plant!("mfa-login-reused", let place = format!("{WAITING}another"));
         // The commit that creates the token also deletes the login, so that a login gives only one token.
         data.delete(&place);
         data.delete(&expiry_index_key(waiting.until, &id));
@@ -414,7 +413,6 @@ impl Core {
             self.limits.lockouts.record_failure(&scope, entity, &rules, boot);
             return Ok(Err("failed to validate TOTP passcode".into()));
         };
-        plant!("mfa-code-reused", key.used.clear());
         if key.used.contains(&step) {
             return Ok(Err("code already used; new code is available in the next time period".into()));
         }

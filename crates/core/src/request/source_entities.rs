@@ -65,7 +65,6 @@ impl SourceEntities {
 
     /// Writes the sources into the record of a new token, after its identity policies were set. Returns whether it wrote any.
     pub(crate) fn store_in(&self, core: &Core, entry: &mut Entry) -> bool {
-        plant!("source-entity-not-stored", return false);
         if self.0.is_empty() || core.raft.cluster_version() < CLUSTER_VERSION {
             return false;
         }

@@ -6,13 +6,11 @@ use super::overlay::{UnionCursor, differs};
 use holdfast_backend::logical::Result;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::identity::{Entity, store};
 use holdfast_raft::barrier::BarrierTxn;
 
 impl Merge<'_> {
     pub(super) async fn merge_entities(&mut self) -> Result<()> {
-        plant!("rollback-enables-entities", return Ok(()));
         let (past, present) = (self.past.clone(), self.present.clone());
         for namespace in self.shared_namespaces.keys().copied().collect::<Vec<_>>() {
             let mut cursor = UnionCursor::new(&past, &present, &namespace.stored_key(&schema::key(Kind::Entity, b"")));

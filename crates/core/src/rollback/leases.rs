@@ -6,13 +6,11 @@ use super::overlay::UnionCursor;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::{NamespaceId, split_namespace};
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::lease::keys::{self, DueTime};
 use holdfast_node::lease::{Lease, store};
 
 impl Merge<'_> {
     pub(super) async fn merge_leases(&mut self) -> Result<()> {
-        plant!("rollback-rewinds-leases", return Ok(()));
         let (past, present) = (self.past.clone(), self.present.clone());
         let mut cursor = UnionCursor::new(&past, &present, &schema::key(Kind::Lease, b""));
         while let Some((key, then, now)) = cursor.next().await? {

@@ -18,7 +18,6 @@ use holdfast_backend::token::Hash;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::lease::MountId;
 use holdfast_node::namespace::{NamespaceRecord, keys};
 use holdfast_node::state::{UnsealedKeys, settings};
@@ -225,7 +224,6 @@ impl Merge<'_> {
         for (name, class) in settings::CLASSES {
             let key = settings::key(name);
             let is_key_of_tokens = [batch_key::NAME, batch_key::ISSUERS, imported::SETTING].contains(name);
-            plant!("rollback-rewinds-operations" if !is_key_of_tokens, continue);
             match class {
                 RecordClass::Operations if self.options.is_descendant || is_key_of_tokens => {
                     self.take_present(&key).await?

@@ -15,7 +15,6 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rollback::{Denials, MergeFunction, RecordClass, RecordClasses, RecordMerge, find_class};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::namespace::{NamespaceRecord, keys};
@@ -119,7 +118,6 @@ impl Merge<'_> {
                 let is_undone = !is_access
                     && (then.is_some() || !needs_connections)
                     && self.options.denials.is_from_undone_rollback(revision);
-                plant!("undo-merges-again", let is_undone = false);
                 match class {
                     _ if is_undone => {
                         self.report_undone_keys((mount, namespace_path), (&stored_key, &key), [then, now])?

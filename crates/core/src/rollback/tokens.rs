@@ -11,7 +11,6 @@ use holdfast_backend::rollback::Denials;
 use holdfast_backend::token::{Entry, Hash, keys};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_kv::cubbyhole;
 use holdfast_node::{history, token_store};
 use holdfast_raft::state::VersionedValue;
@@ -28,7 +27,6 @@ impl Merge<'_> {
         while let Some((key, then, now)) = cursor.next().await? {
             let changed = now.as_ref().filter(|now| differs(then.as_ref(), Some(now)));
             let created = self.decode_token(&key, changed)?.map(|now| now.created);
-            plant!("undo-trusts-the-clock", let created = created.filter(|_| false));
             let then = self.decode_token(&key, then.as_ref())?.filter(|then| !then.orphaning);
             let (Some(hash), Some(then)) = (keys::parse_token(&key), then) else {
                 self.summary.creation_times.add(None, created, false);
@@ -59,7 +57,6 @@ impl Merge<'_> {
             }
             None => self.summary.report.keeps_denial(&denials, None, (!was_kept).then_some(then.created)),
         };
-        plant!("rollback-revives-tokens", let ends = false);
         if let Some(now) = now.filter(|now| now != then) {
             if let Some(parent) = then.parent.filter(|parent| now.parent != Some(*parent)) {
                 txn.delete(keys::child(&parent, hash));

@@ -12,7 +12,6 @@ use holdfast_base::records::codec::Record;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 use holdfast_base::url::with_default_scheme;
 use holdfast_node::object_store::{AzureAccess, AzureOptions, Options, S3Access, S3Encryption, S3Options};
@@ -373,14 +372,11 @@ impl Status {
     }
 
     pub(crate) fn is_next_due(&self, interval: Duration, now: UnixTime) -> bool {
-        let age = now.abs_diff(self.start);
-        plant!("snapshots-wait-for-clock", let age = now.since(self.start));
-        age >= self.delay_until_next(interval)
+        now.abs_diff(self.start) >= self.delay_until_next(interval)
     }
 
     /// Returns the time between the start of this snapshot and the next one.
     pub(crate) fn delay_until_next(&self, interval: Duration) -> Duration {
-        plant!("snapshots-not-retried" if !self.rewritten, return interval);
         if self.rewritten { Duration::ZERO } else { retry_delay(self.failures, interval) }
     }
 }

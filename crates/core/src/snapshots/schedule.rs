@@ -21,7 +21,6 @@ use crate::snapshots::self_check::{self, SelfCheck};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::disk::FileOptions;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::path_advice;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 use holdfast_base::sync::Mutex;
@@ -163,7 +162,6 @@ impl ScheduleJob<'_> {
         }
         let (seal, now) = (SealDigest::of(core.raft.state()).await?, core.runtime.clock.now());
         let has_retired_keys = status.as_ref().is_some_and(|status| status.has_retired_keys(&seal));
-        plant!("snapshot-keeps-retired-keys", let has_retired_keys = false);
         let history = history::load(&core.node).await?.last().id;
         let is_outdated =
             has_retired_keys || status.as_ref().is_some_and(|status| status.is_from_earlier_history(&history));

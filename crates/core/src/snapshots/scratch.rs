@@ -20,7 +20,7 @@ use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, data_time}
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::FileOptions;
-use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_base::sync::Mutex;
 use holdfast_node::history::{self, BackupOrigin};
 use holdfast_node::state::UnsealedKeys;
@@ -100,7 +100,7 @@ impl ScratchSnapshot {
                     }
                 }
                 if mark_if("load-second-commit", records.len() >= core.runtime.limits.restore_commit_bytes) {
-                    store_records(core, &mut state, std::mem::take(&mut records)).await?;
+                    store_records(&mut state, std::mem::take(&mut records)).await?;
                 }
             }
         }
@@ -108,7 +108,7 @@ impl ScratchSnapshot {
         let (sums, sealed) = reader.finish().map_err(invalid_archive)?;
         let (validator, meta) = begun.ok_or_else(|| invalid_archive(ArchiveError::Cut))?;
         validator.finish().map_err(invalid_archive)?;
-        store_records(core, &mut state, records).await?;
+        store_records(&mut state, records).await?;
         Ok(ScratchSnapshot { state, meta, time, sums, sealed })
     }
 
@@ -179,16 +179,10 @@ pub(crate) async fn read_staged_file(core: &Core, file: &StagedFile) -> Result<S
 }
 
 /// Stores the output of a [`StateValidator`].
-#[allow(unused_variables, reason = "only the planted bug needs `core`")]
-async fn store_records(core: &Core, state: &mut ScratchState, records: Vec<u8>) -> Result<()> {
+async fn store_records(state: &mut ScratchState, records: Vec<u8>) -> Result<()> {
     let (mut pairs, mut writes) = (PairReader::default(), Vec::new());
     pairs.push(&records);
     while let Some((key, value)) = pairs.next_pair().map_err(invalid_archive)? {
-        plant!("scratch-holds-plaintext", {
-            if let Ok(plain) = core.node.require_unsealed().await?.keyring.open(&key, &value) {
-                writes.push(Write::Put { key: [&[0xf0], &key[..]].concat().into(), value: Bytes::from_owner(plain) });
-            }
-        });
         writes.push(Write::Put { key, value });
     }
     state.apply_steps(vec![ReplicatedStep::Write { writes, sealed: Vec::new() }]).await.map_err(disk_error)

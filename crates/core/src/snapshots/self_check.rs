@@ -101,7 +101,6 @@ impl SelfCheck<'_> {
         let damage = match self.restore(&unsealed, &folder, file).await {
             Ok(scratch) if SealDigest::of(&scratch.state.state()).await? != seal => {
                 let has_changed_just_now = status.has_retired_keys(&seal);
-                plant!("snapshot-keeps-retired-keys", let has_changed_just_now = false);
                 if has_changed_just_now {
                     return Err(CheckFailure::Outdated);
                 }

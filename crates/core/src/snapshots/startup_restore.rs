@@ -13,7 +13,6 @@ use crate::snapshots::restore::describe_origin;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::records::{codec, plain};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::history::{self, Cause, Entry, HISTORY_VERSION};
 use holdfast_node::relatives::founder::{FoundingGuard, FoundingState, RunningCluster, Target};
 use holdfast_node::seal::ClusterKey;
@@ -71,7 +70,6 @@ pub fn restore_or_join<'a>(
     Box::pin(async move {
         let (disk, marker) = (core.raft.disk(), core.raft.data_dir().join(MARKER_FILE));
         let is_resumed = disk.read_if_exists(&marker).await?.is_some();
-        plant!("startup-restore-not-resumed", let is_resumed = false);
         let outcome =
             match core.node.seal_config().await?.is_some() || core.raft.identity().cluster().is_some() && !is_resumed {
                 true => require_same_source(core, argument).await.map(|()| StartupOutcome::HasData)?,
@@ -197,7 +195,6 @@ async fn require_relative(
 /// Waits until the node has applied its whole log, which may contain the restore of an interrupted attempt. There is no
 /// deadline, because that takes as long as the restore itself.
 async fn apply_log(core: &Core) -> Result<()> {
-    plant!("startup-restore-repeated", return Ok(()));
     while core.state.linearize().await.is_err() {
         if core.raft.fault().is_some() {
             return Err(Error::Unavailable("the storage failed while the node applied its log".into()));
@@ -244,7 +241,6 @@ async fn propose_idempotent(core: &Core, command: CommandBody) -> Result<()> {
     for _ in 1..PROPOSAL_ATTEMPTS {
         match core.state.propose(command.clone()).await {
             Err(error @ Error::Unknown(_)) => {
-                plant!("startup-restore-gives-up", return Err(error));
                 tracing::warn!(%error, "-restore: could not create the cluster, will retry");
             }
             outcome => return outcome.map(drop),

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::config::{self, Config, with_scheme};
 use holdfast_backend::ExternalContext;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::runtime::failpoint::{mark, plant};
+use holdfast_base::runtime::failpoint::mark;
 use holdfast_base::runtime::{Entropy, UnixTime};
 use holdfast_outbound::aws::{self, AccessKeyInfo, Client, Iam, Keys, Service, Session, SessionRequest};
 use holdfast_outbound::budget::ListBudget;
@@ -279,11 +279,6 @@ impl Connection {
 /// Returns the outcome of the deletion of a user or key with this age. A missing one counts as deleted only if it is so old
 /// that all of IAM must know it.
 pub(super) fn confirm_deletion(deleted: CallResult<()>, name: &str, age: Duration) -> Result<()> {
-    plant!("aws-stale-answer-believed", let age = PROPAGATION);
-    plant!("aws-missing-policy-ends-revocation", let age = match &deleted {
-        Err(CallError { action: "RemoveUserFromGroup" | "DetachUserPolicy" | "DeleteUserPolicy", .. }) => PROPAGATION,
-        _ => age,
-    });
     match deleted {
         Err(failure) if !failure.is("NoSuchEntity") => Err(failure.into()),
         Err(_) if may_still_appear(age) => {
@@ -330,7 +325,6 @@ impl CallError {
 impl From<CallError> for Error {
     fn from(failure: CallError) -> Error {
         let CallError { action, error, is_retry } = &failure;
-        plant!("aws-earlier-attempt-forgotten", let is_retry = &false);
         match error {
             // An earlier attempt may have reached IAM twice, and only its second copy was throttled.
             _ if *is_retry && action.starts_with("Create") => {

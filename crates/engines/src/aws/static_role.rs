@@ -27,7 +27,6 @@ use holdfast_backend::{
 };
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_outbound::aws::AccessKeyInfo;
 use holdfast_outbound::xml;
 
@@ -305,7 +304,6 @@ impl StaticRole {
                 let inactive = aws.list_inactive_keys(&self.username).await?;
                 keys.sort_by_key(|key| !inactive.contains(&key.id));
             }
-            plant!("static-key-never-rotates", keys.clear());
             let Some(oldest) = keys.iter().find(|key| self.deletable_keys.contains(&key.id)) else {
                 deletable_keys.retain(|id| *id != self.access_key);
                 return Ok(StaticRole { deletable_keys, ..self.clone() });
@@ -381,7 +379,6 @@ impl Attempt {
     pub async fn finish(&self, outside: &mut ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
         let Some(role) = self.load_role(outside.data).await? else { return Ok(Vec::new()) };
         let (mount, name) = (outside.mount, self.role.as_str());
-        plant!("deleted-role-keeps-keys" if matches!(self.change, Change::Delete), return Ok(self.end_without(&role)));
         let outcome = match self.change {
             Change::Rotate => {
                 let rotated = role.rotate(outside).await.unwrap_or_else(|error| {
@@ -393,12 +390,7 @@ impl Attempt {
             Change::Create { began } => role.find_lost_keys(began, outside).await,
             // A deletion is completed, not undone: its first call may still reach IAM.
             Change::Delete => match role.delete_own_keys(outside).await {
-                Ok(Some(key)) => {
-                    plant!("unconfirmed-key-blocks-role", {
-                        return Err(Error::Unavailable(unconfirmed_key_text(key)));
-                    });
-                    return Ok(self.end_with(role.with_only_key(key, outside.now)));
-                }
+                Ok(Some(key)) => return Ok(self.end_with(role.with_only_key(key, outside.now))),
                 deleted => deleted.map(|_| Vec::new()),
             },
         };

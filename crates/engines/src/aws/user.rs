@@ -15,7 +15,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::{mark, plant};
+use holdfast_base::runtime::failpoint::mark;
 use holdfast_base::sync::Mutex;
 
 /// Folder with the names of users that an imported mount was creating. No lease has them.
@@ -89,7 +89,6 @@ impl NewUser {
         created?;
         let aws = Connection::open(outside).await.map_err(require_undo)?;
         let added = self.add_rights_and_key(&aws).await;
-        plant!("aws-half-made-user-forgotten", let added = Ok(added?));
         let (access_key, secret_key) = added.map_err(|failure| require_undo(failure.into()))?;
         let data = json!({ "access_key": access_key, "secret_key": secret_key, "session_token": null });
         let secret = json!(LeaseSecret::User(self.name.clone()));
@@ -212,9 +211,7 @@ async fn delete_with_attachments(name: &str, aws: &Connection) -> CallResult<()>
 async fn remove_all((list, path, removal, parameter): Attachment, name: &str, aws: &Connection) -> CallResult<()> {
     let user = ("UserName", name);
     for entry in aws.list(list, user, path).await? {
-        let removed = aws.call(removal, &[user, (parameter, &entry)]).await;
-        plant!("aws-missing-policy-ends-revocation", let removed = Ok(removed?));
-        match removed {
+        match aws.call(removal, &[user, (parameter, &entry)]).await {
             // An earlier copy of this call has removed the entry.
             Err(failure) if failure.is("NoSuchEntity") => {}
             removed => drop(removed?),

@@ -285,7 +285,6 @@ impl From<DatabaseError> for Error {
             DatabaseError::ReadOnly(reason) => Error::Unavailable(format!("the database accepts no changes: {reason}")),
             DatabaseError::Unreachable(reason) => Error::Unavailable(format!("the database is unreachable: {reason}")),
             DatabaseError::ConnectionLost(reason) => {
-                plant!("lost-statement-counts-as-unsent", return Error::Unavailable(reason));
                 Error::Unknown(format!("the connection to the database was lost: {reason}"))
             }
             DatabaseError::NotSent(error) => error,

@@ -271,11 +271,6 @@ pub(super) async fn load_or_rebuild(
 }
 
 async fn load_lists(call: &mut Call<'_>, crl_id: &str) -> Result<IssuerCrls> {
-    // These records do not join the read set.
-    plant!("crl-misses-revocation", {
-        let stored = call.txn.records(LISTS, "", limits::LIST_PAGE).await?.into_iter().find(|(name, _)| name == crl_id);
-        return Ok(stored.map(|(_, stored)| json::decode(LISTS, &stored)).transpose()?.unwrap_or_default());
-    });
     Ok(json::get(call.txn, &format!("{LISTS}{crl_id}")).await?.unwrap_or_default())
 }
 

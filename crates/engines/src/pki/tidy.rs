@@ -12,7 +12,6 @@ use super::role::merge_request_fields;
 use super::{acme, crl, store};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::{Call, MountTxn, json};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Entropy, UnixTime};
 
 /// Options of a tidy run. The fields have the names of the API.
@@ -210,7 +209,6 @@ impl TidyRun {
             TidyPart::Issuers => {}
         }
         let ended = next.is_none();
-        plant!("tidy-ends-after-one-page", let ended = true);
         if ended {
             self.left.remove(0);
         }

@@ -205,7 +205,6 @@ async fn rejects_all_passwords(
     outside: &mut ExternalContext<'_>,
     name: &str,
 ) -> Result<bool> {
-    plant!("rejected-rotation-repeats", return Ok(false));
     let root = load(outside.data, name).await?;
     for password in [&root.password].into_iter().chain(root.alternatives()) {
         if account.accepts_login(outside, password).await.unwrap_or(true) {

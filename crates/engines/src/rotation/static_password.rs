@@ -14,7 +14,7 @@ use crate::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{Call, ExternalContext, ExternalResult, MountCache, MountTxn, RecordWrite, json};
-use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
 pub(crate) const STATIC_ROLES: &str = "static-roles/";
@@ -162,9 +162,7 @@ impl StaticRotation {
 
     /// Makes the service and the stored password agree, for a rotation that is due or was interrupted.
     pub async fn resume<R: StaticAccount>(self, outside: &mut ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
-        let resumed = resume_static_rotation::<R>(outside, &self.role, self.password.as_deref()).await;
-        plant!("static-password-given-up", let resumed = resumed.map_err(|error| Error::invalid(error.to_string())));
-        match resumed {
+        match resume_static_rotation::<R>(outside, &self.role, self.password.as_deref()).await {
             Err(error @ Error::Invalid(_)) => {
                 tracing::warn!(
                     role = self.role,
@@ -307,8 +305,6 @@ async fn end_refused_rotation<R: StaticAccount>(
     }
     let (Some(role), Some(next)) = (role, held.next.take()) else { return Ok(Vec::new()) };
     let unchanged = StaticPassword { is_unverified: false, ..held.clone().after_failure(now) };
-    plant!("refused-password-dropped", return Ok(vec![build_record_write(key, &unchanged)]));
-    plant!("static-password-given-up", return Ok(vec![build_record_write(key, &unchanged)]));
     // Failed logins may lock the user, whose clients still have a password of their own. So only the first refusal gets one.
     if held.is_deferred {
         let is_changed = held.pause.is_zero()
@@ -337,7 +333,6 @@ async fn end_refused_rotation<R: StaticAccount>(
         true => held.after_failure(now),
         false => StaticPassword { rests_until: UnixTime(0), is_unverified: true, ..held },
     };
-    plant!("unverified-password-stays", let held = StaticPassword { is_unverified: false, ..held });
     Ok(vec![build_record_write(key, &held)])
 }
 

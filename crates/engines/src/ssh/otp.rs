@@ -15,7 +15,6 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, MountTxn, NewLease, json};
 use holdfast_base::cidr;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 
 /// A one-time password. Its storage key is its hash.
 #[derive(Serialize, Deserialize)]
@@ -155,7 +154,6 @@ pub(super) async fn verify(call: Call<'_>) -> Result<Response> {
     if found.until <= call.now {
         return Err(not_found());
     }
-    plant!("ssh-password-kept", let password = Default::default());
     call.txn.delete(&storage_key(&password));
     Ok(Response::data(json!({ "ip": found.ip, "username": found.username, "role_name": found.role })))
 }

@@ -11,7 +11,7 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::tools::decode_base64;
 use holdfast_backend::{Call, fields};
 use holdfast_base::runtime::Pool;
-use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::failpoint::mark_if;
 
 /// Returns whether the key exists. A caller who may only use keys must not create one by an encryption.
 pub(super) fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
@@ -156,7 +156,6 @@ pub(super) async fn rotate(mut call: Call<'_>, name: &str) -> Result<Response> {
     }
     key.add_version(generate_version(&mut call, key.kind, key.size).await?);
     key.begin_full_nonces(call.txn);
-    plant!("rotation-drops-old-versions", key.versions = key.versions.split_off(&(key.latest - 1)));
     // After a rotation, the key counts as created by this server.
     key.imported = None;
     key.store(call.txn, name);
@@ -197,7 +196,6 @@ pub(super) async fn rotate_if_due(mut call: Call<'_>) -> Result<bool> {
             let mut key = Key::clone(&found);
             key.add_version(generate_version(&mut call, key.kind, key.size).await?);
             key.begin_full_nonces(call.txn);
-            plant!("auto-rotation-drops-version", key.versions.pop_first());
             key.imported = None;
             key.store(call.txn, name);
             call.kept.put(CURSOR, Arc::new(name.clone()));

@@ -6,14 +6,12 @@ use super::import::WRAPPING_KEY;
 use super::key::{KEYS, Key};
 use holdfast_backend::logical::Result;
 use holdfast_backend::rollback::{RecordClass, RecordClasses, RecordMerge};
-use holdfast_base::runtime::failpoint::plant;
 
 pub(super) const CLASSES: RecordClasses =
     &[(KEYS, RecordClass::Mixed(merge_key)), (WRAPPING_KEY, RecordClass::Outside), ("config", RecordClass::Data)];
 
 fn merge_key(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        plant!("rollback-forgets-key-versions", return Ok(()));
         let (mut key, present) = match merge.load::<Key>().await? {
             (Some(past), Some(present)) => (past, present),
             (None, _) => return merge.take_present().await,

@@ -184,7 +184,6 @@ fn add_version(
     operation: &str,
 ) -> Response {
     let number = metadata.current + 1;
-    plant!("version-reused", let number = metadata.current.max(1));
     let version = Version {
         created: call.now,
         deleted: config.version_lifetime(&metadata).map(|after| call.now.plus(after)),

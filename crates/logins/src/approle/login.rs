@@ -7,7 +7,6 @@ use crate::roles;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::cidr;
 use holdfast_backend::{Alias, Call, Effect, Login, json};
-use holdfast_base::runtime::failpoint::plant;
 
 /// The same error for a wrong role id and a wrong secret id, so that it does not reveal which role ids exist.
 fn invalid_credentials() -> Error {
@@ -49,7 +48,6 @@ async fn check_credentials(call: Call<'_>, salt: &Salt, name: String) -> Result<
         if secret.is_expired(call.now) || !from_there {
             return Ok(None);
         }
-        plant!("secret-id-use-kept", let secret = SecretId { num_uses: 0, ..secret });
         match secret.num_uses {
             0 => {}
             // The last use deletes the secret id in the commit that creates the token, so two logins cannot share that

@@ -10,7 +10,6 @@ use super::{Salt, key, secret_id};
 use crate::roles;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, Effect, MountTxn, TokenParams};
-use holdfast_base::runtime::failpoint::plant;
 
 /// The stored record of a role.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -127,7 +126,6 @@ async fn write(call: Call<'_>, request: &Request, name: &str, found: Option<Role
         if call.txn.get(&place).await?.is_some() {
             return Err(Error::invalid("role_id already in use"));
         }
-        plant!("old-role-id-stays", let old_id = role.role_id.clone());
         call.txn.delete(&key::role_id_key(&salt.hash(&old_id)));
         call.txn.put(&place, name.as_bytes());
     }

@@ -12,7 +12,6 @@ use super::role::Role;
 use crate::roles;
 use holdfast_backend::ExternalContext;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_outbound::aws::{self, Refusal, Service};
 use holdfast_outbound::xml::only_text;
@@ -141,7 +140,6 @@ async fn look_up_principal(arn: &str, config: &Config, outside: &mut ExternalCon
 /// AWS reports most throttling with status 400.
 pub(super) fn is_throttled(status: u16, code: &str) -> bool {
     let has_code = ["Throttling", "ThrottlingException", "RequestLimitExceeded"].contains(&code);
-    plant!("throttled-sts-refuses", let has_code = false);
     status == 429 || has_code
 }
 

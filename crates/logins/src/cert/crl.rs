@@ -17,7 +17,6 @@ use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, fields};
 use holdfast_base::limits::{self, CERT_CRL_BYTES};
 use holdfast_base::runtime::Offload;
-use holdfast_base::runtime::failpoint::plant;
 
 /// A list that a client or a CA has sent.
 pub(super) struct ReceivedCrl {
@@ -135,7 +134,6 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -
         );
         return Ok(old.ends);
     }
-    plant!("fetched-crl-dropped", return Ok(new.crl.ends));
     if is_newer {
         crl_store::put(call, name, new.der).await?;
     }

@@ -17,7 +17,6 @@ use super::name_constraints;
 use holdfast_backend::MountCache;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::x509::{accept_version1, as_version3};
 
 /// Maximum number of verifiers in memory.
@@ -100,9 +99,7 @@ pub(super) fn is_trusted(
     now: UnixTime,
 ) -> Result<bool> {
     let name = format!("trust/{}", hex::encode(Sha256::digest(pem)));
-    let current = kept.get::<TrustStore>(&name).filter(|trust| trust.lists == lists.version);
-    plant!("trust-ignores-new-crl", let current = kept.get::<TrustStore>(&name));
-    let trust = match current {
+    let trust = match kept.get::<TrustStore>(&name).filter(|trust| trust.lists == lists.version) {
         Some(trust) => trust,
         None => {
             let trust = Arc::new(TrustStore::new(pem, lists)?);

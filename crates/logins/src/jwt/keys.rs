@@ -17,7 +17,6 @@ use crate::http_client;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{ExternalContext, MountCache, jws};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_outbound::Http;
 
 /// Name of the fetched keys in the mount's memory.
@@ -176,7 +175,6 @@ pub(super) async fn fetch(question: &Value, outside: ExternalContext<'_>) -> Res
         None => fetch_key_set(&question, &build_http_client(&question, &outside)).await.map(|keys| (keys, None)),
     };
     let found = found.map(|(keys, missing)| json!({ "keys": keys, FAILED: missing, ASKED: question }));
-    plant!("outage-drops-issuer-keys", let known = None);
     match (found, known) {
         (Err(error @ Error::Unavailable(_)), Some(_)) => {
             tracing::warn!(

@@ -7,7 +7,6 @@ use super::rotation;
 use crate::private_keys;
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::{Call, MountTxn, TokenParams, json as record};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_config::template::{Function, Template};
 use holdfast_ldap::connection::{LdapConnection, PasswordChange};
 use holdfast_ldap::filter;
@@ -162,7 +161,6 @@ impl Config {
         if self.binddn.is_empty() {
             return directory.bind("", "").await;
         }
-        plant!("next-bindpass-not-tried", return directory.bind(&self.binddn, &self.bindpass).await);
         // During a rotation, the directory may have either password. An empty one is never sent.
         Ok(directory.bind(&self.binddn, &self.bindpass).await?
             || directory.bind(&self.binddn, &self.next_bindpass).await?)

@@ -15,7 +15,6 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Alias, Call, Effect, ExternalContext, Login, MountTxn, RenewalLimits, fields};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_ldap::connection::{BindResult, LdapConnection, Search, SearchEntry};
 use holdfast_ldap::filter::escape;
 
@@ -143,7 +142,6 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
         return Ok(RenewalLimits::with_question(question));
     };
     let answer = UserLookup::from_json(reply)?;
-    plant!("departed-user-renews", let answer = UserLookup { holds: true, ..answer });
     if !answer.holds {
         if let Some(password) = password.filter(|_| answer.has_wrong_password) {
             refused.insert(name, password, call.now);

@@ -276,7 +276,6 @@ impl Broker {
         devices: &[Arc<Device>],
         accepted: oneshot::Receiver<Result<(), RefusalReasons>>,
     ) -> Result<(), AuditError> {
-        plant!("audit-not-awaited", return Ok(()));
         let accepted = accepted.await;
         delay(DelayPoint::Audit).await;
         let Err(reasons) = accepted.unwrap_or_else(|_| Err(RefusalReasons::new())) else { return Ok(()) };
@@ -335,7 +334,6 @@ impl Broker {
         if !able {
             devices.iter().for_each(|device| device.retry_soon());
         }
-        plant!("leads-without-audit", return true);
         able
     }
 

@@ -12,7 +12,6 @@ use serde_json::{Map, Value};
 use super::options::Options;
 use holdfast_backend::logical::Error;
 use holdfast_backend::logical::envelope::write_json;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::log::IN_PATH;
 
 /// Prefix of each hash.
@@ -93,7 +92,6 @@ impl Redactor {
     }
 
     fn write_value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, is_secret: bool, plain: &BTreeSet<&str>) {
-        plant!("audit-in-the-clear" if value.is_string(), let is_plain = true);
         match value {
             Value::String(text) if !is_plain => self.write_secret(out, text),
             Value::Number(_) | Value::Bool(_) if is_secret && !is_plain => self.write_secret(out, &value.to_string()),

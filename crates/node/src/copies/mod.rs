@@ -15,7 +15,6 @@ use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, MetricId};
 use holdfast_raft::join::{decode, encode};
@@ -75,7 +74,6 @@ impl CopyTracker {
 
     /// Takes note of a record of `Kind::Lineage`, by the rest of its key.
     pub(crate) fn load_record(&self, name: &str) {
-        plant!("copy-forgotten-at-restart", return);
         if let Some(id) = name.strip_prefix(RECORD_PREFIX) {
             self.state().verdicts.set_recorded(id);
         }
@@ -195,7 +193,6 @@ impl Node {
         let cluster_serves = self.is_cluster_serving();
         let state = self.judge_copies(&[]);
         let is_unsettled = !state.verdicts.unrecorded(|verdict| verdict != Verdict::Ignore).is_empty();
-        plant!("unseals-beside-successor", return false);
         state.is_searching && !cluster_serves || is_unsettled
     }
 

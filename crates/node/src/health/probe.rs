@@ -73,7 +73,6 @@ struct ProbeResults {
 /// Checks that a probe has succeeded recently.
 pub(crate) fn require_proof(node: &Node) -> Result<(), ProbeError> {
     plant!("ready-without-proof" if node.raft.has_leader(), return Ok(()));
-    plant!("unready-without-heartbeats" if !node.raft.has_leader(), return Err(ProbeError::NoLeader));
     let (now, is_active) = (node.runtime.clock.boot(), node.is_active());
     let results = node.proof.0.lock();
     if results.succeeded_at.is_some_and(|at| now.saturating_sub(at) <= proof_lifetime(node.raft.timing())) {
@@ -87,7 +86,6 @@ pub(crate) fn require_proof(node: &Node) -> Result<(), ProbeError> {
 /// Returns the reason why the leader could not write when it last answered a probe. Its reports say the same sooner,
 /// but they do not reach a standby whose cluster port is blocked.
 pub(super) fn write_obstacle(node: &Node) -> Option<String> {
-    plant!("probe-ignores-writes", return None);
     let (leader, reason) = node.proof.0.lock().write_obstacle.clone()?;
     (node.raft.leader() == Some(leader)).then_some(reason)
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::{PROBE_VERSION, probe};
 use crate::Node;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::{PeerStatus, has_outgoing_connection};
@@ -85,8 +84,6 @@ pub(crate) async fn watch_members(node: &Node) {
         }
         update_links(node);
         let now = node.runtime.clock.boot();
-        plant!("unreachable-leader-stays", continue);
-        plant!("handovers-unlimited", handed_over_at = None);
         if handed_over_at.is_none_or(|at| now.saturating_sub(at) >= HANDOVER_PAUSE) && should_hand_over(node) {
             handed_over_at = Some(now);
             let address = node.raft.transport().advertised_address();
@@ -168,7 +165,6 @@ fn should_hand_over(node: &Node) -> bool {
     if !is_unreachable || !others.iter().any(|peer| peer.fit) {
         return false;
     }
-    plant!("handover-without-quorum", return true);
     // A candidate cannot ask for the vote of this node.
     others.iter().filter(|peer| peer.can_write()).count() * 2 > voters.len()
 }

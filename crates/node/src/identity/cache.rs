@@ -8,7 +8,6 @@ use holdfast_base::records::codec;
 use holdfast_base::records::namespace::has_kind;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::Runtime;
-use holdfast_base::runtime::failpoint::plant;
 
 /// Cache of the cluster's entities and groups.
 pub struct EntityCache {
@@ -32,15 +31,12 @@ impl EntityCache {
     /// Marks the cached record at `key` as outdated; `None` marks all.
     pub fn on_write(&self, key: Option<&[u8]>) {
         let is = |kind: Kind| key.is_none_or(|key| has_kind(key, kind));
-        let is_member = is(Kind::GroupMember);
-        plant!("removed-upper-member-stays", let is_member = false);
-        if is_member {
+        if is(Kind::GroupMember) {
             self.upper_members.mark_dirty(key);
         }
         if is(Kind::Entity) {
             self.entities.mark_dirty(key);
         }
-        plant!("stale-groups-after-snapshot" if key.is_none(), return);
         if is(Kind::Group) {
             self.groups.mark_dirty(key);
         }

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use super::clock_skew::{ClockSkew, SkewVerdict};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Clock, UnixTime};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::types::Incarnation;
@@ -102,7 +101,6 @@ impl ClusterTime {
     }
 
     fn shifted(&self, offset_ms: i64) -> UnixTime {
-        plant!("clock-believed-at-once", let offset_ms = 0_i64);
         UnixTime(self.clock.now().0.saturating_add(offset_ms.saturating_mul(1_000_000)))
     }
 }
@@ -118,7 +116,6 @@ impl ExpiryClock {
         let before = seen.unwrap_or(ClockReading { wall, boot, jumped: None });
         let expected = before.wall.plus(boot.saturating_sub(before.boot));
         let off = wall.abs_diff(expected);
-        plant!("clock-believed-at-once", let off = Duration::ZERO);
         if off > LEAP {
             let leapt = before.jumped.unwrap_or_else(|| {
                 tracing::warn!(

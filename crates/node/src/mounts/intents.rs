@@ -136,7 +136,6 @@ impl IntentTracker {
     }
 
     fn is_repairer(&self, key: &Bytes) -> bool {
-        plant!("late-password-stays", return false);
         self.repairers.lock().values().any(|repairer| repairer == key)
     }
 
@@ -197,7 +196,6 @@ pub fn apply_writes(txn: &mut BarrierTxn, mount: &Mount, writes: &[RecordWrite])
 /// Reduces the reads of an intent's work to the conditions of its result. A checked result must not overwrite a newer
 /// record. If it writes nothing, the work must have sent the newest value.
 pub fn retain_conditions(reads: &mut BarrierTxn, is_checked: bool, writes: &[RecordWrite]) {
-    plant!("late-result-overwrites", let is_checked = false);
     let is_written = |key: &[u8]| writes.iter().any(|write| key.ends_with(write.key.as_bytes()));
     reads.raw_txn().retain_reads(|key| is_checked && (writes.is_empty() || is_written(key)));
 }
@@ -246,7 +244,6 @@ impl Mounts {
         }
         let began = self.runtime.clock.boot();
         let may_be_late = !is_over && stored.late_until != UnixTime(0);
-        plant!("undone-once", let may_be_late = false);
         let repeat_at = may_be_late.then(|| self.intents.settles_at(key, began)).filter(|at| *at > began);
         if is_convergent {
             self.intents.nominate_repairer(key, &uuid, &stored.intent);

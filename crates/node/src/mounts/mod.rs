@@ -29,7 +29,6 @@ use holdfast_base::limits;
 use holdfast_base::records::namespace::{NamespaceId, split_namespace};
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::Runtime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::meter::{self, Meter};
 use holdfast_base::runtime::sandbox::{Sandbox, SandboxAccounts, SandboxRules};
 use holdfast_base::runtime::shares::{SemaphoreTable, TenantId};
@@ -137,7 +136,6 @@ impl Mounts {
             Some(key) if key.first() != Some(&(Kind::Mount as u8)) => {}
             // Other mounts keep their memory, which may have work in progress, such as a fetched CRL.
             Some([_, uuid @ ..]) => {
-                plant!("mount-change-clears-all-memory", self.memory.clear());
                 self.memory.forget(uuid);
             }
             _ => self.memory.clear(),

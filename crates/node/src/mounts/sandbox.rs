@@ -10,7 +10,6 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Backend, MountCache};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::sandbox::{Sandbox, SandboxAccounts, SandboxRules};
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_raft::barrier::BarrierTxn;
@@ -39,7 +38,6 @@ impl Mounts {
             let cache = self.mount_cache(mount);
             let make = || Sandbox::new(&self.runtime, self.environment(), rules.clone(), self.sandbox_accounts());
             let is_current = *cache.sandbox_or_init(make).rules == rules;
-            plant!("tenant-keeps-withdrawn-access", let is_current = true);
             if is_current {
                 return Ok(cache);
             }
@@ -58,7 +56,6 @@ impl Mounts {
 
     /// Returns `None` only for a mount of the root. Memory that [`Mounts::open_cache`] has not returned allows nothing.
     pub(super) fn sandbox_of<'a>(&'a self, mount: &Mount, cache: &'a MountCache) -> Option<&'a Sandbox> {
-        plant!("tenant-without-sandbox", return None);
         let is_trusted = NamespaceId::new(mount.namespace).is_root();
         (!is_trusted).then(|| cache.sandbox().unwrap_or(&self.closed_sandbox))
     }

@@ -13,7 +13,6 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::rollback::find_class;
 use holdfast_backend::{MountTxn, passwords};
 use holdfast_base::records::{codec, schema};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::barrier::BarrierTxn;
 
 /// The most keys that a commit can check in one range.
@@ -112,7 +111,6 @@ impl MountTxn for MountView<'_> {
         let key = self.key(key);
         Box::pin(async move {
             let found = self.txn.get(&key).await?;
-            plant!("cas-outside-transaction", self.txn.raw_txn().forget_reads());
             Ok(found)
         })
     }

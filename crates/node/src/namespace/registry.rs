@@ -13,7 +13,7 @@ use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_base::records::namespace::{NamespaceId, is_registry_key};
 use holdfast_base::records::{codec, schema};
 use holdfast_base::runtime::Runtime;
-use holdfast_base::runtime::failpoint::{is_reusing_namespace_numbers, plant};
+use holdfast_base::runtime::failpoint::is_reusing_namespace_numbers;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -56,11 +56,6 @@ impl Registry {
 
     /// Marks the cached record at `key` as outdated; `None` marks all.
     pub fn on_write(&self, key: Option<&[u8]>) {
-        plant!("stale-namespaces-after-copy" if key.is_none(), {
-            if self.state.replicated().mode() == holdfast_raft::sites::Mode::Secondary {
-                return;
-            }
-        });
         if key.is_none_or(is_registry_key) {
             self.records.mark_dirty(key);
             self.numbers.mark_dirty(key);

@@ -13,7 +13,6 @@ use tokio::time::Instant;
 
 use super::{Answer, MemberAnswer, ask, serve_questions};
 use crate::Node;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::grant::PublicKey;
 use holdfast_raft::transport::{DialError, set_restoring};
@@ -97,7 +96,6 @@ impl<'a> FoundingGuard<'a> {
         let (mut has_claim, mut deadline) = (false, Instant::now() + SILENCE);
         loop {
             let known = targets();
-            plant!("restore-asks-no-target", let known = Some(Vec::new()));
             let mut survey = ask_all(node, known.as_deref().unwrap_or_default()).await;
             survey.silent.extend(known.is_none().then(|| "auto_join".to_string()));
             if survey.cluster.is_some() {

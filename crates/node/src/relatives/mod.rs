@@ -245,7 +245,6 @@ async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<S
     let new = ServiceRecord { founding, key, first_served: now, serves_since: now, ..ServiceRecord::default() };
     detect_freeze(node);
     let break_end = node.relatives.0.lock().unrecorded_break;
-    plant!("break-ends-with-its-record", let break_end = break_end.and(Some(now)));
     Ok(Some(match service_record(node).await? {
         // The cluster is new, or was upgraded. An earlier release has served beside its recorded copies.
         None => {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use super::{RELATIVES_MAX, service_record};
 use crate::Node;
 use holdfast_backend::logical::Result;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::lineage::ServiceRecord;
 use holdfast_raft::transport::postpone_removals;
 use holdfast_raft::types::Incarnation;
@@ -48,7 +47,6 @@ pub(crate) fn postpone_notices(node: &Node) {
 /// A cluster without an active node asks nobody. The members that no recovery has removed still get their notices, because
 /// they would otherwise keep their keys while the cluster is sealed.
 pub(super) async fn release_notices(node: &Node) -> Result<()> {
-    plant!("sealed-cluster-hides-removal", return Ok(()));
     let mut waiting = node.relatives.0.lock().removed.unasked();
     // A recovery writes the record with its removals, so the record must be read after them.
     waiting.retain(|(id, _)| node.removal_index(*id).is_some_and(|index| index <= node.raft.state().applied()));

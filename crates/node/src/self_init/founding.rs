@@ -19,7 +19,7 @@ use crate::unseal::response_without_envelope;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, plant};
+use holdfast_base::runtime::failpoint::mark;
 
 /// File in the data directory with a [`FoundingRecord`].
 const FOUNDING_FILE: &str = "founding";
@@ -152,7 +152,6 @@ impl Survey {
         };
         match all_claimants.into_iter().find(|claimant| !has_answered(claimant)) {
             Some(missing) => {
-                plant!("claimants-ignored", return Ok(found));
                 mark("claimant-is-missing");
                 Err(Obstacle::ClaimantMissing(missing.node_id.clone()))
             }
@@ -234,7 +233,6 @@ fn has_cluster(node: &Node) -> bool {
 /// If the state cannot be read.
 pub async fn is_interrupted(node: &Node) -> Result<bool> {
     let has_begun = node.raft.identity().cluster().is_none() && node.raft.has_members();
-    plant!("founding-not-resumed", return Ok(false));
     Ok(has_begun && node.seal_config().await?.is_none())
 }
 

@@ -17,7 +17,6 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 use holdfast_config::initialize::RequestName;
 use holdfast_raft::barrier::BarrierTxn;
@@ -189,7 +188,6 @@ pub async fn finish_if_quorum(node: &Node) -> Result<usize> {
             missing = missing.saturating_sub(1);
         }
     }
-    plant!("serves-without-quorum", missing = 0);
     if missing > 0 {
         return Ok(missing);
     }

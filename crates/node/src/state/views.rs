@@ -406,7 +406,6 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
                 table.insert(key, found);
             }
         }
-        plant!("table-not-in-read-set", txn.raw_txn().forget_reads());
         let records = table.len();
         Ok(((self.build)(table), records))
     }

@@ -9,7 +9,6 @@ use holdfast_backend::token::{Entry, Hash, Salt, keys};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::barrier::{BarrierError, BarrierTxn};
 
 /// Creates a token. The caller has checked that the token does not exist and that its parent is valid.
@@ -69,7 +68,6 @@ pub async fn find_by_accessor(
     let Some(bytes) = txn.get(&keys::accessor(&salt.hash(accessor))).await? else { return Ok(None) };
     let hash: Hash = bytes.as_ref().try_into().map_err(|_| BarrierError::Format)?;
     let found = get(txn, &hash).await?;
-    plant!("accessor-crosses", return Ok(found.map(|entry| (hash, entry))));
     let is_own = |entry: &Entry| entry.namespace == txn.namespace().number();
     Ok(found.filter(is_own).map(|entry| (hash, entry)))
 }

@@ -148,7 +148,6 @@ async fn send(
     let mut calls = Vec::new();
     for peer in transport.peers() {
         let is_member = members.contains_key(&peer.incarnation);
-        plant!("seal-skips-leaving-node" if !is_member, continue);
         if (is_member || peer.connected) && is_receiver(&peer) {
             let call = transport.call_by_type(peer.incarnation, MessageType::Seal, encode(message), deadline);
             calls.push(async move { Some((peer.incarnation, decode::<SealReply>(&call.await.ok()?).ok()?)) });

@@ -27,7 +27,6 @@ use crate::Node;
 use crate::admit::propose_at_leader;
 use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
 use holdfast_base::records::plain::SealConfig;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_config::SealKind;
 use holdfast_raft::command::CommandBody;
 
@@ -69,7 +68,6 @@ async fn seal_without_log(node: &Node, id: SealId) -> Result<Response> {
     let deadline = tokio::time::Instant::now() + SEAL_WAIT;
     let replies = send_pending_seal(node, id).await;
     let may_be_removed = replies.is_empty() && !node.raft.is_alone();
-    plant!("removed-node-confirms-seal", let may_be_removed = false);
     if may_be_removed {
         require_membership(node, deadline).await?;
     }

@@ -15,7 +15,6 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::records::{codec, plain};
 use holdfast_base::runtime::disk::FileOptions;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::command::CommandBody;
 
@@ -296,6 +295,5 @@ async fn clear_file(node: &Node) -> io::Result<()> {
         Err(error) => return Err(error),
         Ok(()) => return disk.sync_dir(directory).await,
     }
-    plant!("no-space-kept-for-seal", return Ok(()));
     disk.open(&spare, FileOptions::WRITE).await?.write_at(0, Bytes::copy_from_slice(&SealId::default())).await
 }

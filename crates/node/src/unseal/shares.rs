@@ -18,7 +18,7 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::limits;
 use holdfast_base::records::plain;
 use holdfast_base::records::schema::Kind;
-use holdfast_base::runtime::failpoint::{mark, mark_if, plant};
+use holdfast_base::runtime::failpoint::{mark, mark_if};
 use holdfast_base::runtime::{Entropy, TaskLock};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metric;
@@ -463,13 +463,10 @@ async fn lift_after_restart(node: &Node, config: &plain::SealConfig, id: SealId)
 
 /// Lifts a deliberate seal with the key from shares. Returns whether there is none now.
 async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
-    plant!("miss-seal-record", return Ok(true));
     let Some((record, revision)) = node.seal_record_with_revision().await? else { return Ok(true) };
     let known = node.unsealing.shares_position();
     let is_later = revision > known.committed && !node.raft.log_contained_entry(known.log, revision);
     let was_reported = revision == known.reported.index || known.reported.id == Some(record.id);
-    plant!("reported-seal-forgotten", let was_reported = false);
-    plant!("old-shares-lift-seal", let is_later = false);
     if is_later && !was_reported {
         node.unsealing.drop_key();
         mark("sealed-after-shares");

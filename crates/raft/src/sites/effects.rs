@@ -11,7 +11,6 @@ use crate::Raft;
 use crate::command::{Batch, CommandBody};
 use crate::state::site::CommandId;
 use holdfast_base::records::schema::Kind;
-use holdfast_base::runtime::failpoint::plant;
 
 /// The steps of one entry. Segments of the log archive store this type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +39,6 @@ impl EntryEffects {
         let Some(voids) = raft.state().no_op_indexes(after, last.log_id.index).filter(|_| continues) else {
             return Ok(found);
         };
-        plant!("archives-refused-writes", let voids = Default::default());
         for entry in &entries {
             let index = entry.log_id.index;
             let has_effect = |place| !voids.contains(&CommandId { index, place });

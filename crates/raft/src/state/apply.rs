@@ -168,8 +168,6 @@ impl Applier<'_> {
                 let checks = batch.checks.into_iter().filter(|check| revision(&check.key) != Some(id.index));
                 Batch { checks: checks.collect(), ..batch }
             });
-            plant!("group-loses-batch" if is_later, let batch = Batch { writes: Vec::new(), ..batch });
-            plant!("group-applies-twice" if is_later, self.apply_command(id, Ok(CommandBody::Batch(batch.clone())))?);
             let outcome = self.apply_command(id, Ok(CommandBody::Batch(batch)))?;
             mark_if("conflict-in-group", is_later && matches!(outcome, Outcome::Conflict { .. }));
             outcomes.push(outcome);
@@ -307,9 +305,7 @@ impl Applier<'_> {
             return Ok(Outcome::Conflict { key });
         }
         // A proposal with an unknown outcome may be repeated. It must not undo an unseal in between.
-        let was_lifted = mark_if("lifted-seal-repeated", self.read_lifted_seals()?.0.contains(&record));
-        plant!("seals-again", let was_lifted = false);
-        if was_lifted {
+        if mark_if("lifted-seal-repeated", self.read_lifted_seals()?.0.contains(&record)) {
             return Ok(Outcome::Done { more: false });
         }
         self.set(key, Some(codec::encode(&SealRecord { id: record })), id.index)?;

@@ -83,12 +83,6 @@ impl RecentValues {
         pairs.generation += 1;
         let mut replaced = Vec::new();
         for (key, change) in changes {
-            plant!("recent-value-stays", {
-                use holdfast_base::records::schema;
-                if key.starts_with(&schema::key(schema::Kind::Data, b"")) {
-                    continue;
-                }
-            });
             if pairs.remove(key) {
                 replaced.push((key, change));
             }

@@ -183,7 +183,6 @@ impl StateMachine {
                 if is_foreign && key == schema::key(schema::Kind::Init, b"") {
                     lineage::merge_lineage(&mut changes, &value, revision);
                 }
-                plant!("restore-loses-keys" if key.len() % 2 == 0, continue);
                 if restore.keeps_record(&key) {
                     continue;
                 }

@@ -15,7 +15,6 @@ use crate::address_book::SignedPeer;
 use crate::grant::PublicKey;
 use crate::types::Incarnation;
 use holdfast_base::runtime::Stream;
-use holdfast_base::runtime::failpoint::plant;
 
 /// The reason why a connection to a peer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -243,7 +242,6 @@ impl Transport {
         }
         // After a change of its address, a member answers where none was expected.
         let is_member = is_expected || self.0.book.signed_peers().iter().any(|peer| peer.grant.public_key == key);
-        plant!("moved-witness-ignored", let is_member = is_expected);
         if !is_member {
             return Ok(());
         }

@@ -156,8 +156,6 @@ struct CommitGuard {
 impl CommitGuard {
     /// Checks entries of the leader's log. If one contradicts a committed entry, this node has diverged.
     fn check(&self, leader: &PeerInfo, vote: &Vote, ids: impl Iterator<Item = LogId>) -> Result<(), String> {
-        plant!("contradiction-accepted", return Ok(()));
-        plant!("split-replicas-serve", return Ok(()));
         let Some(finding) = self.log.find_contradiction(vote, ids) else { return Ok(()) };
         self.transport.mark_diverged(format!("the leader {} {finding}", leader.label));
         Err("this node has diverged".into())

@@ -22,7 +22,6 @@ use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::rollback::Denials;
 use holdfast_backend::token::Hash;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::history::{self, Cause, Entry, HISTORY_VERSION, Relation};
 use holdfast_raft::restore::read_undo_file;
 
@@ -182,7 +181,6 @@ async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackReq
         Some(name) => history.undone_by(Some(name)),
         None => history.rollbacks_after(&origin),
     };
-    plant!("undo-keeps-all-denials", let undone = &undone[..0]);
     let options = RestoreOptions {
         is_dry_run: request.is_dry_run,
         wants_changes: true,

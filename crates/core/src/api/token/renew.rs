@@ -9,7 +9,6 @@ use crate::request::issued_token;
 use crate::request::login::login_policies;
 use holdfast_backend::token::{Role, ttl};
 use holdfast_backend::{Call, Login};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::view::MountView;
 use holdfast_node::token_store;
 
@@ -154,7 +153,6 @@ async fn renew_by_role(
     id: &str,
 ) -> Result<Response> {
     let (life, warning) = ttl_bounds(core, context).await?.renew(old, role, context.now, increment);
-    plant!("renewed-beyond-maximum", let life = old.last_ttl());
     store_renewal(context, hash, old, life, warning, id)
 }
 

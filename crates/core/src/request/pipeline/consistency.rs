@@ -118,7 +118,6 @@ impl Attempt<'_> {
             return Err(Error::Conflict);
         }
         let checked = if self.has_no_effect(done) { self.check_reads(done.as_ref().err()).await } else { Ok(()) };
-        plant!("refusal-without-proof" if done.is_err() && !self.state.on_standby, return checked);
         if done.is_err() || self.txn.is_read_only() {
             let proven = self.ensure_linearizable().await;
             self.state.record_time(self.core, RequestStep::Quorum);
@@ -136,7 +135,6 @@ impl Attempt<'_> {
             ReadProof::ByReadIndex => {}
             // The answer may contain writes that the leader has not applied yet, so it must wait for the leader.
             ReadProof::OnStandby { index } => {
-                plant!("standbys-ahead", let index = u64::MAX);
                 if mark_if("standby-ahead-of-read-index", core.raft.state().observed_index() > index) {
                     core.state.linearize().await?;
                 }

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use crate::Core;
 use holdfast_backend::logical::Result;
 use holdfast_base::limits;
-use holdfast_base::runtime::failpoint::plant;
 
 /// The wait of one request for an active node.
 pub struct ElectionWait<'a> {
@@ -31,7 +30,6 @@ impl<'a> ElectionWait<'a> {
         // The voters need one such time to miss a silent leader, and another one if their votes are split.
         let election = self.core.raft.timing().max_leaderless_time() * 2;
         let is_over = waited >= limits::ACTIVE_WAIT && (waited >= election || !expects_leader(self.core));
-        plant!("election-not-awaited", return false);
         if is_over {
             return false;
         }

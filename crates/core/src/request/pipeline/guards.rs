@@ -23,7 +23,7 @@ use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::lists::CLUSTER_VERSION as SCAN_VERSION;
 use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark_if, plant};
+use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_base::runtime::meter::{INLINE_BYTES, Meter};
 use holdfast_base::runtime::slots::Account;
 use holdfast_base::telemetry::{Metric, RequestStep};
@@ -182,15 +182,12 @@ impl Attempt<'_> {
 
     /// Counts one use of a token with a limited number of uses, in a separate commit. Returns whether it counted one.
     async fn take_token_use(&mut self, access: &Access) -> Result<bool> {
-        plant!("uses-not-taken", return Ok(false));
-        plant!("free-denied-use" if access.authorized.is_err(), return Ok(false));
         let Some(caller) = access.caller.as_ref().filter(|caller| caller.entry.num_uses > 0) else { return Ok(false) };
         let (target, is_allowed) = (&self.state.target, access.authorized.is_ok());
         // The commit of an unwrap deletes the token together with the wrapped answer.
         let ends_token =
             is_allowed && target.wrapping_use() != WrappingUse::None && consumes_caller_token(caller, self.request);
         let is_counted = self.state.use_epoch.is_some();
-        plant!("use-taken-each-attempt", let is_counted = false);
         if is_counted || ends_token || target.needs_no_policy() {
             return Ok(false);
         }
@@ -208,10 +205,6 @@ impl Attempt<'_> {
     async fn check_access_again(&mut self, routed: Option<&RouteMatch>, first: Access) -> Result<Access> {
         self.txn = self.core.state.begin_in(self.unsealed, self.state.namespace.id());
         let authorized = self.check_access(routed).await?.authorized;
-        // Before the check this bug would only cause a conflict, because the root lacks the mount's record.
-        plant!("second-transaction-in-root" if !self.state.namespace.is_root(), {
-            self.txn = self.core.state.begin_in(self.unsealed, holdfast_base::records::namespace::NamespaceId::ROOT);
-        });
         let (was_refused, access) = (first.authorized.is_err(), Access { authorized, ..first });
         self.ensure_audited(routed, &access).await?;
         // The reads of a new refusal were not checked yet.

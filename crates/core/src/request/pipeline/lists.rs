@@ -27,7 +27,7 @@ use holdfast_backend::logical::{Error, Operation, RawBody, Request, Response, Re
 use holdfast_backend::{Call, Effect, fields};
 use holdfast_base::limits::PAGE_BYTES;
 use holdfast_base::runtime::delay::hold_point;
-use holdfast_base::runtime::failpoint::{mark, plant};
+use holdfast_base::runtime::failpoint::mark;
 use holdfast_base::runtime::meter::Meter;
 use holdfast_base::runtime::slots::{Account, Owner};
 use holdfast_base::text::json::{memory_of, memory_of_text};
@@ -170,7 +170,6 @@ impl Dispatch<'_> {
 
 /// Returns whether two records of a mount differ at most in settings that no list depends on.
 fn has_same_data(now: &Mount, before: &Mount) -> bool {
-    plant!("tune-ends-list", return now == before);
     let with_old_settings = || Mount {
         description: before.description.clone(),
         default_lease_ttl: before.default_lease_ttl,
@@ -331,9 +330,7 @@ impl ListSource {
     /// memory.
     async fn read(&self, unsealed: &UnsealedKeys, txn: Option<&mut BarrierTxn>, cursor: &mut Cursor) -> Result<Page> {
         cursor.prepare_request();
-        let snapshot = self.authorized.source.snapshot_id();
-        plant!("snapshot-pages-are-live", let snapshot = None);
-        let mut own = match snapshot {
+        let mut own = match self.authorized.source.snapshot_id() {
             Some(id) => loaded::find(&self.core, id)?.begin(&self.core, unsealed, self.authorized.namespace.id())?,
             None => self.core.state.begin_in(unsealed, self.authorized.namespace.id()),
         };

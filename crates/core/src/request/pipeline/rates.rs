@@ -15,7 +15,6 @@ use crate::request::pipeline::progress::RequestState;
 use crate::request::rate_limits::{Allowance, CountMode, QuotaId, QuotaRules, RateDecision, RateLimit};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::box_in_place;
-use holdfast_base::runtime::failpoint::plant;
 
 use holdfast_raft::divergence;
 use holdfast_raft::transport::MessageType;
@@ -35,7 +34,6 @@ impl Attempt<'_> {
                 return Err(Error::Standby);
             }
             let counted = limits.recent_counts.take(&request.id);
-            plant!("forwarded-read-counted-twice", let counted = None);
             self.apply_allowance(&all, counted.or_else(|| limits.count_for_rules(request, &rules, CountMode::Always)))?;
         }
         self.state.rate_counted = true;
@@ -109,9 +107,7 @@ async fn count_reads(core: &Core, message: &[u8]) -> Result<Bytes> {
         let mut state = RequestState { namespace, ..RequestState::default() };
         let mut trial = Attempt::begin(core, &request, &mut state, &unsealed, ReadProof::ByReadIndex);
         let rules = trial.find_rate_limits(&all, routed.as_ref()).await?;
-        let counting = CountMode::Always;
-        plant!("standby-reads-not-counted", let counting = CountMode::OnlyIfRefused);
-        let allowance = core.limits.count_for_rules(&request, &rules, counting);
+        let allowance = core.limits.count_for_rules(&request, &rules, CountMode::Always);
         if let Some(allowance) = allowance.filter(|allowance| allowance.allowed) {
             core.limits.recent_counts.insert(id, allowance);
         }

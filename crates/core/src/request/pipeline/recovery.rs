@@ -18,7 +18,6 @@ use holdfast_backend::logical::{Error, Operation, Request, Response, Result, sna
 use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{AclRequest, EndpointTerms};
 use holdfast_base::records::namespace::NamespaceId;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::{Mount, read_mount};
 use holdfast_node::namespace::{Namespace, descend_in_txn};
 use holdfast_node::state::UnsealedKeys;
@@ -86,7 +85,6 @@ impl Dispatch<'_> {
     /// Serves a recovery from the snapshot `id`, without the commit.
     pub(super) async fn recover(&mut self, id: &str) -> Result<Response> {
         let is_dry_run = self.request.flag(snapshot::DRY_RUN)?.unwrap_or(false);
-        plant!("dry-run-recovers", let is_dry_run = false);
         if !is_dry_run {
             return self.write_object(id).await;
         }
@@ -135,7 +133,6 @@ impl Dispatch<'_> {
             let (caller, kept) = (authorized.caller()?, core.mounts.mount_cache(mount));
             let mut view = core.view_for_caller(txn, mount, Some(caller)).await?;
             let mut old_view = core.view_for_caller(&mut old, mount, Some(caller)).await?;
-            plant!("recovery-writes-other-key", let path = "data/k0");
             let call = Call {
                 caller: Some(&caller.entry),
                 cubbyhole: Some(&caller.hash),

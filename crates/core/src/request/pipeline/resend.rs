@@ -13,7 +13,6 @@ use crate::request::pipeline::namespace::resolve;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::standby;
 use holdfast_backend::logical::{Operation, Request, Result};
-use holdfast_base::runtime::failpoint::plant;
 
 /// Returns whether the request only reads, and takes no use of its token. `is_plain_read` says that its HTTP method
 /// is that of a read. The call may wait for an election, but not for a request that is known to write.
@@ -32,7 +31,6 @@ pub fn may_resend<'a>(core: &'a Core, request: &'a Request, is_plain_read: bool)
 }
 
 async fn is_read_only_post(core: &Core, request: &Request) -> Result<bool> {
-    plant!("read-only-post-not-resent", return Ok(false));
     let is_plain = request.operation == Operation::Update && request.wrap_ttl.is_none();
     // A setting of the mount decides which row serves a path with a slash at its end.
     if !is_plain || request.path.ends_with('/') {

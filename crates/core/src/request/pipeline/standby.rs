@@ -50,7 +50,6 @@ async fn take_read_index(
     state: &mut RequestState,
     unsealed: &UnsealedKeys,
 ) -> Result<u64> {
-    plant!("standbys-ask-nobody", return Ok(0));
     let all = core.limits.quota_rules(unsealed).await?;
     if !state.rate_counted && all.may_limit(request) {
         let routed = core.mounts.route_in(unsealed, state.namespace.id(), request).await?;

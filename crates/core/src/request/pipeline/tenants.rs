@@ -23,7 +23,6 @@ use holdfast_base::limits::MOUNTS_MAX;
 use holdfast_base::limits::tenant as limits;
 use holdfast_base::records::namespace::{has_kind, split_namespace};
 use holdfast_base::records::schema::{Kind, prefix_end};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::record_memory::Priority;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::runtime::slots::Owner;
@@ -73,11 +72,7 @@ pub(super) fn slot_owner(state: &RequestState, caller: Option<&Caller>) -> Owner
     match state.namespace.tenant() {
         _ if caller.is_some_and(|caller| caller.entry.is_root()) => Owner::Operators,
         _ if target.marks().is_urgent || target.endpoint.is_some() && target.frees_space() => brief_owner(state),
-        Some(tenant) => {
-            let id = tenant.id;
-            plant!("tenants-share-slots", let id = TenantId(1));
-            Owner::Tenant(id)
-        }
+        Some(tenant) => Owner::Tenant(tenant.id),
         None => Owner::Root,
     }
 }

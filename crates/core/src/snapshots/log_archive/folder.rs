@@ -51,7 +51,6 @@ impl BackupFolder {
     pub(crate) async fn of_archive(core: &Core, schedule: &Schedule) -> Result<BackupFolder> {
         let unsealed = core.node.require_unsealed().await?;
         let id = unsealed.secrets.cluster.cluster_id.as_str();
-        plant!("archive-shared-by-copies", let id = "all");
         Ok(BackupFolder::of_schedule(core, schedule).await?.child(&format!("archive/{id}")))
     }
 

@@ -10,7 +10,6 @@ use crate::snapshots::protection::Protection;
 use crate::snapshots::records::Schedule;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 
 /// Random bytes in the name of a timeline.
 pub(super) const TIMELINE_BYTES: usize = 8;
@@ -387,7 +386,6 @@ impl Inventory {
             let needed = files.snapshots.keys().rfind(|snapshot| snapshot.time <= start).map_or(0, |one| one.index);
             let has_ended = files.segments.keys().all(|segment| segment.until < start)
                 && files.snapshots.keys().all(|snapshot| snapshot.time < start);
-            plant!("archive-expires-early" if timeline == current, let needed = u64::MAX);
             let kept_from = match timeline == current {
                 true => needed.min(newest.index),
                 false if has_ended => u64::MAX,
@@ -406,7 +404,6 @@ impl Inventory {
 
     /// Removes from expired files those of each timeline that has a protected one.
     pub(super) fn keep_protected(&self, expired: &mut Vec<(String, FileName)>, protection: &Protection) {
-        plant!("archive-shared-by-copies", return);
         let is_protected = |files: &Timeline| {
             let segments = files.segments.keys().map(|one| (one.last, one.until));
             let mut all =

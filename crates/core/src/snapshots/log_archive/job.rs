@@ -18,7 +18,6 @@ use crate::Core;
 use crate::snapshots::records::Schedule;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::MetricId;
 use holdfast_base::telemetry::dependencies::{self, Part};
 
@@ -62,9 +61,7 @@ impl Drop for StatusGuard<'_> {
 /// Archives the log while a schedule asks for it. It never returns.
 pub(crate) async fn run_archive(core: &Core, term: u64) {
     // The cancelled job of an earlier term may end after this one began, and would remove its status.
-    let job_lock = &core.log_archive.job_lock;
-    plant!("archive-jobs-overlap", let job_lock = &*Box::leak(Box::default()));
-    let _only_job = job_lock.lock().await;
+    let _only_job = core.log_archive.job_lock.lock().await;
     loop {
         let epoch = core.raft.state().epoch();
         // `run_schedules` logs an unreadable schedule.

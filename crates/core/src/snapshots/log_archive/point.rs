@@ -13,7 +13,6 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::barrier::BarrierTxn;
 use holdfast_raft::state::SetHash;
 
@@ -82,7 +81,6 @@ impl RestorePoint {
         let applied = site.applied.ok_or(Error::Standby)?;
         // The clock is read after the state.
         let now = core.runtime.clock.now();
-        plant!("restore-point-backdated", let now = UnixTime(now.0 - 3_000_000_000));
         let (term, index, time) = (applied.leader_id.term, applied.index, next_time(previous, now));
         let point = RestorePoint { term, index, content: site.content, time, previous };
         txn.put_record(Bytes::from_static(KEY), &point);

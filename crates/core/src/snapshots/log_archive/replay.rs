@@ -21,7 +21,6 @@ use crate::snapshots::records::Schedule;
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::sites::ReplicatedStep;
@@ -166,9 +165,7 @@ impl Replay {
     async fn find_point(&self, cluster_id: &str) -> Result<RestorePoint> {
         for file in self.plan.segments.iter().rev() {
             let points = self.read_segment(*file, cluster_id).await?.points;
-            let until = self.plan.time;
-            plant!("replays-whole-segment", let until = points.last().map_or(until, |last| last.time));
-            if let Some(point) = points.into_iter().rfind(|point| point.time <= until) {
+            if let Some(point) = points.into_iter().rfind(|point| point.time <= self.plan.time) {
                 return Ok(point);
             }
         }

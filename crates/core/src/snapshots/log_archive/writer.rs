@@ -20,7 +20,6 @@ use crate::snapshots::records::{Schedule, load_status};
 use crate::snapshots::schedule::OUTGOING;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 use holdfast_base::sync::Mutex;
 use holdfast_raft::barrier::Keyring;
@@ -251,9 +250,7 @@ impl ArchiveWriter {
         let (bytes, entropy) = (segment.entries.iter().map(entry_bytes).sum(), core.runtime.entropy.clone());
         let file = core.runtime.offload.compute(bytes, move || segment.encode(&keyring, &entropy)).await;
         let size = file.len() as u64;
-        let stored = self.folder.put(&name.path(&timeline), file).await;
-        plant!("archive-skips-failed-upload", let stored = Ok(()));
-        stored?;
+        self.folder.put(&name.path(&timeline), file).await?;
         let previous = self.files.lock().last_segment_path.replace(name.path(&timeline));
         // A write also succeeds in the empty directory below a mount that is away.
         if let (Some(previous), BackupFolder::Directory(..)) = (previous, &self.folder)
@@ -385,21 +382,6 @@ async fn read_segment(core: &Core, cursor: &LogCursor, head: u64) -> Result<(Seg
             let Some(points) = find_points(&entry, &unsealed.keyring, segment.name.until) else {
                 return Ok((segment, SegmentEnd::EndOfTimeline));
             };
-            // Each value in plain text comes before its real write, so that a replay still succeeds.
-            plant!("archive-holds-plaintext", let entry = {
-                let mut entry = entry;
-                for step in &mut entry.steps {
-                    let ReplicatedStep::Write { writes, .. } = step else { continue };
-                    for write in writes.clone() {
-                        if let Write::Put { key, value } = write
-                            && let Ok(plain) = unsealed.keyring.open(&key, &value)
-                        {
-                            writes.insert(0, Write::Put { key, value: plain.to_vec().into() });
-                        }
-                    }
-                }
-                entry
-            });
             let until = points.last().map_or(segment.name.until, |point| point.time);
             segment.name = SegmentName { last: entry.index, term: entry.term, until, ..segment.name };
             bytes += entry_bytes(&entry);

@@ -11,7 +11,6 @@ use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Response, Result};
 use holdfast_backend::{Call, fields, json};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 
 #[derive(Serialize, Deserialize)]
@@ -89,7 +88,6 @@ pub(super) async fn redeem(
         )
         .into());
     }
-    plant!("acme-binding-reused", return Ok(()));
     call.txn.delete(&path);
     Ok(())
 }

@@ -9,7 +9,6 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use holdfast_backend::MountCache;
 use holdfast_base::limits;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Entropy, UnixTime};
 use holdfast_base::sync::Mutex;
 
@@ -71,7 +70,6 @@ impl Nonces {
         }
         let mut used = self.used.lock();
         if let Some(by) = used.by.get(made) {
-            plant!("acme-nonce-reused", return true);
             return by == request && !request.is_empty();
         }
         if used.floor.is_some_and(|floor| *made <= floor) {

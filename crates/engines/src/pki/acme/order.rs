@@ -21,7 +21,6 @@ use holdfast_backend::logical::Error;
 use holdfast_backend::{Call, json};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 
 /// Time in which a client must prove control of the names and fetch the certificate.
 const LIFE: Duration = Duration::from_secs(24 * 3600);
@@ -243,7 +242,6 @@ pub(super) async fn finalize(
     let csr = jws::decode_base64url("csr", csr.ok_or_else(|| malformed_error("missing csr in payload"))?)?;
     let csr = verify_csr(&csr)?;
     let status = order.status(call, account).await?;
-    plant!("acme-order-issues-twice" if status == "valid", let status = "ready");
     match status {
         "ready" => {}
         // The client repeats its request, because the first response was lost.

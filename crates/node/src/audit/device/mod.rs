@@ -23,7 +23,6 @@ use super::{chain, entry, jsonx};
 use chain_state::{ChainState, SignerSlot};
 use file::LogFile;
 use holdfast_base::limits;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::shares::{Share, ShareTable, TenantId};
 use holdfast_base::runtime::{Offload, Pool, Runtime, UnixTime};
 use holdfast_base::sync::Mutex;
@@ -471,7 +470,6 @@ impl Writer {
             let waits_for_ever = self.sink.is_uncancellable();
             // A new connection would take entries into its buffers, and so look like a recovery.
             let keeps_connection = !texts.iter().any(is_long);
-            plant!("reconnection-is-recovery", let keeps_connection = false);
             let earlier_late_writes = std::mem::take(&mut self.late_writes.0);
             let (written, result) = {
                 let mut write = std::pin::pin!(self.sink.write(&texts, now, &self.progress));
@@ -481,7 +479,6 @@ impl Writer {
                         self.shared.metrics.add(Metric::AuditWriteFailures, 1);
                         self.shared.mark_failed(self.timeout_message.clone());
                         self.shared.lock().is_late_again = earlier_late_writes > 0;
-                        plant!("late-audit-write-is-recovery", self.shared.lock().is_late_again = false);
                         for line in &mut batch {
                             line.ack = None;
                         }
@@ -527,7 +524,6 @@ impl Writer {
                 Err(error) => {
                     self.shared.metrics.add(Metric::AuditWriteFailures, 1);
                     for line in &mut batch {
-                        plant!("failed-write-is-accepted", line.ack.iter().for_each(WriteAck::accept));
                         line.ack = None;
                     }
                     self.shared.mark_failed(error.to_string());
@@ -545,13 +541,11 @@ impl Writer {
     /// Returns whether the last writes have succeeded too late for their requests. If each counted as a recovery, the node
     /// would refuse all requests and still lead.
     fn is_slow(&self) -> bool {
-        plant!("late-audit-write-is-recovery", return false);
         let (count, last) = self.late_writes;
         count > 1 && self.runtime.clock.boot().saturating_sub(last) < SLOW_TIME
     }
 
     fn has_stalled_lately(&self) -> bool {
-        plant!("reconnection-is-recovery", return false);
         self.stalled.is_some_and(|last| self.runtime.clock.boot().saturating_sub(last) < STALLS_FORGOTTEN)
     }
 

@@ -15,7 +15,6 @@ use crate::unseal::auto_unseal::{Migration, SealedReason, lock, merge_failures};
 use crate::unseal::pending_seal;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::plain::SealConfig;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::dependencies::{self, Part};
 use holdfast_base::telemetry::{LogThrottle, Metric};
 
@@ -100,7 +99,6 @@ fn record_kms_failure(node: &Node, error: KmsError, failures: u32, throttle: &Lo
         RetryClass::Wait => (first * 2_u32.saturating_pow(failures.min(10) - 1)).min(longest),
         RetryClass::Person | RetryClass::Configuration => SLOW,
     };
-    plant!("kms-asked-once", let pause = SLOW * 100);
     // A random part, so that all nodes do not ask the KMS at the same time.
     let spread = u64::try_from(pause.as_millis() / 2).unwrap_or(0).max(1);
     let pause = pause + Duration::from_millis(node.runtime.entropy.random_below(spread));

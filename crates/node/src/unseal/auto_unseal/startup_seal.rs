@@ -4,7 +4,6 @@ use crate::Node;
 use crate::unseal::auto_unseal::lock;
 use crate::unseal::pending::SealId;
 use holdfast_backend::logical::Result;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::types::LogId;
 
 /// Holds the seal id and the log's end from the start of this process.
@@ -19,7 +18,6 @@ pub(super) struct Startup {
 impl Node {
     pub(crate) async fn record_startup_seal(&self) {
         let log_end = self.raft.log_end();
-        plant!("logged-seal-not-lifted", let log_end = None);
         let seal = self.seal_record().await.ok().flatten().map(|record| record.id);
         *lock(&self.seals.startup) = Startup { seal, log_end };
     }

@@ -20,7 +20,6 @@ use crate::api::identity::oidc::keys::{find_key, public_keys};
 use crate::api::identity::optional_text;
 use holdfast_backend::logical::{Error, Operation, Response, Result};
 use holdfast_backend::{MountTxn, json};
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::url::UrlParts;
 use holdfast_node::mounts::table::Mount;
 use holdfast_node::mounts::view::MountView;
@@ -68,7 +67,6 @@ pub(crate) async fn object_exists(txn: &mut BarrierTxn, mount: &Mount, path: &st
 /// Returns the names in a folder. Unlike a list, this makes the commit fail if another request adds a name
 /// meanwhile, so a write may depend on it.
 pub(crate) async fn list_in_read_set(context: &mut EndpointContext<'_>, folder: &str) -> Result<Vec<String>> {
-    plant!("names-not-checked", return context.mount_view().list(folder, "", usize::MAX).await);
     match context.request.operation == Operation::Read {
         true => context.mount_view().list(folder, "", usize::MAX).await,
         false => context.mount_view().list_checked(folder).await,

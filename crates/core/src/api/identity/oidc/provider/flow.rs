@@ -27,7 +27,6 @@ use holdfast_backend::policy::template::TemplateBudget;
 use holdfast_backend::redirect_uri::matches_redirect_uri;
 use holdfast_backend::token::Hash;
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
 use holdfast_node::identity::resolve::Identity;
 
@@ -288,7 +287,6 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
     let grant = grant.ok_or_else(|| no_grant("the code is unknown or was already used"))?;
     let mut data = context.mount_view();
     data.delete(&expiry_index_key(grant.until, &place));
-    plant!("oidc-code-reused", let place = String::new());
     data.delete(&format!("{CODES}{place}"));
     if grant.until <= context.now {
         return Err(no_grant("the code has expired"));
@@ -302,9 +300,7 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Flow
     {
         return Err(no_grant("the code_verifier does not match the code_challenge"));
     }
-    let source = grant.token;
-    plant!("oidc-code-outlives-token", let source = None);
-    if let Some(hash) = &source {
+    if let Some(hash) = &grant.token {
         // The request for the code may have taken the token's last use, which this lookup accepts.
         let found = core.access.token_with_parents(context.unsealed, context.txn, hash).await?;
         let ended = || no_grant("the token that asked for the code is no longer valid");
