@@ -81,9 +81,9 @@ mod tests {
     fn the_line_contains_exactly_one_version() {
         assert_eq!(
             version_line("Vault", None),
-            format!("Vault v2.0.1 (Holdfast 0.5), built {}", holdfast_base::BUILD_DATE)
+            format!("Vault v2.0.1 (Holdfast 0.6), built {}", holdfast_base::BUILD_DATE)
         );
-        assert_eq!(version_line("Holdfast", None), "Holdfast v0.5.0 (the API of Vault 2.0)");
+        assert_eq!(version_line("Holdfast", None), "Holdfast v0.6.0 (the API of Vault 2.0)");
     }
 
     #[test]

@@ -645,7 +645,7 @@ fn command_and_flag_print_the_version() {
     for word in ["version", "-version", "--version", "-v"] {
         let done = server.run(&[word], &[]);
         assert_eq!(done.code, 0, "{word}");
-        assert_contains_all(&done.stdout, &["Vault v2.0.1 (Holdfast 0.5), built 2"]);
+        assert_contains_all(&done.stdout, &["Vault v2.0.1 (Holdfast 0.6), built 2"]);
     }
 }
 
