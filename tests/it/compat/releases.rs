@@ -1,185 +1,144 @@
-//! This version serves all data that an older release stored, and programs written for that release still work.
-//! `tests/releases/` has data directories of each release with requests and their answers. It also has a list of the
-//! paths, fields, commands and flags of the newest release, which include those of earlier releases.
+//! This version serves all data that a release stored, and has the paths, fields, commands and flags of the previous
+//! release. `tests/releases/README.md` describes the files.
 
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::support::ports::Ports;
 use crate::support::root;
-use crate::support::{Cluster, Node, assert_contains_all, poll_until};
 
-#[test]
-fn data_of_one_node_of_9ed32c6_is_served_whole() {
-    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "9ed32c6-one.tar.xz"]);
+const PROGRAM: &str = env!("CARGO_BIN_EXE_holdfast");
+
+/// Each archive is a separate test, so that archives run in parallel and fail by name.
+macro_rules! archives {
+    ($($name:ident: $check:expr;)*) => {
+        $(#[test] fn $name() { $check })*
+    };
+}
+
+archives! {
+    one_node_of_9ed32c6_is_served_whole: serve("9ed32c6-one.tar.xz", &[]);
+    three_nodes_of_9ed32c6_are_served_whole: serve("9ed32c6-three.tar.xz", &[]);
+    an_absent_member_of_9ed32c6_blocks_nothing_and_catches_up: serve("9ed32c6-three.tar.xz", &["--absent"]);
+    all_engines_of_d7c4f37_are_served_whole: serve("d7c4f37-all.tar.xz", &[]);
+    all_engines_of_aafa7ad4_are_served_whole: serve("aafa7ad4-all.tar.xz", &[]);
+    all_engines_of_0b31eeeb_are_served_whole: serve("0b31eeeb-all.tar.xz", &[]);
+    all_engines_of_c26d4490_are_served_whole: serve("c26d4490-all.tar.xz", &[]);
+    all_engines_and_the_undo_file_of_52cc872c_are_served_whole:
+        serve("52cc872c-all.tar.xz", &["--undo", "secret/data/later=200", "auth/token/lookup-self=200"]);
+    all_engines_and_the_undo_file_of_4a04ecee_are_served_whole:
+        serve("4a04ecee-all.tar.xz", &["--undo", "secret/data/later=200", "secret/data/after=404"]);
+
+    // The keys in this snapshot are bytes. Today they are text.
+    a_snapshot_of_d7c4f37_is_restored_whole: serve("d7c4f37-all.tar.xz", &["--snapshot", "d7c4f37-all.snap"]);
+
+    the_log_archive_of_c26d4490_is_restored: restore_log("c26d4490-log-archive.txz");
+    the_log_archive_of_52cc872c_is_restored: restore_log("52cc872c-log-archive.txz");
+    the_log_archive_of_4a04ecee_is_restored: restore_log("4a04ecee-log-archive.txz");
+
+    two_sites_of_aafa7ad4_follow_and_switch: switch_sites("aafa7ad4-sites.txz", None);
+    two_sites_of_0b31eeeb_follow_and_switch: switch_sites("0b31eeeb-sites.txz", None);
+    two_sites_of_c26d4490_follow_and_switch: switch_sites("c26d4490-sites.txz", None);
+    two_sites_of_52cc872c_follow_and_switch: switch_sites("52cc872c-sites.txz", None);
+    two_sites_of_4a04ecee_follow_and_switch: switch_sites("4a04ecee-sites.txz", None);
 }
 
 #[test]
-fn data_of_three_nodes_of_9ed32c6_is_served_whole() {
-    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "9ed32c6-three.tar.xz"]);
+#[ignore = "needs the program of the previous release: `ci/upgrade` builds it"]
+fn two_sites_replicate_from_and_to_the_previous_release() {
+    switch_sites("4a04ecee-sites.txz", Some("OLD_PRIMARY"));
+    switch_sites("4a04ecee-sites.txz", Some("OLD_SECONDARY"));
 }
 
 #[test]
-fn data_of_all_engines_of_d7c4f37_is_served_whole() {
-    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "d7c4f37-all.tar.xz"]);
+fn only_the_changelog_removes_a_path_field_command_or_flag_of_4a04ecee() {
+    needs!("python3");
+    let folder = tempfile::tempdir().expect("a folder");
+    let present = folder.path().join("surface.json").display().to_string();
+    run_on_free_ports("surface", &["write", PROGRAM, &present]);
+    run(script("surface")
+        .args(["compare", "4a04ecee-surface.json", &present, "--changelog"])
+        .arg(root().join("CHANGELOG.md"))
+        .arg("0.5.0"));
 }
 
 #[test]
-fn data_of_all_engines_of_aafa7ad4_is_served_whole() {
-    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "aafa7ad4-all.tar.xz"]);
+fn the_changelog_allows_only_the_removals_that_it_lists() {
+    needs!("python3");
+    let folder = tempfile::tempdir().expect("a folder");
+    let write = |name: &str, text: String| {
+        std::fs::write(folder.path().join(name), text).expect("a file");
+        folder.path().join(name)
+    };
+    let old = json!({
+        "api": { "get /a": [], "post /a": ["x"], "get /b/{}": ["?y", "?z"] },
+        "commands": { "go": ["-far"], "stay": ["-long", "-short"] },
+    });
+    let new = json!({ "api": { "get /b/{}": ["?z"] }, "commands": { "stay": ["-short"] } });
+    let (old, new) = (write("old.json", old.to_string()), write("new.json", new.to_string()));
+    let lost = |coming: &str, released: &str| {
+        let changelog = write("changelog.md", format!("# Log\n\n## 2.0\n\n{coming}\n\n## 1.0\n\n{released}\n"));
+        let mut compare = script("surface");
+        compare.arg("compare").args([&old, &new]).arg("--changelog").arg(changelog).arg("1.0");
+        let output = compare.output().expect("python3 is there");
+        let mut names: Vec<String> = String::from_utf8_lossy(&output.stdout).lines().map(String::from).collect();
+        assert_eq!(output.status.success(), names.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+        names.sort();
+        names
+    };
+    let all = ["GET a", "GET b/{}?y", "POST a", "go", "stay -long"];
+    let whole = "### Removed\n\n- `a`, `b/{name}?y` and\n  `go`: use `b`.\n- `stay -long`: leave it out.";
+    assert_eq!(lost(whole, ""), [""; 0]);
+    assert_eq!(lost("", whole), all, "an earlier release");
+    assert_eq!(lost("### Removed\n\n- `GET a`: use `b`.", ""), all[1..]);
+    for unrelated in [
+        "### Added\n\n- `go`: goes.",
+        "### Removed\n\n- `other`: gone.\n\n### Fixed\n\n- `go`: goes.",
+        "### Removed\n\n- `other`: use `go` or `a`: both work.",
+        "### Removed\n\n- The alias of `go`: use the name.",
+        "### Removed\n\n- `go` has lost an alias: use the name.",
+        "### Removed\n\n- `go`:\n- `a`",
+        "### Removed\n\n- `go -far`, `a?x`, `a/b`, `DELETE a`, `go on`: only these are gone.",
+        "### Removed\n\n- `stay`, `-long`, `b/{name}`, `y`: too wide or too short.",
+    ] {
+        assert_eq!(lost(unrelated, ""), all, "{unrelated}");
+    }
 }
 
-#[test]
-fn data_of_all_engines_of_0b31eeeb_is_served_whole() {
-    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "0b31eeeb-all.tar.xz"]);
+fn serve(archive: &str, options: &[&str]) {
+    needs!("openssl", "python3");
+    run_on_free_ports("check", &[&[PROGRAM, archive][..], options].concat());
 }
 
-#[test]
-fn data_of_all_engines_of_c26d4490_is_served_whole() {
-    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "c26d4490-all.tar.xz"]);
+fn restore_log(archive: &str) {
+    needs!("curl", "jq", "xz");
+    run_on_free_ports("log-archive", &["check", PROGRAM, archive]);
 }
 
-#[test]
-fn data_of_all_engines_of_52cc872c_is_served_whole() {
-    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "52cc872c-all.tar.xz"]);
-}
-
-#[test]
-fn the_log_archive_of_52cc872c_is_restored() {
-    run("log-archive", &[env!("CARGO_BIN_EXE_holdfast"), "52cc872c-log-archive.txz"]);
-}
-
-#[test]
-fn the_log_archive_of_c26d4490_is_restored() {
-    run("log-archive", &[env!("CARGO_BIN_EXE_holdfast"), "c26d4490-log-archive.txz"]);
-}
-
-#[test]
-fn two_sites_of_52cc872c_follow_and_switch() {
-    let _ports = Ports::reserve_fixed();
-    run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "52cc872c-sites.txz"]);
-}
-
-#[test]
-fn two_sites_of_c26d4490_follow_and_switch() {
-    let _ports = Ports::reserve_fixed();
-    run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "c26d4490-sites.txz"]);
-}
-
-#[test]
-fn two_sites_of_0b31eeeb_follow_and_switch() {
-    let _ports = Ports::reserve_fixed();
-    run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "0b31eeeb-sites.txz"]);
-}
-
-#[test]
-fn two_sites_of_aafa7ad4_follow_and_switch() {
+/// `old_site` is the variable of `tests/releases/sites` for the site that runs the previous release.
+fn switch_sites(archive: &str, old_site: Option<&str>) {
+    needs!("curl", "jq", "xz");
     // Each site has stored the other's address.
     let _ports = Ports::reserve_fixed();
-    run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "aafa7ad4-sites.txz"]);
+    let old = || std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of the release");
+    run(script("sites").args(["check", PROGRAM, archive]).envs(old_site.map(|site| (site, old()))));
 }
 
-#[test]
-#[ignore = "needs the program of release aafa7ad4: `ci/upgrade aafa7ad4` builds it"]
-fn nodes_of_aafa7ad4_and_a_primary_of_this_version_replicate() {
-    replicate_to_old_secondary("aafa7ad4-sites.txz");
-}
-
-#[test]
-#[ignore = "needs the program of release 0b31eeeb: `ci/upgrade 0b31eeeb` builds it"]
-fn nodes_of_0b31eeeb_and_a_primary_of_this_version_replicate() {
-    replicate_to_old_secondary("0b31eeeb-sites.txz");
-}
-
-#[test]
-#[ignore = "needs the program of release c26d4490: `ci/upgrade c26d4490` builds it"]
-fn nodes_of_c26d4490_and_a_primary_of_this_version_replicate() {
-    replicate_to_old_secondary("c26d4490-sites.txz");
-}
-
-#[test]
-#[ignore = "needs the program of release 52cc872c: `ci/upgrade 52cc872c` builds it"]
-fn nodes_of_52cc872c_and_a_primary_of_this_version_replicate() {
-    replicate_to_old_secondary("52cc872c-sites.txz");
-}
-
-fn replicate_to_old_secondary(archive: &str) {
-    needs!("curl", "jq", "xz");
-    let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of the release");
-    let _ports = Ports::reserve_fixed();
-    let folder = root().join("tests/releases");
-    let mut sites = Command::new(folder.join("sites"));
-    sites.current_dir(&folder).args(["check", env!("CARGO_BIN_EXE_holdfast"), archive]);
-    assert!(sites.env("OLD_SECONDARY", old).status().expect("bash is there").success());
-}
-
-/// The keys in this snapshot are bytes. Today they are text.
-#[test]
-fn a_snapshot_of_d7c4f37_is_restored_whole() {
-    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "d7c4f37-all.tar.xz", "--snapshot", "d7c4f37-all.snap"]);
-}
-
-#[test]
-fn every_path_field_command_and_flag_of_52cc872c_is_there() {
-    run("surface", &["check", env!("CARGO_BIN_EXE_holdfast"), "52cc872c-surface.json"]);
-}
-
-fn run(program: &str, arguments: &[&str]) {
-    needs!("curl", "jq", "python3", "xz");
-    let folder = root().join("tests/releases");
+fn run_on_free_ports(name: &str, arguments: &[&str]) {
     let mut ports = Ports::reserve();
-    let port = ports.next().to_string();
-    let mut command = Command::new(folder.join(program));
-    let output =
-        command.current_dir(&folder).args(arguments).args(["--port", &port]).output().expect("python3 is there");
+    run(script(name).args(arguments).args(["--port", &ports.next().to_string()]));
+}
+
+fn script(name: &str) -> Command {
+    let folder = root().join("tests/releases");
+    let mut command = Command::new(folder.join(name));
+    command.current_dir(folder);
+    command
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().expect("the script starts");
     let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "\n{said}");
-}
-
-/// A member that is down may come back with the older program and become the leader. It would ignore audit devices.
-#[test]
-fn new_features_wait_until_all_members_have_this_release() {
-    needs!("xz");
-    let folder = tempfile::tempdir().expect("a folder");
-    let archive = root().join("tests/releases/9ed32c6-three.tar.xz");
-    let unpacked = Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(folder.path()).status();
-    assert!(unpacked.expect("tar is there").success());
-    let text = |name: &str| std::fs::read_to_string(folder.path().join(name)).expect("a file of the archive");
-    let keys: Value = serde_json::from_str(&text("keys.json")).expect("JSON");
-    let shares = keys["keys_base64"].as_array().expect("shares").iter();
-    let shares = shares.map(|share| share.as_str().expect("a share").to_string()).collect();
-
-    let mut ports = Ports::reserve();
-    let mut nodes: Vec<Node> = Vec::new();
-    for name in ["n1", "n2", "n3"] {
-        nodes.push(Node::new(name, folder.path().join(name), ports.next(), ports.next()));
-    }
-    for node in &nodes {
-        let data = folder.path().join("data").join(&node.name).display().to_string();
-        let mut config = text(&format!("{}.hcl", node.name)).replace(&format!("data/{}", node.name), &data);
-        for (other, number) in nodes.iter().zip(1..) {
-            config = config.replace(&format!("221{number}0"), &other.api.to_string());
-            config = config.replace(&format!("221{number}1"), &other.cluster.to_string());
-        }
-        std::fs::write(node.config_path(), config).expect("a file");
-    }
-    let token = keys["root_token"].as_str().expect("a token").to_string();
-    let mut cluster = Cluster { nodes, shares, threshold: 3, root: token, ports, folder };
-    for node in 0..2 {
-        cluster.nodes[node].start();
-    }
-    for node in &cluster.nodes[..2] {
-        cluster.enter_shares(node);
-    }
-    let device = json!({ "type": "file", "options": { "file_path": cluster.folder.path().join("audit.log") } });
-    let enable = |cluster: &Cluster| cluster.active().http("PUT", "sys/audit/file", &cluster.root, &device);
-    let refused = enable(&cluster);
-    assert_eq!(refused.status, 503, "{}", refused.status_and_body());
-    let away = "this needs version 2 of the cluster, which has 1: start or remove the nodes that are away: n3";
-    assert_contains_all(&refused.text(), &[away]);
-    cluster.active().http("PUT", "sys/mounts/new", &cluster.root, &json!({ "type": "kv" })).ok();
-
-    cluster.nodes[2].start();
-    poll_until("the cluster version is upgraded", 30, || (enable(&cluster).status == 204).then_some(()));
 }
