@@ -57,7 +57,7 @@ ask() {
 }
 
 # A client that writes and reads all the time, through one node after the other, until `end_load`: what was acknowledged through
-# one is there through the next.
+# one is there through the next. Like a load balancer, it skips a node that does not serve. A read fails if no node answers it.
 begin_load() {
     step "A client begins to write and to read"
     (umask 077 && printf 'X-Vault-Token: %s' "$VAULT_TOKEN" >"$work/token")
@@ -67,14 +67,18 @@ begin_load() {
     load=$!
 }
 load() {
-    local number=0 node status
+    local number=0 node status refusals
     while other; do
         number=$((number + 1))
         until ask "$node" "load/$number" -d "{\"number\":$number}"; do sleep 0.1; other; done
         echo "$number $EPOCHREALTIME" >>"$work/acknowledged"
         other
+        refusals=0
         until status=$(ask "$node" "load/$number" --no-fail -o "$work/read" -w '%{http_code}') &&
-            [[ $status == @(200|404) ]]; do sleep 0.1; other; done
+            [[ $status == @(200|404) ]]; do
+            [ $((++refusals)) != ${#nodes[@]} ] || echo "$number" >>"$work/unread"
+            other
+        done
         [ "$(jq .data.number "$work/read")" = "$number" ] || echo "$number" >>"$work/stale"
     done
 } 2>/dev/null
@@ -91,8 +95,9 @@ end_load() {
     cut -d' ' -f1 "$work/acknowledged" | sort | comm -23 - "$work/there" >"$work/lost"
     [ ! -s "$work/lost" ] || fail "lost: $(tr '\n' ' ' <"$work/lost")"
     [ ! -e "$work/stale" ] || fail "read wrongly: $(tr '\n' ' ' <"$work/stale")"
+    [ ! -e "$work/unread" ] || fail "no node answered the read of: $(tr '\n' ' ' <"$work/unread")"
     awk '{ if (NR > 1 && $2 - last > longest) longest = $2 - last; last = $2 }
-        END { printf "%d writes, the longest pause between two was %.1f s\n", NR, longest }' "$work/acknowledged"
+        END { printf "%d writes and reads, the longest pause between two was %.1f s\n", NR, longest }' "$work/acknowledged"
 }
 
 # Everything that the drill has written, as one hash; read through a node.

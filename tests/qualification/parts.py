@@ -39,7 +39,7 @@ PARTS = [
     Part("lag", "each procedure with lagging nodes", simulate("search --all --keep-going lag+")),
     Part("fields", "each field and each blank value, beside Vault", "ci/optimised --committed ci/compare", COMPARED),
     Part("grants", "each restriction, and random roles, beside Vault", "ci/optimised --committed ci/compare --grants 500", COMPARED),
-    Part("upgrade", "one cluster of this version and of 0.4.0", "ci/upgrade 52cc872c", STEPS),
+    Part("upgrade", "one cluster of this version and of the previous release", "ci/upgrade", STEPS),
     Part("soak", "fresh seeds of all scenarios and of the swarm", simulate("soak --for 15m"), runs=3000),
     Part("profile", "the training of the profile", "rm -rf dist && mkdir dist && ci/release --train dist/holdfast.profdata"),
     Part("release", "the files of the release", 'HOLDFAST_PROFILE="$(echo dist/*.profdata)" ci/release && cat dist/SHA256SUMS', r"^\w{64} "),

@@ -126,7 +126,7 @@ impl Staging {
         self.cluster.nodes[node].bao().token(&self.token)
     }
 
-    /// Runs bash with these arguments after `-c`, as an operator would, and shows its output if it fails.
+    /// Runs bash with these arguments after `-c`, as an operator would, and prints its output.
     #[track_caller]
     fn run(&self, arguments: &[&str]) {
         let folder = self.cluster.folder.path();
@@ -147,7 +147,8 @@ impl Staging {
             .stderr(output)
             .status()
             .expect("bash is there");
-        assert!(status.success(), "{}", std::fs::read_to_string(said).unwrap_or_default());
+        println!("{}", std::fs::read_to_string(said).unwrap_or_default());
+        assert!(status.success(), "{arguments:?} failed");
     }
 
     #[track_caller]
@@ -233,37 +234,9 @@ fn a_new_version_is_installed() {
 }
 
 #[test]
-#[ignore = "needs the program of release 9ed32c6: `ci/upgrade` builds it"]
-fn nodes_of_9ed32c6_and_of_this_version_are_one_cluster() {
-    upgrade_old_program("");
-}
-
-#[test]
-#[ignore = "needs the program of release aafa7ad4: `ci/upgrade aafa7ad4` builds it"]
-fn nodes_of_aafa7ad4_and_of_this_version_are_one_cluster() {
-    upgrade_old_program("3");
-}
-
-#[test]
-#[ignore = "needs the program of release 0b31eeeb: `ci/upgrade 0b31eeeb` builds it"]
-fn nodes_of_0b31eeeb_and_of_this_version_are_one_cluster() {
-    upgrade_old_program("4");
-}
-
-#[test]
-#[ignore = "needs the program of release c26d4490: `ci/upgrade c26d4490` builds it"]
-fn nodes_of_c26d4490_and_of_this_version_are_one_cluster() {
-    upgrade_old_program("5");
-}
-
-#[test]
-#[ignore = "needs the program of release 52cc872c: `ci/upgrade 52cc872c` builds it"]
-fn nodes_of_52cc872c_and_of_this_version_are_one_cluster() {
-    upgrade_old_program("6");
-}
-
-fn upgrade_old_program(cluster_version: &str) {
+#[ignore = "needs the program of the previous release: `ci/upgrade` builds it"]
+fn a_cluster_of_the_previous_release_is_upgraded_under_load() {
     needs!("bao", "curl", "jq");
     let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of the release");
-    Staging::of_release(&old).drill("mixed-versions", cluster_version);
+    Staging::of_release(&old).drill("mixed-versions", &holdfast_raft::version::KNOWN.to_string());
 }
