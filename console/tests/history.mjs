@@ -1,4 +1,5 @@
-// A user finds a destroyed secret in earlier data, and recovers it. `VAULT_ADDR` is a development server.
+// A user finds a destroyed secret in earlier data, and recovers it, or restores all data and undoes that.
+// `VAULT_ADDR` is a development server.
 
 import { deepEqual as same } from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -7,10 +8,10 @@ import { setTimeout as pause } from "node:timers/promises";
 import {
   api,
   check,
+  click,
   confirm,
   copied,
   data,
-  destroy,
   downloaded,
   field,
   follow,
@@ -38,6 +39,26 @@ async function recoverAndUnload(page, name) {
   await heading(page, "Load earlier data");
 }
 
+async function agree(page, button) {
+  await field(page, `Type ${button.toLowerCase()} to confirm`).fill(button.toLowerCase());
+  await click(page.getByRole("dialog"), button);
+}
+
+// Begins to archive the log, and returns a time that has all writes so far.
+async function archiveLog() {
+  const folder = mkdtempSync(`${tmpdir()}/archive-`);
+  process.on("exit", () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
+  const schedule = { interval: "1h", storage_type: "local", path_prefix: folder, local_max_space: 0 };
+  await api("DELETE", `${SCHEDULES}/config/hourly`);
+  await api("POST", `${SCHEDULES}/config/hourly`, { ...schedule, archive_interval: "1s" });
+  for (let attempt = 0; attempt < 600; attempt += 1) {
+    await pause(100);
+    const { archive_url: url, archive_periods: periods } = await read(`${SCHEDULES}/status/hourly`);
+    if (url?.includes(folder) && periods?.[0]) return periods[0].to;
+  }
+  throw new Error("the log archive has no period");
+}
+
 await runCases({
   async "a destroyed secret comes back from a file"(page) {
     await put("shop", { password: "old" });
@@ -54,7 +75,7 @@ await runCases({
     await recoverAndUnload(page, "shop");
   },
 
-  async "a scheduled snapshot serves a namespace, a rollback and its undo"(page) {
+  async "a scheduled snapshot serves a namespace, and a restore"(page) {
     await api("POST", "sys/namespaces/team", {});
     await api("POST", "team/sys/mounts/kv", { type: "kv" });
     await api("POST", "team/kv/app", { password: "old" });
@@ -77,31 +98,50 @@ await runCases({
 
     await page.goto("about:blank");
     await open(page, "snapshots/");
-    for (const password of ["old", "new"]) {
-      await heading(page, "Roll the cluster back (preview)");
-      await check(page, `rollback-${password}`);
-      await destroy(page, "Roll back", "rollback");
-      await heading(page, "Load earlier data");
-      same(await read("team/kv/app"), { password });
-      if (password === "old") await page.getByRole("button", { name: "Load the replaced data" }).click();
-    }
+    await heading(page, "Restore the loaded snapshot (preview)");
+    await check(page, "restore-loaded");
+    await click(page, "Review the restore");
+    await agree(page, "Restore");
+    await text(page, "The data was restored.");
+    await heading(page, "Load earlier data");
+    same(await read("team/kv/app"), { password: "old" });
   },
 
   async "a secret is shown as it was at a time"(page) {
     await put("bank", { password: "old" });
-    const folder = mkdtempSync(`${tmpdir()}/archive-`);
-    process.on("exit", () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
-    const schedule = { interval: "1h", storage_type: "local", path_prefix: folder, local_max_space: 0 };
-    await api("POST", `${SCHEDULES}/config/hourly`, { ...schedule, archive_interval: "1s" });
-    let moment;
-    for (let attempt = 0; !moment && attempt < 600; attempt += 1) {
-      await pause(100);
-      moment = (await read(`${SCHEDULES}/status/hourly`)).archive_periods?.[0]?.to;
-    }
+    const moment = await archiveLog();
     await put("bank", { password: "wrong" });
     await open(page, "secrets/secret/bank");
     await tab(page, "History");
     await submit(page, "Load this time", { "Time (UTC)": moment });
     await recoverAndUnload(page, "bank");
+  },
+
+  async "a restore to a time is reviewed, undone, and undone again"(page) {
+    await put("till", { password: "old" });
+    const moment = await archiveLog();
+    await put("till", { password: "new" });
+    await open(page, "snapshots/");
+    await submit(page, "Review this time", { "Restore to (UTC)": moment });
+    const dialog = page.getByRole("dialog");
+    await dialog.getByText(/Replace all data.*Changing:.*secret\/till.*replaces everything/s).waitFor();
+    await check(page, "restore-review");
+    const unloaded = page.waitForResponse((response) => response.request().method() === "DELETE");
+    await click(dialog, "Cancel");
+    same((await unloaded).ok(), true);
+    same(await data("till"), { password: "new" });
+
+    await click(page, "Review this time");
+    await agree(page, "Restore");
+    await text(page, "The data was restored.");
+    same(await data("till"), { password: "old" });
+    for (const password of ["new", "old"]) {
+      await page.reload();
+      await page.getByRole("button", { name: "Review the undo" }).first().click();
+      await agree(page, "Undo");
+      await text(page, "The restore was undone.");
+      same(await data("till"), { password });
+    }
+    await check(page, "restore-undone");
   },
 });

@@ -20,7 +20,7 @@ mod load;
 mod log_archive;
 mod overload;
 mod report;
-mod rollback;
+mod restore;
 mod scale;
 mod self_check;
 mod silent_host;
@@ -107,9 +107,9 @@ struct Args {
     /// Instead of the loads: measure the self-check of a backup with this many secrets.
     #[arg(long)]
     self_check: Option<u64>,
-    /// Instead of the loads: measure a rollback with this many secrets.
+    /// Instead of the loads: measure a restore to a time with this many secrets.
     #[arg(long)]
-    rollback: Option<u64>,
+    restore: Option<u64>,
     /// Instead of the loads: mix logins, reads and writes for this many seconds on each cluster, with TLS and audit.
     #[arg(long)]
     steady_state: Option<u64>,
@@ -210,7 +210,7 @@ async fn measure(args: &Args) -> Result<String, String> {
         }
         _ if args.log_archive.is_some() => log_archive::measure(args, &directory, args.log_archive.unwrap_or(0)).await,
         _ if args.self_check.is_some() => self_check::measure(args, &directory, args.self_check.unwrap_or(0)).await,
-        _ if args.rollback.is_some() => rollback::measure(args, &directory, args.rollback.unwrap_or(0)).await,
+        _ if args.restore.is_some() => restore::measure(args, &directory, args.restore.unwrap_or(0)).await,
         _ if args.token_churn.is_some() => token_churn::measure(args, &directory, args.token_churn.unwrap_or(0)).await,
         _ if args.steady_state.is_some() => {
             steady_state::measure(args, &directory, Duration::from_secs(args.steady_state.unwrap_or(0))).await

@@ -14,6 +14,7 @@ import { Facts } from "./values";
 
 export const SNAPSHOT_LOAD = "sys/storage/raft/snapshot-load";
 const SCHEDULES = "sys/storage/raft/snapshot-auto";
+const POLL_MS = 1000;
 const sudo = true;
 export const HISTORY_LOAD = "sys/storage/raft/history/load";
 
@@ -43,6 +44,27 @@ async function readStatus(): Promise<Status | null> {
   return (id && (await orNone(read<Status>(`${SNAPSHOT_LOAD}/${id}`)))) || null;
 }
 
+// Also accepts the form in which the console shows times.
+export const toRfc3339 = (typed: string) => typed.trim().replace(/^([\d-]+)[ T]([\d:.]+)( UTC)?$/, "$1T$2Z");
+
+// Loads a time or an undo file for `restore`, which returns whether it has restored the snapshot and so unloaded it.
+export async function whileLoaded(source: object, restore: (id: string) => Promise<boolean>) {
+  let status = (await call<Status>("POST", HISTORY_LOAD, source, inRoot)).data;
+  const path = `${SNAPSHOT_LOAD}/${status.snapshot_id}`;
+  let isUnloaded = false;
+  try {
+    while (status.status === "loading") {
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+      status = await read<Status>(path);
+    }
+    if (status.status === "error") throw new Error(status.error);
+    isUnloaded = await restore(status.snapshot_id);
+  } finally {
+    // A failure of this cleanup must not hide the error of the restore.
+    if (!isUnloaded) await call("DELETE", path, undefined, inRoot).catch(() => undefined);
+  }
+}
+
 function describe({ progress, index, time: moment }: Status): string {
   if (!progress) return moment ? `as of ${time(moment)}` : `as of log index ${index}`;
   const percent = Math.min(100, Math.floor((100 * progress.done_bytes) / (progress.total_bytes || Infinity)));
@@ -54,7 +76,7 @@ export function LoadedSnapshot({ children }: { children?: (id: string) => Compon
   const found = useLoaded("status", readStatus);
   const status = found.value;
   useEffect(() => {
-    const timer = status?.status === "loading" ? setTimeout(found.reload, 1000) : undefined;
+    const timer = status?.status === "loading" ? setTimeout(found.reload, POLL_MS) : undefined;
     return () => clearTimeout(timer);
   }, [status, found.error]);
   const action = useAction();
@@ -113,10 +135,8 @@ function TimeForm({ findsBackup, onLoad }: { findsBackup: boolean; onLoad: () =>
     return <p class="quiet">To load any time, give a snapshot schedule an archive interval.</p>;
   if (archive.value === undefined && !archive.error) return <Loading of={archive} />;
   const load = async () => {
-    // Also accepts the form in which the console shows times.
-    const moment = values.time.trim().replace(/^([\d-]+)[ T]([\d:.]+)( UTC)?$/, "$1T$2Z");
     const path = findsBackup ? HISTORY_LOAD : `${SCHEDULES}/snapshot-load/${archive.value?.name ?? values.schedule}`;
-    await call("POST", path, { time: moment }, inRoot);
+    await call("POST", path, { time: toRfc3339(values.time) }, inRoot);
     await onLoad();
   };
   const periods = archive.value?.periods.map(({ from, to }) => `${time(from)} to ${time(to)}`).join(", ");

@@ -6,9 +6,17 @@ import { ActionButton, Form } from "../components/actions";
 import { confirm } from "../components/confirm";
 import { LinkButton } from "../components/controls";
 import { Badge, Card, Empty, NameLink, PageHead } from "../components/layout";
-import { LoadedSnapshot, SNAPSHOT_LOAD } from "../components/loaded-snapshot";
+import { HISTORY_LOAD, LoadedSnapshot, SNAPSHOT_LOAD } from "../components/loaded-snapshot";
 import { Loading, Messages } from "../components/messages";
-import { HISTORY, Restores, ROLLBACK, Rollback } from "../components/rollback";
+import {
+  describeResult,
+  HISTORY,
+  HISTORY_RESTORE,
+  History,
+  REPLACES_EVERYTHING,
+  RestoreLoaded,
+  RestoreTime,
+} from "../components/restore";
 import { Table } from "../components/table";
 import { download } from "../download";
 import { time } from "../format";
@@ -40,8 +48,7 @@ export function Snapshots({ at }: { at: Location }) {
       </PageHead>
       <Messages {...action} />
       {permissions.allows("list", `${SCHEDULES}/config`, { sudo: true }) && <Schedules />}
-      {permissions.allows("list", SNAPSHOT_LOAD) && <PastData />}
-      {permissions.allows("update", "sys/storage/raft/snapshot") && <Restore />}
+      <PastData />
     </>
   );
 }
@@ -50,19 +57,26 @@ function PastData() {
   const permissions = usePermissions();
   const action = useAction();
   // A new number reads the status and the history again.
-  const [changes, setChanges] = useState(0);
-  const reload = () => setChanges((count) => count + 1);
+  const [restores, setRestores] = useState(0);
   const done = (message: string) => {
     action.run(async () => message);
-    reload();
+    setRestores((count) => count + 1);
   };
+  const restoresLoaded = permissions.allows("update", HISTORY_RESTORE, { sudo: true });
+  const restoresPast = restoresLoaded && permissions.allows("update", HISTORY_LOAD, { sudo: true });
   return (
     <>
+      {permissions.allows("list", SNAPSHOT_LOAD) && (
+        <LoadedSnapshot key={restores}>
+          {(id) => restoresLoaded && <RestoreLoaded id={id} onDone={done} />}
+        </LoadedSnapshot>
+      )}
+      {restoresPast && <RestoreTime onDone={done} />}
+      {permissions.allows("update", "sys/storage/raft/snapshot") && <RestoreFile onDone={done} />}
       <Messages {...action} />
-      <LoadedSnapshot key={changes}>
-        {(id) => permissions.allows("update", ROLLBACK, { sudo: true }) && <Rollback id={id} onDone={done} />}
-      </LoadedSnapshot>
-      {permissions.allows("read", HISTORY) && <Restores key={`history ${changes}`} onLoad={reload} />}
+      {permissions.allows("read", HISTORY) && (
+        <History key={`history ${restores}`} canUndo={restoresPast} onDone={done} />
+      )}
     </>
   );
 }
@@ -150,29 +164,18 @@ function Schedule({ name }: { name: string }) {
   );
 }
 
-interface RestoreReport {
-  data?: { undo_node?: string; undo_file?: string };
-  warnings?: string[] | null;
-}
-
-function Restore() {
+function RestoreFile({ onDone }: { onDone: (message: string) => void }) {
   const [file, setFile] = useState<File>();
   const id = useId();
   const restore = async () => {
     const question = `Replace all data of this cluster with the snapshot ${file?.name}?`;
-    if (!(await confirm("Restore", question, { name: "restore" }))) return undefined;
+    if (!(await confirm("Restore", question, { name: "restore" }))) return;
     const upload = { body: file, mediaType: "application/octet-stream", query: { report: "true" } };
     const response = await send("POST", "sys/storage/raft/snapshot", upload);
-    // A node of an earlier release sends no report.
-    const { data, warnings }: RestoreReport = response.status === 200 ? await response.json() : {};
-    const undo = data?.undo_file && `The replaced data stays for seven days in ${data.undo_file} on ${data.undo_node}.`;
-    return ["The snapshot was restored.", undo, ...(warnings ?? [])].filter(Boolean).join(" ");
+    onDone(describeResult("The snapshot was restored.", await response.json()));
   };
   return (
-    <Card
-      title="Restore"
-      about="Like a rollback, but tokens and passwords that were revoked since the snapshot work again."
-    >
+    <Card title="Restore a file" about={REPLACES_EVERYTHING}>
       <Form submit="Restore" onSubmit={restore}>
         <div class="field">
           <label for={id}>Snapshot file</label>

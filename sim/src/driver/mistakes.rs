@@ -66,12 +66,8 @@ impl Driver {
                 let node = self.select_one_node(who, bind).await?;
                 self.recover_behind(node).await?;
             }
-            MistakeAction::RollBackAndUndo(who) => {
-                let dying = match who {
-                    Some(who) => self.select_nodes(who, bind).await?,
-                    None => Vec::new(),
-                };
-                Box::pin(self.roll_back_and_undo(&dying)).await?;
+            MistakeAction::RestoreAndUndo { who, is_to_time } => {
+                Box::pin(self.restore_and_undo(*is_to_time, who.as_ref(), bind)).await?;
             }
             MistakeAction::ConnectCopy(who) => {
                 let node = self.select_one_node(who, bind).await?;

@@ -16,7 +16,6 @@ mod recovery;
 mod rekey;
 mod relatives;
 mod replication;
-mod rollback;
 mod root_token;
 mod seals;
 mod secondary;
@@ -25,6 +24,7 @@ mod self_init;
 mod snapshots;
 mod statuses;
 mod steps;
+mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -26,7 +26,13 @@ pub fn find_faults(cluster_journal: &ClusterJournal) -> Vec<Fault> {
                 }
                 "sys/step-down" => FaultKind::StepDown,
                 "sys/seal" => FaultKind::Seal,
-                "sys/storage/raft/snapshot" | "sys/storage/raft/snapshot-force" if *confirmed => FaultKind::Restore,
+                "sys/storage/raft/snapshot"
+                | "sys/storage/raft/snapshot-force"
+                | "sys/storage/raft/history/restore"
+                    if *confirmed =>
+                {
+                    FaultKind::Restore
+                }
                 _ => FaultKind::Command { name: name.clone() },
             };
             let mut fault = Fault::new(kind, &node.name, Period::new(at - *took_ms as i64, at));

@@ -1,6 +1,5 @@
 //! The cases of a script. Their names are `script+SCRIPT+SETTING`, `script+SCRIPT+LINE+deadline`,
-//! `script+SCRIPT+LINE+rollback`, `script+SCRIPT+LINE+rewind`, `script+SCRIPT+LINE+changes` and
-//! `script+SCRIPT+LINE+DISTURBANCE`, where lines count from 1.
+//! `script+SCRIPT+LINE+rewind`, `script+SCRIPT+LINE+changes` and `script+SCRIPT+LINE+DISTURBANCE`, where lines count from 1.
 
 use std::fmt;
 use std::path::Path;
@@ -24,7 +23,6 @@ pub struct Case {
 pub(super) enum CaseKind {
     Whole(Setting),
     Deadline(usize),
-    Rollback(usize),
     Rewind(usize),
     Changes(usize),
     Disturbed(usize, Disturbance),
@@ -89,7 +87,7 @@ const DISTURBANCES: [(&str, Disturbance); 8] = [
 /// Groups of cases. A search with a budget gives each group a share of its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub enum Priority {
-    /// Settings, deadlines, rollbacks and changes.
+    /// Settings, deadlines and changes.
     Whole,
     /// The disturbances that have found most: see [`priority_of`].
     High,
@@ -97,7 +95,7 @@ pub enum Priority {
     Medium,
     /// Disturbances of a single commit, which its read set should protect.
     Low,
-    /// Restores, rollbacks and undos after a line.
+    /// Restores and undos after a line.
     Rewind,
 }
 
@@ -149,7 +147,6 @@ impl CaseKind {
         };
         let disturbance = match name.strip_prefix("rival-") {
             _ if name == "deadline" => return Some(CaseKind::Deadline(index(line)?)),
-            _ if name == "rollback" => return Some(CaseKind::Rollback(index(line)?)),
             _ if name == "rewind" => return Some(CaseKind::Rewind(index(line)?)),
             _ if name == "changes" => return Some(CaseKind::Changes(index(line)?)),
             Some(rival) => Disturbance::Rival(index(rival)?),
@@ -166,7 +163,6 @@ impl fmt::Display for CaseKind {
                 f.write_str(SETTINGS.iter().find(|(_, known)| known == setting).map_or("", |(name, _)| name))
             }
             CaseKind::Deadline(line) => write!(f, "{}+deadline", line + 1),
-            CaseKind::Rollback(line) => write!(f, "{}+rollback", line + 1),
             CaseKind::Rewind(line) => write!(f, "{}+rewind", line + 1),
             CaseKind::Changes(line) => write!(f, "{}+changes", line + 1),
             CaseKind::Disturbed(line, Disturbance::Rival(rival)) => write!(f, "{}+rival-{}", line + 1, rival + 1),
@@ -217,8 +213,6 @@ pub(super) fn list_cases(script: &Script, records: &[LineRecord]) -> Vec<(Priori
     };
     let settings = SETTINGS.into_iter().filter(|(_, setting)| is_possible(*setting));
     let mut cases: Vec<_> = settings.map(|(_, setting)| (Priority::Whole, CaseKind::Whole(setting))).collect();
-    let final_lines = (0..script.lines.len()).filter(|index| script.lines[*index].is_final);
-    cases.extend(final_lines.map(|index| (Priority::Whole, CaseKind::Rollback(index))));
     // Adjacent refusals share their runs.
     let is_lasting = |index: usize| script.lines.get(index).is_some_and(|line| line.lasting.is_some());
     let ends =
@@ -298,7 +292,7 @@ mod tests {
     #[test]
     fn the_name_of_a_case_can_be_parsed() {
         let script = parse_scripts("[a]\nGET a\nGET b").unwrap().remove(0);
-        for name in ["restarts", "2+deadline", "2+rollback", "2+rewind", "2+changes", "1+power-cut", "2+rival-1"] {
+        for name in ["restarts", "2+deadline", "2+rewind", "2+changes", "1+power-cut", "2+rival-1"] {
             assert_eq!(CaseKind::parse(name, &script).unwrap().to_string(), name);
         }
         assert_eq!(["3+crash", "0+crash", "1+rival-3", "fast"].map(|name| CaseKind::parse(name, &script)), [None; 4]);

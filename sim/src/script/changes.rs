@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::client::{Answer, Call};
 use super::rewind::RECOUNT_TIME;
-use super::session::{SNAPSHOT, Session, StepResult, summary};
+use super::session::{Session, StepResult, summary};
 use crate::base::outcome::Violation;
 
 const STAYS_REFUSED: &str = "stays-refused";
@@ -18,8 +18,8 @@ const OTHER_NAMESPACE: &str = "elsewhere";
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     Seal,
-    /// Twice, a rollback to the state before the script and its undo.
-    RollBackAndUndo,
+    /// Twice, a restore of the state before the script and its undo.
+    RestoreAndUndo,
     Move(String),
     MoveToNamespace(String),
     UpgradeKv(String),
@@ -57,7 +57,7 @@ struct ChangeRun<'a> {
 
 impl ChangeRun<'_> {
     async fn list_changes(&self) -> BTreeSet<Change> {
-        let mut changes = BTreeSet::from([Change::Seal, Change::RollBackAndUndo]);
+        let mut changes = BTreeSet::from([Change::Seal, Change::RestoreAndUndo]);
         for mount in self.mounts() {
             let found = self.send(Method::GET, &table_path(&mount), Value::Null).await;
             if found.text("/data/type") == Some("kv") && found.text("/data/options/version") != Some("2") {
@@ -110,13 +110,12 @@ impl ChangeRun<'_> {
                 session.require(&session.call(Method::POST, "sys/seal", Value::Null)).await?;
                 session.unseal(0).await?;
             }
-            Change::RollBackAndUndo => {
+            Change::RestoreAndUndo => {
                 for _ in 0..2 {
                     self.check_refusals().await?;
-                    let load = Call { path: format!("{SNAPSHOT}-load"), ..self.restore.clone() };
-                    let report = session.load_and_roll_back(&load).await?;
+                    let report = session.restore_with_report(&self.restore).await?;
                     session.wait_until_idle().await;
-                    session.undo(&report.body).await?;
+                    session.undo(&report).await?;
                     tokio::time::sleep(RECOUNT_TIME).await;
                 }
             }

@@ -39,7 +39,7 @@ const WITHOUT_SCRIPT: &[(&str, &[&str])] = &[
             "POST sys/storage/raft/demote",
             "POST sys/storage/raft/snapshot-force",
             "POST sys/storage/raft/history/load",
-            "POST sys/storage/raft/rollback",
+            "POST sys/storage/raft/history/restore",
             "* sys/storage/raft/snapshot-auto/*",
         ],
     ),

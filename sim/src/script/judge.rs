@@ -54,7 +54,6 @@ pub fn run_case(
         CaseKind::Deadline(line) => {
             [false, true].into_iter().try_for_each(|is_late| judge.run(Plan::Deadline { line, is_late }).map(drop))
         }
-        CaseKind::Rollback(line) => judge.judge_rollbacks(line),
         CaseKind::Changes(line) => judge.judge_changes(line),
         CaseKind::Rewind(line) => {
             rewind::ends(&case.script, line).into_iter().try_for_each(|end| judge.judge_rewind((line, end)))
@@ -123,13 +122,6 @@ impl Judge {
         }
     }
 
-    /// A refusal must outlive the rollback to any earlier line. A success needs at least the set-up.
-    fn judge_rollbacks(&mut self, line: usize) -> Verdict {
-        let script = Arc::clone(&self.runner.script);
-        let mut earlier = (0..=line).filter(|saved| script.lines[line].is_spent() || !script.lines[*saved].is_set_up);
-        earlier.try_for_each(|saved| self.run(Plan::Rollback { line, saved }).map(drop))
-    }
-
     fn judge_changes(&mut self, line: usize) -> Verdict {
         let count = self.run(Plan::Change { line, index: 0 })?.change_count;
         (1..count).try_for_each(|index| self.run(Plan::Change { line, index }).map(drop))
@@ -139,7 +131,7 @@ impl Judge {
         let present = self.run(Plan::Rewind(lines, Stage::Present))?.findings;
         self.runner.probes.clone_from(&present.probes);
         let backup = self.run(Plan::Rewind(lines, Stage::Backup))?.findings;
-        for stage in [Stage::Restored, Stage::RestoreUndone, Stage::RolledBack, Stage::Undone] {
+        for stage in [Stage::Restored, Stage::Undone, Stage::UndoneTwice] {
             self.run(Plan::Rewind(lines, stage))?.findings.judge(stage, [&backup, &present]).map_err(|violation| {
                 vec![Violation {
                     what: format!("lines {} to {}, {}", lines.0 + 1, lines.1, violation.what),

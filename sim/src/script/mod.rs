@@ -9,7 +9,7 @@
 //! | `runner.rs` | one run in a world of its own |
 //! | `session.rs`, `client.rs` | the lines of a run, and its requests |
 //! | `recorder.rs` | the points of a request and its jobs; stops a task at one |
-//! | `rewind.rs` | the answers after a restore, a rollback and an undo |
+//! | `rewind.rs` | the answers after a restore and its undo |
 //! | `changes.rs` | the refusals after a move, a merge, a deletion and other changes |
 //! | `read_sets.rs` | the rule `complete-read-set` |
 //! | `observation.rs` | the result of a run, without ids and times |

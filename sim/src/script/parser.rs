@@ -34,8 +34,6 @@ pub struct Line {
     pub is_rival: bool,
     pub is_refused: bool,
     pub works_once: bool,
-    /// Whether a rollback leaves the outcome of the line as it is. With `works_once`, that is the refusal of a repetition.
-    pub is_final: bool,
     /// Set if the refusal must outlast each change, except a change that names one of these texts.
     pub lasting: Option<Vec<String>>,
     /// The time at which the request stops working: a field of an earlier answer, or `LABEL+DURATION`.
@@ -67,11 +65,6 @@ pub struct Request {
 }
 
 impl Line {
-    /// Returns whether the line must be refused if it is sent again.
-    pub fn is_spent(&self) -> bool {
-        self.is_refused || self.works_once
-    }
-
     pub fn request(&self) -> Option<&Request> {
         if let Action::Request(request) = &self.action { Some(request) } else { None }
     }
@@ -179,7 +172,7 @@ fn parse_line(text: &str) -> Result<Line, String> {
     let label = words.next_if(|word| word.ends_with(':')).map(|word| word.trim_end_matches(':').to_string());
     let (Some(verb), Some(target)) = (words.next(), words.next()) else { return Err("expected METHOD PATH".into()) };
     let mut request = Request { path: target.to_string(), body: body.to_string(), ..Request::default() };
-    let (mut is_rival, mut is_refused, mut works_once, mut is_final, mut until, mut exceptions) = Default::default();
+    let (mut is_rival, mut is_refused, mut works_once, mut until, mut exceptions) = Default::default();
     let mut lasting = None;
     for word in words {
         match word.split_once('=').unwrap_or((word, "")) {
@@ -191,7 +184,6 @@ fn parse_line(text: &str) -> Result<Line, String> {
             ("rival", "") => is_rival = true,
             ("refused", "") => is_refused = true,
             ("once", "") => works_once = true,
-            ("final", "") => is_final = true,
             ("lasting", names) => lasting = Some(holdfast_base::text::split_list(names).map(str::to_string).collect()),
             ("until", time) => until = Some(time.to_string()),
             ("except", names) => exceptions = holdfast_base::text::split_list(names).map(str::to_string).collect(),
@@ -208,19 +200,7 @@ fn parse_line(text: &str) -> Result<Line, String> {
         _ => return Err(format!("unknown method `{verb}`")),
     };
     let text = text.to_string();
-    Ok(Line {
-        text,
-        label,
-        action,
-        is_set_up: false,
-        is_rival,
-        is_refused,
-        works_once,
-        is_final,
-        lasting,
-        until,
-        exceptions,
-    })
+    Ok(Line { text, label, action, is_set_up: false, is_rival, is_refused, works_once, lasting, until, exceptions })
 }
 
 #[cfg(test)]

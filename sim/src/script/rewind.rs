@@ -1,5 +1,5 @@
-//! Restores, rollbacks and undos after the changes of a script. Runs with one seed are equal until they part, so their answers
-//! must be equal including all ids and keys.
+//! Restores and undos after the changes of a script. Runs with one seed are equal until they part, so their answers must be
+//! equal including all ids and keys.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::client::{Answer, Call};
 use super::observation::{exact_lines, without};
 use super::parser::{Action, Script};
-use super::session::{SNAPSHOT, Session};
+use super::session::Session;
 use crate::base::outcome::Violation;
 
 /// Quotas count their leases again after the state is replaced.
@@ -22,11 +22,10 @@ pub enum Stage {
     Backup,
     Present,
     Restored,
-    RolledBack,
-    /// After a rollback and its undo.
-    Undone,
     /// After a restore and its undo.
-    RestoreUndone,
+    Undone,
+    /// After the undo of that undo.
+    UndoneTwice,
 }
 
 #[derive(Clone)]
@@ -51,11 +50,8 @@ pub struct Findings {
     pub probes: Vec<Probe>,
     /// For each probe: whether it succeeded, and its answer.
     answers: Vec<(bool, Vec<String>)>,
-    /// The response to the last restore or rollback.
+    /// The response to the restore.
     report: Value,
-    root_token: String,
-    /// The batch tokens that existed at the snapshot.
-    saved_tokens: Vec<String>,
 }
 
 /// Returns the ends of the changes that begin at a line: the line alone, and all lines until time jumps.
@@ -72,8 +68,6 @@ pub async fn probe_stage(
     probes: &[Probe],
 ) -> Result<Findings, Violation> {
     session.run_lines(saved).await?;
-    let saved_tokens =
-        list_probes(session, saved).iter().filter_map(|probe| probe.batch_token().map(String::from)).collect();
     let restore = session.prepare_restore().await?;
     if stage == Stage::Backup {
         // Otherwise a probe would draw the ids that the next line draws in the other runs.
@@ -83,16 +77,15 @@ pub async fn probe_stage(
     }
     let report = match stage {
         Stage::Backup | Stage::Present => Value::Null,
-        Stage::Restored | Stage::RestoreUndone => {
-            session.require(&Call { path: format!("{SNAPSHOT}?report=true"), ..restore }).await?.body
-        }
-        Stage::RolledBack | Stage::Undone => {
-            session.load_and_roll_back(&Call { path: format!("{SNAPSHOT}-load"), ..restore }).await?.body
-        }
+        Stage::Restored | Stage::Undone | Stage::UndoneTwice => session.restore_with_report(&restore).await?,
     };
     session.wait_until_idle().await;
-    if matches!(stage, Stage::Undone | Stage::RestoreUndone) {
-        session.undo(&report).await?;
+    if matches!(stage, Stage::Undone | Stage::UndoneTwice) {
+        let undo_report = session.undo(&report).await?;
+        if stage == Stage::UndoneTwice {
+            session.wait_until_idle().await;
+            session.undo(&undo_report).await?;
+        }
     }
     tokio::time::sleep(RECOUNT_TIME).await;
     let probes = if stage == Stage::Present { list_probes(session, end) } else { probes.to_vec() };
@@ -100,7 +93,7 @@ pub async fn probe_stage(
     for probe in &probes {
         answers.push(probe.send(session).await);
     }
-    Ok(Findings { probes, answers, report, saved_tokens, root_token: session.root_token.clone() })
+    Ok(Findings { probes, answers, report })
 }
 
 fn list_probes(session: &Session, end: usize) -> Vec<Probe> {
@@ -125,11 +118,6 @@ fn list_probes(session: &Session, end: usize) -> Vec<Probe> {
 }
 
 impl Probe {
-    fn batch_token(&self) -> Option<&str> {
-        let texts = std::str::from_utf8(&self.call.body).unwrap_or_default().split('"');
-        texts.chain([self.call.token.as_str()]).find(|token| token.starts_with("hvb."))
-    }
-
     async fn send(&self, session: &Session) -> (bool, Vec<String>) {
         let lines = |answer: &Answer| {
             let auth = &answer.body["auth"];
@@ -152,66 +140,28 @@ impl Probe {
 
     /// Returns whether a row of a report names what this probe reads.
     fn is_named_by(&self, row: &Value) -> bool {
-        let (kind, path) = (row["kind"].as_str().unwrap_or_default(), self.call.path.as_str());
-        let mut names = row["names"].as_array().into_iter().flatten().filter_map(|entry| entry["name"].as_str());
+        let path = self.call.path.as_str();
+        let names = row["names"].as_array().into_iter().flatten().filter_map(|entry| entry["name"].as_str());
         let mount = |path: &str| path.trim_start_matches("auth/").split('/').next().map(String::from);
-        match (kind, self.kind) {
-            ("tokens" | "entities" | "namespaces", ProbeKind::Token) | ("leases", ProbeKind::Lease) => true,
-            ("entities", ProbeKind::Login) => true,
-            ("credentials", ProbeKind::Login) if path == "sys/mfa/validate" => true,
-            ("leases" | "tokens", _) => path.starts_with("sys/quotas/lease-count/"),
-            ("audit devices", _) => path.starts_with("sys/audit"),
-            ("namespaces", _) => names.any(|name| path.contains(name.trim_end_matches('/'))),
-            ("settings", _) if path.starts_with("sys/") => {
-                names.any(|name| name.split('-').all(|word| path.contains(word)))
-            }
-            _ => names.filter(|name| mount(name) == mount(path)).any(|name| {
-                // The report has an id or a name where the request may have the other, or neither.
-                let is_indirect = self.kind == ProbeKind::Login
-                    || self.call.method.as_str() == "LIST"
-                    || ["issuers", "key versions", "certificates", "entities"].contains(&kind);
-                is_indirect || name.rsplit('/').next().is_some_and(|last| path.contains(last))
-            }),
-        }
+        // The path of a login or a list lacks the object's name.
+        let is_indirect = self.kind == ProbeKind::Login || self.call.method.as_str() == "LIST";
+        names
+            .filter(|name| mount(name) == mount(path))
+            .any(|name| is_indirect || name.rsplit('/').next().is_some_and(|last| path.contains(last)))
     }
 }
 
 impl Findings {
     /// Compares the answers at a stage with those of the backup and of the present.
     pub fn judge(&self, stage: Stage, [backup, present]: [&Findings; 2]) -> Result<(), Violation> {
-        let rows = |field: &str| self.report["data"][field].as_array().into_iter().flatten();
+        let objects = self.report["data"]["objects"].as_array().into_iter().flatten();
+        let rotated = objects.filter(|row| row["kind"] == "rotated passwords");
+        let property = if stage == Stage::Restored { "restored" } else { "exact-undo" };
         for (index, (probe, answer)) in self.probes.iter().zip(&self.answers).enumerate() {
-            let (then, now) = (&backup.answers[index], &present.answers[index]);
-            let is_of_user = probe.call.token != self.root_token;
-            let (property, expected, is_excused) = match stage {
-                // Later tokens end. The run of the backup has never issued this one, but has its key.
-                Stage::RolledBack
-                    if !answer.0
-                        && probe
-                            .batch_token()
-                            .is_some_and(|token| !self.saved_tokens.iter().any(|saved| saved == token)) =>
-                {
-                    continue;
-                }
-                // The tokens that stay revoked leave room in a quota.
-                Stage::RolledBack if then.1.iter().any(|line| line == ".status=429") => {
-                    ("rollback-names-exceptions", then, rows("exceptions").any(|row| row["kind"] == "tokens"))
-                }
-                Stage::RolledBack if is_of_user && answer.0 && answer != now && probe.kind == ProbeKind::Login => {
-                    ("no-new-right", then, false)
-                }
-                Stage::RolledBack if is_of_user && answer.0 && !then.0 && !now.0 => ("no-new-right", then, false),
-                Stage::RolledBack => {
-                    let caller = Probe { kind: ProbeKind::Token, call: Call::default() };
-                    let is_named = |row| probe.is_named_by(row) || is_of_user && !answer.0 && caller.is_named_by(row);
-                    ("rollback-names-exceptions", then, rows("exceptions").any(is_named))
-                }
+            let (expected, is_excused) = match stage {
+                Stage::Undone => (&present.answers[index], false),
                 // The other service refuses the backup's password.
-                Stage::Restored => {
-                    let mut rotated = rows("objects").filter(|row| row["kind"] == "rotated passwords");
-                    ("restored", then, !answer.0 && rotated.any(|row| probe.is_named_by(row)))
-                }
-                _ => ("exact-undo", now, false),
+                _ => (&backup.answers[index], !answer.0 && rotated.clone().any(|row| probe.is_named_by(row))),
             };
             if answer != expected && !is_excused {
                 let (Call { method, path, .. }, found, wanted) =

@@ -79,11 +79,6 @@ pub enum Plan {
         line: usize,
         is_late: bool,
     },
-    /// Sends the line again after a rollback to the state before the line `saved`.
-    Rollback {
-        line: usize,
-        saved: usize,
-    },
     /// Probes a stage of the return from the state before the second line to that before the first.
     Rewind((usize, usize), Stage),
     /// Sends the refusals that end at the line again, after the change with this index.
@@ -262,7 +257,6 @@ async fn follow_plan(session: &mut Session, plan: Plan, probes: &[Probe], report
             return session.expect_clean_end().await;
         }
         Plan::Deadline { line, is_late } => return send_at_deadline(session, line, is_late).await,
-        Plan::Rollback { line, saved } => return send_after_rollback(session, line, saved).await,
         Plan::Change { line, index } => {
             report.change_count = check_change(session, line, index).await?;
             return Ok(());
@@ -283,7 +277,7 @@ async fn follow_plan(session: &mut Session, plan: Plan, probes: &[Probe], report
             session.recorder.stop(Stop::AtPoint(point));
             interrupt(session, line, call, rival, disturbance, kind).await?
         }
-        Plan::Whole(_) | Plan::Deadline { .. } | Plan::Rollback { .. } | Plan::Rewind(..) | Plan::Change { .. } => {
+        Plan::Whole(_) | Plan::Deadline { .. } | Plan::Rewind(..) | Plan::Change { .. } => {
             return Ok(());
         }
     };
@@ -447,28 +441,6 @@ async fn send_at_deadline(session: &mut Session, line: usize, is_late: bool) -> 
     })?;
     session.recorder.release();
     session.finish_jobs().await
-}
-
-/// A rollback must neither bring back a credential that was revoked or spent, nor lose a key or a revocation.
-async fn send_after_rollback(session: &mut Session, line: usize, saved: usize) -> StepResult {
-    session.run_lines(saved).await?;
-    let snapshot = session.prepare_restore().await?;
-    session.run_lines(line + 1).await?;
-    let before = session.perform(line, session.call_of(line)).await;
-    session.roll_back(snapshot).await?;
-    let after = session.perform(line, session.call_of(line)).await;
-    let failed = |what: String| {
-        Violation::safety(
-            "outlives-rollback",
-            format!("after a rollback to the state before line {}, {what}", saved + 1),
-        )
-    };
-    let line = &session.script.lines[line];
-    check_status(&line.text, after.as_ref(), line.is_spent()).map_err(|violation| failed(violation.what))?;
-    match [before, after].map(|answer| Some(answer?.crl()?.entries)) {
-        [before, after] if before == after => Ok(()),
-        [before, after] => Err(failed(format!("the CRL has {after:?} entries instead of {before:?}"))),
-    }
 }
 
 fn find_deadline(session: &Session, line: usize) -> Option<UnixTime> {

@@ -150,22 +150,18 @@ impl Session {
         Ok(Call { body: snapshot.bytes, ..self.call(Method::POST, SNAPSHOT, Value::Null) })
     }
 
-    /// Loads the snapshot of a request from [`Session::prepare_restore`], and rolls the cluster back to it.
-    pub async fn roll_back(&self, restore: Call) -> Result<Answer, Violation> {
-        let report = self.load_and_roll_back(&Call { path: format!("{SNAPSHOT}-load"), ..restore }).await?;
-        self.finish_jobs().await.map(|()| report)
+    /// Sends a request from [`Session::prepare_restore`]. Returns the report of the restore.
+    pub async fn restore_with_report(&self, restore: &Call) -> Result<Value, Violation> {
+        Ok(self.require(&Call { path: format!("{SNAPSHOT}?report=true"), ..restore.clone() }).await?.body)
     }
 
-    pub async fn load_and_roll_back(&self, load: &Call) -> Result<Answer, Violation> {
-        let body = json!({ "snapshot_id": self.require(load).await?.text("/data/snapshot_id") });
-        self.send_until(0, &self.call(Method::POST, "sys/storage/raft/rollback", body), Answer::is_success).await
-    }
-
-    /// Takes the response to a restore or a rollback.
-    pub async fn undo(&self, report: &Value) -> StepResult {
+    /// Restores the undo file that the report of a restore or of an undo names. Returns the report of this undo.
+    pub async fn undo(&self, report: &Value) -> Result<Value, Violation> {
         let file = report["data"]["undo_file"].as_str().and_then(|path| path.rsplit('/').next());
         let load = self.call(Method::POST, "sys/storage/raft/history/load", json!({ "undo_file": file }));
-        self.load_and_roll_back(&load).await.map(drop)
+        let body = json!({ "snapshot_id": self.require(&load).await?.text("/data/snapshot_id") });
+        let restore = self.call(Method::POST, "sys/storage/raft/history/restore", body);
+        Ok(self.send_until(0, &restore, Answer::is_success).await?.body)
     }
 
     pub async fn require(&self, call: &Call) -> Result<Answer, Violation> {

@@ -13,15 +13,18 @@ use crate::check::raft::{RaftEvent, events_of_kind};
 pub const SAVED: &str = "saved";
 /// The driver's event after it has restored a snapshot, with the same keys.
 pub const RESTORED: &str = "restored";
+/// The driver's event after each restore of a step that ends with the data that it began with. Clients lose no write.
+pub const REPLACED: &str = "replaced-for-undo";
 /// The driver's event after the step `roll-back`, which is a restore for the clients. Its keys are `node`, `copied` in
 /// nanoseconds, and `keepers`: the nodes that have the lost writes.
 pub const ROLLED_BACK: &str = "rolled-back";
 
-/// Time for which a restore without a merge spares the accounts of its leases, and pauses scheduled rotations.
+/// Time for which a restore spares the accounts of its leases, and pauses scheduled rotations.
 pub(crate) const HOLD: Duration = Duration::from_secs(15 * 60);
 
 pub(crate) fn restore_times_ns(events: &[Event]) -> impl Iterator<Item = u64> {
-    events.iter().filter(|event| event.kind == "world" && event.text.starts_with(RESTORED)).map(|event| event.ns)
+    let is_restore = |event: &Event| event.text.starts_with(RESTORED) || event.text == REPLACED;
+    events.iter().filter(move |event| event.kind == "world" && is_restore(event)).map(|event| event.ns)
 }
 
 /// Returns the branches of the clients' history, or nothing if no snapshot was restored.

@@ -65,8 +65,11 @@ pub(super) const KINDS: &[StepKind] = &[
     step("expect-one-writer", &["who"], &["as"], "checks that within a minute only these nodes acknowledge writes", |fields| {
         Ok(Action::Mistake(MistakeAction::ExpectOneWriter(fields.take_selector()?)))
     }),
-    step("roll-back-and-undo", &[], &["who", "as"], "stops the load, rolls back to a new snapshot, and undoes that; these nodes are killed meanwhile and start again", |fields| {
-        Ok(Action::Mistake(MistakeAction::RollBackAndUndo(fields.take_optional_selector()?)))
+    step("restore-and-undo", &[], &["who", "as"], "stops the load, restores a new snapshot, and undoes three times; these nodes are killed in the restore and in the first undo", |fields| {
+        Ok(Action::Mistake(MistakeAction::RestoreAndUndo { who: fields.take_optional_selector()?, is_to_time: false }))
+    }),
+    step("restore-time-and-undo", &[], &["who", "as"], "does the same with a time of the log archive; needs `archive-log` or `archive-log-locally`", |fields| {
+        Ok(Action::Mistake(MistakeAction::RestoreAndUndo { who: fields.take_optional_selector()?, is_to_time: true }))
     }),
     step("discard-copy", &["who"], &["as"], "kills and wipes a copy or a rehearsal", |fields| {
         Ok(Action::Mistake(MistakeAction::DiscardCopy(fields.take_selector()?)))
@@ -118,7 +121,10 @@ pub enum MistakeAction {
     DiscardCopy(NodeSelector),
     ConnectCopy(NodeSelector),
     ExpectOneWriter(NodeSelector),
-    RollBackAndUndo(Option<NodeSelector>),
+    RestoreAndUndo {
+        who: Option<NodeSelector>,
+        is_to_time: bool,
+    },
     RebuildByForce {
         image: String,
         who: NodeSelector,

@@ -106,7 +106,7 @@ impl ScenarioGenerator {
             self.add_outage();
             self.add_scheduled_snapshots(1);
             self.add_archive_check();
-            self.add_rollback();
+            self.add_restore_and_undo();
         }
     }
 

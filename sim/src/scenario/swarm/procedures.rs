@@ -199,11 +199,11 @@ impl ScenarioGenerator {
     }
 
     /// This comes last, because it stops the load. The first token of a cluster that has initialised itself is no root token.
-    pub(super) fn add_rollback(&mut self) {
+    pub(super) fn add_restore_and_undo(&mut self) {
         if self.features.self_init || !self.draw.one_in(5) {
             return;
         }
-        self.add_step("roll-back-and-undo", &[]);
+        self.add_step("restore-and-undo", &[]);
         if self.draw.one_in(2) {
             self.set_key("who", self.draw.choose(&["leader", "any"]).into());
         }

@@ -1,1 +1,0 @@
-. /pages/loaded-snapshots.sh
