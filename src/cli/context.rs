@@ -9,10 +9,10 @@ use super::env::{Brand, Env};
 use super::output::Format;
 use super::{Failure, progress, token_helper};
 use crate::client::api::optional_secret;
-use crate::client::proxy::Proxies;
 use crate::client::{ApiError, ApiRequest, ApiResponse, ApiSecret, Client, ClientConfig, ClientError};
 use holdfast_backend::policy::root_paths;
 use holdfast_base::runtime::Runtime;
+use holdfast_outbound::Proxies;
 use holdfast_outbound::error_text::tls_setup_problem;
 
 /// Flags that every command takes.

@@ -8,8 +8,9 @@ use serde_json::{Map, Value, json};
 
 use super::context::{Context, mount_type_of};
 use super::env::Brand;
-use super::{Failure, Outcome, suggest, table, value, yaml};
+use super::{Failure, Outcome, suggest, table, value};
 use crate::client::ApiSecret;
+use holdfast_base::text::yaml;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {

@@ -9,10 +9,10 @@ use futures_util::future::{BoxFuture, ready};
 
 use super::Proxy;
 use super::listener::Connection;
-use crate::client::proxy::Proxies;
 use crate::client::{Address, Client, TlsFiles};
 use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
+use holdfast_outbound::Proxies;
 
 impl Proxy {
     /// Returns a client for the parts of the agent, without a token. Its requests go through the cache, if there is
