@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::Raft;
 use crate::conditions::{self, Rank};
 use crate::transport::messages::{decode, decode_request, encode};
-use crate::transport::{MessageType, is_majority};
+use crate::transport::{MessageKind, is_majority};
 use crate::types::{Incarnation, LogId, Vote};
 use holdfast_base::runtime::failpoint::plant;
 
@@ -129,8 +129,7 @@ impl Raft {
             let (voter, request) = (peer.incarnation, encode(&state.vote));
             if peer.connected && state.is_voter(voter) {
                 calls.push(async move {
-                    let reply =
-                        self.transport().call_by_type(voter, MessageType::FailoverPoll, request, deadline).await;
+                    let reply = self.transport().call(voter, MessageKind::FailoverPoll, request, deadline).await;
                     Some((voter, decode::<PollReply>(&reply.ok()?).ok()?))
                 });
             }
@@ -153,8 +152,8 @@ impl Raft {
             return;
         }
         let raft = self.clone();
-        self.transport().register_by_type(
-            MessageType::FailoverPoll,
+        self.transport().register(
+            MessageKind::FailoverPoll,
             Arc::new(move |_, body: Bytes| {
                 let raft = raft.clone();
                 Box::pin(async move {

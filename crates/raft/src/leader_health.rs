@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Raft;
 use crate::join::{decode, encode};
-use crate::transport::MessageType;
+use crate::transport::MessageKind;
 use crate::types::Incarnation;
 use holdfast_base::sync::Mutex;
 
@@ -134,8 +134,8 @@ impl Raft {
 
     pub(crate) fn serve_leader_health(&self) {
         let raft = self.clone();
-        self.transport().register_by_type(
-            MessageType::LeaderHealth,
+        self.transport().register(
+            MessageKind::LeaderHealth,
             Arc::new(move |peer, body| {
                 let stored = decode(&body).map(|problem| raft.store_leader_problem(peer.incarnation, problem));
                 Box::pin(std::future::ready(stored.map(|()| Bytes::new())))
@@ -184,8 +184,8 @@ impl Raft {
                 self.store_leader_problem(self.identity().incarnation(), problem);
                 let mut calls = Vec::new();
                 for peer in self.transport().peers().into_iter().filter(|peer| peer.connected) {
-                    let kind = MessageType::LeaderHealth;
-                    calls.push(self.transport().call_by_type(peer.incarnation, kind, body.clone(), interval));
+                    let kind = MessageKind::LeaderHealth;
+                    calls.push(self.transport().call(peer.incarnation, kind, body.clone(), interval));
                 }
                 join_all(calls).await;
             }

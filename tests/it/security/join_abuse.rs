@@ -48,8 +48,13 @@ fn strangers_must_prove_themselves_and_learn_nothing() {
             async move { stranger.join_call(&target, kind, body, Duration::from_secs(3)).await }
         };
         // Strangers may send only these kinds. All others are refused, whatever the contents, and so is every new kind.
-        let for_strangers =
-            [MessageKind::Ping, MessageKind::JoinChallenge, MessageKind::JoinAnswer, MessageKind::Activate];
+        let for_strangers = [
+            MessageKind::Ping,
+            MessageKind::JoinChallenge,
+            MessageKind::JoinAnswer,
+            MessageKind::Activate,
+            MessageKind::Relatives,
+        ];
         for kind in (0..=u8::MAX).filter_map(MessageKind::from_u8).filter(|kind| !for_strangers.contains(kind)) {
             for body in [&b""[..], &[0; 64], &[255; 64]] {
                 let answer = ask(kind, body).await;

@@ -12,7 +12,7 @@ use crate::Core;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::conditions::{self, NodeCondition};
-use holdfast_raft::transport::MessageType;
+use holdfast_raft::transport::MessageKind;
 use holdfast_raft::types::Incarnation;
 
 /// Programs that support this cluster version keep a journal.
@@ -31,15 +31,15 @@ const TRANSFER_DEADLINE: Duration = Duration::from_secs(20);
 
 pub(super) fn serve_cluster_port(core: &Core) {
     let (transport, recorder) = (core.raft.transport(), Arc::clone(&core.journal));
-    transport.register_by_type(
-        MessageType::Clock,
+    transport.register(
+        MessageKind::Clock,
         Arc::new(move |_, _| {
             Box::pin(std::future::ready(Ok(Bytes::copy_from_slice(&recorder.time_ms().to_be_bytes()))))
         }),
     );
     let core = core.clone();
-    transport.register_by_type(
-        MessageType::Journal,
+    transport.register(
+        MessageKind::Journal,
         Arc::new(move |_, _| {
             let core = core.clone();
             Box::pin(async move { Ok(export_own_journal(&core).await) })
@@ -67,7 +67,7 @@ pub(crate) async fn fetch_journal(core: &Core, node_id: &str) -> Result<Bytes> {
     if transport.peer(member).and_then(|peer| peer.knows).is_some_and(|version| version < JOURNAL_VERSION) {
         return Err(Error::invalid(format!("{node_id} runs a release that keeps no journal")));
     }
-    let answer = transport.call_by_type(member, MessageType::Journal, Bytes::new(), READ_DEADLINE + TRANSFER_DEADLINE);
+    let answer = transport.call(member, MessageKind::Journal, Bytes::new(), READ_DEADLINE + TRANSFER_DEADLINE);
     answer.await.map_err(|error| Error::Unavailable(format!("{node_id} did not send its journal: {error}")))
 }
 
@@ -116,7 +116,7 @@ fn start_probes(core: &Core) -> Vec<JoinHandle<()>> {
 
 async fn probe(core: Core, member: Incarnation, node_id: String) {
     let began = core.journal.uptime();
-    let answer = core.raft.transport().call_by_type(member, MessageType::Clock, Bytes::new(), PROBE_DEADLINE).await;
+    let answer = core.raft.transport().call(member, MessageKind::Clock, Bytes::new(), PROBE_DEADLINE).await;
     let round_trip = core.journal.uptime().saturating_sub(began);
     // The sampler misses a connection that breaks and is replaced at once.
     if answer.is_err() {

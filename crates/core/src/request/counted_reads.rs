@@ -13,7 +13,7 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::Raft;
 use holdfast_raft::divergence::{self, ReadPoint};
-use holdfast_raft::transport::MessageType;
+use holdfast_raft::transport::MessageKind;
 
 /// The cluster version from which every leader counts the reads of standbys.
 const CLUSTER_VERSION: u32 = 5;
@@ -130,7 +130,7 @@ async fn ask_leader(raft: &Raft, reads: &[CountedRead]) -> Option<(ReadPoint, Ve
     let leader = raft.leader().filter(|leader| *leader != raft.identity().incarnation())?;
     let (mut body, deadline) = (postcard::to_extend(reads, Vec::new()).ok()?, raft.timing().max_leaderless_time());
     body.extend(divergence::question(raft));
-    let reply = raft.transport().call_by_type(leader, MessageType::CountedReads, body.into(), deadline).await.ok()?;
+    let reply = raft.transport().call(leader, MessageKind::CountedReads, body.into(), deadline).await.ok()?;
     let (CountReply { read_index, allowances }, answer) = postcard::take_from_bytes(&reply).ok()?;
     Some((ReadPoint::from_leader(leader, read_index, answer)?, allowances))
 }

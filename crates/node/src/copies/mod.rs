@@ -19,7 +19,7 @@ use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, MetricId};
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::lineage::{self, ReplacedCluster};
-use holdfast_raft::transport::{MessageType, REMOVED};
+use holdfast_raft::transport::{MessageKind, REMOVED};
 
 /// Under `Kind::Lineage`: prefix of the ids of recorded copies. Older versions decode all records of this kind, so the
 /// value is a [`ReplacedCluster`] without keys, which has no effect there.
@@ -110,7 +110,7 @@ impl Node {
         let members = self.raft.member_map().into_keys().filter(|member| *member != own);
         let transport = self.raft.transport();
         let calls: Vec<_> = members
-            .map(|member| transport.call_by_type(member, MessageType::Copies, known.clone(), EXCHANGE_DEADLINE))
+            .map(|member| transport.call(member, MessageKind::Copies, known.clone(), EXCHANGE_DEADLINE))
             .collect();
         for answer in join_all(calls).await.into_iter().flatten() {
             self.receive_copies(&answer);
@@ -223,8 +223,8 @@ impl Node {
             }
         }));
         let node = self.clone();
-        self.raft.transport().register_by_type(
-            MessageType::Copies,
+        self.raft.transport().register(
+            MessageKind::Copies,
             Arc::new(move |_, body| {
                 node.receive_copies(&body);
                 Box::pin(std::future::ready(Ok(node.encode_unrecorded_copies())))

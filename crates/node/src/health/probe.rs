@@ -21,7 +21,7 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::settings::Timing;
-use holdfast_raft::transport::{CallError, MessageType};
+use holdfast_raft::transport::{CallError, MessageKind};
 use holdfast_raft::types::Incarnation;
 
 /// Longest time until a new leader is probed. It is also the pause between the probes of a node without proof.
@@ -187,8 +187,8 @@ async fn within_deadline(node: &Node, steps: impl Future<Output = Result<(), Err
 async fn ask_leader(node: &Node) -> Result<(), ProbeError> {
     let leader = node.leader_peer().ok_or(ProbeError::NoLeader)?;
     let has_probes = node.raft.supported_version().min(leader.knows.unwrap_or(0)) >= PROBE_VERSION;
-    let kind = if has_probes { MessageType::Probe } else { MessageType::Status };
-    let call = node.raft.transport().call_by_type(leader.incarnation, kind, Bytes::new(), deadline(node.raft.timing()));
+    let kind = if has_probes { MessageKind::Probe } else { MessageKind::Status };
+    let call = node.raft.transport().call(leader.incarnation, kind, Bytes::new(), deadline(node.raft.timing()));
     match call.await {
         Ok(reason) if has_probes => {
             let obstacle = (!reason.is_empty()).then(|| (leader.incarnation, String::from_utf8_lossy(&reason).into()));
@@ -209,8 +209,8 @@ pub(crate) fn serve_probes(node: &Node) {
         return;
     }
     let this = node.clone();
-    node.raft.transport().register_by_type(
-        MessageType::Probe,
+    node.raft.transport().register(
+        MessageKind::Probe,
         Arc::new(move |peer, _| {
             let node = this.clone();
             super::reachability::record_probe(&node, peer.incarnation);

@@ -36,7 +36,7 @@ use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::grant::{PublicKey, SignatureBytes};
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::lineage::{self, HISTORY_VERSION, SERVICE, ServiceRecord};
-use holdfast_raft::transport::{DialError, MessageType, ask_about_cluster};
+use holdfast_raft::transport::{DialError, MessageKind, ask_about_cluster};
 use holdfast_raft::types::Incarnation;
 
 /// Time without service that counts as a break. An election or the restart of a node takes less.
@@ -89,7 +89,7 @@ struct RelativesState {
     removed: RemovedMembers,
 }
 
-/// The answer to [`MessageType::Relatives`].
+/// The answer to [`MessageKind::Relatives`].
 #[derive(Serialize, Deserialize)]
 enum Answer {
     /// The node runs `-restore`.
@@ -142,8 +142,8 @@ pub(crate) async fn service_record(node: &Node) -> Result<Option<ServiceRecord>>
 /// Answers the questions of other clusters, and of nodes that run `-restore`.
 pub fn serve_questions(node: &Node) {
     let this = node.clone();
-    node.raft.transport().register_by_type(
-        MessageType::Relatives,
+    node.raft.transport().register(
+        MessageKind::Relatives,
         Arc::new(move |_, body| {
             let node = this.clone();
             Box::pin(async move {

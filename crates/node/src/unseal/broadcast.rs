@@ -13,7 +13,7 @@ use crate::Node;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::join::{decode, encode};
-use holdfast_raft::transport::{MessageType, PeerStatus};
+use holdfast_raft::transport::{MessageKind, PeerStatus};
 use holdfast_raft::types::Incarnation;
 
 /// The programs that support this cluster version answer these messages, also before the cluster has the version.
@@ -58,8 +58,8 @@ pub(crate) fn serve_seals(node: &Node) {
     if transport.config().knows < VERSION {
         return;
     }
-    transport.register_by_type(
-        MessageType::Seal,
+    transport.register(
+        MessageKind::Seal,
         Arc::new(move |_, bytes| {
             let node = this.clone();
             Box::pin(async move {
@@ -149,7 +149,7 @@ async fn send(
     for peer in transport.peers() {
         let is_member = members.contains_key(&peer.incarnation);
         if (is_member || peer.connected) && is_receiver(&peer) {
-            let call = transport.call_by_type(peer.incarnation, MessageType::Seal, encode(message), deadline);
+            let call = transport.call(peer.incarnation, MessageKind::Seal, encode(message), deadline);
             calls.push(async move { Some((peer.incarnation, decode::<SealReply>(&call.await.ok()?).ok()?)) });
         }
     }

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::admission::{self, Hello, HelloReply, Introduction, MAX_HELLO, PROTOCOL};
 use super::frame;
-use super::kind::{MessageKind, MessageType};
+use super::kind::MessageKind;
 use super::mux::{CallError, Mux};
 use super::refusal::RefusalCode;
 use super::{ConnectionPurpose, PeerInfo, Transport};
@@ -49,7 +49,7 @@ pub struct JoinReply {
     pub public_key: PublicKey,
 }
 
-/// Sends [`MessageType::Relatives`] to any node. Returns its incarnation, and its answer.
+/// Sends [`MessageKind::Relatives`] to any node. Returns its incarnation, and its answer.
 ///
 /// # Errors
 /// [`DialError::Retry`] if the node belongs to no cluster. A node that lacks the message counts as unreachable.
@@ -62,7 +62,7 @@ pub async fn ask_about_cluster(
     let admitted = transport.send_hello(address, ConnectionPurpose::Join, None).await?;
     let incarnation = admitted.theirs.incarnation;
     let mux = transport.start_mux(admitted, "", ConnectionPurpose::Join);
-    let result = mux.call(MessageType::Relatives, body, deadline).await;
+    let result = mux.call(MessageKind::Relatives, body, deadline).await;
     mux.close();
     let unreachable = |error: CallError| DialError::Unreachable { address: address.into(), reason: error.to_string() };
     Ok((incarnation, result.map_err(unreachable)?))
@@ -119,7 +119,7 @@ impl Transport {
         let public_key = admitted.key;
         let mux = self.start_mux(admitted, "", ConnectionPurpose::Join);
         let left = until.saturating_duration_since(tokio::time::Instant::now());
-        let result = mux.call(kind.into(), body, left).await;
+        let result = mux.call(kind, body, left).await;
         mux.close();
         result.map(|body| JoinReply { body, public_key })
     }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{MessageType, Transport};
+use super::{MessageKind, Transport};
 use holdfast_base::runtime::failpoint::plant;
 
 /// A text file: the incarnation, and in the next line the evidence. It has no effect after a recovery, which creates a
@@ -13,10 +13,10 @@ const DIVERGED_FILE: &str = "diverged";
 const EVIDENCE_MAX: usize = 1000;
 
 /// Returns whether a diverged node answers this kind of request. None of these uses its log or its state.
-pub(super) fn is_answered(kind: MessageType) -> bool {
+pub(super) fn is_answered(kind: MessageKind) -> bool {
     matches!(
         kind,
-        MessageType::Fitness | MessageType::Status | MessageType::Seal | MessageType::Clock | MessageType::Journal
+        MessageKind::Fitness | MessageKind::Status | MessageKind::Seal | MessageKind::Clock | MessageKind::Journal
     )
 }
 

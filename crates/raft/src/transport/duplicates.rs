@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::admission::{self, HelloReply, Introduction};
-use super::kind::{MessageKind, MessageType};
+use super::kind::MessageKind;
 use super::{ConnectionPurpose, Transport};
 use crate::address_book::StartInfo;
 use crate::grant::PublicKey;
@@ -101,15 +101,15 @@ impl Transport {
             let leader =
                 self.peer_table().leader.filter(|leader| ![new.0, self.0.identity.incarnation()].contains(leader));
             let Some(leader) = leader else { return false };
-            let answer = self.call_by_type(leader, MessageType::CheckStart, encode(&new), self.0.config.suspect_after);
+            let answer = self.call(leader, MessageKind::CheckStart, encode(&new), self.0.config.suspect_after);
             answer.await.is_ok_and(|body| matches!(decode(&body), Ok(true)))
         })
     }
 
     pub(super) fn serve_start_checks(&self) {
         let book = self.0.book.clone();
-        self.register_by_type(
-            MessageType::CheckStart,
+        self.register(
+            MessageKind::CheckStart,
             Arc::new(move |_, body| {
                 let answer =
                     decode(&body).map(|(member, start, last_log)| encode(&book.would_refuse(member, start, last_log)));
@@ -129,8 +129,7 @@ impl Transport {
             return theirs.incarnation == member && theirs.start.nonce != nonce;
         }
         let deadline = self.0.config.suspect_after;
-        let pings: Vec<_> =
-            connections.iter().map(|mux| mux.call(MessageKind::Ping.into(), Bytes::new(), deadline)).collect();
+        let pings: Vec<_> = connections.iter().map(|mux| mux.call(MessageKind::Ping, Bytes::new(), deadline)).collect();
         join_all(pings).await.iter().any(Result::is_ok)
     }
 }

@@ -3,37 +3,13 @@
 use super::ConnectionPurpose;
 
 macro_rules! messages {
-    (
-        $($(#[$doc:meta])* $kind:ident = $number:literal,)*
-        ---
-        $($(#[$added_doc:meta])* $added:ident = $added_number:literal,)*
-    ) => {
-        /// The kinds of messages that version 0.2.0 has. Programs may match all variants, so later kinds are only in
-        /// [`MessageType`].
+    ($($(#[$doc:meta])* $kind:ident = $number:literal,)*) => {
+        /// The kind of a message.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum MessageKind { $($(#[$doc])* $kind = $number,)* }
 
-        /// All kinds of messages.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[repr(u8)]
-        #[non_exhaustive]
-        pub enum MessageType { $($(#[$doc])* $kind = $number,)* $($(#[$added_doc])* $added = $added_number,)* }
-
-        impl MessageKind {
-            /// Returns the variant with that number.
-            pub fn from_u8(number: u8) -> Option<MessageKind> {
-                [$(MessageKind::$kind,)*].into_iter().find(|kind| *kind as u8 == number)
-            }
-        }
-
-        impl From<MessageKind> for MessageType {
-            fn from(kind: MessageKind) -> MessageType {
-                match kind { $(MessageKind::$kind => MessageType::$kind,)* }
-            }
-        }
-
-        const ALL: &[MessageType] = &[$(MessageType::$kind,)* $(MessageType::$added,)*];
+        const ALL: &[MessageKind] = &[$(MessageKind::$kind,)*];
     };
 }
 
@@ -56,6 +32,8 @@ messages! {
     PreVote = 13,
     /// The leader hands leadership to the receiver.
     Transfer = 14,
+    /// Asks a voter whether the leader's process is dead.
+    FailoverPoll = 15,
     /// Asks which chunks of a snapshot are missing.
     SnapshotBegin = 20,
     SnapshotChunk = 21,
@@ -73,30 +51,26 @@ messages! {
     /// Announces a new version of the cluster: the receiver must protect its data from programs that do not support
     /// that version.
     Rise = 35,
+    /// Asks the active node for a read index, and to count reads for the rate limits.
+    CountedReads = 36,
     /// Asks for a challenge, as a joining node.
     JoinChallenge = 40,
     /// Answers the challenge.
     JoinAnswer = 41,
     /// Redeems an activation token, as a cluster that wants to become a secondary.
     Activate = 42,
-    /// Requests between members about a restore.
-    Restore = 50,
-    /// Requests between two sites.
-    Replicate = 60,
-    /// Asks a member what it has seen of the other sites, and may tell it of a later reign.
-    Sites = 61,
-    // Add new kinds below the dashes. They become variants of `MessageType` only.
-    ---
-    /// Asks a voter whether the leader's process is dead.
-    FailoverPoll = 15,
-    /// Asks the active node for a read index, and to count reads for the rate limits.
-    CountedReads = 36,
     /// Asks a node that is not a member of this cluster what it belongs to, and since when that cluster serves.
     Relatives = 43,
     /// Asks the leader whether it would admit a new process of a member.
     CheckStart = 44,
+    /// Requests between members about a restore.
+    Restore = 50,
     /// Exchanges the ids of restored copies that the cluster has not recorded.
     Copies = 51,
+    /// Requests between two sites.
+    Replicate = 60,
+    /// Asks a member what it has seen of the other sites, and may tell it of a later reign.
+    Sites = 61,
     /// Seals the receiver without the log, or asks for its pending seals.
     Seal = 80,
     /// The leader reports why it cannot commit, or that it can again.
@@ -109,9 +83,9 @@ messages! {
     Journal = 91,
 }
 
-impl MessageType {
+impl MessageKind {
     /// Returns the kind with that number, if this build supports it.
-    pub(super) fn from_u8(number: u8) -> Option<MessageType> {
+    pub fn from_u8(number: u8) -> Option<MessageKind> {
         ALL.iter().copied().find(|kind| *kind as u8 == number)
     }
 
@@ -119,21 +93,21 @@ impl MessageType {
     /// turns, chunk by chunk, so a long message delays only its own lane.
     pub(super) fn queue_index(self) -> usize {
         match self {
-            MessageType::Append => 1,
+            MessageKind::Append => 1,
             // A read that is forwarded after all must not overtake its count.
-            MessageType::CountedReads => 2,
-            MessageType::Forward
-            | MessageType::Propose
-            | MessageType::Status
-            | MessageType::LogEnd
-            | MessageType::Rise => 2,
-            MessageType::JoinChallenge | MessageType::JoinAnswer | MessageType::Activate | MessageType::Sites => 2,
-            MessageType::SnapshotBegin
-            | MessageType::SnapshotChunk
-            | MessageType::SnapshotFinish
-            | MessageType::Restore
-            | MessageType::Journal
-            | MessageType::Replicate => 3,
+            MessageKind::CountedReads => 2,
+            MessageKind::Forward
+            | MessageKind::Propose
+            | MessageKind::Status
+            | MessageKind::LogEnd
+            | MessageKind::Rise => 2,
+            MessageKind::JoinChallenge | MessageKind::JoinAnswer | MessageKind::Activate | MessageKind::Sites => 2,
+            MessageKind::SnapshotBegin
+            | MessageKind::SnapshotChunk
+            | MessageKind::SnapshotFinish
+            | MessageKind::Restore
+            | MessageKind::Journal
+            | MessageKind::Replicate => 3,
             _ => 0,
         }
     }
@@ -141,30 +115,30 @@ impl MessageType {
     /// Returns whether requests of this kind are handled and answered in the order in which they were sent, for each
     /// lane.
     pub(super) fn is_ordered(self) -> bool {
-        matches!(self, MessageType::Append | MessageType::Fitness | MessageType::SnapshotChunk)
+        matches!(self, MessageKind::Append | MessageKind::Fitness | MessageKind::SnapshotChunk)
     }
 
     /// Returns whether a repeated request does no harm, so that it can be abandoned at once on a suspect connection.
     pub(super) fn is_idempotent(self) -> bool {
         !matches!(
             self,
-            MessageType::Forward
+            MessageKind::Forward
                 // A probe must wait as long as the forwarded request for which it stands.
-                | MessageType::Probe
-                | MessageType::Propose
-                | MessageType::Transfer
-                | MessageType::JoinAnswer
-                | MessageType::Restore
+                | MessageKind::Probe
+                | MessageKind::Propose
+                | MessageKind::Transfer
+                | MessageKind::JoinAnswer
+                | MessageKind::Restore
         )
     }
 
     /// Returns the purpose of the connections on which this kind may be sent.
     pub(super) fn purpose(self) -> ConnectionPurpose {
         match self {
-            MessageType::JoinChallenge | MessageType::JoinAnswer | MessageType::Activate | MessageType::Relatives => {
+            MessageKind::JoinChallenge | MessageKind::JoinAnswer | MessageKind::Activate | MessageKind::Relatives => {
                 ConnectionPurpose::Join
             }
-            MessageType::Replicate => ConnectionPurpose::Site,
+            MessageKind::Replicate => ConnectionPurpose::Site,
             _ => ConnectionPurpose::Member,
         }
     }
@@ -180,9 +154,9 @@ mod tests {
     #[test]
     fn numbers_are_unique_and_known() {
         for &kind in ALL {
-            assert_eq!(MessageType::from_u8(kind as u8), Some(kind));
+            assert_eq!(MessageKind::from_u8(kind as u8), Some(kind));
             assert!(kind.queue_index() < LANES);
         }
-        assert_eq!(MessageType::from_u8(0), None);
+        assert_eq!(MessageKind::from_u8(0), None);
     }
 }

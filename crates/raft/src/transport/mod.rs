@@ -56,7 +56,7 @@ pub use admission::{Fitness, REMOVED, RemovalNotice};
 pub(crate) use confirm_leadership::is_majority;
 pub use copies::CopyHook;
 pub use dial::{DialError, JoinReply, ask_about_cluster, set_restoring};
-pub use kind::{MessageKind, MessageType};
+pub use kind::MessageKind;
 pub use link::{has_outgoing_connection, last_dial_error};
 pub use mux::CallError;
 pub use peers::PeerStatus;
@@ -298,18 +298,7 @@ impl Transport {
         body: Bytes,
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
-        self.call_by_type(peer, kind.into(), body, deadline).await
-    }
-
-    /// Like [`Transport::call`], for any kind of message.
-    pub async fn call_by_type(
-        &self,
-        peer: Incarnation,
-        kind: MessageType,
-        body: Bytes,
-        deadline: Duration,
-    ) -> Result<Bytes, CallError> {
-        plant!("repeat-forward" if kind == MessageType::Forward, {
+        plant!("repeat-forward" if kind == MessageKind::Forward, {
             let first = self.call_once(peer, kind, body.clone(), deadline).await;
             if !matches!(first, Err(CallError::Unknown(_))) {
                 return first;
@@ -321,7 +310,7 @@ impl Transport {
     async fn call_once(
         &self,
         peer: Incarnation,
-        kind: MessageType,
+        kind: MessageKind,
         body: Bytes,
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
@@ -332,11 +321,6 @@ impl Transport {
 
     /// Registers or replaces the handler of a kind.
     pub fn register(&self, kind: MessageKind, handler: Handler) {
-        self.register_by_type(kind.into(), handler);
-    }
-
-    /// Like [`Transport::register`], for any kind of message.
-    pub fn register_by_type(&self, kind: MessageType, handler: Handler) {
         self.0.dispatch.register(kind, handler);
     }
 
@@ -407,10 +391,10 @@ impl Transport {
 
     /// Declines requests of this kind from now on. Their senders learn that the requests were not carried out.
     pub fn decline(&self, kind: MessageKind) {
-        self.0.dispatch.unregister(kind.into());
+        self.0.dispatch.unregister(kind);
         // An answer to a probe promises that forwarded requests are served.
         if kind == MessageKind::Forward {
-            self.0.dispatch.unregister(MessageType::Probe);
+            self.0.dispatch.unregister(MessageKind::Probe);
         }
     }
 

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
 use super::frame::{self, CANCEL, DECLINED, FAILED, Frame, ONE_WAY, RESPONSE};
-use super::kind::MessageType;
+use super::kind::MessageKind;
 use super::outbox::{CancelResult, Outbox, OutgoingMessage, PushResult};
 use super::serve::{HandlerTable, RequestServer};
 use super::{PeerInfo, TransportConfig};
@@ -68,7 +68,7 @@ struct MuxInner {
 #[derive(Default)]
 struct PendingCalls {
     next: u64,
-    waiting: BTreeMap<u64, (MessageType, oneshot::Sender<Result<Bytes, CallError>>)>,
+    waiting: BTreeMap<u64, (MessageKind, oneshot::Sender<Result<Bytes, CallError>>)>,
     closed: Option<String>,
 }
 
@@ -113,7 +113,7 @@ impl Mux {
     }
 
     /// Sends a request and waits for its answer.
-    pub(super) async fn call(&self, kind: MessageType, body: Bytes, deadline: Duration) -> Result<Bytes, CallError> {
+    pub(super) async fn call(&self, kind: MessageKind, body: Bytes, deadline: Duration) -> Result<Bytes, CallError> {
         let until = Instant::now() + deadline;
         match tokio::time::timeout(deadline, self.start_call(kind, body)).await {
             Ok(pending) => pending?.wait(until.saturating_duration_since(Instant::now())).await,
@@ -122,7 +122,7 @@ impl Mux {
     }
 
     /// Queues a request as soon as there is space. Requests of an ordered kind are handled in the order of these calls.
-    pub(super) async fn start_call(&self, kind: MessageType, body: Bytes) -> Result<PendingCall, CallError> {
+    pub(super) async fn start_call(&self, kind: MessageKind, body: Bytes) -> Result<PendingCall, CallError> {
         if body.len() > self.0.config.max_message {
             return Err(CallError::NotSent(format!("a message of {} bytes", body.len())));
         }
@@ -148,12 +148,12 @@ impl Mux {
     }
 
     /// Sends a message that has no answer.
-    pub(super) fn notify(&self, kind: MessageType, body: Bytes) {
+    pub(super) fn notify(&self, kind: MessageKind, body: Bytes) {
         self.queue_message(kind, 0, ONE_WAY, body, None);
     }
 
     /// Answers a request.
-    pub(super) fn reply(&self, kind: MessageType, id: u64, flags: u8, body: Bytes) {
+    pub(super) fn reply(&self, kind: MessageKind, id: u64, flags: u8, body: Bytes) {
         let (flags, body) = match body.len() <= self.0.config.max_message {
             true => (flags, body),
             false => (FAILED, Bytes::from_static(b"the answer is too long")),
@@ -178,7 +178,7 @@ impl Mux {
     /// are declined. The peer then closes the connection.
     pub(super) fn send_goodbye(&self) {
         if !self.0.parted.swap(true, Ordering::AcqRel) {
-            self.queue_message(MessageType::Ping, 0, CANCEL | ONE_WAY, Bytes::new(), None);
+            self.queue_message(MessageKind::Ping, 0, CANCEL | ONE_WAY, Bytes::new(), None);
         }
     }
 
@@ -281,15 +281,15 @@ impl Mux {
         answers: &mut PartialReplies,
     ) -> Result<(), &'static str> {
         if !frame.has_flag(RESPONSE) {
-            if frame.kind == MessageType::Ping as u8 && frame.has_flag(CANCEL) {
+            if frame.kind == MessageKind::Ping as u8 && frame.has_flag(CANCEL) {
                 let waiting = std::mem::take(&mut self.calls().waiting);
                 for (_, answer) in waiting.into_values() {
                     let _ = answer.send(Err(CallError::NotSent("the peer is stopping".into())));
                 }
                 return Err("the peer is stopping");
             }
-            if frame.kind == MessageType::Ping as u8 {
-                self.queue_message(MessageType::Ping, frame.id, RESPONSE, Bytes::new(), None);
+            if frame.kind == MessageKind::Ping as u8 {
+                self.queue_message(MessageKind::Ping, frame.id, RESPONSE, Bytes::new(), None);
                 return Ok(());
             }
             self.0.has_received.store(true, Ordering::Release);
@@ -337,7 +337,7 @@ impl Mux {
             let awaits = !self.calls().waiting.is_empty();
             let tells = self.0.has_sent.swap(false, Ordering::AcqRel);
             if self.0.has_received.swap(false, Ordering::AcqRel) && !tells {
-                self.queue_message(MessageType::Ping, 0, RESPONSE, Bytes::new(), None);
+                self.queue_message(MessageKind::Ping, 0, RESPONSE, Bytes::new(), None);
             }
             if self.0.retired.load(Ordering::Acquire) && !awaits && self.0.out.is_empty() {
                 return "replaced by another connection";
@@ -362,7 +362,7 @@ impl Mux {
                     }
                 }
                 None if silent >= if awaits { config.ping_interval } else { config.idle_ping } => {
-                    self.queue_message(MessageType::Ping, 0, 0, Bytes::new(), None);
+                    self.queue_message(MessageKind::Ping, 0, 0, Bytes::new(), None);
                     asked = Some(now);
                 }
                 None => {}
@@ -372,7 +372,7 @@ impl Mux {
 
     fn queue_message(
         &self,
-        kind: MessageType,
+        kind: MessageKind,
         id: u64,
         flags: u8,
         body: Bytes,
@@ -402,11 +402,11 @@ impl Mux {
     }
 
     /// Abandons a request. Returns whether it is certain that the peer does not carry it out.
-    fn abandon_call(&self, id: u64, kind: MessageType) -> CancelResult {
+    fn abandon_call(&self, id: u64, kind: MessageKind) -> CancelResult {
         self.calls().waiting.remove(&id);
         match kind {
             // A late heartbeat still keeps a follower from starting an election.
-            MessageType::Heartbeat => CancelResult::Unknown,
+            MessageKind::Heartbeat => CancelResult::Unknown,
             _ => self.0.out.cancel(id, kind),
         }
     }
@@ -423,7 +423,7 @@ impl Mux {
     fn trace(&self, direction: &str, id: u64, kind: u8, flags: u8, body: &[u8]) {
         if self.0.runtime.trace.is_on() {
             let (peer, digest, length) = (self.0.peer.incarnation, crc32c::crc32c(body), body.len());
-            let name = MessageType::from_u8(kind);
+            let name = MessageKind::from_u8(kind);
             self.0.runtime.trace.event(
                 "rpc",
                 format_args!("{direction} {peer:016x} {name:?} id={id} flags={flags} {length} {digest:08x}"),
@@ -440,7 +440,7 @@ impl Mux {
 pub(super) struct PendingCall {
     mux: Mux,
     id: u64,
-    kind: MessageType,
+    kind: MessageKind,
     receiver: oneshot::Receiver<Result<Bytes, CallError>>,
     since: u64,
     done: bool,

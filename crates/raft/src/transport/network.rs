@@ -23,7 +23,7 @@ use super::messages::{decode, encode};
 use super::mux::{CallError, Mux, PendingCall};
 use super::snapshot::{self, SendError, SnapshotSource};
 use super::wire::{AppendReply, Ballot};
-use super::{MessageType, Transport};
+use super::{MessageKind, Transport};
 use crate::types::{Incarnation, LogId, Member, TypeConfig, Vote};
 
 /// Creates openraft's clients. `D` is the state machine's snapshot data.
@@ -37,7 +37,7 @@ impl<D: SnapshotSource> NetworkFactory<D> {
         NetworkFactory { transport: transport.clone(), data: PhantomData }
     }
 
-    fn client(&self, target: Incarnation, kind: MessageType) -> Network<D> {
+    fn client(&self, target: Incarnation, kind: MessageKind) -> Network<D> {
         Network { transport: self.transport.clone(), target, kind, data: PhantomData }
     }
 }
@@ -48,12 +48,12 @@ impl<D: SnapshotSource> RaftNetworkFactory<TypeConfig> for NetworkFactory<D> {
     async fn new_client(&mut self, target: Incarnation, node: &Member) -> Network<D> {
         // openraft may contact a new member before the transport knows the new membership.
         self.transport.peer_table().members.entry(target).or_insert_with(|| node.clone());
-        self.client(target, MessageType::Append)
+        self.client(target, MessageKind::Append)
     }
 
     async fn new_heartbeat_client(&mut self, target: Incarnation, node: &Member) -> Network<D> {
         self.transport.peer_table().members.entry(target).or_insert_with(|| node.clone());
-        self.client(target, MessageType::Heartbeat)
+        self.client(target, MessageKind::Heartbeat)
     }
 }
 
@@ -61,19 +61,19 @@ impl<D: SnapshotSource> RaftNetworkFactory<TypeConfig> for NetworkFactory<D> {
 pub struct Network<D> {
     transport: Transport,
     target: Incarnation,
-    kind: MessageType,
+    kind: MessageKind,
     data: PhantomData<fn() -> D>,
 }
 
 impl<D: SnapshotSource> Network<D> {
     async fn call_rpc<Q: Serialize, A: DeserializeOwned>(
         &self,
-        kind: MessageType,
+        kind: MessageKind,
         action: RPCTypes,
         request: &Q,
         deadline: Duration,
     ) -> Result<A, RPCError<TypeConfig>> {
-        let answer = self.transport.call_by_type(self.target, kind, encode(request), deadline).await;
+        let answer = self.transport.call(self.target, kind, encode(request), deadline).await;
         answer.and_then(|answer| decode(&answer)).map_err(|error| self.rpc_error(action, deadline, error))
     }
 
@@ -85,7 +85,7 @@ impl<D: SnapshotSource> Network<D> {
     /// earlier, by the connection itself.
     fn append_deadline(&self, option: &RPCOption) -> Duration {
         match self.kind {
-            MessageType::Heartbeat => option.soft_ttl(),
+            MessageKind::Heartbeat => option.soft_ttl(),
             _ => option.soft_ttl().max(self.transport.config().append_deadline),
         }
     }
@@ -114,7 +114,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
     {
         let deadline = self.append_deadline(&option);
         let connect = match self.kind {
-            MessageType::Heartbeat => deadline,
+            MessageKind::Heartbeat => deadline,
             _ => self.transport.config().handshake,
         };
         let pipeline = AppendPipeline {
@@ -137,7 +137,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call_rpc(MessageType::Vote, RPCTypes::Vote, &Ballot::from(rpc), option.soft_ttl()).await
+        self.call_rpc(MessageKind::Vote, RPCTypes::Vote, &Ballot::from(rpc), option.soft_ttl()).await
     }
 
     async fn pre_vote(
@@ -145,7 +145,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call_rpc(MessageType::PreVote, RPCTypes::Vote, &Ballot::from(rpc), option.soft_ttl()).await
+        self.call_rpc(MessageKind::PreVote, RPCTypes::Vote, &Ballot::from(rpc), option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -211,7 +211,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call_rpc(MessageType::Transfer, RPCTypes::TransferLeader, &request, option.soft_ttl()).await
+        self.call_rpc(MessageKind::Transfer, RPCTypes::TransferLeader, &request, option.soft_ttl()).await
     }
 
     fn backoff(&self) -> Option<Backoff> {
@@ -226,7 +226,7 @@ type AppendStream<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<
 struct AppendPipeline<S> {
     transport: Transport,
     target: Incarnation,
-    kind: MessageType,
+    kind: MessageKind,
     connect: Duration,
     deadline: Duration,
     /// The connection to the peer. It is opened with the first request, not earlier: openraft measures its pauses from

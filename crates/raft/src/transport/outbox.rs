@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::frame::{self, CANCEL, MORE, RESPONSE};
-use super::kind::{LANES, MessageType};
+use super::kind::{LANES, MessageKind};
 use holdfast_base::sync::Mutex;
 
 /// A message to send.
@@ -90,7 +90,7 @@ impl Outbox {
     }
 
     /// Waits until there is space for a request of `length` bytes. Returns `None` if the connection is closed.
-    pub(super) async fn reserve_space(&self, kind: MessageType, length: usize) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn reserve_space(&self, kind: MessageKind, length: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(length.saturating_add(OVERHEAD)).unwrap_or(u32::MAX).min(self.capacity);
         Arc::clone(&self.room[kind.queue_index()]).acquire_many_owned(bytes).await.ok()
     }
@@ -114,7 +114,7 @@ impl Outbox {
     }
 
     /// Removes a request whose caller has given up.
-    pub(super) fn cancel(&self, id: u64, kind: MessageType) -> CancelResult {
+    pub(super) fn cancel(&self, id: u64, kind: MessageKind) -> CancelResult {
         let mut state = self.state();
         let state = &mut *state;
         let lane = &mut state.lanes[kind.queue_index()];
@@ -256,7 +256,7 @@ mod tests {
     #[tokio::test]
     async fn abandoned_and_closed_requests_get_different_results() {
         let outbox = Outbox::new(1 << 20, 1 << 20, CHUNK);
-        let kind = MessageType::Forward;
+        let kind = MessageKind::Forward;
         outbox.push(kind.queue_index(), message(1, 2 * CHUNK));
         outbox.push(kind.queue_index(), message(2, 1));
         let mut buffer = BytesMut::new();

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::admission::{Fitness, FitnessReport, Introduction, RemovalNotice, encode};
-use super::kind::MessageType;
+use super::kind::MessageKind;
 use super::mux::Mux;
 use super::serve::Handler;
 use super::{PeerInfo, Transport};
@@ -285,7 +285,7 @@ impl Transport {
         let mut open: Vec<Mux> = self.links().values().filter_map(|link| link.mux()).collect();
         open.extend(self.0.accepted.muxes().into_values().flatten());
         for mux in open.iter().filter(|mux| mux.peer().purpose == super::ConnectionPurpose::Member) {
-            mux.notify(MessageType::Fitness, body.clone());
+            mux.notify(MessageKind::Fitness, body.clone());
         }
     }
 
@@ -320,7 +320,7 @@ impl Transport {
             (self.own_fitness_report(&facts), facts.conditions.0)
         };
         if own != (sent_fitness, 0) {
-            mux.notify(MessageType::Fitness, encode(&own).into());
+            mux.notify(MessageKind::Fitness, encode(&own).into());
         }
     }
 

@@ -15,7 +15,7 @@ use super::confirm_leadership::is_confirmation_request;
 use super::messages::{decode_request, encode};
 use super::snapshot::{BeginReply, BeginRequest, ChunkRequest, FinishRequest, SnapshotSink, TransferId, transfer_id};
 use super::wire::{AppendReply, Ballot};
-use super::{Handler, MessageType, PeerInfo, Transport};
+use super::{Handler, MessageKind, PeerInfo, Transport};
 use crate::log::Log;
 use crate::types::{LogId, TypeConfig, Vote};
 use holdfast_base::runtime::Clock;
@@ -75,7 +75,7 @@ where
 {
     let served = RpcActivity::default();
     let guard = CommitGuard { transport: transport.clone(), log: log.clone() };
-    for kind in [MessageType::Append, MessageType::Heartbeat] {
+    for kind in [MessageKind::Append, MessageKind::Heartbeat] {
         let (raft, log, guard) = (raft.clone(), log.clone(), guard.clone());
         let (served, clock) = (served.clone(), transport.0.runtime.clock.clone());
         register_handler(transport, kind, move |peer, body| {
@@ -95,12 +95,12 @@ where
                     // A heartbeat without a commit index only asks whether this node follows the leader. openraft's own
                     // heartbeats contain a commit index. They also renew the leader's lease, so openraft must handle
                     // them.
-                    MessageType::Heartbeat
+                    MessageKind::Heartbeat
                         if is_confirmation_request(&append) && log.is_following_vote(&append.vote) =>
                     {
                         AppendReply::Success
                     }
-                    MessageType::Heartbeat if append.entries.is_empty() => handle_heartbeat(&raft, append).await?,
+                    MessageKind::Heartbeat if append.entries.is_empty() => handle_heartbeat(&raft, append).await?,
                     _ => raft.append_entries(append).await.map_err(format_error)?.into(),
                 };
                 if !matches!(answer, AppendReply::HigherVote(_)) {
@@ -110,7 +110,7 @@ where
             }
         });
     }
-    for kind in [MessageType::Vote, MessageType::PreVote] {
+    for kind in [MessageKind::Vote, MessageKind::PreVote] {
         let raft = raft.clone();
         register_handler(transport, kind, move |peer, body| {
             let raft = raft.clone();
@@ -125,7 +125,7 @@ where
                     }
                 });
                 let answer = match kind {
-                    MessageType::PreVote => ask.pre_vote(&raft).await,
+                    MessageKind::PreVote => ask.pre_vote(&raft).await,
                     _ => ask.vote(&raft).await,
                 };
                 Ok(encode(&answer.map_err(format_error)?))
@@ -133,7 +133,7 @@ where
         });
     }
     let transferred = raft.clone();
-    register_handler(transport, MessageType::Transfer, move |peer, body| {
+    register_handler(transport, MessageKind::Transfer, move |peer, body| {
         let raft = transferred.clone();
         async move {
             let transfer: TransferLeaderRequest<TypeConfig> = decode_request(&body)?;
@@ -172,7 +172,7 @@ impl CommitGuard {
 ///   those that answer now. The vote in memory proves this: openraft changes it there first, and sends no vote before
 ///   it is durable. So the vote in memory is never older than any vote that other nodes know, also after a restart.
 /// - *For its lease:* this node votes for no other node for a while. openraft keeps that time in memory only.
-/// - *Nothing about the log:* only answers to entries (`MessageType::Append`) prove replication, and those wait for the disk.
+/// - *Nothing about the log:* only answers to entries (`MessageKind::Append`) prove replication, and those wait for the disk.
 ///
 /// If the node does not follow that vote, or lacks the previous entry, openraft itself answers, which does not wait
 /// either.
@@ -212,7 +212,7 @@ fn serve_snapshots<SM>(
 {
     let receiving = Arc::new(SnapshotReceiver { sink, current: Mutex::new(None), installing: TaskLock::default() });
     let (begin, asked) = (Arc::clone(&receiving), raft.clone());
-    register_handler(transport, MessageType::SnapshotBegin, move |peer, body| {
+    register_handler(transport, MessageKind::SnapshotBegin, move |peer, body| {
         let (receiving, raft) = (Arc::clone(&begin), asked.clone());
         async move {
             let ask: BeginRequest = decode_request(&body)?;
@@ -232,7 +232,7 @@ fn serve_snapshots<SM>(
         }
     });
     let chunks = Arc::clone(&receiving);
-    register_handler(transport, MessageType::SnapshotChunk, move |_peer, body| {
+    register_handler(transport, MessageKind::SnapshotChunk, move |_peer, body| {
         let receiving = Arc::clone(&chunks);
         async move {
             let chunk: ChunkRequest = decode_request(&body)?;
@@ -242,7 +242,7 @@ fn serve_snapshots<SM>(
         }
     });
     let raft = raft.clone();
-    register_handler(transport, MessageType::SnapshotFinish, move |peer, body| {
+    register_handler(transport, MessageKind::SnapshotFinish, move |peer, body| {
         let (receiving, raft, guard) = (Arc::clone(&receiving), raft.clone(), guard.clone());
         async move {
             let finish: FinishRequest = decode_request(&body)?;
@@ -308,13 +308,13 @@ fn check_apply_backlog<SM: RaftStateMachine<TypeConfig>>(raft: &Raft<TypeConfig,
 
 fn register_handler<F>(
     transport: &Transport,
-    kind: MessageType,
+    kind: MessageKind,
     handler: impl Fn(PeerInfo, Bytes) -> F + Send + Sync + 'static,
 ) where
     F: Future<Output = Result<Bytes, String>> + Send + 'static,
 {
     let handler: Handler = Arc::new(move |peer, body| -> BoxFuture<'static, _> { Box::pin(handler(peer, body)) });
-    transport.register_by_type(kind, handler);
+    transport.register(kind, handler);
 }
 
 fn format_error(error: impl std::fmt::Display) -> String {

@@ -11,7 +11,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
 
 use super::frame::{CANCEL, DECLINED, FAILED, Frame, MORE, ONE_WAY};
-use super::kind::{LANES, MessageType};
+use super::kind::{LANES, MessageKind};
 use super::mux::Mux;
 use super::{PeerInfo, TransportConfig, diverged};
 use holdfast_base::sync::{Mutex, RwLock};
@@ -25,13 +25,13 @@ pub type Handler = Arc<dyn Fn(PeerInfo, Bytes) -> BoxFuture<'static, Result<Byte
 /// The handlers of a node, by kind. Cheap to clone; all clones share the handlers.
 #[derive(Clone, Default)]
 pub(super) struct HandlerTable {
-    handlers: Arc<RwLock<BTreeMap<MessageType, Handler>>>,
+    handlers: Arc<RwLock<BTreeMap<MessageKind, Handler>>>,
     is_diverged: Arc<AtomicBool>,
 }
 
 impl HandlerTable {
     /// Registers or replaces a handler.
-    pub(super) fn register(&self, kind: MessageType, handler: Handler) {
+    pub(super) fn register(&self, kind: MessageKind, handler: Handler) {
         self.handlers.write().insert(kind, handler);
     }
 
@@ -40,7 +40,7 @@ impl HandlerTable {
         drop(handlers);
     }
 
-    pub(super) fn unregister(&self, kind: MessageType) {
+    pub(super) fn unregister(&self, kind: MessageKind) {
         self.handlers.write().remove(&kind);
     }
 
@@ -49,7 +49,7 @@ impl HandlerTable {
         self.is_diverged.store(true, Ordering::Release);
     }
 
-    fn get(&self, kind: MessageType) -> Option<Handler> {
+    fn get(&self, kind: MessageKind) -> Option<Handler> {
         if self.is_diverged.load(Ordering::Acquire) && !diverged::is_answered(kind) {
             return None;
         }
@@ -70,7 +70,7 @@ pub(super) struct RequestServer {
     queues: Mutex<Option<[mpsc::UnboundedReceiver<OrderedRequest>; LANES]>>,
 }
 
-type OrderedRequest = (MessageType, u64, u8, UsageGuard, BoxFuture<'static, Result<Bytes, String>>);
+type OrderedRequest = (MessageKind, u64, u8, UsageGuard, BoxFuture<'static, Result<Bytes, String>>);
 
 #[derive(Default)]
 struct PartialRequests {
@@ -102,9 +102,9 @@ impl RequestServer {
 
     /// Processes a frame of a request.
     pub(super) fn receive(&self, frame: Frame) -> Result<(), &'static str> {
-        let Some(kind) = MessageType::from_u8(frame.kind) else {
+        let Some(kind) = MessageKind::from_u8(frame.kind) else {
             if !frame.has_flag(MORE | ONE_WAY | CANCEL) {
-                self.mux.reply(MessageType::Status, frame.id, DECLINED, "an unknown kind of request".into());
+                self.mux.reply(MessageKind::Status, frame.id, DECLINED, "an unknown kind of request".into());
             }
             return Ok(());
         };
@@ -147,7 +147,7 @@ impl RequestServer {
         }
     }
 
-    fn assemble_request(&self, kind: MessageType, frame: &Frame) -> Result<Option<(Bytes, UsageGuard)>, &'static str> {
+    fn assemble_request(&self, kind: MessageKind, frame: &Frame) -> Result<Option<(Bytes, UsageGuard)>, &'static str> {
         let mut parts = self.parts.lock();
         let (id, more) = (frame.id, frame.has_flag(MORE));
         if frame.has_flag(CANCEL) {
@@ -188,7 +188,7 @@ impl RequestServer {
         }
     }
 
-    fn handle(&self, kind: MessageType, id: u64, flags: u8, body: Bytes, held: UsageGuard) {
+    fn handle(&self, kind: MessageKind, id: u64, flags: u8, body: Bytes, held: UsageGuard) {
         let peer = self.mux.peer();
         if peer.purpose != kind.purpose() {
             return self.decline_request(kind, id, flags, "this kind of request is not allowed on this connection");
@@ -202,7 +202,7 @@ impl RequestServer {
         let Some(handler) = self.dispatch.get(kind) else {
             return self.decline_request(kind, id, flags, "not ready for this kind of request");
         };
-        let reserve = if kind == MessageType::Probe { PROBE_RESERVE } else { 0 };
+        let reserve = if kind == MessageKind::Probe { PROBE_RESERVE } else { 0 };
         if self.running.load(Ordering::Acquire) > self.config.max_requests.saturating_add(reserve) {
             return self.decline_request(kind, id, flags, "the peer is overloaded");
         }
@@ -217,7 +217,7 @@ impl RequestServer {
             return;
         }
         // Reads wait for these requests, and most are answered at once: a task would cost more than the answer.
-        if kind == MessageType::Heartbeat
+        if kind == MessageKind::Heartbeat
             && flags & ONE_WAY == 0
             && let Some(result) = (&mut future).now_or_never()
         {
@@ -236,18 +236,18 @@ impl RequestServer {
         });
     }
 
-    fn decline_frame(&self, kind: MessageType, frame: &Frame, reason: &'static str) {
+    fn decline_frame(&self, kind: MessageKind, frame: &Frame, reason: &'static str) {
         self.decline_request(kind, frame.id, frame.flags, reason);
     }
 
-    fn decline_request(&self, kind: MessageType, id: u64, flags: u8, reason: &'static str) {
+    fn decline_request(&self, kind: MessageKind, id: u64, flags: u8, reason: &'static str) {
         if flags & ONE_WAY == 0 {
             self.mux.reply(kind, id, DECLINED, Bytes::from_static(reason.as_bytes()));
         }
     }
 }
 
-fn send_reply(mux: &Mux, kind: MessageType, id: u64, result: Result<Bytes, String>) {
+fn send_reply(mux: &Mux, kind: MessageKind, id: u64, result: Result<Bytes, String>) {
     match result {
         Ok(body) => mux.reply(kind, id, 0, body),
         Err(reason) => mux.reply(kind, id, FAILED, reason.into()),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::admission::{Hello, HelloReply, Introduction, PROTOCOL};
 use super::mux::Mux;
-use super::{CallError, ConnectionPurpose, DialError, MessageType, PeerInfo, Transport, TransportConfig};
+use super::{CallError, ConnectionPurpose, DialError, MessageKind, PeerInfo, Transport, TransportConfig};
 use crate::grant::{Grant, PublicKey};
 
 /// Returns whether a grant comes from a cluster that this one replicates with.
@@ -37,7 +37,7 @@ impl SiteConnection {
     /// # Errors
     /// See [`CallError`].
     pub async fn call(&self, body: Bytes, deadline: Duration) -> Result<Bytes, CallError> {
-        self.0.call(MessageType::Replicate, body, deadline).await
+        self.0.call(MessageKind::Replicate, body, deadline).await
     }
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::messages::{decode, encode};
 use super::mux::{CallError, PendingCall};
-use super::{MessageType, Transport};
+use super::{MessageKind, Transport};
 use crate::types::{Incarnation, SnapshotMeta, Vote};
 
 pub trait SnapshotSource: Send + Sync + 'static {
@@ -112,7 +112,7 @@ pub(super) async fn send<D: SnapshotSource>(
     let manifest = data.manifest().map_err(SendError::Read)?;
     let transfer = transfer_id(&manifest);
     let begin = encode(&BeginRequest { vote, manifest });
-    let begun = transport.call_by_type(target, MessageType::SnapshotBegin, begin, CHUNK_DEADLINE).await?;
+    let begun = transport.call(target, MessageKind::SnapshotBegin, begin, CHUNK_DEADLINE).await?;
     let missing = match decode(&begun)? {
         BeginReply::Missing(missing) => missing,
         BeginReply::HigherVote(vote) => return Ok(vote),
@@ -130,7 +130,7 @@ pub(super) async fn send<D: SnapshotSource>(
             }
             let next = offset + bytes.len() as u64;
             let chunk = encode(&ChunkRequest { transfer, file: file.clone(), offset, bytes });
-            sent.push_back(mux.start_call(MessageType::SnapshotChunk, chunk).await?);
+            sent.push_back(mux.start_call(MessageKind::SnapshotChunk, chunk).await?);
             offset = next;
             if sent.len() >= limits.snapshot_chunks_in_flight
                 && let Some(first) = sent.pop_front()
@@ -143,7 +143,7 @@ pub(super) async fn send<D: SnapshotSource>(
         pending.wait(CHUNK_DEADLINE).await?;
     }
     let finish = encode(&FinishRequest { transfer, vote, meta });
-    match transport.call_by_type(target, MessageType::SnapshotFinish, finish, install_deadline).await {
+    match transport.call(target, MessageKind::SnapshotFinish, finish, install_deadline).await {
         Ok(answer) => Ok(decode(&answer)?),
         // The disk of either node may have damaged the snapshot. If it was this node's, sending the snapshot again
         // would always fail.

@@ -209,8 +209,8 @@ async fn probes_pass_an_overloaded_peer_but_not_a_stopping_one() {
     let nodes = cluster(&net, directory.path(), 2).await;
     let (standby, leader, peer) = (&nodes[0].transport, &nodes[1].transport, nodes[1].id());
     leader.register(MessageKind::Forward, Arc::new(|_, _| Box::pin(std::future::pending())));
-    leader.register_by_type(MessageType::Probe, handler_from(|_, _| Ok(Vec::new())));
-    let probe = || standby.call_by_type(peer, MessageType::Probe, Bytes::new(), SECOND);
+    leader.register(MessageKind::Probe, handler_from(|_, _| Ok(Vec::new())));
+    let probe = || standby.call(peer, MessageKind::Probe, Bytes::new(), SECOND);
     let mut forwarded: FuturesUnordered<_> = (0..=leader.config().max_requests)
         .map(|_| standby.call(peer, MessageKind::Forward, Bytes::new(), 60 * SECOND))
         .collect();
@@ -446,7 +446,7 @@ async fn ordered_requests_are_handled_in_order() {
     for n in 0..40u8 {
         // Long and short messages alternate.
         let length = if n % 2 == 0 { 300_000 } else { 1 };
-        pending.push(mux.start_call(MessageType::Append, vec![n; length].into()).await.unwrap());
+        pending.push(mux.start_call(MessageKind::Append, vec![n; length].into()).await.unwrap());
     }
     for (n, pending) in pending.into_iter().enumerate() {
         assert_eq!(pending.wait(5 * SECOND).await.unwrap()[0] as usize, n);
@@ -508,7 +508,7 @@ async fn callers_get_an_error_at_once_if_the_task_of_their_connection_is_dropped
     let mux = member_connection();
     let (near, mut far) = tokio::io::duplex(1 << 16);
     let running = tokio::spawn(mux.clone().run(Box::new(near), bytes::BytesMut::new(), HandlerTable::default()));
-    let pending = mux.start_call(MessageType::Forward, Bytes::new()).await.unwrap();
+    let pending = mux.start_call(MessageKind::Forward, Bytes::new()).await.unwrap();
     far.read_u8().await.unwrap();
     running.abort();
     running.await.unwrap_err();
@@ -523,7 +523,7 @@ async fn a_request_counts_as_answered_only_when_its_answer_is_written() {
     let (near, mut far) = tokio::io::duplex(1 << 10);
     tokio::spawn(mux.clone().run(Box::new(near), bytes::BytesMut::new(), HandlerTable::default()));
     assert!(mux.has_replied_to_all());
-    mux.reply(MessageType::Forward, 1, 0, vec![7; 8 << 10].into());
+    mux.reply(MessageKind::Forward, 1, 0, vec![7; 8 << 10].into());
     far.read_u8().await.unwrap();
     assert!(!mux.has_replied_to_all(), "the stream has taken only a part of the answer");
     tokio::spawn(async move { tokio::io::copy(&mut far, &mut tokio::io::sink()).await });

@@ -17,7 +17,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::box_in_place;
 
 use holdfast_raft::divergence;
-use holdfast_raft::transport::MessageType;
+use holdfast_raft::transport::MessageKind;
 
 impl Attempt<'_> {
     /// Counts the request for the rate limits, once in all its attempts, and refuses it if it exceeds one.
@@ -78,8 +78,8 @@ impl Attempt<'_> {
 /// Counts the reads of standbys whenever this node is active.
 pub fn serve_counted_reads(core: &Core) {
     let (transport, core) = (core.raft.transport(), core.clone());
-    transport.register_by_type(
-        MessageType::CountedReads,
+    transport.register(
+        MessageKind::CountedReads,
         Arc::new(move |_, message| {
             let core = core.clone();
             Box::pin(async move {
