@@ -13,7 +13,7 @@ use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::net::Interface;
 use holdfast_base::runtime::{Pool, Runtime, path_advice};
 use holdfast_base::telemetry::dependencies::{self, Part};
-use holdfast_base::telemetry::{self, LogHandle, MetricId, Metrics};
+use holdfast_base::telemetry::{self, LogHandle, Metric, Metrics};
 use holdfast_config::{BindAddress, Config, Pem};
 use holdfast_raft::start;
 
@@ -594,7 +594,7 @@ async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {
         failures.push("the TLS files");
     }
     node.journal.record_reload(failures.is_empty());
-    node.core().metrics.by_id(MetricId::ReloadFailed).set(f64::from(u8::from(!failures.is_empty())));
+    node.core().metrics.set(Metric::ReloadFailed, f64::from(u8::from(!failures.is_empty())));
     // `systemctl reload` only sends a signal, so it succeeds in any case.
     let status = match failures.is_empty() {
         true => String::new(),

@@ -14,7 +14,7 @@ use super::dependencies::Failures;
 use super::export::Exporter;
 use super::naming::MetricNaming;
 use super::otlp::Tracer;
-use super::table::{IDS, Metric, MetricId, MetricKind};
+use super::table::{ALL, Metric, MetricKind};
 use super::window::{SlidingWindow, WindowStats};
 
 /// A handle to a node's metrics.
@@ -80,7 +80,7 @@ pub(super) enum MetricReading {
 impl Metrics {
     /// Returns a registry in which all counters are zero and all gauges unset.
     pub fn new(clock: Clock) -> Metrics {
-        let stored = |figure: &MetricId| match figure.explicit_labels() {
+        let stored = |figure: &Metric| match figure.explicit_labels() {
             [] if !figure.spec().labels.contains(&"namespace") => {
                 MetricStorage::One(MetricValue::new(figure.spec().kind))
             }
@@ -89,7 +89,7 @@ impl Metrics {
         let began = clock.now();
         let metrics = Metrics(Arc::new(Registry {
             clock,
-            metrics: IDS.iter().map(stored).collect(),
+            metrics: ALL.iter().map(stored).collect(),
             cluster: OnceLock::new(),
             series_max: AtomicUsize::new(SERIES_MAX),
             naming: OnceLock::new(),
@@ -149,59 +149,94 @@ impl Metrics {
         self.0.tracer.get()
     }
 
-    /// Returns a handle to any metric, including those that [`Metric`] lacks.
-    pub fn by_id(&self, figure: MetricId) -> MetricHandle<'_> {
-        MetricHandle { metrics: self, figure }
-    }
-
     /// Increases a counter.
     pub fn add(&self, figure: Metric, by: u64) {
-        self.by_id(figure.into()).add(by);
+        self.add_with_labels(figure, &[], by);
     }
 
     /// Like [`Metrics::add`], for these values of the metric's labels.
     pub fn add_with_labels(&self, figure: Metric, labels: &[&str], by: u64) {
-        self.by_id(figure.into()).add_with_labels(labels, by);
+        self.update_value(figure, labels, |value| match value {
+            MetricValue::Counter(count) => drop(count.fetch_add(by, Ordering::Relaxed)),
+            _ => debug_assert!(false, "{figure:?} is no counter"),
+        });
+        self.export(figure, labels, "c", || by as f64);
     }
 
     /// Sets a gauge, which keeps the value until the next call.
     pub fn set(&self, figure: Metric, value: f64) {
-        self.by_id(figure.into()).set(value);
+        self.set_with_labels(figure, &[], value);
     }
 
     /// Like [`Metrics::set`], for these values of the metric's labels.
     pub fn set_with_labels(&self, figure: Metric, labels: &[&str], value: f64) {
-        self.by_id(figure.into()).set_with_labels(labels, value);
+        self.update_value(figure, labels, |stored| match stored {
+            MetricValue::Gauge(bits) => bits.store(value.to_bits(), Ordering::Relaxed),
+            _ => debug_assert!(false, "{figure:?} is no gauge"),
+        });
+        self.export(figure, labels, "g", || value);
     }
 
     /// Replaces all series of a gauge at once.
     pub fn replace_series(&self, figure: Metric, series: impl IntoIterator<Item = (Vec<String>, f64)>) {
-        self.by_id(figure.into()).replace_series(series);
+        let MetricStorage::Many(known) = &self.0.metrics[figure as usize] else {
+            return debug_assert!(false, "{figure:?} has no labels");
+        };
+        let mut all: Vec<(Labels, MetricValue)> = Vec::new();
+        for (labels, value) in series.into_iter().take(self.0.series_max.load(Ordering::Relaxed)) {
+            let label_values: Vec<&str> = labels.iter().map(String::as_str).collect();
+            self.export(figure, &label_values, "g", || value);
+            let value = MetricValue::Gauge(AtomicU64::new(value.to_bits()));
+            all.push((labels.into_iter().map(String::into_boxed_str).collect(), value));
+        }
+        all.sort_by(|(one, _), (other, _)| one.cmp(other));
+        *known.write() = all;
     }
 
     /// Removes a gauge that does not apply to this node any more, until it is set again.
     pub fn clear(&self, figure: Metric) {
-        self.by_id(figure.into()).clear();
+        match &self.0.metrics[figure as usize] {
+            MetricStorage::One(MetricValue::Gauge(bits)) => bits.store(UNSET, Ordering::Relaxed),
+            MetricStorage::One(_) => {}
+            MetricStorage::Many(series) => series.write().clear(),
+        }
     }
 
     /// Sets a gauge to 1 or 0.
     pub fn set_flag(&self, figure: Metric, value: bool) {
-        self.by_id(figure.into()).set_flag(value);
+        self.set(figure, if value { 1.0 } else { 0.0 });
     }
 
     /// Adds to a gauge, from zero if it was unset.
     pub fn add_to_gauge(&self, figure: Metric, by: f64) {
-        self.by_id(figure.into()).add_to_gauge(by);
+        self.update_value(figure, &[], |value| match value {
+            MetricValue::Gauge(bits) => {
+                let shifted = |bits| Some((by + if bits == UNSET { 0.0 } else { f64::from_bits(bits) }).to_bits());
+                let _ = bits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, shifted);
+            }
+            _ => debug_assert!(false, "{figure:?} is no gauge"),
+        });
     }
 
     /// Adds a duration to a summary or histogram.
     pub fn observe(&self, figure: Metric, duration: Duration) {
-        self.by_id(figure.into()).observe(duration);
+        self.observe_with_labels(figure, &[], duration);
     }
 
     /// Like [`Metrics::observe`], for these values of the metric's labels.
     pub fn observe_with_labels(&self, figure: Metric, labels: &[&str], duration: Duration) {
-        self.by_id(figure.into()).observe_with_labels(labels, duration);
+        self.update_value(figure, labels, |value| match value {
+            MetricValue::Summary(window) => {
+                let now = self.0.clock.boot();
+                window.lock().add(duration, now);
+            }
+            MetricValue::Histogram(histogram) => histogram.add(duration),
+            _ => debug_assert!(false, "{figure:?} holds no durations"),
+        });
+        // Exporters get the same duration from the summary already.
+        if figure.spec().kind == MetricKind::Summary {
+            self.export(figure, labels, "ms", || duration.as_secs_f64() * 1000.0);
+        }
     }
 
     /// Counts a running request until the value is dropped.
@@ -251,7 +286,7 @@ impl Metrics {
     }
 
     /// Returns the series of a metric with their labels, without unset gauges.
-    pub(super) fn read_series(&self, figure: MetricId) -> Vec<(Vec<String>, MetricReading)> {
+    pub(super) fn read_series(&self, figure: Metric) -> Vec<(Vec<String>, MetricReading)> {
         let now = self.0.clock.boot();
         match &self.0.metrics[figure as usize] {
             MetricStorage::One(value) => value.reading(now).map(|shown| (Vec::new(), shown)).into_iter().collect(),
@@ -277,7 +312,7 @@ impl Metrics {
     }
 
     /// Changes the value for these labels, or creates it.
-    fn update_value(&self, figure: MetricId, labels: &[&str], change: impl FnOnce(&MetricValue)) {
+    fn update_value(&self, figure: Metric, labels: &[&str], change: impl FnOnce(&MetricValue)) {
         let series = match &self.0.metrics[figure as usize] {
             MetricStorage::One(value) => return change(value),
             MetricStorage::Many(series) => series,
@@ -308,117 +343,12 @@ impl Metrics {
         }
     }
 
-    fn export(&self, figure: MetricId, labels: &[&str], kind: &str, value: impl FnOnce() -> f64) {
+    fn export(&self, figure: Metric, labels: &[&str], kind: &str, value: impl FnOnce() -> f64) {
         if let Some(exporters) = self.0.exporters.get()
-            && let Some(named) = self.naming().name_by_id(figure, self.cluster(), labels)
+            && let Some(named) = self.naming().name(figure, self.cluster(), labels)
         {
             let value = value();
             exporters.iter().for_each(|exporter| exporter.send(&named, kind, value));
-        }
-    }
-}
-
-/// One metric of a node.
-#[derive(Clone, Copy)]
-pub struct MetricHandle<'a> {
-    metrics: &'a Metrics,
-    figure: MetricId,
-}
-
-impl MetricHandle<'_> {
-    /// Increases a counter.
-    pub fn add(&self, by: u64) {
-        self.add_with_labels(&[], by);
-    }
-
-    /// Like [`Self::add`], for these values of the metric's labels.
-    pub fn add_with_labels(&self, labels: &[&str], by: u64) {
-        let MetricHandle { metrics, figure } = *self;
-        metrics.update_value(figure, labels, |value| match value {
-            MetricValue::Counter(count) => drop(count.fetch_add(by, Ordering::Relaxed)),
-            _ => debug_assert!(false, "{figure:?} is no counter"),
-        });
-        metrics.export(figure, labels, "c", || by as f64);
-    }
-
-    /// Sets a gauge, which keeps the value until the next call.
-    pub fn set(&self, value: f64) {
-        self.set_with_labels(&[], value);
-    }
-
-    /// Like [`Self::set`], for these values of the metric's labels.
-    pub fn set_with_labels(&self, labels: &[&str], value: f64) {
-        let MetricHandle { metrics, figure } = *self;
-        metrics.update_value(figure, labels, |stored| match stored {
-            MetricValue::Gauge(bits) => bits.store(value.to_bits(), Ordering::Relaxed),
-            _ => debug_assert!(false, "{figure:?} is no gauge"),
-        });
-        metrics.export(figure, labels, "g", || value);
-    }
-
-    /// Replaces all series of a gauge at once.
-    pub fn replace_series(&self, series: impl IntoIterator<Item = (Vec<String>, f64)>) {
-        let MetricHandle { metrics, figure } = *self;
-        let MetricStorage::Many(known) = &metrics.0.metrics[figure as usize] else {
-            return debug_assert!(false, "{figure:?} has no labels");
-        };
-        let mut all: Vec<(Labels, MetricValue)> = Vec::new();
-        for (labels, value) in series.into_iter().take(metrics.0.series_max.load(Ordering::Relaxed)) {
-            let label_values: Vec<&str> = labels.iter().map(String::as_str).collect();
-            metrics.export(figure, &label_values, "g", || value);
-            let value = MetricValue::Gauge(AtomicU64::new(value.to_bits()));
-            all.push((labels.into_iter().map(String::into_boxed_str).collect(), value));
-        }
-        all.sort_by(|(one, _), (other, _)| one.cmp(other));
-        *known.write() = all;
-    }
-
-    /// Removes a gauge that does not apply to this node any more, until it is set again.
-    pub fn clear(&self) {
-        let MetricHandle { metrics, figure } = *self;
-        match &metrics.0.metrics[figure as usize] {
-            MetricStorage::One(MetricValue::Gauge(bits)) => bits.store(UNSET, Ordering::Relaxed),
-            MetricStorage::One(_) => {}
-            MetricStorage::Many(series) => series.write().clear(),
-        }
-    }
-
-    /// Sets a gauge to 1 or 0.
-    pub fn set_flag(&self, value: bool) {
-        self.set(if value { 1.0 } else { 0.0 });
-    }
-
-    /// Adds to a gauge, from zero if it was unset.
-    pub fn add_to_gauge(&self, by: f64) {
-        let MetricHandle { metrics, figure } = *self;
-        metrics.update_value(figure, &[], |value| match value {
-            MetricValue::Gauge(bits) => {
-                let shifted = |bits| Some((by + if bits == UNSET { 0.0 } else { f64::from_bits(bits) }).to_bits());
-                let _ = bits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, shifted);
-            }
-            _ => debug_assert!(false, "{figure:?} is no gauge"),
-        });
-    }
-
-    /// Adds a duration to a summary or histogram.
-    pub fn observe(&self, duration: Duration) {
-        self.observe_with_labels(&[], duration);
-    }
-
-    /// Like [`Self::observe`], for these values of the metric's labels.
-    pub fn observe_with_labels(&self, labels: &[&str], duration: Duration) {
-        let MetricHandle { metrics, figure } = *self;
-        metrics.update_value(figure, labels, |value| match value {
-            MetricValue::Summary(window) => {
-                let now = metrics.0.clock.boot();
-                window.lock().add(duration, now);
-            }
-            MetricValue::Histogram(histogram) => histogram.add(duration),
-            _ => debug_assert!(false, "{figure:?} holds no durations"),
-        });
-        // Exporters get the same duration from the summary already.
-        if figure.spec().kind == MetricKind::Summary {
-            metrics.export(figure, labels, "ms", || duration.as_secs_f64() * 1000.0);
         }
     }
 }

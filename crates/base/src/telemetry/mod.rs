@@ -31,4 +31,4 @@ pub use log_throttle::LogThrottle;
 pub use metrics::Metrics;
 pub use naming::MetricNaming;
 pub use request_times::{RequestStep, RequestTimes};
-pub use table::{Metric, MetricId};
+pub use table::Metric;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::table::{Metric, MetricId};
+use super::table::Metric;
 
 /// The operator's settings for names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,13 +31,9 @@ pub type SeriesName<'a> = (Cow<'static, str>, Vec<(&'static str, Cow<'a, str>)>)
 
 impl MetricNaming {
     /// Returns the name and labels of the series with these values of its labels; `None` if it is hidden.
-    pub fn name<'a>(&'a self, figure: Metric, cluster: Option<&'a str>, values: &[&'a str]) -> Option<SeriesName<'a>> {
-        self.name_by_id(figure.into(), cluster, values)
-    }
-
-    pub(super) fn name_by_id<'a>(
+    pub(super) fn name<'a>(
         &'a self,
-        figure: MetricId,
+        figure: Metric,
         cluster: Option<&'a str>,
         values: &[&'a str],
     ) -> Option<SeriesName<'a>> {
@@ -46,7 +42,7 @@ impl MetricNaming {
         if let Some(cluster) = cluster.filter(|_| spec.labels.first() == Some(&"cluster")) {
             labels.push(("cluster", Cow::Borrowed(cluster)));
         }
-        if spec.labels.contains(&"namespace") || self.namespaces && figure == MetricId::LeasesByEnd {
+        if spec.labels.contains(&"namespace") || self.namespaces && figure == Metric::LeasesByEnd {
             let namespace = values.get(figure.explicit_labels().len()).copied();
             labels.push(("namespace", Cow::Borrowed(namespace.unwrap_or("root"))));
         }

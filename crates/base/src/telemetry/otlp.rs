@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 use super::metrics::{BOUNDS, MetricReading, Metrics};
 use super::request_times::RequestTimes;
-use super::table::{IDS, MetricId, MetricKind};
+use super::table::{ALL, Metric, MetricKind};
 use super::window::QUANTILES;
 use crate::runtime::{Entropy, UnixTime};
 
@@ -129,7 +129,7 @@ impl Metrics {
     pub fn render_otlp(&self, resource: &Resource) -> Value {
         let (now, since) = (format_nanos(self.clock().now()), format_nanos(self.start_time()));
         let mut metrics: Vec<Value> = Vec::new();
-        for figure in IDS {
+        for figure in ALL {
             self.for_each_series(*figure, |(name, labels), shown| {
                 let (kind, data, mut point) = data_point(*figure, &shown);
                 point["attributes"] = attributes_json(labels);
@@ -159,7 +159,7 @@ impl Metrics {
 }
 
 /// Returns the kind of a metric, its fields without points, and the point of one series.
-fn data_point(figure: MetricId, shown: &MetricReading) -> (&'static str, Value, Value) {
+fn data_point(figure: Metric, shown: &MetricReading) -> (&'static str, Value, Value) {
     // 2 is "cumulative": since the start.
     let total = || json!({ "aggregationTemporality": 2, "isMonotonic": true, "dataPoints": [] });
     match shown {
@@ -251,8 +251,8 @@ mod tests {
     #[test]
     fn each_kind_of_metric_is_converted() {
         let metrics = Metrics::new(Runtime::real().clock);
-        metrics.by_id(MetricId::RaftApply).add(3);
-        metrics.by_id(MetricId::Unsealed).set_flag(true);
+        metrics.add(Metric::RaftApply, 3);
+        metrics.set_flag(Metric::Unsealed, true);
         metrics.observe_request(Duration::from_millis(2));
         let sent = metrics.render_otlp(&Vec::new());
         let all = sent["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array().unwrap();

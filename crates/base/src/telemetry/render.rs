@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::metrics::{BOUNDS, MetricReading, Metrics};
 use super::naming::SeriesName;
-use super::table::{self, IDS, Metric, MetricId, MetricKind};
+use super::table::{self, ALL, Metric, MetricKind};
 use super::window::{INTERVAL, QUANTILES, WindowStats};
 
 /// The media type of [`Metrics::render_prometheus`].
@@ -38,7 +38,7 @@ pub fn preferred_format(accept: &str) -> Option<&'static str> {
 }
 
 /// Prints the lines for name, type and help of a metric.
-type HeaderFormatter = fn(&str, MetricId) -> String;
+type HeaderFormatter = fn(&str, Metric) -> String;
 
 impl Metrics {
     pub fn render_prometheus(&self) -> String {
@@ -58,7 +58,7 @@ impl Metrics {
 
     fn render_text(&self, head: HeaderFormatter) -> String {
         let mut out = String::with_capacity(32 * 1024);
-        for figure in IDS {
+        for figure in ALL {
             // If a label is a part of the name, each series has its own name. No two may have the same.
             let mut families: BTreeMap<String, String> = BTreeMap::new();
             let in_name = figure.spec().name.contains('{');
@@ -83,7 +83,7 @@ impl Metrics {
     pub fn render_json(&self) -> Map<String, Value> {
         let (mut gauges, mut counters) = (Vec::new(), Vec::new());
         let (mut samples, mut summaries) = (Vec::new(), Vec::new());
-        for figure in IDS {
+        for figure in ALL {
             self.for_each_series(*figure, |named, shown| match shown {
                 MetricReading::Counter(count) => counters.push(counter_json(named, count)),
                 MetricReading::Gauge(value) => {
@@ -107,10 +107,10 @@ impl Metrics {
     }
 
     /// Calls `show` for each visible series of a metric, with its name.
-    pub(super) fn for_each_series(&self, figure: MetricId, mut show: impl FnMut(&SeriesName<'_>, MetricReading)) {
+    pub(super) fn for_each_series(&self, figure: Metric, mut show: impl FnMut(&SeriesName<'_>, MetricReading)) {
         for (values, shown) in self.read_series(figure) {
             let values: Vec<&str> = values.iter().map(String::as_str).collect();
-            if let Some(named) = self.naming().name_by_id(figure, self.cluster(), &values) {
+            if let Some(named) = self.naming().name(figure, self.cluster(), &values) {
                 show(&named, shown);
             }
         }
@@ -128,7 +128,7 @@ impl Metrics {
 }
 
 /// Prints one gauge like [`Metrics::render_unlabelled`].
-pub fn unlabelled_gauge(metrics: &Metrics, gauge: MetricId) -> String {
+pub fn unlabelled_gauge(metrics: &Metrics, gauge: Metric) -> String {
     let mut out = String::new();
     metrics.for_each_series(gauge, |(name, _), shown| {
         let name = table::prometheus_name(name);
@@ -138,14 +138,14 @@ pub fn unlabelled_gauge(metrics: &Metrics, gauge: MetricId) -> String {
     out
 }
 
-fn format_prometheus_header(name: &str, figure: MetricId) -> String {
+fn format_prometheus_header(name: &str, figure: Metric) -> String {
     format!("# HELP {name} {}\n# TYPE {name} {}\n", figure.spec().help, metric_type_name(figure))
 }
 
 /// Returns the head of a metric in OpenMetrics. There the series of a counter must end with `_total`. Vault's
 /// counters do not, and alerts and dashboards use their names. So they keep their names and get the type `unknown`,
 /// which needs no ending. Prometheus can calculate the rate of both.
-fn format_openmetrics_header(name: &str, figure: MetricId) -> String {
+fn format_openmetrics_header(name: &str, figure: Metric) -> String {
     let (family, kind) = match (metric_type_name(figure), name.strip_suffix("_total")) {
         ("counter", Some(family)) => (family, "counter"),
         ("counter", None) => (name, "unknown"),
@@ -192,7 +192,7 @@ fn labels_json((_, labels): &SeriesName<'_>) -> Value {
     labels.iter().map(|(name, value)| (name.to_string(), json!(value))).collect()
 }
 
-fn metric_type_name(figure: MetricId) -> &'static str {
+fn metric_type_name(figure: Metric) -> &'static str {
     match figure.spec().kind {
         MetricKind::Counter | MetricKind::Total => "counter",
         MetricKind::Gauge => "gauge",
@@ -358,11 +358,11 @@ mod tests {
         let metrics = Metrics::new(Clock::new(FixedClock));
         let first = metrics.request_started();
         let second = metrics.request_started();
-        assert_eq!(metrics.read_series(MetricId::InFlightRequests), [(vec![], MetricReading::Gauge(2.0))]);
+        assert_eq!(metrics.read_series(Metric::InFlightRequests), [(vec![], MetricReading::Gauge(2.0))]);
         drop(first);
         second.record_duration();
-        assert_eq!(metrics.read_series(MetricId::InFlightRequests), [(vec![], MetricReading::Gauge(0.0))]);
-        let [(_, MetricReading::Summary(seen))] = &metrics.read_series(MetricId::HandleRequest)[..] else { panic!() };
+        assert_eq!(metrics.read_series(Metric::InFlightRequests), [(vec![], MetricReading::Gauge(0.0))]);
+        let [(_, MetricReading::Summary(seen))] = &metrics.read_series(Metric::HandleRequest)[..] else { panic!() };
         assert_eq!(seen.count, 1);
     }
 }

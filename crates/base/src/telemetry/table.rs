@@ -33,39 +33,22 @@ pub struct MetricSpec {
     pub labels: &'static [&'static str],
 }
 
-macro_rules! figures {
-    (
-        $($figure:ident $kind:ident $name:literal $help:literal $([$($label:literal)*])?;)*
-        ---
-        $($added:ident $added_kind:ident $added_name:literal $added_help:literal $([$($added_label:literal)*])?;)*
-    ) => {
-        /// A metric that version 0.2.0 has. Programs may match all variants, so later metrics are only in [`MetricId`].
+macro_rules! metrics {
+    ($($metric:ident $kind:ident $name:literal $help:literal $([$($label:literal)*])?;)*) => {
+        /// A metric of this node.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Metric { $(#[doc = $help] $figure,)* }
+        pub enum Metric { $(#[doc = $help] $metric,)* }
 
-        /// Any metric of this node.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        #[non_exhaustive]
-        pub enum MetricId { $(#[doc = $help] $figure,)* $(#[doc = $added_help] $added,)* }
+        pub(super) const ALL: &[Metric] = &[$(Metric::$metric,)*];
 
-        /// Definitions of the variants of [`Metric`], in their order.
-        pub const TABLE: &[MetricSpec] = SPECS.split_at(ALL.len()).0;
-
-        pub const ALL: &[Metric] = &[$(Metric::$figure,)*];
-
-        /// Definitions of all metrics, in the order of [`MetricId`].
+        /// Definitions of all metrics, in the order of [`Metric`].
         const SPECS: &[MetricSpec] = &[
             $(MetricSpec { name: $name, kind: MetricKind::$kind, help: $help, labels: &[$($($label),*)?] },)*
-            $(MetricSpec {
-                name: $added_name, kind: MetricKind::$added_kind, help: $added_help, labels: &[$($($added_label),*)?],
-            },)*
         ];
-
-        pub(super) const IDS: &[MetricId] = &[$(MetricId::$figure,)* $(MetricId::$added,)*];
     };
 }
 
-figures! {
+metrics! {
     HandleRequest            Summary   "vault.core.handle_request" "Time to serve a request.";
     HandleRequestSeconds     Histogram "vault.core.handle_request.duration_seconds" "Time to serve a request.";
     CheckToken               Summary   "vault.core.check_token" "Time to check a request's token and policies.";
@@ -215,8 +198,7 @@ figures! {
     ProcessCpu               Total     "process_cpu_seconds_total" "Processor time used, in seconds.";
     ProcessFiles             Gauge     "process_open_fds" "Number of open files and connections.";
     ProcessFilesMax          Gauge     "process_max_fds" "Limit of open files and connections.";
-    // Add new metrics below the dashes. They become variants of `MetricId` only.
-    ---
+
     CopyRunning              Gauge     "vault.core.copy_running" "1 if a restored copy of this cluster answers at a retry_join target.";
     OriginalRunning          Gauge     "vault.core.original_running" "1 if this cluster is a restored copy, and an unsealed node of its original contacts it.";
     ReplicationSecondaryConnected Gauge "vault.replication.secondary_connected" "1 while this secondary asks for writes; only on the leader of its primary." ["secondary"];
@@ -250,24 +232,7 @@ figures! {
     DependencyFailures       Counter   "vault.core.dependency_failures" "Periods of ten seconds in which a disk or another service has failed." ["part" "reason"];
 }
 
-impl From<Metric> for MetricId {
-    fn from(metric: Metric) -> MetricId {
-        IDS[metric as usize]
-    }
-}
-
 impl Metric {
-    pub fn spec(self) -> &'static MetricSpec {
-        MetricId::from(self).spec()
-    }
-
-    /// Returns the labels that are not added automatically.
-    pub fn explicit_labels(self) -> &'static [&'static str] {
-        MetricId::from(self).explicit_labels()
-    }
-}
-
-impl MetricId {
     pub fn spec(self) -> &'static MetricSpec {
         &SPECS[self as usize]
     }
@@ -293,10 +258,10 @@ mod tests {
 
     #[test]
     fn names_are_unique_and_well_formed() {
-        let name_of = |figure: &MetricId| prometheus_name(figure.spec().name);
-        let names: BTreeSet<String> = IDS.iter().map(name_of).collect();
-        assert_eq!(names.len(), IDS.len());
-        for figure in IDS {
+        let name_of = |figure: &Metric| prometheus_name(figure.spec().name);
+        let names: BTreeSet<String> = ALL.iter().map(name_of).collect();
+        assert_eq!(names.len(), ALL.len());
+        for figure in ALL {
             let (spec, name) = (figure.spec(), name_of(figure));
             // Quotes would have to be escaped in OpenMetrics, but not in Prometheus' text.
             assert!(spec.help.ends_with('.') && !spec.help.contains(['"', '\\', '\n']), "{name}");

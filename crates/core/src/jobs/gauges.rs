@@ -1,7 +1,7 @@
 //! Updates the gauges of this node before somebody reads the metrics.
 
 use crate::Core;
-use holdfast_base::telemetry::{Metric, MetricId};
+use holdfast_base::telemetry::Metric;
 use holdfast_node::health::not_ready_reason;
 use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::divergence;
@@ -13,39 +13,37 @@ pub fn update_gauges(core: &Core) {
     drop(core.auditing.broker.health());
     metrics.set_flag(Metric::Unsealed, core.node.cached_secrets().is_some());
     let cluster = core.node.cached_secrets().map(|secrets| (vec![secrets.cluster.cluster_id.clone()], 1.0));
-    metrics.by_id(MetricId::ClusterInfo).replace_series(cluster);
+    metrics.replace_series(Metric::ClusterInfo, cluster);
     metrics.set_flag(Metric::Active, core.node.is_active());
     if !core.node.is_active() {
         // Only the active node reports these metrics.
         crate::jobs::usage::FIGURES.iter().for_each(|figure| metrics.clear(*figure));
-        metrics.by_id(MetricId::SnapshotsForeign).clear();
-        metrics.by_id(MetricId::SnapshotLatestStale).clear();
-        metrics.by_id(MetricId::CleanupOverdue).clear();
-        metrics.by_id(MetricId::LockedUsers).clear();
-        metrics.by_id(MetricId::Policies).clear();
+        metrics.clear(Metric::SnapshotsForeign);
+        metrics.clear(Metric::SnapshotLatestStale);
+        metrics.clear(Metric::CleanupOverdue);
+        metrics.clear(Metric::LockedUsers);
+        metrics.clear(Metric::Policies);
         crate::snapshots::self_check::update_gauges(core, &[]);
     } else {
-        metrics.by_id(MetricId::CleanupOverdue).replace_series(core.backlogs.overdue_series());
-        metrics.by_id(MetricId::LockedUsers).set(core.limits.count_locked_users() as f64);
+        metrics.replace_series(Metric::CleanupOverdue, core.backlogs.overdue_series());
+        metrics.set(Metric::LockedUsers, core.limits.count_locked_users() as f64);
         if let Some(leases) = core.raft.state().lease_count() {
             metrics.set(Metric::Leases, leases as f64);
         }
     }
-    for never in [MetricId::PerformanceStandby, MetricId::PerformancePrimary, MetricId::PerformanceSecondary] {
-        metrics.by_id(never).set(0.0);
+    for never in [Metric::PerformanceStandby, Metric::PerformancePrimary, Metric::PerformanceSecondary] {
+        metrics.set(never, 0.0);
     }
-    metrics.by_id(MetricId::Ready).set_flag(not_ready_reason(&core.node.health()).is_none());
+    metrics.set_flag(Metric::Ready, not_ready_reason(&core.node.health()).is_none());
     let own = conditions::of_this_node(&core.raft);
     for condition in NodeCondition::ALL {
-        metrics
-            .by_id(MetricId::Condition)
-            .set_with_labels(&[condition.verdict().name], f64::from(own.contains(*condition)));
+        metrics.set_with_labels(Metric::Condition, &[condition.verdict().name], f64::from(own.contains(*condition)));
     }
     metrics.set_flag(Metric::Initialized, core.node.is_initialized_now());
     metrics.set_flag(Metric::RaftIsLeader, core.raft.leader_term().is_some());
     metrics.set_flag(Metric::RaftFaulted, core.raft.fault().is_some());
-    metrics.by_id(MetricId::RaftDiverged).set_flag(divergence::reason(&core.raft).is_some());
-    metrics.by_id(MetricId::RaftComparedIndex).set(divergence::compared_index(&core.raft) as f64);
+    metrics.set_flag(Metric::RaftDiverged, divergence::reason(&core.raft).is_some());
+    metrics.set(Metric::RaftComparedIndex, divergence::compared_index(&core.raft) as f64);
     metrics.set(Metric::RaftTerm, term as f64);
     metrics.set(Metric::RaftLastIndex, last as f64);
     metrics.set(Metric::RaftAppliedIndex, applied as f64);

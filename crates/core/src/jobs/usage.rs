@@ -13,7 +13,7 @@ use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind, NAMESPACE_ROOT};
 use holdfast_base::runtime::{UnixTime, meter};
-use holdfast_base::telemetry::{Metric, MetricId};
+use holdfast_base::telemetry::Metric;
 use holdfast_kv::kv2;
 use holdfast_node::lease::{self, MountId};
 use holdfast_node::mounts::table::{Mount, MountClass, read_mount};
@@ -224,7 +224,7 @@ async fn update_usage_gauges(core: &Core) -> Result<()> {
         }
     }
     let policies = count_keys(core, Kind::Policy).await?;
-    core.metrics.by_id(MetricId::Policies).set_with_labels(&["acl"], policies as f64);
+    core.metrics.set_with_labels(Metric::Policies, &["acl"], policies as f64);
     let sizes = Vec::from_iter(all.totals().chain(entities.totals()).chain(secrets.totals()));
     let (names, metrics) = (name_largest(core, sizes).await?, &core.metrics);
     core.traffic.namespace_labels.replace(names.values().cloned().collect());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::event::{DEPENDENCY_MS, Event};
 use crate::Core;
 use holdfast_base::telemetry::dependencies::{self, Part};
-use holdfast_base::telemetry::{LogThrottle, MetricId};
+use holdfast_base::telemetry::{LogThrottle, Metric};
 use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::last_dial_error;
 use holdfast_raft::{MemberStatus, divergence};
@@ -47,7 +47,7 @@ impl DependencyRecorder {
         self.recorded_ms.retain(|_, at| now < *at + DEPENDENCY_MS);
         for ((part, reason), subject) in dependencies::take(&core.metrics) {
             if *self.recorded_ms.entry((part, reason)).or_insert(now) == now {
-                core.metrics.by_id(MetricId::DependencyFailures).add_with_labels(&[part.label(), reason], 1);
+                core.metrics.add_with_labels(Metric::DependencyFailures, &[part.label(), reason], 1);
                 core.journal.record(Event::DependencyFailed { part: part.label().into(), reason: reason.into() });
                 if self.throttle.allows(&core.runtime.clock, &format!("{part:?} {reason}")) {
                     tracing::info!(

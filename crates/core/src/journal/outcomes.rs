@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::counters::ABANDONED;
 use super::event::{HandshakeFailure, Outcomes};
-use holdfast_base::telemetry::{MetricId, Metrics};
+use holdfast_base::telemetry::{Metric, Metrics};
 
 /// One status of each value of the label `result`.
 const RESULTS: [u16; 8] = [200, 400, 403, 404, 405, 429, ABANDONED, 500];
@@ -55,10 +55,10 @@ impl ClientCounts {
                 500.. => "5xx",
                 _ => "other_4xx",
             };
-            metrics.by_id(MetricId::ClientAnswers).add_with_labels(&[result], *count);
+            metrics.add_with_labels(Metric::ClientAnswers, &[result], *count);
         }
         for (reason, count) in &self.failed_handshakes {
-            metrics.by_id(MetricId::HandshakeFailures).add_with_labels(&[reason.name()], u64::from(*count));
+            metrics.add_with_labels(Metric::HandshakeFailures, &[reason.name()], u64::from(*count));
         }
     }
 }

@@ -10,7 +10,7 @@ use holdfast_backend::logical::{Operation, Request, Response};
 use holdfast_backend::policy::name;
 use holdfast_base::records::schema::NAMESPACE_ROOT;
 use holdfast_base::sync::Mutex;
-use holdfast_base::telemetry::{Metric, MetricId};
+use holdfast_base::telemetry::Metric;
 use holdfast_node::mounts::table::{Mount, MountClass};
 
 /// Lifetimes by which the metrics count new tokens and leases: the upper limit in seconds, and the label.
@@ -67,28 +67,28 @@ impl Core {
         let by_type = (mount.namespace != NAMESPACE_ROOT).then(|| format!("ns_{}/", mount.kind));
         let route = by_type.as_deref().unwrap_or(&mount.path);
         metrics.observe_with_labels(Metric::Route, &[operation_name(request.operation), route], took);
-        let count = |figure: MetricId, details: &[&str]| {
+        let count = |figure: Metric, details: &[&str]| {
             let (namespace, path) = self.traffic.namespace_labels.get(request.namespace(), &mount.path);
             let mut labels = vec![mount.kind.as_str(), path];
             labels.extend_from_slice(details);
             labels.extend(namespace);
-            metrics.by_id(figure).add_with_labels(&labels, 1);
+            metrics.add_with_labels(figure, &labels, 1);
         };
         verb.iter().flat_map(|verb| verb.figures).for_each(|figure| metrics.observe(*figure, took));
         let Some(response) = response else { return };
         if let Some(lease) = &response.lease {
             metrics.observe(Metric::LeaseRegister, took);
-            count(MetricId::LeaseCreation, &[ttl_label(lease.duration)]);
+            count(Metric::LeaseCreation, &[ttl_label(lease.duration)]);
         }
         let Some(auth) = &response.auth else { return };
         if verb.is_some_and(|verb| verb.renews) {
             return;
         }
         if issued_token::has_new_entity(response) {
-            count(MetricId::EntityCreation, &[]);
+            count(Metric::EntityCreation, &[]);
         }
         if auth.token_policies.iter().any(|policy| policy == name::ROOT) {
-            metrics.by_id(MetricId::RootTokens).add(1);
+            metrics.add(Metric::RootTokens, 1);
         }
         if mount.class == MountClass::Auth && mount.kind != "token" {
             metrics.observe(Metric::HandleLogin, took);
@@ -97,7 +97,7 @@ impl Core {
         for figure in [Metric::TokenCreate, Metric::TokenCreateAccessor, Metric::TokenStore] {
             metrics.observe(figure, took);
         }
-        count(MetricId::TokenCreation, &[ttl_label(auth.lease_duration), auth.token_type]);
+        count(Metric::TokenCreation, &[ttl_label(auth.lease_duration), auth.token_type]);
     }
 }
 

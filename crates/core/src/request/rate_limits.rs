@@ -18,7 +18,7 @@ use holdfast_base::limits;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::schema::{Kind, key};
 use holdfast_base::sync::Mutex;
-use holdfast_base::telemetry::MetricId;
+use holdfast_base::telemetry::Metric;
 use holdfast_node::audit::RelatedPath;
 use holdfast_node::mounts::table::RouteMatch;
 use holdfast_node::mounts::view::MountView;
@@ -510,8 +510,11 @@ impl ClientLimits {
         let trial = if rules.len() > 1 { strictest(CountMode::OnlyIfRefused) } else { None };
         let (allowance, rule) = trial.filter(|(allowance, _)| !allowance.allowed).or_else(|| strictest(counting))?;
         if !allowance.allowed {
-            let violations = holdfast_node::state::metrics(&self.state).by_id(MetricId::RateLimitViolations);
-            violations.add_with_labels(&[rule.name.as_str()], 1);
+            holdfast_node::state::metrics(&self.state).add_with_labels(
+                Metric::RateLimitViolations,
+                &[rule.name.as_str()],
+                1,
+            );
         }
         Some(allowance)
     }

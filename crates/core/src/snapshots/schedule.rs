@@ -25,7 +25,7 @@ use holdfast_base::runtime::path_advice;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::dependencies::{self, Part};
-use holdfast_base::telemetry::{LogThrottle, Metric, MetricId};
+use holdfast_base::telemetry::{LogThrottle, Metric};
 use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
 
@@ -294,8 +294,8 @@ fn update_gauges(core: &Core, schedules: &[(String, Schedule, Option<Status>)], 
     core.metrics.replace_series(Metric::SnapshotInterval, intervals);
     core.metrics.replace_series(Metric::SnapshotFailing, failing);
     core.metrics.replace_series(Metric::SnapshotSuccess, good);
-    core.metrics.by_id(MetricId::SnapshotsForeign).replace_series(foreign);
-    core.metrics.by_id(MetricId::SnapshotLatestStale).replace_series(stale);
+    core.metrics.replace_series(Metric::SnapshotsForeign, foreign);
+    core.metrics.replace_series(Metric::SnapshotLatestStale, stale);
     self_check::update_gauges(core, &checks);
 }
 

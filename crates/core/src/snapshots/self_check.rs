@@ -20,7 +20,7 @@ use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
 use holdfast_backend::logical::Error;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_base::telemetry::MetricId;
+use holdfast_base::telemetry::Metric;
 use holdfast_node::state::UnsealedKeys;
 
 const RETIRED_KEY: &str =
@@ -250,10 +250,10 @@ pub(crate) fn status_to_json(schedule: &Schedule, check: &CheckStatus) -> Map<St
 pub(crate) fn update_gauges(core: &Core, checks: &[(&str, &CheckStatus)]) {
     let set = |metric, value: fn(&CheckStatus) -> Option<i64>| {
         let series = checks.iter().filter_map(|(name, check)| Some((vec![name.to_string()], value(check)? as f64)));
-        core.metrics.by_id(metric).replace_series(series);
+        core.metrics.replace_series(metric, series);
     };
-    set(MetricId::BackupVerified, |check| check.verified.map(UnixTime::seconds));
-    set(MetricId::BackupLastDamage, |check| check.damage.as_ref().map(|(time, _)| time.seconds()));
-    set(MetricId::BackupDamaged, |check| Some(check.is_damaged.into()));
-    set(MetricId::BackupCheckBlocked, |check| Some((!check.obstacle.is_empty() && !check.is_refused).into()));
+    set(Metric::BackupVerified, |check| check.verified.map(UnixTime::seconds));
+    set(Metric::BackupLastDamage, |check| check.damage.as_ref().map(|(time, _)| time.seconds()));
+    set(Metric::BackupDamaged, |check| Some(check.is_damaged.into()));
+    set(Metric::BackupCheckBlocked, |check| Some((!check.obstacle.is_empty() && !check.is_refused).into()));
 }

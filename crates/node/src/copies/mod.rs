@@ -16,7 +16,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::sync::Mutex;
-use holdfast_base::telemetry::{LogThrottle, MetricId};
+use holdfast_base::telemetry::{LogThrottle, Metric};
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::lineage::{self, ReplacedCluster};
 use holdfast_raft::transport::{MessageKind, REMOVED};
@@ -150,10 +150,8 @@ impl Node {
     pub fn update_copy_gauges(&self) {
         let (now, contact) = (self.runtime.clock.boot(), self.copies.state().last_contact);
         let has_contact = contact.is_some_and(|at| now.saturating_sub(at) <= CONTACT_LIFETIME);
-        self.metrics.by_id(MetricId::CopyRunning).set_flag(has_contact);
-        self.metrics
-            .by_id(MetricId::OriginalRunning)
-            .set_flag(self.raft.transport().unsealed_originals(CONTACT_LIFETIME) > 0);
+        self.metrics.set_flag(Metric::CopyRunning, has_contact);
+        self.metrics.set_flag(Metric::OriginalRunning, self.raft.transport().unsealed_originals(CONTACT_LIFETIME) > 0);
     }
 
     /// Returns the message for clients of a node that [was removed](Node::is_self_removed).

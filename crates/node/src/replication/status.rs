@@ -18,7 +18,7 @@ use super::{Replication, lock, messages, modes};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_base::telemetry::{Metric, MetricId};
+use holdfast_base::telemetry::Metric;
 use holdfast_raft::sites::{HashedPosition, Mode};
 use holdfast_raft::state::Site;
 use holdfast_raft::transport::MessageKind;
@@ -318,7 +318,7 @@ impl Replication {
             let is_connected = silent.iter().all(|other| other.cluster_id != peer.cluster_id);
             Some((vec![name], f64::from(u8::from(is_connected))))
         });
-        self.metrics.by_id(MetricId::ReplicationSecondaryConnected).replace_series(series);
+        self.metrics.replace_series(Metric::ReplicationSecondaryConnected, series);
     }
 
     /// Returns what this node has seen, and then what the members that know more have seen.
@@ -400,7 +400,7 @@ impl Replication {
         }
         let (is_on, is_secondary) = (standing.mode != Mode::Disabled, standing.mode == Mode::Secondary);
         if standing.mode != Mode::Primary || !seen.leads {
-            self.metrics.by_id(MetricId::ReplicationSecondaryConnected).clear();
+            self.metrics.clear(Metric::ReplicationSecondaryConnected);
         }
         let (leads, progress) = (is_secondary && seen.leads, &seen.progress);
         let head = site.head().map(|head| head.position.index as f64);

@@ -18,7 +18,7 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain::SealConfig;
-use holdfast_base::telemetry::MetricId;
+use holdfast_base::telemetry::Metric;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 use holdfast_node::unseal::attempts::root_token::TokenEncoding;
@@ -364,7 +364,7 @@ async fn create_token(
         return Err(operation_token::not_secondary_error());
     }
     if purpose != TokenPurpose::Operation {
-        core.metrics.by_id(MetricId::RootTokens).add(1);
+        core.metrics.add(Metric::RootTokens, 1);
     }
     tracing::warn!(
         nonce = attempt.nonce,

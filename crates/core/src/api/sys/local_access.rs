@@ -16,7 +16,7 @@ use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::{codec, schema};
-use holdfast_base::telemetry::MetricId;
+use holdfast_base::telemetry::Metric;
 use holdfast_node::token_store;
 use holdfast_node::unseal::init::root_token_entry;
 use holdfast_node::unseal::local_access::{self, AccessProof};
@@ -119,7 +119,7 @@ async fn create_token(core: &Core, request: &Request, kind: TokenKind) -> Result
     // A promotion before the commit has not deleted an operation token, so nobody may learn its id.
     kind.check_site(core)?;
     if matches!(kind, TokenKind::Root) {
-        core.metrics.by_id(MetricId::RootTokens).add(1);
+        core.metrics.add(Metric::RootTokens, 1);
     }
     let accessor = &entry.accessor;
     tracing::warn!(?kind, node_id, user = ?proof.user, accessor, "a token was created from a data directory and the seal");

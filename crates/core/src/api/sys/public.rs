@@ -7,8 +7,8 @@ use crate::api::endpoint::{Endpoint, EndpointContext, RowScope, read, serve, upd
 use crate::jobs::gauges::update_gauges;
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
+use holdfast_base::telemetry::Metric;
 use holdfast_base::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE, preferred_format, unlabelled_gauge};
-use holdfast_base::telemetry::{Metric, MetricId};
 use holdfast_node::admit::{serve_bootstrap_answer, serve_bootstrap_challenge};
 use holdfast_node::self_init::founding::serve_claim;
 use holdfast_node::unseal::{self, init, response_without_envelope, shares};
@@ -450,7 +450,7 @@ async fn metrics_without_token(core: &Core, request: &Request) -> Result<Option<
     update_gauges(core);
     let mut body = core.metrics.render_unlabelled(&[Metric::Unsealed, Metric::Active]);
     if holdfast_raft::divergence::reason(&core.raft).is_some() {
-        body.push_str(&unlabelled_gauge(&core.metrics, MetricId::RaftDiverged));
+        body.push_str(&unlabelled_gauge(&core.metrics, Metric::RaftDiverged));
     }
     let raw = RawBody { content_type: PROMETHEUS_TYPE, body: body.into(), status: 200 };
     Ok(Some(Response { raw: Some(raw), ..Response::default() }))

@@ -26,7 +26,7 @@ use holdfast_base::records::schema::{Kind, prefix_end};
 use holdfast_base::runtime::record_memory::Priority;
 use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::runtime::slots::Owner;
-use holdfast_base::telemetry::MetricId;
+use holdfast_base::telemetry::Metric;
 use holdfast_node::mounts::table::MountClass;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::{BarrierTxn, Change};
@@ -245,7 +245,7 @@ impl Attempt<'_> {
         let Attempt { core, state, .. } = self;
         let tenant = state.namespace.tenant().map_or(ROOT, |tenant| tenant.top.path.trim_end_matches('/'));
         let microseconds = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        core.metrics.by_id(MetricId::SlotTime).add_with_labels(&[tenant], microseconds);
+        core.metrics.add_with_labels(Metric::SlotTime, &[tenant], microseconds);
         if time >= LONG_COMPUTATION && core.traffic.slow_log.allows(&core.runtime.clock, tenant) {
             let row = state.target.contract().map_or("", |row| row.path);
             let client = &*self.request.client.address;

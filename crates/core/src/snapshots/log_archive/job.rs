@@ -18,7 +18,7 @@ use crate::Core;
 use crate::snapshots::records::Schedule;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::telemetry::MetricId;
+use holdfast_base::telemetry::Metric;
 use holdfast_base::telemetry::dependencies::{self, Part};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -52,8 +52,8 @@ impl Drop for StatusGuard<'_> {
     fn drop(&mut self) {
         *self.0.log_archive.writer.lock() = Weak::new();
         *self.0.log_archive.health.lock() = ArchiveHealth::default();
-        for metric in [MetricId::ArchiveLag, MetricId::ArchiveFailing] {
-            self.0.metrics.by_id(metric).replace_series([]);
+        for metric in [Metric::ArchiveLag, Metric::ArchiveFailing] {
+            self.0.metrics.replace_series(metric, []);
         }
     }
 }
@@ -141,8 +141,8 @@ async fn monitor_until_changed(core: &Core, name: &str, schedule: &Schedule, epo
         let mut health = core.log_archive.health.lock();
         health.lag = now.since(complete_at.unwrap_or(started));
         let failing = f64::from(u8::from(!health.errors.is_empty()));
-        for (metric, value) in [(MetricId::ArchiveLag, health.lag.as_secs_f64()), (MetricId::ArchiveFailing, failing)] {
-            core.metrics.by_id(metric).replace_series([(vec![name.to_string()], value)]);
+        for (metric, value) in [(Metric::ArchiveLag, health.lag.as_secs_f64()), (Metric::ArchiveFailing, failing)] {
+            core.metrics.replace_series(metric, [(vec![name.to_string()], value)]);
         }
     }
 }

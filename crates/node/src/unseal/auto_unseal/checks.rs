@@ -12,7 +12,7 @@ use crate::unseal::auto_unseal::{CheckSchedule, Seal, lock};
 use crate::unseal::local_access::lacks_recovery_keys;
 use holdfast_backend::logical::Result;
 use holdfast_base::telemetry::dependencies::{self, Part};
-use holdfast_base::telemetry::{LogThrottle, Metric, MetricId};
+use holdfast_base::telemetry::{LogThrottle, Metric};
 
 /// Time between two tests whether a check is due, because there is no notification when the node becomes active.
 const LOOK: Duration = Duration::from_millis(500);
@@ -68,7 +68,7 @@ pub async fn watch_seals(node: Node) {
             check_when_due(&node, &mut checks).await;
         } else {
             checks = CheckTimer::default();
-            node.metrics.by_id(MetricId::RecoveryKeysMissing).clear();
+            node.metrics.clear(Metric::RecoveryKeysMissing);
             if node.runtime.clock.boot() >= next_renewal {
                 next_renewal = node.runtime.clock.boot() + renew_credentials(&node).await;
             }
@@ -94,7 +94,7 @@ async fn renew_credentials(node: &Node) -> Duration {
 
 async fn report_missing_recovery_keys(node: &Node) {
     if let Ok(Some(config)) = node.seal_config().await {
-        node.metrics.by_id(MetricId::RecoveryKeysMissing).set_flag(lacks_recovery_keys(&config));
+        node.metrics.set_flag(Metric::RecoveryKeysMissing, lacks_recovery_keys(&config));
     }
 }
 
