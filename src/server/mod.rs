@@ -444,7 +444,7 @@ impl Handler for CoreHandler {
     }
 
     fn takes_upload(&self, path: &str, operation: Operation) -> bool {
-        api::sys::find_operation_spec(path, operation).is_some_and(|verb| verb.streams_in)
+        api::sys::find_operation_spec(path, operation).is_some_and(|verb| verb.has_streamed_body)
     }
 
     fn health(&self) -> HealthStatus {

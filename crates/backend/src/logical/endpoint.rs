@@ -142,7 +142,7 @@ impl<F: Copy> OperationHandler<F> {
     /// Lets a node answer with its own view while the cluster has no quorum. The answer must say so, and must contain
     /// nothing that `sys/health` hides: the node cannot know whether the token was revoked.
     pub const fn without_quorum(mut self) -> OperationHandler<F> {
-        self.verb.alone_too = true;
+        self.verb.without_quorum = true;
         self
     }
 
@@ -160,25 +160,25 @@ impl<F: Copy> OperationHandler<F> {
 
     /// Marks an operation whose work continues after the answer: the status is 202.
     pub const fn runs_in_background(mut self) -> OperationHandler<F> {
-        self.verb.begins = true;
+        self.verb.runs_in_background = true;
         self
     }
 
     /// Marks an operation whose answer can be empty: the status is then 204.
     pub const fn may_be_empty(mut self) -> OperationHandler<F> {
-        self.verb.or_nothing = true;
+        self.verb.may_be_empty = true;
         self
     }
 
     /// Accepts a stream of any length as the request's body.
     pub const fn with_streamed_body(mut self) -> OperationHandler<F> {
-        self.verb.streams_in = true;
+        self.verb.has_streamed_body = true;
         self
     }
 
     /// Raises the limit for the body of an open operation, because it has PGP keys or certificates.
     pub const fn allows_large_body(mut self) -> OperationHandler<F> {
-        self.verb.takes_keys = true;
+        self.verb.allows_large_body = true;
         self
     }
 
@@ -201,8 +201,8 @@ impl<F: Copy> OperationHandler<F> {
     }
 
     /// Sets the metrics that count the operation's duration.
-    pub const fn with_duration_metrics(mut self, figures: &'static [Metric]) -> OperationHandler<F> {
-        self.verb.figures = figures;
+    pub const fn with_duration_metrics(mut self, metrics: &'static [Metric]) -> OperationHandler<F> {
+        self.verb.duration_metrics = metrics;
         self
     }
 

@@ -20,19 +20,19 @@ pub struct OperationSpec {
     pub shape: ResponseFormat,
     pub node: ServingNode,
     /// Whether a node without a quorum answers with its own view. Otherwise nobody answers then.
-    pub alone_too: bool,
+    pub without_quorum: bool,
     /// Whether a DR secondary serves the operation. It refuses all others.
     pub on_secondary: bool,
     /// Whether the caller needs a DR operation token there, instead of an ordinary token.
     pub needs_operation_token: bool,
     /// Whether the work continues after the answer: the status is 202.
-    pub begins: bool,
+    pub runs_in_background: bool,
     /// Whether the answer can be empty: the status is then 204.
-    pub or_nothing: bool,
+    pub may_be_empty: bool,
     /// Whether the request's body is a stream of any length instead of JSON.
-    pub streams_in: bool,
+    pub has_streamed_body: bool,
     /// Whether an open operation takes a larger body than the others, because it has PGP keys or certificates.
-    pub takes_keys: bool,
+    pub allows_large_body: bool,
     /// Whether the operation may use the disk space that is reserved for emergencies.
     pub frees_space: bool,
     /// Whether the answer contains a renewed token or lease instead of a new one.
@@ -41,7 +41,7 @@ pub struct OperationSpec {
     pub creates: bool,
     pub audit: AuditMode,
     /// Metrics that count the duration of the operation.
-    pub figures: &'static [Metric],
+    pub duration_metrics: &'static [Metric],
     /// Title in the console, if the operation is part of the daily work with its mount.
     pub daily: Option<&'static str>,
     /// Consequence that the console lets the user confirm.
@@ -209,19 +209,19 @@ impl OperationSpec {
             access: AccessRule::Policy,
             shape: ResponseFormat::Envelope,
             node: ServingNode::Active,
-            alone_too: false,
+            without_quorum: false,
             on_secondary: false,
             needs_operation_token: false,
-            begins: false,
-            or_nothing: false,
-            streams_in: false,
-            takes_keys: false,
+            runs_in_background: false,
+            may_be_empty: false,
+            has_streamed_body: false,
+            allows_large_body: false,
             frees_space: matches!(operation, Operation::Delete),
             renews: false,
             wrapping: WrappingUse::None,
             creates: false,
             audit: AuditMode::Strict,
-            figures: &[],
+            duration_metrics: &[],
             daily: None,
             risk: None,
             item_path: None,

@@ -225,7 +225,7 @@ mod tests {
     /// A listener finds uploads by the whole path.
     #[test]
     fn uploads_are_for_the_root() {
-        for row in sys::rows().filter(|row| row.verbs.iter().any(|verb| verb.streams_in)) {
+        for row in sys::rows().filter(|row| row.verbs.iter().any(|verb| verb.has_streamed_body)) {
             assert_eq!(RowScope::of(row), RowScope::Root, "{}", row.path);
         }
     }

@@ -74,7 +74,7 @@ impl Core {
             labels.extend(namespace);
             metrics.add_with_labels(figure, &labels, 1);
         };
-        verb.iter().flat_map(|verb| verb.figures).for_each(|figure| metrics.observe(*figure, took));
+        verb.iter().flat_map(|verb| verb.duration_metrics).for_each(|figure| metrics.observe(*figure, took));
         let Some(response) = response else { return };
         if let Some(lease) = &response.lease {
             metrics.observe(Metric::LeaseRegister, took);

@@ -460,7 +460,7 @@ impl Document {
         if let ResponseFormat::File(media) = verb.shape {
             content = json!({ media: { "schema": { "type": "string", "format": "binary" } } });
         }
-        if verb.begins {
+        if verb.runs_in_background {
             responses.insert(
                 "202".into(),
                 json!({ "description": "The operation continues in the background.", "content": content }),
@@ -473,7 +473,7 @@ impl Document {
             );
         }
         responses.insert("200".into(), json!({ "description": verb.about, "content": content }));
-        if !with_body || verb.or_nothing {
+        if !with_body || verb.may_be_empty {
             responses.insert("204".into(), json!({ "description": "Success without a body." }));
         }
         responses.insert("default".into(), json!({ "$ref": "#/components/responses/Failure" }));

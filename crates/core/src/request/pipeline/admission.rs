@@ -113,7 +113,7 @@ async fn audit_refusal(core: &Core, request: &Request, error: Error) -> Error {
 async fn body_limit(core: &Core, request: &Request) -> Option<BodyLimit> {
     match find_operation_spec(core, request).await.filter(|verb| verb.access == AccessRule::Open) {
         Some(verb) => {
-            let bytes = if verb.takes_keys { limits::OPEN_BODY_WITH_KEYS } else { limits::OPEN_BODY };
+            let bytes = if verb.allows_large_body { limits::OPEN_BODY_WITH_KEYS } else { limits::OPEN_BODY };
             Some(BodyLimit { bytes, refusal: Error::TooLarge })
         }
         None => check_token(core, request).await.err().map(|refusal| BodyLimit { bytes: limits::OPEN_BODY, refusal }),

@@ -42,7 +42,7 @@ impl Target {
         let endpoint = api::find_endpoint(&request.path);
         let served = endpoint.and_then(|builtin| builtin.endpoint()?.find_handler(request.operation));
         let (verb, handler) = (served.map(|served| &served.verb), served.map(|served| &served.serve));
-        let is_alone = verb.is_some_and(|verb| verb.alone_too) && core.node.quorum_loss_reason().is_some();
+        let is_alone = verb.is_some_and(|verb| verb.without_quorum) && core.node.quorum_loss_reason().is_some();
         let is_for_secondary = verb.is_some_and(|verb| verb.on_secondary);
         Target {
             endpoint,
