@@ -23,6 +23,8 @@ pub struct Options {
     pub elide_list_responses: bool,
     /// Time without progress after which a write counts as blocked.
     pub write_timeout: Duration,
+    /// Maximum size of a line.
+    pub entry_bytes_max: usize,
     /// Entries that the device gets.
     pub choice: EntryFilter,
     /// Fields that are removed from the entries.
@@ -235,13 +237,10 @@ impl Options {
         if chain && !(matches!(target, Target::File(_)) && format == Format::Json) {
             return Err("chain: only files with the format json support it".into());
         }
-        // `Options` is a released type, so the device reads this option from its definition.
-        if given.number(MAX_ENTRY_BYTES)?.is_some_and(|bytes| !ENTRY_BYTES_RANGE.contains(&bytes)) {
-            let (least, most) = ENTRY_BYTES_RANGE.into_inner();
-            return Err(format!("{MAX_ENTRY_BYTES}: expected a number from {least} to {most}"));
-        }
+        let entry_bytes_max = parse_entry_bytes_max(&given, &target)?;
         Ok(Options {
             target,
+            entry_bytes_max,
             format,
             chain,
             prefix,
@@ -264,12 +263,17 @@ impl Options {
     }
 }
 
-/// Returns the maximum size of a line for a device with these checked options.
-pub(super) fn entry_bytes_max(options: &BTreeMap<String, String>, target: &Target) -> usize {
-    options.get(MAX_ENTRY_BYTES).and_then(|text| text.trim().parse().ok()).unwrap_or(match target {
-        Target::Udp(_) => UDP_ENTRY_BYTES,
-        Target::Syslog { .. } => SYSLOG_ENTRY_BYTES,
-        _ => ENTRY_BYTES,
+fn parse_entry_bytes_max(given: &OptionReader<'_>, target: &Target) -> Result<usize, String> {
+    let Some(bytes) = given.number("max_entry_bytes")? else {
+        return Ok(match target {
+            Target::Udp(_) => UDP_ENTRY_BYTES,
+            Target::Syslog { .. } => SYSLOG_ENTRY_BYTES,
+            _ => ENTRY_BYTES,
+        });
+    };
+    usize::try_from(bytes).ok().filter(|bytes| ENTRY_BYTES_RANGE.contains(bytes)).ok_or_else(|| {
+        let (least, most) = ENTRY_BYTES_RANGE.into_inner();
+        format!("max_entry_bytes: expected a number from {least} to {most}")
     })
 }
 
@@ -399,8 +403,7 @@ const FACILITIES: [&str; 24] = [
 /// Default for the free bytes of a log's disk below which the server warns.
 const LOW_SPACE: u64 = 1 << 30;
 
-const MAX_ENTRY_BYTES: &str = "max_entry_bytes";
-const ENTRY_BYTES_RANGE: std::ops::RangeInclusive<u64> = 4096..=256 << 20;
+const ENTRY_BYTES_RANGE: std::ops::RangeInclusive<usize> = 4096..=256 << 20;
 
 /// Default for the maximum size of a line.
 const ENTRY_BYTES: usize = 1 << 20;

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::broker::{DeviceHealth, DeviceSpec, DeviceTestPermit};
 use super::definition::Definition;
-use super::options::{self, Format, Options, Target};
+use super::options::{Format, Options, Target};
 use super::redact::Redactor;
 use super::shorten::shorten;
 use super::{chain, entry, jsonx};
@@ -39,8 +39,6 @@ pub(super) struct Device {
     pub options: Options,
     pub redactor: Redactor,
     pub salt: [u8; 32],
-    /// Maximum size of a line.
-    entry_bytes_max: usize,
     offload: Offload,
     signer: SignerSlot,
     shared: Arc<DeviceState>,
@@ -189,9 +187,8 @@ impl Device {
         };
         tokio::spawn(writer.run());
         let close_guard = Arc::new(CloseGuard(Arc::clone(&shared)));
-        let entry_bytes_max = options::entry_bytes_max(&definition.options, &options.target);
         let offload = runtime.offload.clone();
-        Device { number, definition, options, redactor, salt, entry_bytes_max, offload, signer, shared, close_guard }
+        Device { number, definition, options, redactor, salt, offload, signer, shared, close_guard }
     }
 
     /// Returns whether this device has the wanted definition and options.
@@ -207,8 +204,8 @@ impl Device {
         let signer = self.signer.clone();
         signer.set(Some(&salt).filter(|_| signs));
         let (shared, close_guard) = (Arc::clone(&self.shared), Arc::clone(&self.close_guard));
-        let (entry_bytes_max, offload) = (self.entry_bytes_max, self.offload.clone());
-        Device { number, definition, options, redactor, salt, entry_bytes_max, offload, signer, shared, close_guard }
+        let offload = self.offload.clone();
+        Device { number, definition, options, redactor, salt, offload, signer, shared, close_guard }
     }
 
     /// Queues an entry for the device. Never waits.
@@ -238,7 +235,7 @@ impl Device {
     /// Returns the line of an entry, without the excluded fields, and shortened if necessary.
     fn format_within_limit(&self, entry: Vec<u8>) -> Bytes {
         let (options, entry) = (&self.options, self.options.exclusions.apply(entry));
-        let room = self.entry_bytes_max.saturating_sub(options.prefix.len() + chain::TAIL_BYTES);
+        let room = options.entry_bytes_max.saturating_sub(options.prefix.len() + chain::TAIL_BYTES);
         let sure_room = if options.format == Format::Jsonx { room / jsonx::GROWTH_MAX } else { room };
         if entry.len() <= sure_room {
             return format_line(entry, options);
@@ -246,7 +243,7 @@ impl Device {
         let mut line = Bytes::new();
         self.offload.run_on_this_thread(!Offload::is_small_input(entry.len()), || {
             line = format_line(shorten(&entry, room, &self.redactor), options);
-            if line.len() > self.entry_bytes_max {
+            if line.len() > options.entry_bytes_max {
                 line = format_line(shorten(&entry, sure_room, &self.redactor), options);
             }
         });
