@@ -51,7 +51,6 @@ pub mod tools;
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -171,8 +170,8 @@ pub trait MountTxn: Send {
 #[derive(Default)]
 pub struct MountCache {
     values: Mutex<BTreeMap<String, Arc<dyn Any + Send + Sync>>>,
-    /// Only mounts of child namespaces have one. The wrapper keeps the auto traits of the released type.
-    sandbox: OnceLock<AssertUnwindSafe<Sandbox>>,
+    /// Only mounts of child namespaces have one.
+    sandbox: OnceLock<Sandbox>,
     reserved: Mutex<BTreeMap<String, Share>>,
 }
 

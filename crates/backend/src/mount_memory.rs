@@ -1,8 +1,6 @@
 //! Ties the memory of a mount in a child namespace to its sandbox. Pools and clients in that memory were made with the
 //! sandbox's runtime, so a change of the rules replaces both together.
 
-use std::panic::AssertUnwindSafe;
-
 use crate::MountCache;
 use crate::logical::{Error, Result};
 use holdfast_base::runtime::answer_memory::AnswerMemory;
@@ -10,12 +8,12 @@ use holdfast_base::runtime::sandbox::Sandbox;
 
 impl MountCache {
     pub fn sandbox(&self) -> Option<&Sandbox> {
-        self.sandbox.get().map(|sandbox| &sandbox.0)
+        self.sandbox.get()
     }
 
     /// Returns the sandbox of this memory. The first call sets it.
     pub fn sandbox_or_init(&self, make: impl FnOnce() -> Sandbox) -> &Sandbox {
-        &self.sandbox.get_or_init(|| AssertUnwindSafe(make())).0
+        self.sandbox.get_or_init(make)
     }
 
     /// Returns the account for one call of the mount's backend to another service.

@@ -21,6 +21,7 @@ pub const FIELDS: &[Field] = &[
         "URLs of the directory's servers, separated by commas: `ldaps://HOST` or `ldap://HOST`. The first that \
          answers is used.",
     )
+    .splits_at_commas()
     .main()
     .defaults_to("ldap://127.0.0.1"),
     Field::new("starttls", FieldKind::Flag, "Starts TLS on an `ldap://` connection."),

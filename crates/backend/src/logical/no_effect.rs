@@ -1,5 +1,5 @@
-//! Fields that a write may set, although they do nothing here. [`Field`] is a closed type, so the mark is the start of the
-//! field's description. The help, the OpenAPI document and the warning therefore give the same reason.
+//! Fields that a write may set, although they do nothing here. The help, the OpenAPI document and the warning give the
+//! same reason.
 
 use serde_json::Value;
 
@@ -12,24 +12,22 @@ use super::{Request, Response};
 #[macro_export]
 macro_rules! no_effect {
     ($name:literal, $kind:ident, $reason:literal) => {
-        $crate::logical::route::Field::new(
-            $name,
-            $crate::logical::route::FieldKind::$kind,
-            concat!("Has no effect: ", $reason, "."),
-        )
+        $crate::logical::route::Field {
+            no_effect: Some($reason),
+            ..$crate::logical::route::Field::new(
+                $name,
+                $crate::logical::route::FieldKind::$kind,
+                concat!("Has no effect: ", $reason, "."),
+            )
+        }
         .deprecated()
     };
-}
-
-/// Returns why a field has no effect; `None` if it lacks the mark.
-pub fn reason(field: &Field) -> Option<&'static str> {
-    field.about.strip_prefix("Has no effect: ")?.strip_suffix('.')
 }
 
 /// Returns the warning for a value of a marked field. Tools send empty values and defaults for fields that their users
 /// have left out, so those get none.
 pub fn warning(field: &Field, value: &Value) -> Option<String> {
-    let (reason, default) = (reason(field)?, field.default.unwrap_or_default());
+    let (reason, default) = (field.no_effect?, field.default.unwrap_or_default());
     let text = match value {
         Value::Array(values) if values.len() == 1 => values[0].as_str().map(String::from),
         Value::String(text) => Some(text.clone()),
@@ -45,7 +43,7 @@ pub fn warning(field: &Field, value: &Value) -> Option<String> {
 
 /// Returns the warnings for the marked fields that a request sets.
 pub fn warnings<'a>(fields: &'a [Field], request: &'a Request) -> impl Iterator<Item = String> + 'a {
-    let marked = fields.iter().filter(|field| reason(field).is_some());
+    let marked = fields.iter().filter(|field| field.no_effect.is_some());
     marked.filter_map(|field| warning(field, request.data.get(field.name)?))
 }
 

@@ -147,6 +147,10 @@ pub struct Field {
     /// `Some` for a field of Vault that is not supported, with Vault's default. A write may only leave the field empty
     /// or give it this default. [`Field::about`] is then the message for other values.
     pub unsupported: Option<&'static str>,
+    /// The reason why the field does nothing here: see [`no_effect!`](crate::no_effect).
+    pub no_effect: Option<&'static str>,
+    /// Whether the function splits a text at its commas, although the field's kind is not [`FieldKind::List`].
+    pub splits_at_commas: bool,
     /// The value that applies if a request leaves the field out of a new object or an action, as a client would write it.
     pub default: Option<&'static str>,
     /// A typical value, for a field whose syntax is hard to guess.
@@ -243,6 +247,8 @@ impl Field {
             ignores_case: false,
             user_data: false,
             unsupported: None,
+            no_effect: None,
+            splits_at_commas: false,
             default: None,
             example: None,
             prominence: Prominence::Other,
@@ -284,6 +290,12 @@ impl Field {
     /// Marks a parameter of the path that the function reads in lower case. Policies then ignore its case too.
     pub const fn ignores_case(mut self) -> Field {
         self.ignores_case = true;
+        self
+    }
+
+    /// Marks a text that the function splits at commas. A `*` in a policy's allowed value then matches no comma.
+    pub const fn splits_at_commas(mut self) -> Field {
+        self.splits_at_commas = true;
         self
     }
 

@@ -38,7 +38,7 @@ impl ValueMatcher {
     /// it often lifts a limit.
     pub(super) fn is_allowed(&mut self, listed: &[Value], given: &Value, field: Option<&Field>) -> Option<bool> {
         let set = self.collect(listed)?;
-        let is_list = field.is_some_and(|field| splits_at_commas(field) || is_list_of_pairs(field, given));
+        let is_list = field.is_some_and(|field| is_comma_list(field, given));
         if self.allows_one(&set, given, is_list)? {
             return Some(true);
         }
@@ -189,21 +189,16 @@ impl ValueSet<'_> {
     }
 }
 
-/// Texts that their endpoints split at commas, although clients know them as strings: of SSH roles, of LDAP's users and
-/// configuration, of GitHub's mappings, and of RabbitMQ's roles.
-fn is_text_with_commas(field: &Field) -> bool {
-    matches!(field.name, "default_user" | "groups" | "tags" | "url" | "value") && field.kind == FieldKind::Text
-}
-
-fn splits_at_commas(field: &Field) -> bool {
-    field.kind == FieldKind::List && field.text_form == TextForm::Line || is_text_with_commas(field)
-}
-
-/// The metadata of a secret id may be a text such as `a=b,c=d`.
-fn is_list_of_pairs(field: &Field, given: &Value) -> bool {
-    field.name == "metadata"
-        && field.kind == FieldKind::Any
-        && given.as_str().is_some_and(|text| !text.trim_start().starts_with('{'))
+/// Returns whether the field's function splits this value at commas.
+fn is_comma_list(field: &Field, given: &Value) -> bool {
+    match field.kind {
+        FieldKind::List => field.text_form == TextForm::Line,
+        // The text is either a JSON object or pairs, such as `a=b,c=d`.
+        FieldKind::Any => {
+            field.splits_at_commas && given.as_str().is_some_and(|text| !text.trim_start().starts_with('{'))
+        }
+        _ => field.splits_at_commas,
+    }
 }
 
 fn is_empty(value: &Value) -> bool {

@@ -16,7 +16,9 @@ const LEASE_FIELDS: &[Field] = &[
 ];
 const ROLE_FIELDS: &[Field] = &[
     Field::new("vhosts", FieldKind::Any, "Permissions by virtual host, in JSON.").main().with_example(VHOSTS_EXAMPLE),
-    Field::new("tags", FieldKind::Text, "Tags of the users, separated by commas, such as `management`.").main(),
+    Field::new("tags", FieldKind::Text, "Tags of the users, separated by commas, such as `management`.")
+        .splits_at_commas()
+        .main(),
     Field::new("vhost_topics", FieldKind::Any, "Allowed routing keys by virtual host and exchange, in JSON.")
         .with_example(TOPICS_EXAMPLE),
 ];

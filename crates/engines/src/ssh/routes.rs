@@ -253,7 +253,7 @@ const ROLE: &[Field] = &[
     )
     .main()
     .one_of(&["ca", "otp"]),
-    Field::new("default_user", FieldKind::Text, "User if the client names none.").main(),
+    Field::new("default_user", FieldKind::Text, "User if the client names none.").splits_at_commas().main(),
     Field::new(
         "default_user_template",
         FieldKind::Flag,

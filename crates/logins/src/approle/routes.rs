@@ -64,7 +64,8 @@ const METADATA: Field = Field::new(
     "metadata",
     FieldKind::Any,
     "An object of strings, or KEY=VALUE pairs with commas, which tokens and audit entries contain.",
-);
+)
+.splits_at_commas();
 const CIDRS: Field =
     Field::new("cidr_list", FieldKind::List, "Addresses and networks that may log in with this secret id.");
 const TOKEN_CIDRS: Field =

@@ -41,7 +41,10 @@ const MAPPING_FIELDS: &[Field] = &[
         "The slug or name of the team, or the name of the user; `default` applies to all members.",
     )
     .ignores_case(),
-    Field::new("value", FieldKind::Text, "Policies, separated by commas.").main().names_from("/sys/policies/acl"),
+    Field::new("value", FieldKind::Text, "Policies, separated by commas.")
+        .splits_at_commas()
+        .main()
+        .names_from("/sys/policies/acl"),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[

@@ -94,7 +94,8 @@ const POLICIES: Field =
     Field::new("policies", FieldKind::List, "Policies of the tokens.").names_from("/sys/policies/acl");
 const USER_FIELDS: &[Field] = &[
     POLICIES,
-    Field::new("groups", FieldKind::Text, "Groups in addition to those in the directory, separated by commas."),
+    Field::new("groups", FieldKind::Text, "Groups in addition to those in the directory, separated by commas.")
+        .splits_at_commas(),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[

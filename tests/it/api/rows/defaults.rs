@@ -1,7 +1,7 @@
 //! The defaults that a row states are those of its function, and so is the mark of a write that replaces its object.
 
+use holdfast_backend::logical::Operation;
 use holdfast_backend::logical::route::{Field, FieldKind, Prominence};
-use holdfast_backend::logical::{Operation, no_effect};
 use serde_json::{Value, json};
 
 use super::{MountedEndpoint, NAME, Server, assert_none, list_mounted_endpoints, lists};
@@ -76,7 +76,7 @@ async fn a_new_object_has_the_stated_defaults() {
         }
         match found {
             Some((sent, shown)) => faults.extend(compare(place, &sent, &shown, &mut compared)),
-            None if place.fields().all(|field| field.default.is_none() || no_effect::reason(field).is_some()) => {}
+            None if place.fields().all(|field| field.default.is_none() || field.no_effect.is_some()) => {}
             None => faults.push(format!("row-samples.toml lacks a value for {}", place.pattern())),
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use holdfast_backend::logical::route::FieldKind;
-use holdfast_backend::logical::{Error, Operation, no_effect};
+use holdfast_backend::logical::{Error, Operation};
 use serde_json::{Value, json};
 
 use super::{Log, NAME, Server, assert_none, fixture, list_mounted_endpoints, lists, usual};
@@ -94,7 +94,7 @@ async fn a_field_without_an_effect_warns_unless_it_has_its_default() {
     let (mut faults, mut warned) = (Vec::new(), BTreeSet::new());
     for place in places.iter().filter(|place| place.has(Operation::Update)) {
         for (number, field) in place.fields().enumerate() {
-            let Some(reason) = no_effect::reason(field) else {
+            let Some(reason) = field.no_effect else {
                 if ["has no effect", "without effect"].iter().any(|words| field.about.contains(words)) {
                     faults.push(format!("{} of {} needs `no_effect!`", field.name, place.pattern()));
                 }

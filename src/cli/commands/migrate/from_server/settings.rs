@@ -14,7 +14,6 @@ use crate::cli::commands::migrate::servers::{Data, number, text, texts};
 use crate::client::ApiRequest;
 use holdfast_backend::import::{Draft, ForeignMount, Import, Product, Report};
 use holdfast_backend::logical::endpoint::EndpointInfo;
-use holdfast_backend::logical::no_effect;
 use holdfast_backend::logical::route::Field;
 use holdfast_backend::logical::{Operation, Request, pattern};
 use holdfast_backend::policy::builtin::DEFAULT_TEXT;
@@ -213,7 +212,7 @@ fn find_refusal(object: &Object, wanted: &Fields, body: &Data) -> Option<String>
     }
     let row = find_row(object)?;
     let answer = row.find_operation(Operation::Read).map(|read| read.answer).unwrap_or_default();
-    let is_kept = |field: &&Field| no_effect::reason(field).is_none() || answer.iter().any(|it| it.name == field.name);
+    let is_kept = |field: &&Field| field.no_effect.is_none() || answer.iter().any(|it| it.name == field.name);
     body.iter().filter(|(name, _)| wanted.is_set(name)).find_map(|(name, value)| {
         match row.fields.iter().find(|field| field.name == name).filter(is_kept) {
             Some(field) => field.check_supported(value).err().map(|_| format!("{name} {}", field.about)),
