@@ -239,6 +239,7 @@ async fn call_core(
         wrap_ttl: None,
         client: Client::default(),
         headers: Default::default(),
+        resolved_namespace: None,
         upload: None,
     };
     let response: Response =

@@ -266,6 +266,7 @@ pub fn request(operation: Operation, path: &str, data: Value) -> Request {
         wrap_ttl: None,
         client: Client::default(),
         headers: BTreeMap::new(),
+        resolved_namespace: None,
         upload: None,
     }
 }

@@ -133,6 +133,7 @@ fn decode_head(bytes: &[u8]) -> Result<(Request, &[u8]), Error> {
         wrap_ttl: forwarded.wrap_ttl,
         client: forwarded.client,
         headers: forwarded.headers,
+        resolved_namespace: None,
         upload: None,
     };
     Ok((request, forwarded.data))
@@ -279,6 +280,7 @@ mod tests {
                 ..Client::default()
             },
             headers: BTreeMap::from([("x-vault-request".to_string(), "true".to_string())]),
+            resolved_namespace: None,
             upload: None,
         };
         let bytes = ForwardedRequest::from(request.clone()).encode();
@@ -304,6 +306,7 @@ mod tests {
             wrap_ttl: None,
             client: Client::default(),
             headers: BTreeMap::new(),
+            resolved_namespace: None,
             upload: None,
         }
     }

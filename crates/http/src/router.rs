@@ -162,6 +162,7 @@ impl RequestHead {
             wrap_ttl: self.wrap_ttl,
             client,
             headers: visible,
+            resolved_namespace: None,
             upload: None,
         }
     }

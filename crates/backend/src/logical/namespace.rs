@@ -8,10 +8,6 @@ use super::{Error, Request, Result};
 /// The header with which a client names a namespace. The path of its request may name further levels.
 pub const HEADER: &str = "x-vault-namespace";
 
-/// Pseudo-headers with the path and the id of the namespace in which a request acts. Only the pipeline sets them.
-pub const PATH_HEADER: &str = ":namespace";
-pub const ID_HEADER: &str = ":namespace-id";
-
 /// The id of the root namespace, and its name in the header.
 pub const ROOT: &str = "root";
 
@@ -19,6 +15,15 @@ pub const NAME_BYTES_MAX: usize = 128;
 
 /// Levels below the root.
 pub const DEPTH_MAX: usize = 16;
+
+/// The namespace in which a request acts.
+#[derive(Debug)]
+pub struct ResolvedNamespace {
+    /// Such as `team/app/`; empty for the root.
+    pub path: String,
+    /// The id that the API shows.
+    pub id: String,
+}
 
 /// Returns whether no namespace can have this name.
 pub fn is_reserved(name: &str) -> bool {
@@ -87,12 +92,12 @@ pub fn not_found_error() -> Error {
 impl Request {
     /// Returns the path of the namespace in which the request acts, such as `team/app/`; empty for the root.
     pub fn namespace(&self) -> &str {
-        self.headers.get(PATH_HEADER).map_or("", String::as_str)
+        self.resolved_namespace.as_ref().map_or("", |namespace| &namespace.path)
     }
 
     /// Returns the id of that namespace, as the API shows it.
     pub fn namespace_id(&self) -> &str {
-        self.headers.get(ID_HEADER).map_or(ROOT, String::as_str)
+        self.resolved_namespace.as_ref().map_or(ROOT, |namespace| &namespace.id)
     }
 
     /// Returns the part of the namespace's path that the header does not name.

@@ -14,6 +14,7 @@ use holdfast_base::text::json::{JsonError, parse_field};
 use holdfast_base::text::split_list;
 
 use super::Upload;
+use super::namespace::ResolvedNamespace;
 
 /// The operation of a request. The engine decides whether a write creates or updates, by checking whether the data
 /// exists.
@@ -89,6 +90,8 @@ pub struct Request {
     pub client: Client,
     /// Headers that the core may read, by lower-case name.
     pub headers: BTreeMap<String, String>,
+    /// Only the pipeline sets this. `None` stands for the root namespace.
+    pub resolved_namespace: Option<Arc<ResolvedNamespace>>,
     /// The body as a stream, if the path accepts that instead of fields in `data`.
     pub upload: Option<Upload>,
 }
@@ -105,6 +108,7 @@ impl Request {
             wrap_ttl: None,
             client: Client::default(),
             headers: BTreeMap::new(),
+            resolved_namespace: None,
             upload: None,
         }
     }
@@ -120,6 +124,7 @@ impl Request {
             wrap_ttl: self.wrap_ttl,
             client: self.client.clone(),
             headers: self.headers.clone(),
+            resolved_namespace: self.resolved_namespace.clone(),
             upload: self.upload.clone(),
         }
     }

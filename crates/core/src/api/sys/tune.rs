@@ -353,6 +353,7 @@ fn wrap_in_request(data: &Map<String, Value>) -> Request {
         wrap_ttl: None,
         client: holdfast_backend::logical::Client::default(),
         headers: BTreeMap::new(),
+        resolved_namespace: None,
         upload: None,
     }
 }

@@ -13,7 +13,7 @@ use crate::request::authorize::{Caller, missing_caller_error};
 use crate::request::pipeline::election::linearize_after_election;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::subject::{NamespaceSource, RequestSubject};
-use holdfast_backend::logical::namespace::{HEADER, ID_HEADER, PATH_HEADER, is_reserved, not_found_error, parse_path};
+use holdfast_backend::logical::namespace::{HEADER, ResolvedNamespace, is_reserved, not_found_error, parse_path};
 use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::snapshot::SOURCE_HEADER;
 use holdfast_backend::logical::{Error, Request, Result};
@@ -44,7 +44,8 @@ pub(super) enum NamespaceRefusal {
 /// Returns true if a request needs no resolution. This is all that most requests of the root pay.
 pub(super) fn is_for_root(core: &Core, request: &Request) -> bool {
     let path = request.path.as_str();
-    !request.headers.keys().any(|name| [HEADER, PATH_HEADER, ID_HEADER].contains(&name.as_str()))
+    request.resolved_namespace.is_none()
+        && !request.headers.contains_key(HEADER)
         && match path.split_once('/') {
             Some((first, _)) if is_reserved(first) => RequestSubject::of_path(path).is_none(),
             Some(_) => core.mounts.is_root_path(path),
@@ -159,17 +160,14 @@ pub(super) async fn confirm(core: &Core, request: &Request, state: &mut RequestS
 }
 
 impl Resolution {
-    /// Returns the client's request with the path within its namespace, and with the pseudo-headers of that.
+    /// Returns the client's request with the path within its namespace, and with the names of that namespace.
     pub(super) fn inner_request<'a>(&self, request: &'a Request) -> Cow<'a, Request> {
-        let names = [PATH_HEADER, ID_HEADER];
-        let is_unchanged = self.namespace.is_root() && self.path == request.path;
-        if is_unchanged && !names.iter().any(|name| request.headers.contains_key(*name)) {
+        if self.namespace.is_root() && self.path == request.path && request.resolved_namespace.is_none() {
             return Cow::Borrowed(request);
         }
-        let mut inner = Request { path: self.path.clone(), ..request.clone() };
-        for (name, value) in names.into_iter().zip([self.namespace.path(), self.namespace.public_id()]) {
-            inner.headers.insert(name.to_string(), value.to_string());
-        }
+        let namespace = ResolvedNamespace { path: self.namespace.path().into(), id: self.namespace.public_id().into() };
+        let mut inner =
+            Request { path: self.path.clone(), resolved_namespace: Some(namespace.into()), ..request.clone() };
         // The source of a recovery begins with the same names as its path. Any other source matches no mount.
         let in_path = inner.namespace_below_header().to_string();
         if let Some(source) = inner.headers.get_mut(SOURCE_HEADER).filter(|source| !source.is_empty()) {
