@@ -1,7 +1,5 @@
 //! The data that a command needs: flags, environment, client, output format.
 
-use std::cell::RefCell;
-
 use http::Method;
 
 use super::commands::snapshot_load;
@@ -219,12 +217,7 @@ impl Context {
         request: ApiRequest,
     ) -> Result<Result<ApiResponse, ClientError>, Failure> {
         self.check_dry_run(client, &request)?;
-        let answer = progress::with_spinner(WAITING, client.send(request)).await;
-        if let Ok(ApiResponse { body: Some(body), .. }) = &answer {
-            let text = |name: &str| body[name].as_str().unwrap_or_default().to_string();
-            LAST_MOUNT_TYPE.set((text("request_id"), text("mount_type")));
-        }
-        Ok(answer)
+        Ok(progress::with_spinner(WAITING, client.send(request)).await)
     }
 
     /// Like [`Context::send`], for an answer that continues without end, see [`Client::follow`].
@@ -282,17 +275,6 @@ impl Context {
     pub fn is_dry_run(&self) -> bool {
         self.global.output_curl_string || self.global.output_policy
     }
-}
-
-thread_local! {
-    /// The `request_id` and the `mount_type` of the last answer. [`ApiSecret`] and [`Context`] are released types, so
-    /// neither can get a field for it. A command runs on one thread.
-    static LAST_MOUNT_TYPE: RefCell<(String, String)> = RefCell::default();
-}
-
-/// Returns the type of the mount that has sent `secret`, if that was the last answer.
-pub(super) fn mount_type_of(secret: &ApiSecret) -> Option<String> {
-    LAST_MOUNT_TYPE.with_borrow(|(id, kind)| (*id == secret.request_id && !kind.is_empty()).then(|| kind.clone()))
 }
 
 /// Returns the name in the form of the API; `None` for the root namespace.

@@ -6,7 +6,7 @@ use std::io::{IsTerminal, Write};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::context::{Context, mount_type_of};
+use super::context::Context;
 use super::env::Brand;
 use super::{Failure, Outcome, suggest, table, value};
 use crate::client::ApiSecret;
@@ -103,9 +103,9 @@ fn print_envelope(context: &Context, secret: &ApiSecret) -> Outcome {
         #[serde(flatten)]
         secret: &'a ApiSecret,
         #[serde(skip_serializing_if = "Option::is_none")]
-        mount_type: Option<String>,
+        mount_type: Option<&'a String>,
     }
-    let mount_type = mount_type_of(secret).filter(|_| context.brand.follows_vault());
+    let mount_type = Some(&secret.mount_type).filter(|kind| !kind.is_empty() && context.brand.follows_vault());
     print_structured(context, &Envelope { secret, mount_type })
 }
 

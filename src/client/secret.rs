@@ -27,6 +27,10 @@ pub struct ApiSecret {
     /// The wrapping token, if the answer was wrapped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wrap_info: Option<WrapInfo>,
+    /// Type of the mount that has answered; empty if the server does not say. It is not serialised, because OpenBao's
+    /// client does not print it.
+    #[serde(deserialize_with = "null_as_default", skip_serializing)]
+    pub mount_type: String,
 }
 
 /// A token in the answer of a login, creation or renewal.
