@@ -11,7 +11,7 @@ use crate::client::{ApiError, ApiRequest, ApiResponse, ApiSecret, Client, Client
 use holdfast_backend::policy::root_paths;
 use holdfast_base::runtime::Runtime;
 use holdfast_outbound::Proxies;
-use holdfast_outbound::error_text::tls_setup_problem;
+use holdfast_outbound::TlsSetupError;
 
 /// Flags that every command takes.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -110,7 +110,7 @@ impl Context {
     /// Creates a client from the flags, the environment and the token helper, in this order.
     pub async fn client(&self) -> Result<Client, Failure> {
         let client = Client::new(self.runtime.clone(), self.settings().await?);
-        client.prepare().await.map_err(|error| self.tls_failure(&error))?;
+        client.load_tls().await.map_err(|error| self.tls_failure(&error))?;
         Ok(client)
     }
 
@@ -153,15 +153,12 @@ impl Context {
     }
 
     /// Returns the error for a wrong TLS file, with the name of its flag or variable.
-    fn tls_failure(&self, error: &ClientError) -> Failure {
+    fn tls_failure(&self, error: &TlsSetupError) -> Failure {
         let global = &self.global;
         let flags = [&global.ca_cert, &global.ca_path, &global.client_cert, &global.client_key];
-        let message = error.to_string();
-        match tls_setup_problem(&message) {
-            Some(reason) if flags.iter().all(|flag| flag.is_none()) => {
-                Failure::server(format!("failed to read environment: {reason}"))
-            }
-            _ => Failure::server(message),
+        match flags.iter().all(|flag| flag.is_none()) {
+            true => Failure::server(format!("failed to read environment: {}", error.0)),
+            false => Failure::server(error.to_string()),
         }
     }
 

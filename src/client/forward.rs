@@ -57,7 +57,7 @@ impl Client {
     /// # Errors
     /// If no answer starts within the client's timeout.
     pub async fn pass(&self, request: Passed) -> Result<PassedAnswer, TransportError> {
-        let address = self.0.address.clone().map_err(|reason| TransportError { reason, sent: false })?;
+        let address = self.0.address.clone().map_err(TransportError::not_sent)?;
         let Passed { method, path, headers, body } = request;
         let path = format!("{}{path}", address.path());
         let body = match body {
@@ -78,7 +78,7 @@ impl Client {
             let mut retries = 0;
             let answer = loop {
                 match self.start_request(&address, outgoing(&path)).await {
-                    Err(broken) if (reads || !broken.sent) && retries < self.0.config.max_retries => {
+                    Err(broken) if (reads || !broken.was_sent()) && retries < self.0.config.max_retries => {
                         retries += 1;
                         tokio::time::sleep(PAUSE).await;
                     }
@@ -92,7 +92,7 @@ impl Client {
         };
         match tokio::time::timeout(self.0.config.timeout, passed).await {
             Ok(answer) => answer,
-            Err(_) => Err(TransportError { reason: "no answer in time".to_string(), sent: true }),
+            Err(_) => Err(TransportError::unanswered("no answer in time".to_string())),
         }
     }
 

@@ -32,8 +32,8 @@ use http_body_util::BodyExt;
 use serde_json::Value;
 
 use holdfast_base::runtime::Runtime;
-use holdfast_outbound::pool::{self, OutgoingRequest, Pool, TransportError};
-use holdfast_outbound::{BufferedResponse, ConnectError, HttpOptions};
+use holdfast_outbound::pool::{self, OutgoingRequest, Pool};
+use holdfast_outbound::{BufferedResponse, ConnectError, HttpOptions, TlsSetupError, TransportError};
 
 pub use config::ClientConfig;
 pub use error::{ApiError, ClientError};
@@ -208,10 +208,12 @@ impl Client {
     /// Reads the TLS files if there are any or the address needs TLS, so that their errors are reported before the
     /// first request.
     pub async fn prepare(&self) -> Result<(), ClientError> {
+        self.load_tls().await.map_err(|error| ClientError::Setup(error.to_string()))
+    }
+
+    pub(crate) async fn load_tls(&self) -> Result<(), TlsSetupError> {
         match &self.0.address {
-            Ok(address) if address.is_tls() || self.0.config.tls.has_files() => {
-                self.0.pool.tls().await.map(drop).map_err(ClientError::Setup)
-            }
+            Ok(address) if address.is_tls() || self.0.config.tls.has_files() => self.0.pool.tls().await.map(drop),
             _ => Ok(()),
         }
     }
@@ -298,7 +300,7 @@ impl Client {
         }
         match tokio::time::timeout(self.0.config.timeout, self.send_with_retries(&address, http, retries)).await {
             Ok(Ok(response)) => Ok(response),
-            Ok(Err(TransportError { reason, sent })) => Err(broken(reason, sent)),
+            Ok(Err(error)) => Err(broken(error.to_string(), error.was_sent())),
             Err(_) => Err(broken("context deadline exceeded".to_string(), true)),
         }
     }
@@ -371,7 +373,7 @@ impl Client {
             let result = self.send_with_redirect(address, &request).await;
             let again = match &result {
                 Ok(response) => is_retryable_status(response.status, reads),
-                Err(broken) => reads || !broken.sent,
+                Err(broken) => reads || !broken.was_sent(),
             };
             if !again || retries >= max {
                 return result;
@@ -397,10 +399,10 @@ impl Client {
             return Ok(response);
         };
         let Some((target, path)) = address.resolve_from(&request.path, location) else {
-            return Err(TransportError { reason: format!("cannot follow the redirect to {location:?}"), sent: false });
+            return Err(TransportError::not_sent(format!("cannot follow the redirect to {location:?}")));
         };
         if address.is_tls() && !target.is_tls() {
-            return Err(TransportError { reason: "redirect would cause protocol downgrade".to_string(), sent: false });
+            return Err(TransportError::not_sent("redirect would cause protocol downgrade".to_string()));
         }
         self.0.pool.send(&target, HttpRequest { path, ..request.clone() }.into()).await.map(ApiResponse::from)
     }

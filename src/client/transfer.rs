@@ -54,7 +54,7 @@ impl Client {
         let (address, outgoing) = self.prepare_outgoing(&request)?;
         let sent = self.0.pool.send(&address, OutgoingRequest { body: Body::stream(body), ..outgoing }).await;
         let response: ApiResponse =
-            sent.map_err(|error| self.transport_error(&request, error.reason, error.sent))?.into();
+            sent.map_err(|error| self.transport_error(&request, error.to_string(), error.was_sent()))?.into();
         match response.status.as_u16() {
             400.. => Err(api_error(request.method.clone(), self.url(&request), response)),
             _ => Ok(response),

@@ -400,7 +400,7 @@ impl JoinClient {
         let api = JoinClient::new(runtime, target).await.map_err(ConnectError::Settings)?;
         // A malformed file must stop the join even if the target is down.
         if target.ca_cert.is_some() || target.client.is_some() {
-            api.0.prepare().await.map_err(|error| ConnectError::Settings(error.to_string()))?;
+            api.0.load_tls().await?;
         }
         api.0.preconnect().await?;
         Ok(api)

@@ -9,7 +9,8 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 
-use crate::pool::{Sender, TransportError, innermost_reason};
+use crate::TransportError;
+use crate::pool::{Sender, innermost_reason};
 
 pub struct Body(Content);
 
@@ -70,7 +71,7 @@ impl BodyReader {
                 Ok(frame) => frame?,
                 Err(_) => {
                     let reason = format!("reading the response: no data arrived within {:?}", self.deadline);
-                    return Some(Err(TransportError { reason, sent: true }));
+                    return Some(Err(TransportError::unanswered(reason)));
                 }
             };
             match frame.map(Frame::into_data) {
@@ -79,7 +80,7 @@ impl BodyReader {
                 Ok(Err(_)) => {}
                 Err(error) => {
                     let reason = format!("reading the response: {}", innermost_reason(&error));
-                    return Some(Err(TransportError { reason, sent: true }));
+                    return Some(Err(TransportError::unanswered(reason)));
                 }
             }
         }

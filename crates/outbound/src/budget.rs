@@ -65,7 +65,7 @@ pub(crate) fn check_json(answer: BufferedResponse, bytes_max: usize) -> Result<B
         Ok(_) => format!("more than {} MiB of parsed values", limit >> 20),
         Err(error) => error.to_string(),
     };
-    Err(TransportError { reason: format!("the JSON of the response exceeds a limit: {excess}"), sent: true })
+    Err(TransportError::unanswered(format!("the JSON of the response exceeds a limit: {excess}")))
 }
 
 #[cfg(test)]

@@ -23,8 +23,8 @@ pub mod aws;
 pub mod body;
 pub mod budget;
 pub mod cloud;
-mod connect_error;
 pub mod dns;
+mod error;
 pub mod error_text;
 mod escape;
 pub mod pool;
@@ -40,9 +40,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
 pub use address::Address;
 pub use body::{Body, BodyReader};
-pub use connect_error::ConnectError;
+pub use error::{ConnectError, TlsSetupError, TransportError, TransportErrorKind};
 pub use escape::{percent_encode, percent_encode_into};
-pub use pool::{BufferedResponse, TransportError};
+pub use pool::BufferedResponse;
 pub use proxy::Proxies;
 pub use tls::TlsFiles;
 
@@ -157,7 +157,7 @@ impl Http {
     ) -> Result<BufferedResponse, TransportError> {
         let again = outgoing.try_clone();
         let answer = match (self.0.pool.send(address, outgoing).await, again) {
-            (Err(broken), Some(again)) if broken.sent => self.0.pool.send(address, again).await,
+            (Err(broken), Some(again)) if broken.was_sent() => self.0.pool.send(address, again).await,
             (result, _) => result,
         };
         budget::check_json(answer?, self.0.answer_bytes_max)
@@ -183,7 +183,7 @@ impl Http {
                 outgoing =
                     OutgoingRequest { method: Method::GET, path, headers: HeaderMap::new(), body: Bytes::new().into() };
             }
-            Err(TransportError { reason: format!("stopped after {REDIRECTS_MAX} redirects"), sent: true })
+            Err(TransportError::unanswered(format!("stopped after {REDIRECTS_MAX} redirects")))
         })
         .await
     }
@@ -217,7 +217,7 @@ pub fn response_excerpt(status: impl std::fmt::Display, body: &[u8]) -> String {
 
 /// Returns the target of a redirect.
 fn resolve_redirect(from: &Address, path: &str, location: &str) -> Result<(Address, String), TransportError> {
-    let broken = |reason: String| TransportError { reason, sent: true };
+    let broken = TransportError::unanswered;
     let target = from
         .resolve_from(path, location)
         .ok_or_else(|| broken(format!("cannot follow the redirect to {location:?}")))?;
@@ -233,7 +233,7 @@ async fn with_deadline<T>(
 ) -> Result<T, TransportError> {
     match tokio::time::timeout(deadline, work).await {
         Ok(done) => done,
-        Err(_) => Err(TransportError { reason: format!("no answer within {deadline:?}"), sent: true }),
+        Err(_) => Err(TransportError::unanswered(format!("no answer within {deadline:?}"))),
     }
 }
 
@@ -264,9 +264,10 @@ impl Request {
     /// # Errors
     /// If the value contains bytes that are not allowed in a header. The error does not contain the value.
     pub fn with_secret(self, name: HeaderName, value: &str) -> Result<Request, TransportError> {
-        let unfit = |_| TransportError {
-            reason: format!("the value for the header {name} contains characters that are not allowed"),
-            sent: false,
+        let unfit = |_| {
+            TransportError::not_sent(format!(
+                "the value for the header {name} contains characters that are not allowed"
+            ))
         };
         let mut value = HeaderValue::from_str(value).map_err(unfit)?;
         value.set_sensitive(true);
@@ -274,7 +275,7 @@ impl Request {
     }
 
     fn into_outgoing(self) -> Result<(Address, OutgoingRequest), TransportError> {
-        let not_sent = |reason: String| TransportError { reason, sent: false };
+        let not_sent = TransportError::not_sent;
         let address = Address::parse(&self.url).map_err(not_sent)?;
         let path = path_and_query(&self.url).to_string();
         Ok((address, OutgoingRequest { method: self.method, path, headers: self.headers, body: self.body }))

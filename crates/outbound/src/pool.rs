@@ -16,29 +16,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::address::{Address, Target};
 use crate::body::Body;
-use crate::error_text::{PROXY_FAILED, TLS_SETUP_FAILED};
 use crate::proxy::{Proxies, Proxy};
 use crate::tls::{self, TlsFiles, TlsMaterial};
-use crate::{ConnectError, HttpOptions};
+use crate::{ConnectError, HttpOptions, TlsSetupError, TransportError};
 use holdfast_base::runtime::delay::{DelayPoint, delay};
 use holdfast_base::runtime::net::is_lookup_error;
 use holdfast_base::runtime::{Runtime, Stream, answer_memory};
 use holdfast_base::sync::Mutex;
-
-/// The reason why there is no complete answer.
-#[derive(Clone, Debug)]
-pub struct TransportError {
-    /// The reason, as a text for operators.
-    pub reason: String,
-    /// Whether at least a part of the request was sent, so that the server may have carried it out.
-    pub sent: bool,
-}
-
-impl std::fmt::Display for TransportError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.reason)
-    }
-}
 
 /// A request in the form in which it is sent.
 pub struct OutgoingRequest {
@@ -133,7 +117,7 @@ impl Pool {
         request: OutgoingRequest,
     ) -> Result<(Sender, http::Response<Incoming>), TransportError> {
         delay(DelayPoint::Outside).await;
-        let proxy = self.proxies.proxy_for(address).map_err(|reason| TransportError { reason, sent: false })?;
+        let proxy = self.proxies.proxy_for(address).map_err(TransportError::not_sent)?;
         let mut http = into_http(address, request, proxy.as_ref())?;
         while let Some(mut sender) = self.take_idle(address) {
             if sender.ready().await.is_err() {
@@ -143,17 +127,17 @@ impl Pool {
                 Ok(response) => return Ok((sender, response)),
                 Err(mut error) => match error.take_message() {
                     Some(unsent) => http = unsent,
-                    None => return Err(TransportError { reason: innermost_reason(&error.into_error()), sent: true }),
+                    None => return Err(TransportError::unanswered(innermost_reason(&error.into_error()))),
                 },
             }
         }
-        let connected = self.connect(address, proxy.as_ref()).await;
-        let mut sender = connected.map_err(|error| TransportError { reason: error.to_string(), sent: false })?;
+        let mut sender = self.connect(address, proxy.as_ref()).await?;
         match sender.try_send_request(http).await {
             Ok(response) => Ok((sender, response)),
             Err(mut error) => {
-                let sent = error.take_message().is_none();
-                Err(TransportError { reason: innermost_reason(&error.into_error()), sent })
+                let failure =
+                    if error.take_message().is_some() { TransportError::not_sent } else { TransportError::unanswered };
+                Err(failure(innermost_reason(&error.into_error())))
             }
         }
     }
@@ -168,7 +152,7 @@ impl Pool {
         let (head, body) = response.into_parts();
         let body = match read_body(body, self.answer_bytes_max).await {
             Ok(body) => body,
-            Err(error) => return Err(TransportError { reason: format!("reading the response: {error}"), sent: true }),
+            Err(error) => return Err(TransportError::unanswered(format!("reading the response: {error}"))),
         };
         self.put_idle(address, sender);
         delay(DelayPoint::Outside).await;
@@ -203,7 +187,7 @@ impl Pool {
     /// Returns the TLS configuration. If it depends on files, they are read again for each connection: certificates are
     /// renewed while the server runs. A file that cannot be read does not matter as long as there is an earlier
     /// configuration.
-    pub async fn tls(&self) -> Result<Arc<rustls::ClientConfig>, String> {
+    pub async fn tls(&self) -> Result<Arc<rustls::ClientConfig>, TlsSetupError> {
         let known = self.tls.lock().clone();
         if let Some((_, config)) = known.as_ref().filter(|_| !self.tls_files.has_files()) {
             return Ok(Arc::clone(config));
@@ -221,15 +205,15 @@ impl Pool {
                 Ok(config)
             }
             (Err(_), Some((_, config))) => Ok(config),
-            (Err(reason), None) => Err(format!("{TLS_SETUP_FAILED}{reason}")),
+            (Err(reason), None) => Err(TlsSetupError(reason)),
         }
     }
 
     async fn connect(&self, address: &Address, proxy: Option<&Proxy>) -> Result<Sender, ConnectError> {
-        let stream = self.open_stream(address, proxy).await.map_err(ConnectError::Unreachable)?;
+        let stream = self.open_stream(address, proxy).await?;
         let stream = match address.target() {
             Target::Tcp { tls: true, host, .. } => {
-                let config = self.tls().await.map_err(ConnectError::Settings)?;
+                let config = self.tls().await?;
                 let name = self.tls_files.server_name.as_deref().unwrap_or(host);
                 tls::try_handshake(config, name, stream).await?.stream
             }
@@ -245,25 +229,29 @@ impl Pool {
         Ok(sender)
     }
 
-    async fn open_stream(&self, address: &Address, proxy: Option<&Proxy>) -> Result<Stream, String> {
+    async fn open_stream(&self, address: &Address, proxy: Option<&Proxy>) -> Result<Stream, ConnectError> {
         match (address.target(), proxy) {
             (Target::Unix(path), _) => {
                 let path = std::path::Path::new(path);
                 let stream = self.runtime.net.connect_unix(path).await;
-                stream.map_err(|error| format!("dial unix {}: connect: {}", path.display(), format_io_error(&error)))
+                let reason = |error| format!("dial unix {}: connect: {}", path.display(), format_io_error(&error));
+                stream.map_err(reason).map_err(ConnectError::Unreachable)
             }
-            (Target::Tcp { .. }, None) => self.dial(&address.authority()).await,
+            (Target::Tcp { .. }, None) => self.dial(&address.authority()).await.map_err(ConnectError::Unreachable),
             (Target::Tcp { tls, .. }, Some(proxy)) => {
-                let failed = |reason: String| format!("{PROXY_FAILED}{reason}");
+                let failed = |reason: String| ConnectError::Unreachable(reason).at_proxy();
                 let target = address.authority();
                 self.runtime
                     .check_proxy_target(&target)
                     .await
-                    .map_err(|error| format!("dial tcp {target}: {error}"))?;
+                    .map_err(|error| ConnectError::Unreachable(format!("dial tcp {target}: {error}")))?;
                 let stream = self.dial(&proxy.address.authority()).await.map_err(failed)?;
                 let stream = match proxy.address.target() {
                     Target::Tcp { tls: true, host, .. } => {
-                        tls::connect(self.tls().await?, host, stream).await.map_err(failed)?
+                        tls::try_handshake(self.tls().await?, host, stream)
+                            .await
+                            .map_err(ConnectError::at_proxy)?
+                            .stream
                     }
                     _ => stream,
                 };
@@ -305,8 +293,7 @@ fn into_http(
         Some(_) => format!("http://{}{}", address.authority(), request.path).parse(),
         None => request.path.parse(),
     };
-    *http.uri_mut() =
-        uri.map_err(|_| TransportError { reason: format!("invalid path {:?}", request.path), sent: false })?;
+    *http.uri_mut() = uri.map_err(|_| TransportError::not_sent(format!("invalid path {:?}", request.path)))?;
     *http.headers_mut() = request.headers;
     // hyper sends no length for an empty body. Google Cloud Storage refuses such a POST with status 411.
     if matches!(*http.method(), Method::POST | Method::PUT | Method::PATCH) && http.body().is_end_stream() {

@@ -89,12 +89,12 @@ fn answers_are_bounded_in_time_and_size() {
         let late =
             http(|options| options.deadline = Duration::from_millis(20)).send(Request::get("http://kms/stuck")).await;
         let late = late.expect_err("nothing comes");
-        assert_eq!((late.to_string().as_str(), late.sent), ("no answer within 20ms", true));
+        assert_eq!((late.to_string().as_str(), late.was_sent()), ("no answer within 20ms", true));
         let long = Request::new(http::Method::POST, "http://kms/", Bytes::from(vec![b'a'; 101]));
         let long = http(|_| {}).send(long).await.expect_err("it is too long");
         assert_eq!(long.to_string(), "reading the response: length limit exceeded");
         let none = http(|_| {}).send(Request::get("ftp://kms/")).await.expect_err("another protocol");
-        assert!(!none.sent);
+        assert!(!none.was_sent());
     });
 }
 
@@ -146,7 +146,7 @@ fn a_question_is_repeated_if_the_connection_breaks() {
             _ => make_response(200, &asked.body),
         });
         let broken = Http::new(web.runtime(), HttpOptions::default()).send(question()).await;
-        assert!(broken.expect_err("only the caller knows whether to repeat it").sent);
+        assert!(broken.expect_err("only the caller knows whether to repeat it").was_sent());
     });
 }
 
@@ -193,7 +193,7 @@ fn tls_files_are_read_again_when_they_change() {
         let tls = TlsFiles { ca_cert: Some(file.clone()), ..TlsFiles::default() };
         let runtime = Runtime::real();
         let pool = Pool::new(runtime.clone(), HttpOptions { tls, ..HttpOptions::default() });
-        assert!(pool.tls().await.expect_err("no file").contains("no such file"));
+        assert!(pool.tls().await.expect_err("no file").0.contains("no such file"));
         let write = async |name: &str| {
             let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
             params.distinguished_name.push(rcgen::DnType::CommonName, name);

@@ -13,7 +13,6 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use crate::ConnectError;
-use crate::error_text::CERTIFICATE_REFUSED;
 use holdfast_base::runtime::{Pool, Runtime, Stream};
 use holdfast_base::x509::{accept_version1, as_version3, is_ca_used_as_leaf};
 
@@ -270,7 +269,7 @@ fn describe_error(error: &Error, name: &str) -> String {
         }
         other => return format!("tls: {other}"),
     };
-    format!("{CERTIFICATE_REFUSED}{reason}")
+    format!("tls: failed to verify certificate: x509: {reason}")
 }
 
 /// Converts `BadCertificate` to `bad certificate`.

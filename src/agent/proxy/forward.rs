@@ -105,9 +105,9 @@ impl Proxy {
                     self.shared.report_token_refused();
                 }
                 let Some(token) = hidden else { return answer };
-                redact_token(answer, &token).await.unwrap_or_else(|error| {
-                    self.bad_gateway_response(&TransportError { reason: error.to_string(), sent: true })
-                })
+                redact_token(answer, &token)
+                    .await
+                    .unwrap_or_else(|error| self.bad_gateway_response(&TransportError::unanswered(error.to_string())))
             }
             Err(broken) => self.bad_gateway_response(&broken),
         }
@@ -118,7 +118,7 @@ impl Proxy {
         if self.throttle.allows(&self.shared.runtime.clock, "unreached") {
             tracing::warn!(%server, error = %broken, "could not reach the server, clients get an error");
         }
-        let outcome = if broken.sent { "; it may have been carried out" } else { "" };
+        let outcome = if broken.was_sent() { "; it may have been carried out" } else { "" };
         let message = format!("the agent got no answer from {server}: {broken}{outcome}");
         let mut answer = error_response(StatusCode::BAD_GATEWAY, &message);
         answer.extensions_mut().insert(ServerUnreachable);
@@ -181,7 +181,7 @@ impl Proxy {
             // new token or lease.
             let has_ended = match &answer {
                 Ok(answer) => !matches!(answer.status.as_u16(), 400..500 | 503),
-                Err(broken) => broken.sent,
+                Err(broken) => broken.was_sent(),
             };
             if has_ended {
                 store.lock().evict(&ends);
@@ -226,9 +226,7 @@ impl Proxy {
         // This runs as a separate task: the new token or lease is cached even if the client disconnects.
         let (proxy, asked) = (Arc::clone(self), Arc::clone(asked));
         let fetched = tokio::spawn(async move { proxy.fetch_and_cache(asked, path, may_be_kept, turn).await }).await;
-        fetched
-            .unwrap_or_else(|error| Err(TransportError { reason: error.to_string(), sent: true }))
-            .map(mark_cache_miss)
+        fetched.unwrap_or_else(|error| Err(TransportError::unanswered(error.to_string()))).map(mark_cache_miss)
     }
 
     fn cached_response(&self, store: &SharedCache, key: &Digest) -> Option<Response<ProxyBody>> {
@@ -257,7 +255,7 @@ impl Proxy {
             return Ok(to_client_response(answer));
         }
         let (body, rest) =
-            buffer_body(answer.body).await.map_err(|error| TransportError { reason: error.to_string(), sent: true })?;
+            buffer_body(answer.body).await.map_err(|error| TransportError::unanswered(error.to_string()))?;
         let granted = Some(&body).filter(|_| rest.is_none()).and_then(|body| Renewable::from_response(body));
         let mut headers = answer.headers;
         remove_hop_headers(&mut headers);

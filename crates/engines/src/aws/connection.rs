@@ -296,7 +296,7 @@ pub(super) fn may_still_appear(age: Duration) -> bool {
 impl CallError {
     pub fn malformed(action: &'static str) -> CallError {
         let reason = "the answer has an unknown format".into();
-        CallError { action, error: aws::Error::Unanswered(TransportError { reason, sent: true }), is_retry: false }
+        CallError { action, error: aws::Error::Unanswered(TransportError::unanswered(reason)), is_retry: false }
     }
 
     /// Returns whether AWS has refused the call with this code.
@@ -335,9 +335,9 @@ impl From<CallError> for Error {
                 let text = format!("config/root has no access_key, and the server has no identity at AWS: {error}");
                 if *passes { Error::Unavailable(text) } else { Error::invalid(text) }
             }
-            aws::Error::Unanswered(TransportError { sent, .. }) => {
+            aws::Error::Unanswered(failure) => {
                 let text = format!("AWS did not answer {action}: {error}");
-                if *sent { Error::Unknown(text) } else { Error::Unavailable(text) }
+                if failure.was_sent() { Error::Unknown(text) } else { Error::Unavailable(text) }
             }
             aws::Error::Refused(_) if failure.is_throttled() => {
                 Error::Unavailable(format!("AWS has throttled {action}: {error}"))

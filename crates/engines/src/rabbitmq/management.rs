@@ -96,7 +96,7 @@ fn parse_body(answer: &BufferedResponse) -> Value {
 
 fn transport_error(error: TransportError) -> Error {
     let text = format!("could not call RabbitMQ: {}", error.reason);
-    if error.sent { Error::Unknown(text) } else { Error::Unavailable(text) }
+    if error.was_sent() { Error::Unknown(text) } else { Error::Unavailable(text) }
 }
 
 /// Shows only RabbitMQ's own reason, because the page of another server may repeat the request with its password.

@@ -158,7 +158,7 @@ pub(super) async fn query_responders(question: &Value, outside: ExternalContext<
         let sent = holdfast_outbound::Request::new(Method::POST, server, bytes::Bytes::from(request.clone()))
             .with_header(CONTENT_TYPE, HeaderValue::from_static("application/ocsp-request"));
         let answer = tokio::time::timeout(PATIENCE, http.send_idempotent(sent)).await;
-        let late = |_| Err(TransportError { reason: format!("no answer within {PATIENCE:?}"), sent: true });
+        let late = |_| Err(TransportError::unanswered(format!("no answer within {PATIENCE:?}")));
         match answer.unwrap_or_else(late) {
             Ok(answer) if answer.status.is_success() && extract_basic_response(&answer.body).is_some() => {
                 answers.push(STANDARD.encode(&answer.body));

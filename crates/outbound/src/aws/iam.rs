@@ -94,5 +94,5 @@ fn user_parameter(user: Option<&str>) -> Vec<(&str, &str)> {
 }
 
 fn missing_element_error(name: &str) -> Error {
-    Error::Unanswered(TransportError { reason: format!("the answer of IAM has no {name}"), sent: true })
+    Error::Unanswered(TransportError::unanswered(format!("the answer of IAM has no {name}")))
 }

@@ -26,8 +26,8 @@ pub use static_key::StaticKeys;
 pub use transit::{Transit, TransitOptions};
 
 use holdfast_base::runtime::Entropy;
+use holdfast_outbound::TransportErrorKind;
 use holdfast_outbound::cloud::TokenError;
-use holdfast_outbound::error_text::is_tls_misconfigured;
 use holdfast_outbound::{BufferedResponse, TransportError};
 
 /// A service that encrypts keys.
@@ -147,9 +147,9 @@ impl std::error::Error for KmsError {}
 impl From<TransportError> for KmsError {
     fn from(broken: TransportError) -> KmsError {
         // An untrusted certificate stays untrusted until an operator changes it.
-        match is_tls_misconfigured(&broken) {
-            true => KmsError::configuration(broken.reason),
-            false => KmsError::transient(broken.reason),
+        match broken.kind {
+            TransportErrorKind::TlsMisconfigured => KmsError::configuration(broken.reason),
+            TransportErrorKind::NotSent | TransportErrorKind::Unanswered => KmsError::transient(broken.reason),
         }
     }
 }

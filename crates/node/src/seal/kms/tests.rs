@@ -18,6 +18,7 @@ use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::secret::Secret;
 use holdfast_base::sync::Mutex;
+use holdfast_outbound::ConnectError;
 use holdfast_outbound::testing::{FakeWebServer, make_response, redirect};
 use holdfast_outbound::{Http, HttpOptions};
 
@@ -341,11 +342,14 @@ async fn only_a_tls_failure_blames_the_configuration() {
     let tls = holdfast_outbound::TlsFiles { ca_cert_bytes: Some(b"no PEM".to_vec()), ..Default::default() };
     let http = Http::new(web.runtime(), HttpOptions { tls, ..HttpOptions::default() });
     assert_eq!(KmsError::from(http.fetch("https://kms").await.unwrap_err()).remedy, RetryClass::Configuration);
-    for (reason, class) in [
-        ("dial tcp x509.test:443: connect: connection refused", RetryClass::Wait),
-        ("proxyconnect tcp: tls: failed to verify certificate: x509: expired", RetryClass::Configuration),
+    for (error, class) in [
+        (ConnectError::Unreachable("dial tcp x509.test:443: connect: connection refused".into()), RetryClass::Wait),
+        (
+            ConnectError::Certificate("tls: failed to verify certificate: x509: expired".into()),
+            RetryClass::Configuration,
+        ),
     ] {
-        assert_eq!(KmsError::from(TransportError { reason: reason.into(), sent: false }).remedy, class, "{reason}");
+        assert_eq!(KmsError::from(TransportError::from(error.clone())).remedy, class, "{error}");
     }
 }
 

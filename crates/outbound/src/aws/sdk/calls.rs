@@ -206,7 +206,7 @@ fn missing_field_error(from: &Endpoint, what: &str) -> Error {
 }
 
 fn no_response_error(reason: String) -> Error {
-    Error::Unanswered(TransportError { reason, sent: true })
+    Error::Unanswered(TransportError::unanswered(reason))
 }
 
 fn from_unix_seconds(second: i64) -> UnixTime {

@@ -47,7 +47,7 @@ impl Client {
             return if is_response(&text) {
                 Ok(text)
             } else {
-                Err(Error::Unanswered(TransportError { reason, sent: true }))
+                Err(Error::Unanswered(TransportError::unanswered(reason)))
             };
         }
         let error = Element::parse(&answer.body).unwrap_or_default();
