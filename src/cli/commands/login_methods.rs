@@ -219,13 +219,13 @@ pub static METHODS: &[Method] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::{Invocation, parse};
+    use crate::cli::args::parse_command_line;
 
     #[test]
     fn examples_are_valid_commands() {
         for (_, line) in METHODS.iter().flat_map(|method| method.examples) {
-            let parsed = parse(line.split(' ').map(str::to_string).collect());
-            assert!(matches!(parsed, Invocation::Run(_)), "{line}: {parsed:?}");
+            let parsed = parse_command_line(line.split(' ').map(str::to_string).collect());
+            assert!(parsed.is_ok(), "{line}: {parsed:?}");
         }
     }
 

@@ -146,17 +146,14 @@ const DEV: &str = "Dev Options";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::{Invocation, parse};
-    use crate::cli::commands::Command;
+    use crate::cli::args::parse_command_line;
+    use crate::cli::commands::ProgramCommand;
 
     fn args(line: &str, env: &[(&str, &str)]) -> ServerArgs {
-        match parse(line.split(' ').map(str::to_string).collect()) {
-            Invocation::Run(cli) => match cli.command {
-                Command::Server(server) => {
-                    server.into_args(&Brand::of_program(std::ffi::OsStr::new("vault")), &Env::from_pairs(env))
-                }
-                other => panic!("{other:?}"),
-            },
+        match parse_command_line(line.split(' ').map(str::to_string).collect()).unwrap().command {
+            ProgramCommand::Server(server) => {
+                server.into_args(&Brand::of_program(std::ffi::OsStr::new("vault")), &Env::from_pairs(env))
+            }
             other => panic!("{other:?}"),
         }
     }

@@ -29,7 +29,6 @@ pub(crate) use draft::list_names;
 pub use draft::{Draft, run_now};
 pub use fields::{ROOT_ROTATION, STRAY_CONNECTION_DETAILS};
 pub use object::Object;
-pub(crate) use object::big_endian;
 pub use report::{Finding, FindingKind, Report};
 
 /// Keys that [`Import::for_each_key`] holds at a time.

@@ -145,7 +145,7 @@ fn to_object(value: &Value) -> Option<Object> {
     }
 }
 
-pub(crate) fn big_endian(value: &Value) -> Option<Vec<u8>> {
+fn big_endian(value: &Value) -> Option<Vec<u8>> {
     let digits = value.as_number().map(ToString::to_string).filter(|digits| digits.len() <= INTEGER_DIGITS_MAX)?;
     Some(num_bigint::BigUint::parse_bytes(digits.as_bytes(), 10)?.to_bytes_be())
 }

@@ -19,7 +19,6 @@ use holdfast_backend::logical::route::{Field, OperationSpec, WrappingUse};
 use holdfast_backend::logical::{Error, Operation, Request, Result};
 use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{Acl, AclRequest, EndpointTerms, MountType, Policy, PolicyLayer, name};
-use holdfast_backend::token::ttl::TtlBounds;
 use holdfast_backend::token::{Entry, Hash, cidr, keys};
 use holdfast_base::limits;
 use holdfast_base::records::namespace::{NamespaceId, has_kind};
