@@ -52,7 +52,7 @@ pub(super) fn parse_command_line(args: Vec<String>) -> Result<CommandLine, Usage
     CommandLine::from_arg_matches(&match_arguments(args)?).map_err(|error| Usage::Failed(describe_clap_error(&error)))
 }
 
-pub(crate) fn match_arguments(args: Vec<String>) -> Result<ArgMatches, Usage> {
+fn match_arguments(args: Vec<String>) -> Result<ArgMatches, Usage> {
     let mut root = command_tree();
     root.build();
     let args = match args.first().map(String::as_str) {
