@@ -25,7 +25,6 @@
 #![forbid(unsafe_code)]
 
 pub mod catalog;
-pub mod creation_times;
 pub mod der;
 pub mod endpoint;
 pub mod fields;
@@ -39,7 +38,6 @@ mod mount_memory;
 pub mod passwords;
 pub mod policy;
 pub mod redirect_uri;
-pub mod rollback;
 pub mod root_key;
 pub mod rsa;
 pub mod signature;
@@ -608,12 +606,6 @@ pub trait Backend: Send + Sync + 'static {
     fn has_live_object<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
         let _ = call;
         Box::pin(std::future::ready(Ok(true)))
-    }
-
-    /// Returns the class of each key that a mount stores, for rollbacks. A debug build refuses to store other keys. Without
-    /// an entry, all records are data.
-    fn record_classes(&self) -> rollback::RecordClasses {
-        &[]
     }
 
     /// Returns the import of this type's mounts from Vault and OpenBao; `None` leaves such mounts out.

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::logical::{Error, Response, Result};
-use crate::rollback::RecordMerge;
 use crate::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
@@ -125,47 +124,6 @@ impl Intent {
 
     fn decode(intent: &Value) -> Result<Intent> {
         Intent::deserialize(intent).map_err(|error| Error::Internal(format!("cannot read an intent: {error}")))
-    }
-}
-
-/// The place of the key in a mount's settings, for a rollback.
-pub struct KeyLocation {
-    /// Storage key of the settings.
-    pub record: &'static str,
-    /// The fields that a rotation changes.
-    pub fields: &'static [&'static str],
-    /// JSON pointer to the name of the key's owner, or else to the key's id.
-    pub owner: &'static str,
-}
-
-impl KeyLocation {
-    /// Merges the settings, or a record in the folder `rotation/`. After a rotation, only the present key works.
-    pub fn merge<'a>(&'a self, mut merge: RecordMerge<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            if [UNUSED_KEYS, UNKNOWN_KEYS, ATTEMPT, HISTORY].contains(&merge.key) {
-                return merge.take_present().await;
-            }
-            if !merge.has_changed(HISTORY).await? && merge.present.get(ATTEMPT).await?.is_none() {
-                return Ok(());
-            }
-            match (self.has_same_owner(&mut merge).await?, merge.key == NEW_KEY) {
-                (true, true) => merge.take_present().await?,
-                (true, false) => merge.take_fields(self.fields).await?,
-                (false, false) if merge.revision.is_some() => merge.report_loss(),
-                (false, _) => {}
-            }
-            Ok(())
-        })
-    }
-
-    async fn has_same_owner(&self, merge: &mut RecordMerge<'_>) -> Result<bool> {
-        let sides: [Option<Value>; 2] =
-            [record::get(merge.past, self.record).await?, record::get(merge.present, self.record).await?];
-        let [Some(past), Some(present)] = sides.map(|settings| settings?.pointer(self.owner).cloned()) else {
-            return Ok(false);
-        };
-        let history: Vec<Value> = record::get(merge.present, HISTORY).await?.unwrap_or_default();
-        Ok(past == present || history.contains(&present) && (history.contains(&past) || history.len() == HISTORY_MAX))
     }
 }
 

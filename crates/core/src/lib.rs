@@ -8,7 +8,7 @@
 //! | [`migration`] | converts a snapshot of Vault or OpenBao to one of Holdfast |
 //! | [`request::pipeline`] | takes a request through its steps to its endpoint |
 //! | [`api`] | the endpoints that the server serves itself |
-//! | `rollback` | restores in place: merges a backup with the present state, or replaces that state |
+//! | `restore` | restores in place: replaces the present state by a backup, and reports the changes |
 //! | [`jobs`] | background jobs of the active node: expiry, revocation, rotation |
 //! | [`request`] | the steps of a request: permissions, the audit log, limits, logins, leases |
 //! | [`snapshots`] | saving, restoring and scheduling snapshots |
@@ -23,7 +23,7 @@ pub mod journal;
 #[cfg(not(madsim))]
 pub mod migration;
 pub mod request;
-mod rollback;
+mod restore;
 pub mod snapshots;
 
 use std::sync::atomic::AtomicBool;
@@ -50,7 +50,6 @@ use holdfast_node::state::SharedState;
 use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
 use holdfast_raft::restore::{OrderHandler, set_order_handler};
-use holdfast_raft::undo::{UndoSaver, set_undo_saver};
 
 pub use crate::request::audit::AuditSettings;
 
@@ -183,7 +182,6 @@ impl Core {
             }
         });
         let core = Core(inner);
-        set_undo_saver(&core.raft, undo_hook(Arc::downgrade(&core.0)));
         set_order_handler(&core.raft, order_hook(Arc::downgrade(&core.0)));
         let weak = Arc::downgrade(&core.0);
         core.raft.state().on_change(Arc::new(move |key: Option<&[u8]>| {
@@ -211,20 +209,12 @@ impl CoreInner {
     }
 }
 
-/// Returns the function with which the leader saves the state that a restore replaces.
-fn undo_hook(core: Weak<CoreInner>) -> UndoSaver {
-    Box::new(move |restore_bytes| {
-        let core = core.upgrade().map(Core);
-        Box::pin(async move { snapshots::undo::save_before_restore(&core?, restore_bytes).await })
-    })
-}
-
 /// Returns the function with which the leader carries out the restores of all members.
 fn order_hook(core: Weak<CoreInner>) -> OrderHandler {
     Box::new(move |order| {
         let core = core.upgrade().map(Core);
         Box::pin(
-            async move { rollback::handle_order(&core.ok_or(holdfast_raft::ProposeError::NotLeader)?, order).await },
+            async move { restore::handle_order(&core.ok_or(holdfast_raft::ProposeError::NotLeader)?, order).await },
         )
     })
 }

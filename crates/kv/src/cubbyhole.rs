@@ -6,7 +6,6 @@ use crate::kv1;
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::logical::route::add_unknown_fields_warning;
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::token::Hash;
 use holdfast_backend::{Backend, Call, MountTxn, fields};
 
@@ -19,11 +18,6 @@ impl Backend for Cubbyhole {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        // The core removes the cubbyholes of the tokens that end.
-        &[("", RecordClass::Data)]
     }
 
     fn inline_rows(&self) -> &'static [&'static str] {

@@ -12,7 +12,6 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, read, scan, update};
 use holdfast_backend::logical::route::add_unknown_fields_warning;
 use holdfast_backend::logical::{Error, Response, Result, data_text};
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, MountTxn, fields};
 
 pub(crate) use import::encode_imported;
@@ -26,10 +25,6 @@ impl Backend for Kv1 {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[("", RecordClass::Data)]
     }
 
     fn inline_rows(&self) -> &'static [&'static str] {

@@ -17,7 +17,6 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::token_params::{self, OLDER};
 use holdfast_backend::{
     Alias, Backend, Call, Effect, ExternalContext, Login, RenewalLimits, TokenParams, json as record, jws,
@@ -206,10 +205,6 @@ impl Backend for Kubernetes {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[(CONFIG, RecordClass::Data), ("role/", RecordClass::Data)]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

@@ -18,7 +18,6 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_backend::rollback::{Denials, RecordClass, RecordClasses, RecordMerge};
 use holdfast_backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams};
 use holdfast_backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields, json};
 use holdfast_base::limits;
@@ -83,91 +82,10 @@ static ENDPOINTS: &[Endpoint] = &[
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct User {
-    /// In the form `$argon2id$...`, or a bcrypt hash until the user's first login. Empty if a rollback has removed it.
+    /// In the form `$argon2id$...`, or a bcrypt hash until the user's first login. Empty if a rollback of an earlier
+    /// release has removed it.
     password_hash: String,
     token: TokenParams,
-    /// An undo needs it to tell a deleted user from one that its rollback has discarded.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    created: Option<UnixTime>,
-    /// After a restore, the present password may be older than that of a backup.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    password_set: Option<UnixTime>,
-}
-
-impl User {
-    async fn set_password_hash(&mut self, name: &str, hash: String, call: &mut Call<'_>) -> Result<()> {
-        (self.password_hash, self.password_set) = (hash, None);
-        if call.txn.has_version(PASSWORD_TIME_VERSION) {
-            let key = format!("{PASSWORD_TIMES}{:02x}", Sha256::digest(name)[0]);
-            let latest: Option<UnixTime> = json::get(call.txn, &key).await?;
-            let time = latest.map_or(call.now, |latest| call.now.max(latest.plus(Duration::from_nanos(1))));
-            json::put(call.txn, &key, &time);
-            self.password_set = Some(time);
-        }
-        Ok(())
-    }
-}
-
-/// The latest [`User::password_set`] for each first byte of a name's hash. It outlasts deletions and rollbacks, so a user's
-/// next password is later whatever the clock says. One record per name would pile up, and a single one would cause conflicts.
-const PASSWORD_TIMES: &str = "password-times/";
-
-/// An older node would drop [`User::password_set`] when it sets a later password.
-const PASSWORD_TIME_VERSION: u32 = 6;
-
-/// Marks the deletion of a user without [`User::created`], for an undo.
-const DELETED_USERS: &str = "deleted-users/";
-
-/// A rollback brings neither a replaced password nor a deleted user back. The new password goes too: a stranger may have
-/// set it, and must not get the backup's policies.
-fn merge_user(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let (past, present) = merge.load::<User>().await?;
-        let [then, now] = [&past, &present].map(|user| user.as_ref().and_then(|user| user.created));
-        let Some(past) = past else {
-            merge.creation_times.add(None, now, false);
-            return Ok(());
-        };
-        let stays = match present {
-            Some(present) => {
-                if has_replaced_password(&past, &present, &merge.denials) && merge.keeps_denial(None) {
-                    let (password_hash, password_set) = (String::new(), present.password_set);
-                    json::put(merge.past, merge.key, &User { password_hash, password_set, ..past });
-                }
-                true
-            }
-            None => {
-                let mark = format!("{DELETED_USERS}{}", &merge.key[User::FOLDER.len()..]);
-                let is_discarded = then.is_none()
-                    && matches!(merge.denials, Denials::Undo { .. })
-                    && merge.present.get(&mark).await?.is_none();
-                is_discarded || !merge.keeps_denial(then)
-            }
-        };
-        if !stays {
-            merge.past.delete(merge.key);
-        }
-        merge.creation_times.add(then, now, stays);
-        Ok(())
-    })
-}
-
-fn has_replaced_password(past: &User, present: &User, denials: &Denials) -> bool {
-    let (old, new) = (past.password_hash.as_str(), present.password_hash.as_str());
-    match (past.password_set, present.password_set) {
-        _ if holdfast_base::secret::Secret::from(old).constant_time_eq(new.as_bytes()) => false,
-        (None, None) if new.is_empty() => !matches!(denials, Denials::Undo { .. }),
-        // The first login replaces a bcrypt hash, but not its password.
-        (None, None) => bcrypt_cost(old).is_none() || bcrypt_cost(new).is_some(),
-        (then, now) => now > then,
-    }
-}
-
-fn merge_password_time(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let (past, present) = merge.load::<UnixTime>().await?;
-        if present > past { merge.take_present().await } else { Ok(()) }
-    })
 }
 
 impl Backend for Userpass {
@@ -177,14 +95,6 @@ impl Backend for Userpass {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[
-            (User::FOLDER, RecordClass::Access(merge_user)),
-            (DELETED_USERS, RecordClass::Operations),
-            (PASSWORD_TIMES, RecordClass::Mixed(merge_password_time)),
-        ]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {
@@ -222,9 +132,9 @@ impl Role for User {
     async fn write(mut call: Call<'_>, name: &str, found: Option<User>) -> Result<Effect> {
         let request = call.request;
         let is_new = found.is_none();
-        let mut user = found.unwrap_or_else(|| User { created: Some(call.now), ..User::default() });
+        let mut user = found.unwrap_or_default();
         match requested_hash(&mut call).await? {
-            Some(hash) => user.set_password_hash(name, hash, &mut call).await?,
+            Some(hash) => user.password_hash = hash,
             None if is_new => return Err(missing_password_error()),
             None => {}
         }
@@ -234,9 +144,6 @@ impl Role for User {
     }
 
     async fn delete(call: Call<'_>, name: &str) -> Result<()> {
-        if roles::get::<User>(call.txn, name).await?.is_some_and(|user| user.created.is_none()) {
-            call.txn.put(&format!("{DELETED_USERS}{name}"), b"");
-        }
         call.txn.delete(&roles::storage_key::<User>(name));
         Ok(())
     }
@@ -274,8 +181,7 @@ fn check_hash(hash: &str) -> Result<()> {
 async fn change_password(mut call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
     let mut user = require_user(call.txn, &name).await?;
-    let hash = requested_hash(&mut call).await?.ok_or_else(missing_password_error)?;
-    user.set_password_hash(&name, hash, &mut call).await?;
+    user.password_hash = requested_hash(&mut call).await?.ok_or_else(missing_password_error)?;
     roles::put(call.txn, &name, &user);
     Ok(Response::empty())
 }

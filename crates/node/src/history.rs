@@ -1,5 +1,5 @@
-//! The history of the state: the foundings, promotions and rollbacks that have led to it (protocol.md, "Rules of
-//! recovery"). Each backup contains this record, so a cluster can tell whether it has lived through a backup's state.
+//! The history of the state: the foundings, promotions and restores that have led to it (protocol.md, "Rules of
+//! recovery"). Each backup contains this record, so a cluster can tell its own backups from those of a clone.
 
 use std::time::Duration;
 
@@ -9,22 +9,17 @@ use serde::{Deserialize, Serialize};
 use crate::Node;
 use crate::relatives::service_record;
 use crate::state::UnsealedKeys;
-use holdfast_backend::creation_times::DiscardedPeriods;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::Hash;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain::Init;
-use holdfast_base::records::schema::Kind;
+use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_raft::lineage::{self, SERVICE, ServiceRecord};
 use holdfast_raft::sites::Mode;
 
 pub use holdfast_raft::lineage::HISTORY_VERSION;
-
-/// Key of the record. It is plain, so that a node without keys can read it in a backup. [`Kind`] is a released type and
-/// cannot get a variant.
-pub const KEY: &[u8] = &[0x0b];
 
 /// Name of the record for operators.
 pub const NAME: &str = "core/history";
@@ -35,7 +30,7 @@ const ENTRIES_MAX: usize = 256;
 /// Time for which the state before a restore or a recovery stays available: as an undo file, and in backups.
 pub const UNDO_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Time after a restore without a merge in which jobs neither end restored leases nor rotate passwords and keys.
+/// Time after a restore in which jobs neither end restored leases nor rotate passwords and keys.
 const HOLD_TIME: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,16 +55,17 @@ pub struct Entry {
     pub predecessor_end: u64,
     /// Time of the restored data.
     pub data_time: Option<UnixTime>,
-    /// Name of the snapshot with the replaced state, in the data directory of the node that was the leader.
+    /// Name of the snapshot with the replaced state, in the data directory of the node that was the leader. The leader
+    /// may have added the suffix of a kept file.
     pub undo_file: Option<String>,
     /// Whether the restored backup was the undo file of the previous entry.
     pub is_undo: bool,
     /// The argument of `-restore`, and the identifier of the backup that it named.
     pub source: Option<(String, String)>,
-    /// The later tokens that a rollback has kept for its caller.
+    /// Unused, but part of the stored form: the tokens that a rollback has kept for its caller.
     pub kept_tokens: Vec<Hash>,
-    /// A rollback has discarded the other credentials that were created in these periods.
-    pub discarded: DiscardedPeriods,
+    /// Unused, but part of the stored form: the creation times of the credentials that a rollback has deleted.
+    pub discarded: Vec<(UnixTime, UnixTime)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,8 +76,9 @@ pub enum Cause {
     /// `raft recover` or `peers.json`.
     Recovery,
     StartupRestore,
-    /// A restore in place without a merge.
+    /// A restore in place.
     Replacement,
+    /// The merge of a backup with the present state, by release 0.4.0 or 0.5.0. It has ended the later batch tokens.
     Rollback,
 }
 
@@ -106,19 +103,8 @@ pub struct BackupOrigin {
     /// Time of the data.
     pub time: Option<UnixTime>,
     pub init: Option<Init>,
-    /// `None` below [`HISTORY_VERSION`].
+    /// `None` in a backup from before release 0.4.0.
     pub history: Option<History>,
-}
-
-/// How a backup is related to the present state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Relation {
-    /// The present state descends from that of the backup, so it knows all that has happened since.
-    LivedThrough,
-    /// The backup is from this cluster, an ancestor or another site, but may have writes that this state lacks.
-    Related,
-    /// The backup is from a clone, a rehearsal or a stranger.
-    Unrelated,
 }
 
 impl BackupOrigin {
@@ -129,12 +115,22 @@ impl BackupOrigin {
         stored.unwrap_or_else(|| History::first(&self.cluster_id, created))
     }
 
-    /// Returns the history of a cluster that takes all of its state from the backup.
-    pub fn continued_by(&self, entry: Entry) -> History {
-        let history = self.history();
+    /// Returns the history of a cluster that takes all of its state from the backup. It inherits the later rollbacks of the
+    /// `replaced` history, so that the batch tokens that they have ended stay refused. The backup judges its own time.
+    pub fn continued_by(&self, entry: Entry, replaced: &History) -> History {
+        let mut history = self.history();
         // The index of a secondary's snapshot is not one of its primary's log.
-        let predecessor_end = if history.last().cluster_id == self.cluster_id { self.index } else { 0 };
-        history.with(Entry { predecessor_end, data_time: self.time, ..entry })
+        let mut end = if history.last().cluster_id == self.cluster_id { self.index } else { 0 };
+        let mut rollbacks: Vec<&Entry> = replaced.rollbacks_in_force().collect();
+        rollbacks.retain(|rollback| {
+            self.time.is_none_or(|time| is_after_backup(rollback.time, time))
+                && history.entries.iter().all(|own| own.id != rollback.id)
+        });
+        for rollback in rollbacks.into_iter().rev() {
+            let (predecessor_end, data_time) = (std::mem::take(&mut end), rollback.data_time.max(self.time));
+            history = history.with(Entry { predecessor_end, data_time, is_undo: false, ..rollback.clone() });
+        }
+        history.with(Entry { predecessor_end: end, data_time: self.time, ..entry })
     }
 }
 
@@ -156,55 +152,30 @@ impl History {
         self
     }
 
-    /// Returns the entries that the restore of an undo file reverses, beginning with the one that has saved it.
-    pub fn undone_by(&self, undo_file: Option<&str>) -> &[Entry] {
-        let saves = |entry: &Entry| undo_file.is_some() && entry.undo_file.as_deref() == undo_file;
-        &self.entries[self.entries.iter().rposition(saves).unwrap_or(self.entries.len())..]
-    }
-
-    /// Like [`History::undone_by`] for a backup without a name, such as an uploaded undo file: it has the last state before
-    /// a rollback.
-    pub fn rollbacks_after(&self, origin: &BackupOrigin) -> &[Entry] {
-        let theirs = origin.history().last();
-        let ends_with_backup = |pair: &[Entry]| {
-            (&pair[0].id, &pair[0].cluster_id) == (&theirs.id, &origin.cluster_id)
-                && (pair[1].cause, pair[1].predecessor_end) == (Cause::Rollback, origin.index)
-        };
-        self.entries.windows(2).position(ends_with_backup).map_or(&[], |position| &self.entries[position + 1..])
-    }
-
-    /// Returns the first rollback since the backup and since the last undo, if one of these may have restored older data.
-    /// The time of a backup has only whole seconds.
-    pub fn rollback_past(&self, origin: &BackupOrigin) -> Option<&Entry> {
-        let theirs = origin.history().last().id;
-        let later = self
-            .entries
-            .rsplit(|entry| entry.id == theirs || entry.is_undo || entry.cause != Cause::Rollback)
-            .next()?;
-        later.first().filter(|_| later.iter().any(|entry| entry.data_time <= origin.time))
-    }
-
     /// Returns the restore whose [`Hold`] lasts at this time. A rollback does not end it, since it keeps the restored leases.
-    pub fn holding_restore(&self, now: UnixTime) -> Option<&Entry> {
+    fn holding_restore(&self, now: UnixTime) -> Option<&Entry> {
         let last = self.entries.iter().rfind(|entry| entry.cause != Cause::Rollback)?;
         (matches!(last.cause, Cause::StartupRestore | Cause::Replacement) && now.abs_diff(last.time) < HOLD_TIME)
             .then_some(last)
     }
 
-    /// Returns whether a rollback has discarded the changes of this time. Only the undo that follows it directly returns them,
-    /// until a rollback discards that undo. So the dates of other rollbacks, which may be wrong, can only discard more.
+    /// Returns whether a rollback has discarded the changes of this time.
     pub fn has_discarded(&self, time: UnixTime) -> bool {
+        self.rollbacks_in_force()
+            .any(|entry| entry.data_time.is_some_and(|backup| is_after_backup(time, backup)) && time <= entry.time)
+    }
+
+    /// Returns the rollbacks that are not undone, the latest first. Only the undo that follows a rollback directly reverses
+    /// it, until another rollback discards that undo. So the dates of other rollbacks, which may be wrong, can only discard more.
+    fn rollbacks_in_force(&self) -> impl Iterator<Item = &Entry> {
         let (mut oldest_backup, mut is_undone) = (UnixTime(i64::MAX), false);
-        for entry in self.entries.iter().rev() {
+        self.entries.iter().rev().filter(move |entry| {
             let is_in_force = !std::mem::take(&mut is_undone) && entry.cause == Cause::Rollback;
-            let Some(backup) = entry.data_time.filter(|_| is_in_force) else { continue };
-            if is_after_backup(time, backup) && time <= entry.time {
-                return true;
-            }
+            let Some(backup) = entry.data_time.filter(|_| is_in_force) else { return false };
             is_undone = entry.is_undo && entry.time < oldest_backup;
             oldest_backup = oldest_backup.min(backup);
-        }
-        false
+            true
+        })
     }
 
     /// Returns the id of the cluster that had this data at a time.
@@ -224,13 +195,6 @@ impl History {
         let entry = self.entries.iter().rfind(|entry| !matches!(entry.cause, Cause::Init | Cause::Promotion));
         entry.map(|entry| entry.time)
     }
-
-    fn has_lived_through(&self, origin: &BackupOrigin, applied: u64) -> bool {
-        let theirs = origin.history().last();
-        let is_same = |entry: &Entry| entry.id == theirs.id && entry.cluster_id == origin.cluster_id;
-        let Some(position) = self.entries.iter().position(is_same) else { return false };
-        origin.index <= self.entries.get(position + 1).map_or(applied, |next| next.predecessor_end)
-    }
 }
 
 /// The time of a backup has only whole seconds.
@@ -238,13 +202,18 @@ fn is_after_backup(time: UnixTime, backup: UnixTime) -> bool {
     time.seconds() > backup.seconds()
 }
 
+/// Returns the key of the record. It is plain, so that a node without keys can read it in a backup.
+pub fn key() -> Bytes {
+    schema::key(Kind::History, b"")
+}
+
 /// Returns the stored record with its revision.
 ///
 /// # Errors
 /// If it cannot be read.
 pub async fn stored(node: &Node) -> Result<Option<(History, u64)>> {
-    let Some(found) = node.raft.state().get(KEY).await? else { return Ok(None) };
-    Ok(Some((codec::decode(KEY, &found.value)?, found.revision)))
+    let Some(found) = node.raft.state().get(&key()).await? else { return Ok(None) };
+    Ok(Some((codec::decode(&key(), &found.value)?, found.revision)))
 }
 
 /// Returns the history, including the entries that [`record`] has yet to commit.
@@ -279,15 +248,12 @@ pub async fn load(node: &Node) -> Result<History> {
 /// # Errors
 /// If the commit fails.
 pub async fn record(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
-    if node.raft.cluster_version() < HISTORY_VERSION {
-        return Ok(());
-    }
     let mut txn = node.state.begin_job(unsealed, NamespaceId::ROOT, term);
     let (txn_keys, service_key) = (txn.raw_txn(), lineage::key(SERVICE));
-    let (before, service) = (txn_keys.get(KEY).await?, txn_keys.get(&service_key).await?);
+    let (before, service) = (txn_keys.get(&key()).await?, txn_keys.get(&service_key).await?);
     let history = codec::encode(&load(node).await?);
     if before.is_none_or(|before| before.value != history) {
-        txn_keys.put_plain(Bytes::from_static(KEY), history);
+        txn_keys.put_plain(key(), history);
     }
     let service: Option<ServiceRecord> = service.map(|found| codec::decode(&service_key, &found.value)).transpose()?;
     if let Some(service) = service.filter(|service| service.recovery.is_some()) {
@@ -296,23 +262,15 @@ pub async fn record(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<(
     node.state.commit(txn).await
 }
 
-/// Compares a backup with the state that this node has applied.
+/// Returns whether a backup is from this cluster, an ancestor or another site, and not from a clone or a rehearsal.
 ///
 /// # Errors
 /// If a record cannot be read.
-pub async fn relation(node: &Node, origin: &BackupOrigin) -> Result<Relation> {
-    if node.raft.cluster_version() < HISTORY_VERSION {
-        return Ok(Relation::Related);
-    }
-    let (history, owner) = (load(node).await?, origin.history().last().cluster_id);
-    if history.has_lived_through(origin, node.raft.state().applied()) {
-        return Ok(Relation::LivedThrough);
-    }
+pub async fn is_related(node: &Node, origin: &BackupOrigin) -> Result<bool> {
     // Such a cluster has its keys from its init or from replication, so with these keys it is another site.
     let was_never_restored =
         origin.history.is_none() && origin.init.as_ref().is_none_or(|init| init.cluster_keys.len() == 1);
-    let is_related = was_never_restored || ancestors(node, &history).await?.contains(&owner);
-    Ok(if is_related { Relation::Related } else { Relation::Unrelated })
+    Ok(was_never_restored || ancestors(node, &load(node).await?).await?.contains(&origin.history().last().cluster_id))
 }
 
 /// Returns the ids of all clusters that have had this data, the latest first.
@@ -326,15 +284,13 @@ pub async fn ancestors(node: &Node, history: &History) -> Result<Vec<String>> {
     Ok(ids)
 }
 
-/// The pause after a restore without a merge. If that restore was a mistake, its undo finds the same accounts and passwords.
+/// The pause after a restore. If that restore was a mistake, its undo finds the same accounts and passwords.
 #[derive(Clone, Copy)]
 pub struct Hold {
     pub start: UnixTime,
     pub end: UnixTime,
     /// The revision of the restored records.
     pub revision: u64,
-    /// Whether a rollback has followed the restore. It has given this revision to the later records too.
-    pub has_rollback: bool,
 }
 
 /// Returns the hold that lasts at this time.
@@ -344,8 +300,7 @@ pub struct Hold {
 pub async fn hold(node: &Node, now: UnixTime) -> Result<Option<Hold>> {
     let Some((history, revision)) = stored(node).await? else { return Ok(None) };
     let Some(start) = history.holding_restore(now).map(|entry| entry.time) else { return Ok(None) };
-    let has_rollback = history.last().cause == Cause::Rollback;
-    Ok(Some(Hold { start, end: start.plus(HOLD_TIME), revision, has_rollback }))
+    Ok(Some(Hold { start, end: start.plus(HOLD_TIME), revision }))
 }
 
 #[cfg(test)]
@@ -368,18 +323,10 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_has_lived_through_a_period_up_to_its_end() {
+    fn a_clone_continues_the_history_of_its_backup() {
         let first = History::first("a", UnixTime(0));
-        let rolled_back = first.clone().with(entry("r", "a", Cause::Rollback, 50));
-        assert!(rolled_back.has_lived_through(&origin("a", 50, None), 60), "its undo file");
-        assert!(rolled_back.has_lived_through(&origin("a", 60, Some(&rolled_back)), 60));
-        assert!(!rolled_back.has_lived_through(&origin("a", 61, Some(&rolled_back)), 60), "all disks are older");
-        assert!(!rolled_back.has_lived_through(&origin("b", 5, Some(&first)), 60), "a secondary has its own log");
-
-        let clone = origin("a", 20, Some(&first)).continued_by(entry("c", "c", Cause::StartupRestore, 0));
-        assert!(clone.has_lived_through(&origin("a", 20, Some(&first)), 3));
-        assert!(!clone.has_lived_through(&origin("a", 21, Some(&first)), 90));
-        assert!(!rolled_back.has_lived_through(&origin("c", 3, Some(&clone)), 60));
+        let clone = origin("a", 20, Some(&first)).continued_by(entry("c", "c", Cause::StartupRestore, 0), &first);
+        assert_eq!(clone.last().predecessor_end, 20);
         assert_eq!([99, 100].map(|time| clone.cluster_at(UnixTime(time))), [Some("a"), Some("c")]);
     }
 
@@ -447,8 +394,29 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_returns_only_the_ended_tokens_that_its_backup_accepts() {
+        let first = History::first("a", at(0));
+        let restore = |replaced: &History, time: i64| {
+            let backup = BackupOrigin { time: Some(at(time)), ..origin("a", 5, Some(&first)) };
+            backup.continued_by(entry("s", "a", Cause::Replacement, 0), replaced)
+        };
+        let ended = |history: &History| [30, 45, 55, 65].map(|time| history.has_discarded(at(time)));
+        let rolled_back = first.clone().with(rollback((40, 60), false));
+        assert_eq!(ended(&restore(&rolled_back, 20)), [false, true, true, false]);
+        assert_eq!(ended(&restore(&restore(&rolled_back, 20), 10)), [false, true, true, false]);
+        assert_eq!(ended(&restore(&rolled_back, 50)), [false, false, true, false]);
+        assert_eq!(ended(&restore(&rolled_back, 60)), [false; 4], "its undo file");
+        let undone = rolled_back.with(Entry { id: "u".into(), ..rollback((60, 70), true) });
+        assert_eq!(ended(&restore(&undone, 20)), [false, false, false, true]);
+    }
+
+    #[test]
     fn the_record_has_a_fixed_form() {
         let history = History::first("a", UnixTime(1)).with(entry("r", "a", Cause::Rollback, 50));
         assert_eq!(hex::encode(codec::encode(&history)), "0102016101610002000000000000000172016105c80132000000000000");
+        let merged =
+            Entry { kept_tokens: vec![[7; 32]], discarded: vec![(UnixTime(1), UnixTime(2))], ..history.last() };
+        let expected = format!("01010172016105c801320000000001{}010204", "07".repeat(32));
+        assert_eq!(hex::encode(codec::encode(&History { entries: vec![merged] })), expected);
     }
 }

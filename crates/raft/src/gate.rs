@@ -72,7 +72,7 @@ impl ProposalGate {
         }
     }
 
-    pub(crate) async fn wait_while_paused(&self) {
+    async fn wait_while_paused(&self) {
         let _ = self.writes_paused.subscribe().wait_for(|is_paused| !is_paused).await;
     }
 

@@ -30,7 +30,6 @@ use crate::state_machine::StateMachine;
 use crate::transport::raft_server::RpcActivity;
 use crate::transport::{Fitness, Transport};
 use crate::types::{Incarnation, LogId, Member, TypeConfig};
-use crate::undo::UndoSaver;
 use holdfast_base::limits;
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::delay::{DelayPoint, delay};
@@ -69,7 +68,6 @@ pub(crate) struct RaftInner {
     pub(crate) followers: SecondaryPositions,
     pub(crate) scratch: ScratchFolder,
     pub(crate) pinned_files: PinnedFiles,
-    pub(crate) undo_saver: OnceLock<UndoSaver>,
     pub(crate) order_handler: OnceLock<crate::restore::OrderHandler>,
     until_stop: HeldResources,
 }
@@ -204,7 +202,6 @@ impl Raft {
             followers: SecondaryPositions::default(),
             scratch,
             pinned_files,
-            undo_saver: OnceLock::new(),
             order_handler: OnceLock::new(),
             until_stop: HeldResources::default(),
         }))

@@ -22,8 +22,7 @@ use crate::snapshot::is_hex_name;
 use crate::transport::messages::encode;
 use crate::transport::{CallError, MessageKind, Transport};
 use crate::types::Incarnation;
-use crate::undo::{self, UndoReport};
-use crate::version::RESTORES;
+use crate::undo;
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::delay::hold_point;
@@ -46,21 +45,20 @@ enum RestoreRequest {
     Read { file: StagedFile, offset: u64 },
     /// Fetch this file from the asking node, and answer when it is durable.
     Fetch(StagedFile),
-    /// Make this file, which the asking node has, the state of the cluster. If the answer contains a text, the
-    /// outcome is unknown, and the text is the reason.
-    Restore { file: StagedFile, foreign: bool },
+    /// No supported release sends this. It keeps the numbers of the later requests.
+    Retired,
     /// Fetch this file from the asking node, and pass it to the [`OrderHandler`]. The answer is an [`OrderReply`].
     Order(RestoreOrder),
     /// Return the bytes of an undo file from `offset` on; none at its end.
     ReadUndoFile { name: String, offset: u64 },
 }
 
-/// A restore that the leader prepares itself. All nodes of a cluster with version 6 know it.
+/// A restore that the leader prepares itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RestoreOrder {
     pub file: StagedFile,
-    /// Whether the file itself becomes the state. Otherwise it is only an input, and is removed afterwards.
-    pub is_final: bool,
+    /// Always true: the file becomes the state. Release 0.5.0 expects this field.
+    is_final: bool,
     /// The argument of the [`OrderHandler`].
     pub argument: Bytes,
 }
@@ -352,19 +350,11 @@ impl Raft {
                 read.await.map_err(|error| error.to_string())
             }
             RestoreRequest::Fetch(file) => self.fetch_from_peer(peer, file).await.map(|()| Bytes::new()),
-            RestoreRequest::Restore { file, foreign } => {
-                self.fetch_from_peer(peer, file).await?;
-                match self.restore_as_leader(file, foreign).await {
-                    Ok(_) => Ok(Bytes::new()),
-                    // This is not a refusal: the command may still be applied, and then the file is needed.
-                    Err(ProposeError::Unknown(reason)) => Ok(reason.into()),
-                    Err(error) => Err(error.to_string()),
-                }
-            }
+            RestoreRequest::Retired => Err("this kind of restore is not supported".into()),
             RestoreRequest::Order(order) => {
                 self.fetch_from_peer(peer, order.file).await?;
                 let result = self.handle_order(order.clone()).await;
-                self.release_file(order.file, order.is_final, &result).await;
+                self.release_file(order.file, &result).await;
                 match result {
                     Ok(report) => Ok(encode(&OrderReply::Done(report))),
                     Err(ProposeError::Unknown(reason)) => Ok(encode(&OrderReply::Unknown(reason))),
@@ -383,8 +373,8 @@ impl Raft {
     }
 
     /// Takes back the pin of a file and removes it, unless a log entry may refer to it.
-    async fn release_file<T>(&self, file: StagedFile, is_final: bool, result: &Result<T, ProposeError>) {
-        if !is_final || matches!(result, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
+    async fn release_file<T>(&self, file: StagedFile, result: &Result<T, ProposeError>) {
+        if matches!(result, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
             self.inner().pinned_files.unpin(&file).await;
             self.discard(&file).await;
         }
@@ -408,32 +398,16 @@ impl Raft {
         fetched.map_err(|error| error.to_string())
     }
 
-    /// Replaces the state of the cluster by a local file. `foreign` means that the file's state is encrypted with other
-    /// keys than the cluster's: these keys come with the file, and all nodes are sealed.
+    /// On the leader: replaces the state of the cluster by a local file, without an undo file. `foreign` means that the
+    /// file's state is encrypted with other keys than the cluster's: these keys come with the file, and all nodes are sealed.
     ///
     /// # Errors
     /// See [`ProposeError`].
     pub async fn restore(&self, file: StagedFile, foreign: bool) -> Result<(), ProposeError> {
-        restore_with_report(self, file, foreign).await.map(drop)
-    }
-
-    async fn restore_through_leader(&self, file: StagedFile, foreign: bool) -> RestoreResult {
-        if self.leader_term().is_some() {
-            return self.restore_as_leader(file, foreign).await;
-        }
-        match self.call_leader(&RestoreRequest::Restore { file, foreign }).await? {
-            reason if reason.is_empty() => Ok(None),
-            reason => Err(ProposeError::Unknown(String::from_utf8_lossy(&reason).into_owned())),
-        }
-    }
-
-    async fn restore_as_leader(&self, file: StagedFile, foreign: bool) -> RestoreResult {
-        if self.cluster_version() < RESTORES {
-            return Err(ProposeError::Refused(
-                "some nodes of the cluster run a release that cannot restore snapshots".into(),
-            ));
-        }
-        restore_prepared(self, Some(file), foreign, async { Ok((file, undo::save(self, file.len).await)) }).await
+        self.inner().pinned_files.pin(&file).await;
+        let restored = restore_prepared(self, file, foreign, async { Ok(()) }).await;
+        self.release_file(file, &restored).await;
+        restored
     }
 
     /// Returns when this node and a quorum have the file.
@@ -508,19 +482,6 @@ impl Raft {
     }
 }
 
-type RestoreResult = Result<Option<UndoReport>, ProposeError>;
-
-/// Like [`Raft::restore`]. On the leader, it returns where the replaced state was saved.
-///
-/// # Errors
-/// See [`ProposeError`].
-pub async fn restore_with_report(raft: &Raft, file: StagedFile, foreign: bool) -> RestoreResult {
-    raft.inner().pinned_files.pin(&file).await;
-    let restored = raft.restore_through_leader(file, foreign).await;
-    raft.release_file(file, true, &restored).await;
-    restored
-}
-
 /// Sets the function that carries out orders on the leader. Only the first call has an effect.
 pub fn set_order_handler(raft: &Raft, handler: OrderHandler) {
     let _ = raft.inner().order_handler.set(handler);
@@ -530,8 +491,8 @@ pub fn set_order_handler(raft: &Raft, handler: OrderHandler) {
 ///
 /// # Errors
 /// See [`ProposeError`].
-pub async fn send_order(raft: &Raft, order: RestoreOrder) -> Result<Bytes, ProposeError> {
-    let (file, is_final) = (order.file, order.is_final);
+pub async fn send_order(raft: &Raft, file: StagedFile, argument: Bytes) -> Result<Bytes, ProposeError> {
+    let order = RestoreOrder { file, is_final: true, argument };
     raft.inner().pinned_files.pin(&file).await;
     let result = match raft.leader_term() {
         Some(_) => raft.handle_order(order).await,
@@ -543,41 +504,29 @@ pub async fn send_order(raft: &Raft, order: RestoreOrder) -> Result<Bytes, Propo
             })
         }
     };
-    raft.release_file(file, is_final, &result).await;
+    raft.release_file(file, &result).await;
     result
 }
 
-/// On the leader: replaces the state by the file that `prepare` returns. Writes wait from before `prepare` until the
-/// restore is applied. If the caller has `pinned` that file already, the members fetch it before the pause.
+/// On the leader: replaces the state by a pinned file. The members fetch it first. Then writes wait from before `prepare`
+/// until the restore is applied.
 ///
 /// # Errors
 /// See [`ProposeError`], and the errors of `prepare`.
 pub async fn restore_prepared<T, E: From<ProposeError>>(
     raft: &Raft,
-    pinned: Option<StagedFile>,
+    file: StagedFile,
     foreign: bool,
-    prepare: impl Future<Output = Result<(StagedFile, T), E>>,
+    prepare: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
     raft.can_write()?;
     // Prevents the removal of files meanwhile.
     let _one_at_a_time = raft.inner().locks.restoring.lock().await;
-    if let Some(file) = pinned {
-        raft.distribute(file).await?;
-    }
+    raft.distribute(file).await?;
     let epoch = raft.state().epoch();
     hold_point("restore").await;
-    let work = async {
-        let (file, result) = prepare.await?;
-        if pinned != Some(file) {
-            raft.inner().pinned_files.pin(&file).await;
-            let distributed = raft.distribute(file).await;
-            raft.release_file(file, true, &distributed).await;
-            distributed?;
-        }
-        Ok::<_, E>((file, result))
-    };
-    let (_paused, prepared) = undo::pause_writes_for(raft, work).await?;
-    let (file, result) = prepared?;
+    let (_paused, prepared) = undo::pause_writes_for(raft, prepare).await?;
+    let result = prepared?;
     match raft.propose_within(CommandBody::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
         Outcome::Done { .. } => Ok(result),
         Outcome::Conflict { .. } => {
@@ -586,11 +535,6 @@ pub async fn restore_prepared<T, E: From<ProposeError>>(
         }
         Outcome::Refused { reason } => Err(ProposeError::Refused(reason).into()),
     }
-}
-
-/// Waits for as long as a restore holds the writes back.
-pub async fn wait_while_writes_pause(raft: &Raft) {
-    raft.inner().gate.wait_while_paused().await;
 }
 
 /// Returns the content of an undo file in pieces, from the first member that has the file.
@@ -693,7 +637,7 @@ mod tests {
         let runtime = Runtime { disk: MemDisk::new().disk(), ..Runtime::real() };
         let raft = Raft::start(&runtime, setup()).await.expect("it starts");
         raft.initialize("a:8201").await.expect("a cluster of one");
-        while raft.propose(CommandBody::ClusterVersion { epoch: 0, version: RESTORES }).await.is_err() {
+        while raft.propose(CommandBody::ClusterVersion { epoch: 0, version: crate::version::KNOWN }).await.is_err() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         let refused =
@@ -725,7 +669,7 @@ mod tests {
         incoming.write(b"a state").await.unwrap();
         let file = incoming.finish().await.unwrap();
         b.memory.flip_bits(&file.path(b.raft.data_dir()), 0, 1).unwrap();
-        let refused = b.raft.restore(file, false).await.unwrap_err();
+        let refused = send_order(&b.raft, file, Bytes::new()).await.unwrap_err();
         assert!(matches!(&refused, ProposeError::Refused(reason) if reason.contains("is damaged")), "{refused:?}");
         assert_eq!(a.raft.state().epoch(), 0);
     }

@@ -5,7 +5,6 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::gate::PauseGuard;
@@ -15,10 +14,6 @@ use holdfast_base::runtime::disk::FileOptions;
 /// Pause between two checks whether the writes in flight have ended.
 const DRAIN_POLL: Duration = Duration::from_millis(5);
 
-/// Saves the present state, and leaves this number of bytes free for the restore. Returns `None` if the cluster has no
-/// data yet.
-pub type UndoSaver = Box<dyn Fn(u64) -> BoxFuture<'static, Option<UndoReport>> + Send + Sync>;
-
 /// The result of saving the state that a restore has replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndoReport {
@@ -26,16 +21,6 @@ pub struct UndoReport {
     pub node: String,
     /// The path of the snapshot on that node, or the reason why there is none.
     pub file: Result<String, String>,
-}
-
-/// Sets the function that the leader calls for each restore without an order. Only the first call has an effect.
-pub fn set_undo_saver(raft: &Raft, saver: UndoSaver) {
-    let _ = raft.inner().undo_saver.set(saver);
-}
-
-/// Saves the state for a restore that the leader does not prepare itself.
-pub(crate) async fn save(raft: &Raft, restore_bytes: u64) -> Option<UndoReport> {
-    raft.inner().undo_saver.get()?(restore_bytes).await
 }
 
 /// Reads a part of an undo file. The name may come from a client, so it must not reach other files.

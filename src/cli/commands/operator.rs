@@ -6,8 +6,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::{
-    audit_override, bench, diagnose, exact_args, generate_root, incident, key_share, optional_arg, raft, rekey,
-    rollback, status,
+    audit_override, bench, diagnose, exact_args, generate_root, incident, key_share, optional_arg, raft, rekey, status,
 };
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
@@ -39,8 +38,6 @@ pub(crate) enum OperatorCommand {
     Raft(raft::RaftCommand),
     /// Create new unseal keys, without a token.
     Rekey(Box<rekey::Rekey>),
-    /// Return the whole cluster to a time, or undo that (preview).
-    Rollback(rollback::Rollback),
     /// Rotate the key that data is encrypted with.
     Rotate(NoArgs),
     /// Create new unseal keys, with a token.
@@ -123,7 +120,6 @@ pub(crate) async fn execute(context: &Context, operator: OperatorCommand) -> Out
         OperatorCommand::Members(args) => members(context, args).await,
         OperatorCommand::Raft(raft) => raft::execute(context, raft).await,
         OperatorCommand::Rekey(args) => rekey::run(context, &rekey::REKEY, *args).await,
-        OperatorCommand::Rollback(args) => rollback::run(context, args).await,
         OperatorCommand::Rotate(args) => rotate(context, args).await,
         OperatorCommand::RotateKeys(args) => rekey::run(context, &rekey::ROTATE, *args).await,
         OperatorCommand::Seal(args) => seal(context, args).await,

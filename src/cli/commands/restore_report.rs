@@ -1,4 +1,4 @@
-//! Prints the report of a restore or a rollback.
+//! Prints the report of a restore.
 
 use serde_json::Value;
 
@@ -12,15 +12,8 @@ use holdfast_base::runtime::clock::format_with_age;
 const NAMES_MAX: usize = 10;
 
 /// The server's words for a change, with their headings.
-type Headings = [(&'static str, &'static str); 3];
-
-const CHANGES: Headings = [("added", "Would come back"), ("changed", "Would change"), ("removed", "Would be removed")];
-
-const EXCEPTIONS: Headings = [
-    ("added", "Kept, although the backup lacks them"),
-    ("changed", "Different from the backup"),
-    ("removed", "Left out, although the backup has them"),
-];
+const CHANGES: [(&str, &str); 3] =
+    [("added", "Would come back"), ("changed", "Would change"), ("removed", "Would be removed")];
 
 /// Prints to the error output, because scripts expect no output of a restore.
 pub(super) fn show_result(context: &Context, answer: &Value) {
@@ -29,25 +22,21 @@ pub(super) fn show_result(context: &Context, answer: &Value) {
         output::print_error(&format!("Restored {origin}."));
     }
     if let (Some(node), Some(file)) = (report["undo_node"].as_str(), report["undo_file"].as_str()) {
-        output::print_error(&format!("The replaced data stays for seven days in {file} on {node}."));
-        output::print_error(match report["seals"] == true {
-            true => "To undo this restore, start a new cluster from that file with `server -restore`.",
-            false if report["merged"].is_null() => "To undo this restore, restore that file.",
-            false => "To undo this restore, run `holdfast operator rollback -undo`.",
+        let lifetime = if report["undo_file_kept"] == true { "until you delete it" } else { "for seven days" };
+        output::print_error(&format!("The replaced data stays {lifetime} in {file} on {node}."));
+        let name = file.rsplit('/').next().unwrap_or(file);
+        output::print_error(&match report["seals"] == true {
+            true => "To undo this restore, start a new cluster from that file with `server -restore`.".into(),
+            false => format!("To undo this restore, run `holdfast operator raft snapshot restore -undo={name}`."),
         });
-    }
-    if let Some(exceptions) = format_objects(&report["exceptions"], EXCEPTIONS) {
-        output::print_error(&exceptions);
     }
     show_warnings(answer);
 }
 
 pub(super) fn show_warnings(answer: &Value) {
-    if let Some(refused) = answer["data"]["refused"].as_u64().filter(|refused| *refused > 0) {
-        output::print_error(&format!("Credentials that were revoked since the backup stay refused: {refused}."));
-    }
     for warning in answer["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-        output::print_error(&format!("WARNING! {warning}"));
+        // A warning has names that any user can choose.
+        output::print_error(&format!("WARNING! {}", warning.replace(char::is_control, "?")));
     }
 }
 
@@ -68,13 +57,10 @@ pub(super) fn show_changes(context: &Context, report: &Value) -> Outcome {
     }
     // The server cannot read the names in a snapshot with other keys.
     let changes = match report["objects"].is_array() && report["seals"] != true {
-        true => format_objects(&report["objects"], CHANGES),
+        true => format_objects(&report["objects"]),
         false => format_key_counts(&report["changes"]),
     };
     output::print_line(changes.as_deref().unwrap_or("Nothing would change."));
-    if let Some(exceptions) = format_objects(&report["exceptions"], EXCEPTIONS) {
-        output::print_line(&format!("\n{exceptions}"));
-    }
     if report["seals"] == true {
         output::print_line("\nAll nodes would be sealed: unseal them with the unseal keys of the snapshot.");
     }
@@ -82,9 +68,9 @@ pub(super) fn show_changes(context: &Context, report: &Value) -> Outcome {
 }
 
 /// Returns `None` if there are no rows.
-fn format_objects(rows: &Value, headings: Headings) -> Option<String> {
+fn format_objects(rows: &Value) -> Option<String> {
     let mut lines = Vec::new();
-    for (change, heading) in headings {
+    for (change, heading) in CHANGES {
         let mut rows = rows.as_array()?.iter().filter(|row| row["change"] == change).peekable();
         lines.extend(rows.peek().map(|_| format!("{heading}:")));
         for row in rows {
@@ -102,7 +88,6 @@ fn format_objects(rows: &Value, headings: Headings) -> Option<String> {
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
-/// A server before release 0.5.0 reports only the numbers of stored keys.
 fn format_key_counts(changes: &Value) -> Option<String> {
     let row = |change: &Value| {
         let count = |name: &str| change[name].to_string();

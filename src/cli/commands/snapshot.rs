@@ -1,4 +1,4 @@
-//! `operator raft snapshot`: save, restore, inspect. Scheduled snapshots are in [`super::snapshot_auto`].
+//! `operator raft snapshot`: its subcommands, and `save` and `inspect`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use serde_json::{Value, json};
 
-use super::restore_report::{describe_origin, show_changes, show_result, show_warnings};
+use super::restore_report::describe_origin;
 use super::snapshot_mounts::mount_paths;
-use super::{exact_args_alt_message, snapshot_auto, snapshot_load};
+use super::{exact_args_alt_message, snapshot_auto, snapshot_load, snapshot_restore};
 use crate::cli::context::{Context, to_failure};
 use crate::cli::output::{self, Format};
 use crate::cli::progress::{self, Progress};
@@ -30,8 +30,8 @@ pub(crate) enum SnapshotCommand {
     Auto(snapshot_auto::Auto),
     /// Show the content of a snapshot file. Needs no server, but asks yours for the paths of the mounts if it answers.
     Inspect(Inspect),
-    /// Restore the state of the cluster from a snapshot file.
-    Restore(Restore),
+    /// Restore the state of the cluster from a snapshot file, a time or an undo file.
+    Restore(snapshot_restore::Restore),
     /// Save the state of the cluster into a file.
     Save(Save),
     /// Load a snapshot beside the live data, to recover from it.
@@ -57,25 +57,10 @@ pub struct Inspect {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct Restore {
-    /// Accept the snapshot of another cluster. If it has other unseal keys, those are needed afterwards.
-    #[arg(long)]
-    force: bool,
-    /// Only print what would change.
-    #[arg(long)]
-    dry_run: bool,
-    #[arg(value_name = "<file>")]
-    args: Vec<String>,
-}
-
-#[derive(Debug, clap::Args)]
 pub struct Save {
-    /// Save the loaded snapshot with this id instead of the live data. Tokens that are invalid today are left out.
+    /// Save the loaded snapshot with this id instead of the live data.
     #[arg(long, value_name = "string")]
     snapshot_id: Option<String>,
-    /// With -snapshot-id: keep the tokens that were revoked after the time of the snapshot.
-    #[arg(long)]
-    keep_tokens: bool,
     #[arg(value_name = "<file>")]
     args: Vec<String>,
 }
@@ -84,7 +69,7 @@ pub(crate) async fn execute(context: &Context, snapshot: SnapshotCommand) -> Out
     match snapshot {
         SnapshotCommand::Auto(auto) => snapshot_auto::run(context, auto).await,
         SnapshotCommand::Inspect(args) => inspect(context, args).await,
-        SnapshotCommand::Restore(args) => restore(context, args).await,
+        SnapshotCommand::Restore(args) => snapshot_restore::restore(context, args).await,
         SnapshotCommand::Save(args) => save(context, args).await,
         SnapshotCommand::Load(args) => snapshot_load::load(context, args).await,
         SnapshotCommand::Unload(args) => snapshot_load::unload(context, args).await,
@@ -99,12 +84,10 @@ async fn save(context: &Context, save: Save) -> Outcome {
     let target = target.map_err(|error| failed(format!("{path}: {error}")))?;
     let (disk, unfinished) = (&context.runtime.disk, format!("{}.unfinished", target.display()));
     let mut client = context.client().await?;
-    let request = match (save.snapshot_id.as_deref(), save.keep_tokens) {
-        (None, false) => ApiRequest::get("sys/storage/raft/snapshot"),
-        (None | Some(""), _) => return Err(Failure::local("Give the id of a loaded snapshot with -snapshot-id")),
-        (Some(id), keeps) => {
-            ApiRequest::get(format!("{}/{id}/export", snapshot_load::PATH)).query("keep_tokens", keeps.to_string())
-        }
+    let request = match save.snapshot_id.as_deref() {
+        None => ApiRequest::get("sys/storage/raft/snapshot"),
+        Some("") => return Err(Failure::local("Give the id of a loaded snapshot with -snapshot-id")),
+        Some(id) => ApiRequest::get(format!("{}/{id}/export", snapshot_load::PATH)),
     };
     context.check_dry_run(&client, &request)?;
     if save.snapshot_id.is_some() {
@@ -137,30 +120,10 @@ async fn save(context: &Context, save: Save) -> Outcome {
         let _ = disk.remove(Path::new(&unfinished)).await;
     } else if save.snapshot_id.is_some() {
         output::print_error(
-            "WARNING! A restore of this file undoes all later changes. `operator rollback` does that in one step.",
+            "WARNING! A restore of this file undoes all later changes, including the revocations of tokens.",
         );
     }
     saved.map(|()| 0)
-}
-
-async fn restore(context: &Context, restore: Restore) -> Outcome {
-    let [path] = exact_args_alt_message(restore.args)?;
-    let file = open(context, &path).await?;
-    let client = context.client().await?;
-    let name = if restore.force { "snapshot-force" } else { "snapshot" };
-    let mut request = ApiRequest::new(http::Method::POST, format!("sys/storage/raft/{name}"));
-    request = request.query(if restore.dry_run { "dry_run" } else { "report" }, "true");
-    context.check_dry_run(&client, &request)?;
-    let what = if restore.dry_run { "Comparing the snapshot" } else { "Restoring the snapshot" };
-    let failed = |error: &dyn std::fmt::Display| Failure::server(format!("Error installing the snapshot: {error}"));
-    let answer = upload_file(&client, request, file, what).await.map_err(|failure| failed(&failure.message))?;
-    if restore.dry_run {
-        let answer: Value = answer.parse().map_err(|error| failed(&error))?;
-        return show_changes(context, &answer["data"]).inspect(|_| show_warnings(&answer));
-    }
-    // An earlier release sends no report.
-    show_result(context, &answer.parse().unwrap_or_default());
-    Ok(0)
 }
 
 /// Sends a file as the body of a request, and shows `what` with the progress.

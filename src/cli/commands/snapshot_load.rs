@@ -102,7 +102,7 @@ impl PastState {
         let status =
             wait_until_ready(client, response).await.map_err(|failure| failure.context("Error loading the backup"))?;
         let outcome = work(&status).await;
-        // A rollback has unloaded it already, and may have ended the token. Otherwise it expires by itself.
+        // A restore has unloaded it already, and may have ended the token. Otherwise it expires by itself.
         let _ = client.send(ApiRequest::delete(format!("{PATH}/{}", text_field(&status, "snapshot_id")))).await;
         outcome
     }

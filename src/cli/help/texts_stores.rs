@@ -438,21 +438,13 @@ pub(super) const OPERATOR: &[CommandHelp] = &[
     help_entry(
         "operator raft snapshot restore",
         "Replaces all data by that of a snapshot, including revoked tokens, leases, keys, schedules and audit devices. It \
-         first saves the present data, so \"operator rollback -undo\" can reverse it.",
+         first saves the present data in an undo file. That file stays for seven days, or until you delete it if it has \
+         the only copy of a key. With -at or -undo (preview), the token needs sudo.",
         &[
             ("See what would change", "operator raft snapshot restore -dry-run backup.snap"),
             ("Restore", "operator raft snapshot restore backup.snap"),
-        ],
-    ),
-    help_entry(
-        "operator rollback",
-        "Preview. Returns all secrets, settings and credentials to a time or a snapshot. Leases, key versions, schedules, \
-         audit devices and revocations stay, and the report names them. Later tokens end, and replaced passwords must be \
-         set again. It first saves the present data, so you can undo it. The token needs sudo.",
-        &[
-            ("See what would change", "operator rollback -to=2026-03-01T10:15:00Z -dry-run"),
-            ("Roll back", "operator rollback -to=2026-03-01T10:15:00Z"),
-            ("Undo it", "operator rollback -undo"),
+            ("Restore the data of a time", "operator raft snapshot restore -at=2026-03-01T10:15:00Z"),
+            ("Undo the last restore", "operator raft snapshot restore -undo"),
         ],
     ),
     help_entry(

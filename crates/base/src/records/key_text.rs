@@ -177,6 +177,7 @@ mod tests {
         ");
         let data = [&[0x80, 0, 0, 0, 0], &[0xab; 16][..], b"metadata/100 %"].concat();
         assert_eq!(text(&data), format!("logical/{}/00000000/metadata/100 %25", "ab".repeat(16)));
+        assert_eq!(text(&schema::key(Kind::History, b"")), "kind-0b");
         assert_eq!(text(&data[..DATA_HEAD]), format!("logical/{}/00000000", "ab".repeat(16)));
         assert_eq!(
             [text(b"\x01"), text(b"\x43\x00a\xff"), text(b"\x80a"), text(b"key")].join(" "),

@@ -34,6 +34,8 @@ pub enum Kind {
     SealedCount = 0x09,
     /// Plain: the mode of replication, and the other sites.
     Replication = 0x0a,
+    /// Plain: the foundings, promotions and restores that have led to the state.
+    History = 0x0b,
     /// Encrypted: the cluster's private key and other secrets of the cluster itself.
     ClusterSecret = 0x40,
     /// Encrypted: mounts by UUID.
@@ -233,7 +235,7 @@ pub fn format_key(key: &[u8]) -> String {
 }
 
 /// Names of the kinds for operators, and in archives ([`key_text`](super::key_text)): never change them. No name may be
-/// a folder of another.
+/// a folder of another. [`Kind::History`] is missing, because archives have it as `kind-0b`.
 pub const NAMES: &[(Kind, &str)] = &[
     (Kind::Init, "core/cluster"),
     (Kind::SealConfig, "core/seal-config"),

@@ -12,8 +12,8 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_node::history;
 use holdfast_node::lease::keys::DueTime;
 use holdfast_node::lease::{self, MountId};
-use holdfast_node::token_store::{self, queues};
-use holdfast_raft::barrier::{BarrierTxn, Txn};
+use holdfast_node::token_store::queues;
+use holdfast_raft::barrier::Txn;
 
 /// The earlier times in an index stand for revocations, which no hold delays.
 pub(super) const FIRST_EXPIRY: UnixTime = UnixTime(2);
@@ -58,57 +58,11 @@ impl ExpiryIndex<'_> {
             let page = core.raft.state().scan(&from, to, core.runtime.limits.scan_page).await?;
             let Some((last, _)) = page.last() else { break };
             from = schema::key_after(last);
-            let has_rollback = hold.has_rollback;
-            let old = page.iter().filter(|(_, found)| found.revision <= hold.revision).map(|(key, _)| key);
-            let mut records = if has_rollback { Some(self.prefetch_records(core, old).await?) } else { None };
-            for (key, found) in page {
-                let is_held = match &mut records {
-                    _ if found.revision > hold.revision => false,
-                    Some(records) => self.creation_time(records, &key).await? <= Some(hold.start),
-                    None => true,
-                };
-                if !is_held {
-                    keys.push(key);
-                }
-                if keys.len() == limit {
-                    break;
-                }
-            }
+            let later = page.into_iter().filter(|(_, found)| found.revision > hold.revision).map(|(key, _)| key);
+            keys.extend(later.take(limit - keys.len()));
             tokio::task::yield_now().await;
         }
         Ok(keys)
-    }
-
-    /// Reads the tokens or leases of some entries. A creation time never changes, so no commit checks these reads.
-    async fn prefetch_records(self, core: &Core, entries: impl Iterator<Item = &Bytes>) -> Result<BarrierTxn> {
-        let unsealed = core.node.require_unsealed().await?;
-        let (namespace, keys) = match self {
-            ExpiryIndex::Tokens(namespace) => {
-                (namespace, entries.filter_map(|key| Some(token::keys::token(&queues::parse_token(key)?))).collect())
-            }
-            ExpiryIndex::Leases(mount) => {
-                let ids = entries.filter_map(|key| Some(lease::keys::parse_schedule_key(key)?.2));
-                let keys = ids.map(lease::keys::record_key).collect();
-                (core.mounts.namespaces.of_mount(&unsealed, mount).await?.unwrap_or(NamespaceId::ROOT), keys)
-            }
-        };
-        let mut records = core.state.begin_in(&unsealed, namespace);
-        records.prefetch(keys).await?;
-        Ok(records)
-    }
-
-    /// Returns the time at which the token or lease of an entry was created.
-    async fn creation_time(self, records: &mut BarrierTxn, key: &[u8]) -> Result<Option<UnixTime>> {
-        Ok(match self {
-            ExpiryIndex::Tokens(_) => {
-                let Some(hash) = queues::parse_token(key) else { return Ok(None) };
-                token_store::get(records, &hash).await?.map(|entry| entry.created)
-            }
-            ExpiryIndex::Leases(_) => {
-                let Some((_, _, id)) = lease::keys::parse_schedule_key(key) else { return Ok(None) };
-                lease::store::get(records, id).await?.map(|lease| lease.issued)
-            }
-        })
     }
 
     /// Returns the entry below `prefix` for which a job must wake up. It may turn out to be held when it is due.

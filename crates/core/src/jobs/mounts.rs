@@ -151,7 +151,6 @@ async fn tick(
     let request = Request::internal(&mount.path);
     let due = backend.due(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
     let more = backend.tick(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await?;
-    holdfast_node::mounts::view::assert_classes(&txn, mount, backend);
     let (queue, page) = (Queue::Mount(NamespaceId::new(mount.namespace), mount.uuid), core.runtime.limits.tick_page);
     core.backlogs.record_step(queue, Step { items: page, page, has_more: more, overdue: None });
     if !due.is_empty() && backend.waits_for_secondaries() && !core.replication.are_secondaries_current().await {

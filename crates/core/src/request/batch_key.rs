@@ -77,8 +77,6 @@ impl AccessControl {
         txn: &mut BarrierTxn,
         entry: &Entry,
     ) -> Result<String> {
-        // A rollback ends only the tokens from before its pause.
-        holdfast_node::state::commit::wait_for_restore(&self.state, txn).await?;
         let mut key = self.batch_key(unsealed).await?;
         let is_supported = txn.name_hashing().is_some_and(|hashing| hashing.cluster_version >= RestoredIssuers::SINCE);
         if is_supported && let Some(id) = self.restored_cluster_id().await? {

@@ -214,10 +214,11 @@ async fn is_vacated_in_child(unsealed: &UnsealedKeys, txn: &mut BarrierTxn, path
     Ok(false)
 }
 
-/// A rollback cannot delete a later batch token, which would get the rights that its policies and entity had in the backup.
+/// Earlier releases had a rollback, which ended the later batch tokens. Such a token has no record, so the history refuses it.
 async fn is_discarded_by_rollback(txn: &mut BarrierTxn, entry: &Entry) -> Result<bool> {
-    let Some(stored) = txn.raw_txn().get(&Bytes::from_static(history::KEY)).await? else { return Ok(false) };
-    Ok(codec::decode::<History>(history::KEY, &stored.value)?.has_discarded(entry.created))
+    let key = history::key();
+    let Some(stored) = txn.raw_txn().get(&key).await? else { return Ok(false) };
+    Ok(codec::decode::<History>(&key, &stored.value)?.has_discarded(entry.created))
 }
 
 /// Returns the part of a new token that binds it to its auth method. `data` belongs to the method.

@@ -1,4 +1,4 @@
-//! Receives a snapshot and checks it. `rollback/` makes it the cluster's state.
+//! Receives a snapshot and checks it. `restore/` makes it the cluster's state.
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
@@ -33,7 +33,7 @@ impl ReceivedSnapshot {
     pub(crate) async fn stage(mut self, history: Option<&History>) -> Result<StagedFile> {
         let mut record = Vec::new();
         if let Some(history) = history {
-            pairs::append_record(&mut record, history::KEY, &codec::encode(history));
+            pairs::append_record(&mut record, &history::key(), &codec::encode(history));
         }
         self.incoming.write(&record).await?;
         Ok(self.incoming.finish().await?)
@@ -72,7 +72,7 @@ pub(crate) fn describe_origin(origin: &BackupOrigin, now: UnixTime) -> String {
     format!("the data of the cluster {:?} at {time}", origin.cluster_id)
 }
 
-/// Returns the refusal of a backup that is [`history::Relation::Unrelated`].
+/// Returns the refusal of a backup that is not [related](history::is_related).
 pub(crate) fn unrelated_error(core: &Core, origin: &BackupOrigin) -> Error {
     Error::invalid(format!(
         "the snapshot has {}, which is a clone or a rehearsal of this cluster: use force if you mean it",
@@ -80,7 +80,7 @@ pub(crate) fn unrelated_error(core: &Core, origin: &BackupOrigin) -> Error {
     ))
 }
 
-/// Builds the origin of a snapshot from its records `Kind::Init` and [`history::KEY`].
+/// Builds the origin of a snapshot from its records `Kind::Init` and `Kind::History`.
 pub(super) fn decode_origin(
     meta: &Meta,
     time: Option<UnixTime>,
@@ -92,7 +92,7 @@ pub(super) fn decode_origin(
         index: meta.index,
         time,
         init: init.and_then(|init| codec::decode(b"", &init).ok()),
-        history: history.map(|history| codec::decode(history::KEY, &history)).transpose().map_err(unreadable)?,
+        history: history.map(|history| codec::decode(&history::key(), &history)).transpose().map_err(unreadable)?,
     })
 }
 
@@ -110,7 +110,9 @@ pub(super) async fn read_origin(mut archive: impl Stream<Item = Result<Bytes>> +
                     (ArchivePart::State(_), None) => {}
                 }
             }
-            if let Some((validator, meta)) = begun.take_if(|(validator, _)| validator.last[..] >= *history::KEY) {
+            if let Some((validator, meta)) =
+                begun.take_if(|(validator, _)| validator.last[..] >= [schema::Kind::History as u8][..])
+            {
                 return decode_origin(&meta, data_time(&reader), validator.origin_records);
             }
         }
@@ -181,12 +183,14 @@ impl StateValidator {
             }
             self.has_seal |= key[..] == [schema::Kind::SealConfig as u8];
             self.keys += 1;
-            let origin_keys = [&[schema::Kind::Init as u8], history::KEY];
-            if let Some(position) = origin_keys.iter().position(|wanted| **wanted == key[..]) {
+            let origin_keys = [[schema::Kind::Init as u8], [schema::Kind::History as u8]];
+            if let Some(position) = origin_keys.iter().position(|wanted| wanted[..] == key[..]) {
                 self.origin_records[position] = Some(Bytes::copy_from_slice(&value));
             }
             // A restore leaves the mode of replication alone. Members with an older release would not know that.
-            if key.first() != Some(&(schema::Kind::Replication as u8)) && (self.keeps_history || key != history::KEY) {
+            if key.first() != Some(&(schema::Kind::Replication as u8))
+                && (self.keeps_history || key != [schema::Kind::History as u8])
+            {
                 pairs::append_record(&mut records, &key, &value);
             }
             self.last = key;

@@ -31,7 +31,7 @@ pub(crate) async fn save_archive(core: &Core, unsealed: &UnsealedKeys) -> Result
 }
 
 /// Returns a state that contains all writes that were acknowledged before.
-pub(super) async fn open_checkpoint(core: &Core) -> Result<CheckpointReader> {
+pub(crate) async fn open_checkpoint(core: &Core) -> Result<CheckpointReader> {
     let checkpoint = core.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
     Ok(CheckpointReader::open(&core.runtime.offload, checkpoint).await?)
 }
@@ -121,7 +121,7 @@ pub(crate) fn put_record(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
 /// Returns [`HoldfastMeta::kinds`].
 pub(crate) fn kind_names() -> std::collections::BTreeMap<u8, String> {
     let kinds = schema::NAMES.iter().map(|(kind, name)| (*kind as u8, *name));
-    kinds.chain([(history::KEY[0], history::NAME)]).map(|(kind, name)| (kind, name.to_string())).collect()
+    kinds.chain([(schema::Kind::History as u8, history::NAME)]).map(|(kind, name)| (kind, name.to_string())).collect()
 }
 
 fn archive_meta(core: &Core, unsealed: &UnsealedKeys, contents: &CheckpointReader, extent: StateSize) -> Meta {

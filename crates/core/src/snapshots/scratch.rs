@@ -19,13 +19,12 @@ use holdfast_base::archive::pairs::{self, PairReader};
 use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, data_time};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_base::sync::Mutex;
 use holdfast_node::history::{self, BackupOrigin};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::command::Write;
-use holdfast_raft::restore::{IncomingFile, StagedFile};
+use holdfast_raft::restore::IncomingFile;
 use holdfast_raft::scratch::{ScratchFolder, ScratchState};
 use holdfast_raft::sites::ReplicatedStep;
 
@@ -126,7 +125,7 @@ impl ScratchSnapshot {
     }
 
     pub(crate) async fn origin(&self) -> Result<BackupOrigin> {
-        let keys = vec![schema::key(Kind::Init, b""), Bytes::from_static(history::KEY)];
+        let keys = vec![schema::key(Kind::Init, b""), history::key()];
         let mut found = self.state.state().get_all(keys).await?.into_iter().map(|found| Some(found?.value));
         decode_origin(&self.meta, self.time, [found.next().flatten(), found.next().flatten()])
     }
@@ -141,7 +140,7 @@ impl ScratchSnapshot {
             let mut pages = state.pages(b"");
             while let Some(page) = pages.records().await? {
                 let mut records = Vec::new();
-                for (key, found) in page.iter().filter(|(key, _)| key != history::KEY) {
+                for (key, found) in page.iter().filter(|(key, _)| key[..] != [Kind::History as u8]) {
                     pairs::append_record(&mut records, key, &found.value);
                 }
                 incoming.write(&records).await?;
@@ -156,26 +155,6 @@ impl ScratchSnapshot {
         let (meta, sums, sealed) = (self.meta.clone(), self.sums.clone(), self.sealed.clone());
         Ok(ReceivedSnapshot { meta, origin, incoming, sums, sealed })
     }
-}
-
-/// Reads a file that [`ReceivedSnapshot::stage`] has written.
-pub(crate) async fn read_staged_file(core: &Core, file: &StagedFile) -> Result<ScratchState> {
-    ScratchFolder::of(&core.raft).require_space(file.len).await.map_err(disk_error)?;
-    let mut state = ScratchState::create(&core.raft).await.map_err(disk_error)?;
-    let opened = core.raft.disk().open(&file.path(core.raft.data_dir()), FileOptions::READ).await?;
-    let (mut pieces, mut pairs, progress) = (opened.into_stream(), PairReader::default(), LoadProgress::default());
-    progress.begin("snapshot", file.len);
-    while let Some(piece) = pieces.next().await.transpose()? {
-        let mut writes = Vec::new();
-        pairs.push(&piece);
-        while let Some((key, value)) = pairs.next_pair().map_err(invalid_archive)? {
-            writes.push(Write::Put { key, value });
-        }
-        state.apply_steps(vec![ReplicatedStep::Write { writes, sealed: Vec::new() }]).await.map_err(disk_error)?;
-        progress.advance(piece.len() as u64);
-    }
-    state.flush().await.map_err(disk_error)?;
-    Ok(state)
 }
 
 /// Stores the output of a [`StateValidator`].

@@ -13,7 +13,7 @@ use crate::snapshots::restore::describe_origin;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::records::{codec, plain};
-use holdfast_node::history::{self, Cause, Entry, HISTORY_VERSION};
+use holdfast_node::history::{self, Cause, Entry, History};
 use holdfast_node::relatives::founder::{FoundingGuard, FoundingState, RunningCluster, Target};
 use holdfast_node::seal::ClusterKey;
 use holdfast_node::unseal::init::wait_for_leadership;
@@ -165,8 +165,8 @@ async fn restore_if_founder(
     let source = Some((argument.to_string_lossy().into_owned(), identifier));
     let entry =
         Entry { id: cluster_id.clone(), cluster_id, cause: Cause::StartupRestore, time, source, ..Entry::default() };
-    let history = (core.raft.cluster_version() >= HISTORY_VERSION).then(|| received.origin.continued_by(entry));
-    core.raft.restore(received.stage(history.as_ref()).await?, true).await?;
+    let history = received.origin.continued_by(entry, &History::default());
+    core.raft.restore(received.stage(Some(&history)).await?, true).await?;
     Ok(StartupOutcome::Restored)
 }
 

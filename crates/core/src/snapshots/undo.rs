@@ -1,5 +1,6 @@
 //! The snapshots that a node saves in its data directory before the cluster's state is replaced: by a restore, or by the
-//! copy of a failback. The files of restores expire; those of failbacks stay until an operator deletes them.
+//! copy of a failback. The files of restores expire, unless they are *kept* for a key that only they have. Kept files and
+//! those of failbacks stay until an operator deletes them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,16 +23,10 @@ const LIST_ATTEMPTS: u32 = 5;
 /// The name of an undo file until it is complete.
 const UNFINISHED: &str = "undo.unfinished";
 
-/// Saves the state that a restore of `restore_bytes` will replace. A failure does not prevent the restore, which may
-/// be the remedy for it.
-pub(crate) async fn save_before_restore(core: &Core, restore_bytes: u64) -> Option<UndoReport> {
-    // `server -restore` begins with a cluster without data.
-    if matches!(core.node.seal_config().await, Ok(None)) {
-        return None;
-    }
-    let saved = write_unfinished(core, restore_bytes).await;
-    Some(publish(core, saved, &file_name(core.runtime.clock.now())).await)
-}
+const SUFFIX: &str = ".snap";
+
+/// The end of the name of a file that never expires.
+const KEPT_SUFFIX: &str = "-kept.snap";
 
 /// Gives the file of [`write_unfinished`] its name, and logs the result.
 pub(crate) async fn publish(core: &Core, saved: Result<()>, name: &str) -> UndoReport {
@@ -58,10 +53,10 @@ pub(crate) async fn publish(core: &Core, saved: Result<()>, name: &str) -> UndoR
 }
 
 fn lifetime_text(name: &str) -> &'static str {
-    if parse_file_name(name).is_some() { "for seven days" } else { "until an operator deletes it" }
+    if is_kept(name) { "until an operator deletes it" } else { "for seven days" }
 }
 
-pub(crate) async fn discard_unfinished(core: &Core) {
+async fn discard_unfinished(core: &Core) {
     // The next restore overwrites the file if this fails.
     let _ = core.raft.disk().remove(&core.raft.data_dir().join(UNFINISHED)).await;
 }
@@ -118,7 +113,8 @@ pub fn expire_undo_files(core: Core) -> BoxFuture<'static, ()> {
 }
 
 async fn delete_expired_files(core: &Core, now: UnixTime) -> Result<()> {
-    for (_, file) in list_undo_files(core).await?.into_iter().filter(|(time, _)| now.since(*time) >= LIFETIME) {
+    let is_expired = |(time, file): &(UnixTime, DirEntry)| !is_kept(&file.name) && now.since(*time) >= LIFETIME;
+    for (_, file) in list_undo_files(core).await?.into_iter().filter(is_expired) {
         let path = core.raft.data_dir().join(file.name);
         core.raft.disk().remove(&path).await?;
         tracing::info!("deleted {}, the expired undo file of a restore", path.display());
@@ -126,7 +122,7 @@ async fn delete_expired_files(core: &Core, now: UnixTime) -> Result<()> {
     Ok(())
 }
 
-/// Returns the undo files with their times. A file that an operator has renamed is not among them.
+/// Returns the undo files with their times, including the kept ones. A file that an operator has renamed is not among them.
 pub(crate) async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEntry)>> {
     let mut attempts = 1..LIST_ATTEMPTS;
     let entries = loop {
@@ -139,19 +135,27 @@ pub(crate) async fn list_undo_files(core: &Core) -> Result<Vec<(UnixTime, DirEnt
     Ok(entries.filter_map(|entry| Some((parse_file_name(&entry.name)?, entry))).collect())
 }
 
-/// Returns the name of a file that never expires, because it has keys or accounts that the restore has removed.
-pub(crate) fn kept_file_name(time: UnixTime) -> String {
-    format!("undo-{}-kept.snap", time.file_stamp())
+pub(crate) fn file_name(time: UnixTime) -> String {
+    format!("undo-{}{SUFFIX}", time.file_stamp())
 }
 
-pub(crate) fn file_name(time: UnixTime) -> String {
-    format!("undo-{}.snap", time.file_stamp())
+/// Returns the name that a file has if it is kept.
+pub(crate) fn kept_name(name: &str) -> String {
+    match name.strip_suffix(SUFFIX) {
+        Some(stem) if !is_kept(name) => format!("{stem}{KEPT_SUFFIX}"),
+        _ => name.into(),
+    }
+}
+
+pub(crate) fn is_kept(name: &str) -> bool {
+    name.ends_with(KEPT_SUFFIX)
 }
 
 fn parse_file_name(name: &str) -> Option<UnixTime> {
-    let (date, clock) = name.strip_prefix("undo-")?.strip_suffix(".snap")?.split_once('-')?;
+    let stamp = name.strip_suffix(KEPT_SUFFIX).or(name.strip_suffix(SUFFIX))?.strip_prefix("undo-")?;
+    let (date, clock) = stamp.split_once('-')?;
     let (seconds, millis) = clock.split_at_checked(6)?;
-    UnixTime::parse_rfc3339(&format!("{date}T{seconds}.{millis}Z")).filter(|time| file_name(*time) == name)
+    UnixTime::parse_rfc3339(&format!("{date}T{seconds}.{millis}Z")).filter(|time| time.file_stamp() == stamp)
 }
 
 #[cfg(test)]
@@ -164,17 +168,19 @@ mod tests {
         let (core, _) = initialized_core().await;
         let (disk, directory) = (core.raft.disk(), core.raft.data_dir());
         let saved = UnixTime::parse_rfc3339("2026-03-01T10:15:00.25Z").unwrap();
+        let kept = "undo-20260301-101500250-kept.snap";
         let others =
             ["undo-1772360100000000000.snap", "undo-20260301-101500250.snap.kept", "undo-20260301-101500.snap"];
-        for name in others.into_iter().chain(["undo-20260301-101500250.snap"]) {
+        for name in others.into_iter().chain(["undo-20260301-101500250.snap", kept]) {
             disk.replace(&directory.join(name), "data".into()).await.unwrap();
         }
-        for (now, count) in [(UnixTime(saved.plus(LIFETIME).0 - 1), 4), (saved.plus(LIFETIME), 3)] {
+        for (now, count) in [(UnixTime(saved.plus(LIFETIME).0 - 1), 5), (saved.plus(LIFETIME), 4)] {
             delete_expired_files(&core, now).await.unwrap();
             let files = disk.list(directory).await.unwrap();
             assert_eq!(files.iter().filter(|file| file.name.starts_with("undo-")).count(), count);
         }
-        assert!(list_undo_files(&core).await.unwrap().is_empty());
+        let listed = list_undo_files(&core).await.unwrap();
+        assert_eq!(listed.iter().map(|(_, file)| file.name.as_str()).collect::<Vec<_>>(), [kept]);
         core.raft.stop().await;
     }
 }

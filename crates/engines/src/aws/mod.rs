@@ -32,8 +32,6 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
-use holdfast_backend::root_key::KeyLocation;
 use holdfast_backend::root_key::{self, RootKey};
 use holdfast_backend::{
     Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits,
@@ -87,21 +85,6 @@ impl Backend for AwsEngine {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        const KEY: KeyLocation =
-            KeyLocation { record: config::ROOT, fields: &["access_key", "secret_key"], owner: "/access_key" };
-        const WITH_KEY: RecordClass = RecordClass::Mixed(|merge| KEY.merge(merge));
-        &[
-            (config::ROOT, WITH_KEY),
-            ("rotation/", WITH_KEY),
-            (static_role::STATIC_ROLES, RecordClass::Mixed(static_role::merge)),
-            ("static-user/", RecordClass::Data),
-            (user::ORPHANS, RecordClass::Operations),
-            (role::ROLES, RecordClass::Data),
-            ("config/lease", RecordClass::Data),
-        ]
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

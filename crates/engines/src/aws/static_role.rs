@@ -21,7 +21,6 @@ use serde_json::{Value, json};
 use super::connection::{CallError, Connection, may_still_appear};
 use super::{Intent, Question, config, decode};
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::rollback::{Denials, RecordMerge};
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record,
 };
@@ -99,33 +98,6 @@ pub(super) fn user_key(user_id: &str) -> String {
 
 async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<Option<StaticRole>> {
     record::get(txn, &storage_key(name)).await
-}
-
-/// A rollback gives each role of the backup the present keys of its user, whose role may have another name at present.
-pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let (past, present) = merge.load::<StaticRole>().await?;
-        if let Some(present) = present
-            && merge.past.get(&user_key(&present.user_id)).await?.is_none()
-        {
-            merge.report_loss();
-        }
-        let Some(past) = past else { return Ok(()) };
-        let name: String = record::get(merge.present, &user_key(&past.user_id)).await?.unwrap_or_default();
-        let merged = match load(merge.present, &name).await? {
-            // The intent of an attempt names its role.
-            Some(now) => StaticRole {
-                period: past.period,
-                attempt: now.attempt.filter(|_| storage_key(&name) == merge.key),
-                ..now
-            },
-            None if matches!(merge.denials, Denials::Undo { .. }) => StaticRole { attempt: None, ..past },
-            // The role's keys were deleted with it, so it needs a new one at once.
-            None => StaticRole { attempt: None, rotated: UnixTime(0), ..past },
-        };
-        record::put(merge.past, merge.key, &merged);
-        Ok(())
-    })
 }
 
 async fn load_complete(txn: &mut dyn MountTxn, name: &str) -> Result<StaticRole> {

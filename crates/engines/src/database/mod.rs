@@ -13,7 +13,6 @@ mod mysql;
 mod postgres;
 mod postgres_url;
 mod role;
-mod rollback;
 mod routes;
 mod sessions;
 mod split;
@@ -32,7 +31,6 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Response, Result};
 use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::rollback::RecordClasses;
 use holdfast_backend::{
     Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits, json,
 };
@@ -55,10 +53,6 @@ impl Backend for Database {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        rollback::CLASSES
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

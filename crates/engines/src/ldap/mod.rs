@@ -36,7 +36,6 @@ use config::{Config, ROOT_NAME};
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, RecordWrite};
 use holdfast_base::runtime::UnixTime;
 use static_role::StaticRole;
@@ -74,20 +73,6 @@ impl Backend for LdapEngine {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[
-            (config::KEY, RecordClass::Data),
-            (root_password::ROOTS, RecordClass::Mixed(root_password::merge::<Config>)),
-            (static_password::STATIC_PASSWORDS, RecordClass::Mixed(static_password::merge::<StaticRole>)),
-            (static_password::STATIC_ROLES, RecordClass::Data),
-            (dynamic_role::ROLES, RecordClass::Data),
-            (library::SETS, RecordClass::Data),
-            (names::OWNERS, RecordClass::Data),
-            // A rollback keeps the present leases and intents, which end these loans.
-            (loan::LOANS, RecordClass::Operations),
-        ]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

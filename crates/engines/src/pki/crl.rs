@@ -19,7 +19,6 @@ use super::certificate::{encode_extension, encode_octets, encode_time, encoding_
 use super::encoded::{self, CRL_ISSUER, OriginalDer};
 use super::{key_pair, store};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{Call, MountTxn, json};
 use holdfast_base::limits;
 use holdfast_base::runtime::failpoint::plant;
@@ -170,17 +169,6 @@ pub(super) async fn adopt_revocations(txn: &mut dyn MountTxn, authority: &Author
         json::put(txn, &path, &IssuerCrls { complete: CrlInfo::default(), ..lists });
     }
     Ok(())
-}
-
-/// Continues the published numbers after a rollback, and makes the next request build both CRLs.
-pub(super) fn merge_counters(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let (past, present) = merge.load::<IssuerCrls>().await?;
-        let (past, present) = (past.unwrap_or_default(), present.unwrap_or_default());
-        let (revocations, number) = (past.revocations.max(present.revocations), past.number.max(present.number));
-        json::put(merge.past, merge.key, &IssuerCrls { revocations, number, ..IssuerCrls::default() });
-        Ok(())
-    })
 }
 
 /// Returns when a certificate was added to any CRL of the mount.

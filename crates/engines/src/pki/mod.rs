@@ -23,7 +23,6 @@ mod policy;
 mod references;
 mod request_fields;
 mod role;
-mod rollback;
 mod routes;
 mod setting_fields;
 mod store;
@@ -40,7 +39,6 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::policy::aliases::{ObjectNames, PathAlias};
-use holdfast_backend::rollback::RecordClasses;
 use holdfast_backend::signature::{is_signed, is_signed_with_sha1};
 use holdfast_backend::{Backend, Call, ExternalContext, MountTxn, fields, json, tools};
 
@@ -53,10 +51,6 @@ impl Backend for Pki {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        rollback::CLASSES
     }
 
     fn issuing_reads(&self) -> &'static [&'static str] {

@@ -18,7 +18,6 @@ use crate::intent::decode;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, ExternalContext, ExternalResult, MountTxn, RecordWrite, RenewalLimits};
 use management::ManagementApi;
 use user::{LeasedUser, NewUser};
@@ -32,10 +31,6 @@ impl Backend for RabbitMq {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[("config/", RecordClass::Data), (role::ROLES, RecordClass::Data)]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use super::finish_rotation;
 use crate::intent::build_record_write;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{Call, ExternalContext, ExternalResult, MountTxn, RecordWrite, json};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{TaskLock, UnixTime};
@@ -212,31 +211,6 @@ async fn rejects_all_passwords(
         }
     }
     Ok(true)
-}
-
-/// Merges a password for a rollback. A password that a client wrote is a setting. A rotated one exists nowhere else.
-pub(crate) fn merge<A: RootAccount>(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let key = A::settings_key(&merge.key[ROOTS.len()..]);
-        let then = json::get::<A>(merge.past, &key).await?;
-        let Some(now) = json::get::<A>(merge.present, &key).await? else { return Ok(()) };
-        let (past, Some(present)) = merge.load::<RootPassword>().await? else { return Ok(()) };
-        let has_rotated = present.former.is_some() || present.next.is_some();
-        let (is_same_user, is_same_url) =
-            then.map(|then| (then.is_same_user(&now), then.url() == now.url())).unwrap_or_default();
-        if is_same_user && is_same_url && has_rotated {
-            return merge.take_present().await;
-        }
-        if has_rotated {
-            merge.report_loss();
-        }
-        // Nobody knows which of the passwords the service has, so a refused login tries the others.
-        if let Some(mut past) = past.filter(|_| is_same_user && (is_same_url || has_rotated)) {
-            present.unconfirmed.iter().rev().chain([&present.password]).for_each(|other| past.add_unconfirmed(other));
-            json::put(merge.past, merge.key, &past);
-        }
-        Ok(())
-    })
 }
 
 /// Sends the stored next password. Returns the new record, or `None` if `rotation` has ended.

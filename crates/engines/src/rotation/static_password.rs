@@ -12,7 +12,6 @@ use super::finish_rotation;
 use super::timing::RotationTiming;
 use crate::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{Call, ExternalContext, ExternalResult, MountCache, MountTxn, RecordWrite, json};
 use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_base::runtime::{TaskLock, UnixTime};
@@ -223,47 +222,6 @@ pub(crate) async fn begin_due_rotations<R: StaticAccount>(mut call: Call<'_>) ->
 
 pub(crate) async fn is_idle(call: Call<'_>) -> Result<bool> {
     Ok(call.txn.list(STATIC_ROLES, "", 1).await?.is_empty())
-}
-
-/// Merges a password for a rollback. It follows its user, whose role may have another name at present.
-pub(crate) fn merge<R: StaticAccount>(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let key = static_role_key(&merge.key[STATIC_PASSWORDS.len()..]);
-        let [then, now] = [json::get(merge.past, &key).await?, json::get(merge.present, &key).await?]
-            .map(|role| role.map(R::identity));
-        if then.is_some() && then == now {
-            return merge.take_present().await;
-        }
-        if let Some(then) = then
-            && let Some(name) = roles_by_account::<R>(merge.present, merge.cache, "present").await?.get(&then)
-            && let Some(password) = merge.present.get(&static_password_key(name)).await?
-        {
-            merge.past.put(merge.key, &password);
-        }
-        if let Some(now) = now
-            && !roles_by_account::<R>(merge.past, merge.cache, "past").await?.contains_key(&now)
-        {
-            merge.report_loss();
-        }
-        Ok(())
-    })
-}
-
-/// Reads the static roles of one side only once, however many were renamed.
-async fn roles_by_account<R: StaticAccount>(
-    txn: &mut dyn MountTxn,
-    cache: &MountCache,
-    side: &str,
-) -> Result<Arc<BTreeMap<Vec<String>, String>>> {
-    if let Some(known) = cache.get(side) {
-        return Ok(known);
-    }
-    let mut roles = BTreeMap::new();
-    for name in txn.scan(STATIC_ROLES, "", usize::MAX).await? {
-        let role: Option<R> = json::get(txn, &static_role_key(&name)).await?;
-        roles.extend(role.map(|role| (role.identity(), name)));
-    }
-    Ok(cache.get_or_make(side, || roles))
 }
 
 /// Returns the name, in the mount's memory, of a new role's first password if it has not reached the service.

@@ -14,7 +14,6 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 use crate::reference::find_by_reference;
 use crate::transit::{KeyKind, KeyVersion, signing_key_pair};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{MountTxn, json};
 
 /// Issuers of the mount, and the id of the default one.
@@ -65,19 +64,6 @@ impl Authority {
             _ => Error::invalid(format!("unable to find issuer for reference: {reference}")),
         })
     }
-}
-
-/// Keeps the later issuers, because hosts may trust only them. The backup decides which issuer signs.
-pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let (past, present) = merge.load::<Authority>().await?;
-        let (mut merged, present) = (past.unwrap_or_default(), present.unwrap_or_default());
-        merge.unite_issuers((&mut merged.issuers, &merged.default), (present.issuers, &present.default), |issuer| {
-            &mut issuer.name
-        });
-        merged.store(merge.past);
-        Ok(())
-    })
 }
 
 impl Issuer {

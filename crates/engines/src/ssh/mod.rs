@@ -19,7 +19,6 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
 use holdfast_backend::policy::aliases::{ObjectNames, PathAlias};
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, Effect, MountTxn, fields, json};
 use holdfast_base::limits;
 use holdfast_base::runtime::Pool;
@@ -33,16 +32,6 @@ impl Backend for Ssh {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        // A one-time password lives as long as its lease.
-        &[
-            (authority::AUTHORITY, RecordClass::Mixed(authority::merge)),
-            ("otp/", RecordClass::Operations),
-            (ROLES, RecordClass::Data),
-            (otp::FOR_ALL, RecordClass::Data),
-        ]
     }
 
     fn harmless_writes(&self) -> &'static [&'static str] {

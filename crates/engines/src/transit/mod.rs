@@ -13,7 +13,6 @@ mod key;
 mod key_cache;
 mod keys;
 mod kind;
-mod rollback;
 mod routes;
 mod signature;
 mod signing;
@@ -27,7 +26,6 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Request, Response, Result, pattern};
 use holdfast_backend::policy::aliases::{ObjectNames, PathAlias};
-use holdfast_backend::rollback::RecordClasses;
 use holdfast_backend::tools;
 use holdfast_backend::{Backend, Call, MountTxn};
 
@@ -54,10 +52,6 @@ impl Backend for Transit {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        rollback::CLASSES
     }
 
     fn inline_rows(&self) -> &'static [&'static str] {

@@ -22,7 +22,6 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Operation, Response, Result};
 use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, MountTxn};
 use record::Config;
 
@@ -36,10 +35,6 @@ impl Backend for Kv2 {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[("", RecordClass::Data)]
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

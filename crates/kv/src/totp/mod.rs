@@ -13,8 +13,6 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_backend::rollback::RecordMerge;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, json};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::secret::Secret;
@@ -33,10 +31,6 @@ impl Backend for Totp {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[(FOLDER, RecordClass::Mixed(merge_key))]
     }
 
     fn issuing_reads(&self) -> &'static [&'static str] {
@@ -209,22 +203,6 @@ fn storage_key(name: &str) -> String {
 fn is_valid_name(name: &str) -> bool {
     let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     name.starts_with(word) && name.ends_with(word) && name.chars().all(|c| word(c) || "-.@".contains(c))
-}
-
-/// A used code stays used. A later secret is a credential, so it goes.
-fn merge_key(mut merge: RecordMerge<'_>) -> futures_util::future::BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        match merge.load::<Key>().await? {
-            (Some(past), Some(present))
-                if Secret::from(past.secret.as_str()).constant_time_eq(present.secret.as_bytes()) =>
-            {
-                merge.take_fields(&["used"]).await?
-            }
-            (_, Some(_)) => merge.report_loss(),
-            (_, None) => {}
-        }
-        Ok(())
-    })
 }
 
 const FOLDER: &str = "keys/";

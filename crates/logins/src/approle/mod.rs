@@ -18,7 +18,6 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
 use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, MountTxn, RenewalLimits};
 use holdfast_base::runtime::Entropy;
 use role::Role;
@@ -83,19 +82,6 @@ impl Backend for AppRole {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        // The merge of a secret id also deletes its entries in the indexes.
-        &[
-            (secret_id::RECORDS, RecordClass::Access(secret_id::merge)),
-            ("accessor/", RecordClass::Data),
-            ("ends/", RecordClass::Data),
-            ("removed/", RecordClass::Data),
-            ("role/", RecordClass::Data),
-            ("role-id/", RecordClass::Data),
-            (key::SALT, RecordClass::Data),
-        ]
     }
 
     fn harmless_writes(&self) -> &'static [&'static str] {

@@ -16,7 +16,6 @@ use crate::roles;
 use holdfast_backend::import::salted_hmac;
 use holdfast_backend::logical::route::FieldKind;
 use holdfast_backend::logical::{Error, Request, Response, Result};
-use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{Call, MountTxn, fields, json as record};
 use holdfast_base::cidr::Cidr;
 use holdfast_base::runtime::UnixTime;
@@ -302,30 +301,6 @@ fn secret_id_to_json(secret: &SecretId) -> Value {
         "metadata": secret.metadata,
         "cidr_list": secret.cidrs.to_strings(),
         "token_bound_cidrs": secret.token_cidrs.to_strings(),
-    })
-}
-
-/// A secret id survives a rollback if both sides have it. It keeps its present number of uses.
-pub(super) fn merge(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let Some((role, hash)) = merge.key[RECORDS.len()..].split_once('/') else { return Ok(()) };
-        let (past, present) = merge.load::<SecretId>().await?;
-        let [then, now] = [&past, &present].map(|found| found.as_ref().map(|found| UnixTime(found.created)));
-        let Some(past) = past else {
-            merge.creation_times.add(None, now, false);
-            return Ok(());
-        };
-        let is_role_deleted = merge.present.get(&format!("{DELETED_ROLES}{role}")).await?.is_some();
-        let place = SecretIdLocation { role, hash: hash.to_string() };
-        let present = present.filter(|present| present.accessor == past.accessor && !is_role_deleted);
-        let stays = present.is_some() || !merge.keeps_denial(then);
-        match present {
-            Some(present) if present.num_uses != past.num_uses => place.insert(merge.past, &present),
-            None if !stays => place.remove(merge.past, &past),
-            _ => {}
-        }
-        merge.creation_times.add(then, now, stays);
-        Ok(())
     })
 }
 

@@ -23,9 +23,7 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::root_key;
-use holdfast_backend::root_key::KeyLocation;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 use role::{Caller, Role};
 
@@ -38,13 +36,6 @@ impl Backend for Aws {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        const KEY: KeyLocation =
-            KeyLocation { record: "config", fields: &["access_key", "secret_key"], owner: "/access_key" };
-        const WITH_KEY: RecordClass = RecordClass::Mixed(|merge| KEY.merge(merge));
-        &[("config", WITH_KEY), ("rotation/", WITH_KEY), ("role/", RecordClass::Data), ("sts/", RecordClass::Data)]
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

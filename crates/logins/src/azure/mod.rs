@@ -19,9 +19,7 @@ use crate::{roles, root_rotation};
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::root_key;
-use holdfast_backend::root_key::KeyLocation;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 
 pub struct Azure;
@@ -33,13 +31,6 @@ impl Backend for Azure {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        const KEY: KeyLocation =
-            KeyLocation { record: "config", fields: &["secret", "replaced_secret", "secret_id"], owner: "/client_id" };
-        const WITH_KEY: RecordClass = RecordClass::Mixed(|merge| KEY.merge(merge));
-        &[("config", WITH_KEY), ("rotation/", WITH_KEY), ("role/", RecordClass::Data)]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

@@ -18,7 +18,6 @@ use x509_parser::prelude::X509Certificate;
 use super::CLUSTER_VERSION;
 use super::crl_der::Crl;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{Call, MountTxn, json as record};
 use holdfast_base::limits;
 use holdfast_base::runtime::TaskLock;
@@ -178,33 +177,6 @@ async fn bump_version(call: &mut Call<'_>) -> Result<()> {
     call.txn.get(VERSION).await?;
     call.txn.put(VERSION, call.entropy.uuid().as_bytes());
     Ok(())
-}
-
-/// A rollback keeps the lists of both sides, so its version must be that of neither.
-pub(super) fn merge_version(merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let both = [merge.past.get(VERSION).await?, merge.present.get(VERSION).await?].map(Option::unwrap_or_default);
-        merge.past.put(VERSION, hex::encode(Sha256::digest(both.concat())).as_bytes());
-        Ok(())
-    })
-}
-
-/// A rollback keeps the revocations of both sides. A list that has replaced another one stays under a new name, unless both
-/// were fetched from the same source.
-pub(super) fn merge_list(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let Some(present) = merge.present.get(merge.key).await? else { return Ok(()) };
-        let source = format!("crl-source/{}", &merge.key[LISTS.len()..]);
-        let is_refetched = merge.past.get(&source).await?.is_some() && !merge.has_changed(&source).await?;
-        let suffix = match merge.past.get(merge.key).await? {
-            Some(past) if past != present && !is_refetched => {
-                format!("-{}", hex::encode(&Sha256::digest(&present)[..4]))
-            }
-            _ => String::new(),
-        };
-        merge.past.put(&format!("{}{suffix}", merge.key), &present);
-        Ok(())
-    })
 }
 
 /// Whether nodes before [`CLUSTER_VERSION`] can use the list. They give it to this verifier, and refuse all logins if the

@@ -22,7 +22,6 @@ use serde_json::Value;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, ExternalContext, ExternalIntent, RecordWrite, RenewalLimits};
 
 /// The first cluster version whose nodes all read long lists, delta lists and lists of version 1, and know
@@ -38,18 +37,6 @@ impl Backend for Cert {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[
-            ("cert/", RecordClass::Data),
-            ("config", RecordClass::Data),
-            (crl_store::LISTS, RecordClass::Mixed(crl_store::merge_list)),
-            (crl_store::PARTS, RecordClass::Outside),
-            (crl_store::VERSION, RecordClass::Mixed(crl_store::merge_version)),
-            ("crl-source/", RecordClass::Data),
-            ("crl-fetched/", RecordClass::Data),
-        ]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

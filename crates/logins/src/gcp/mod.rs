@@ -19,9 +19,7 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
 use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::root_key;
-use holdfast_backend::root_key::KeyLocation;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 
 pub struct Gcp;
@@ -33,16 +31,6 @@ impl Backend for Gcp {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        const KEY: KeyLocation = KeyLocation {
-            record: "config",
-            fields: &["credentials", "replaced_key"],
-            owner: "/credentials/client_email",
-        };
-        const WITH_KEY: RecordClass = RecordClass::Mixed(|merge| KEY.merge(merge));
-        &[("config", WITH_KEY), ("rotation/", WITH_KEY), ("role/", RecordClass::Data)]
     }
 
     fn path_aliases(&self) -> &'static [PathAlias] {

@@ -15,7 +15,6 @@ use serde_json::Value;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 
 pub struct GitHub;
@@ -27,10 +26,6 @@ impl Backend for GitHub {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[(config::KEY, RecordClass::Data), (mappings::TEAMS, RecordClass::Data), (mappings::USERS, RecordClass::Data)]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

@@ -21,7 +21,6 @@ use crate::roles;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 pub(crate) use keys::{fetch_json, is_outage};
 use role::Role;
@@ -56,10 +55,6 @@ impl Backend for Jwt {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[(CONFIG, RecordClass::Data), ("role/", RecordClass::Data)]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

@@ -17,7 +17,6 @@ use serde_json::Value;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::{RecordClass, RecordClasses};
 use holdfast_backend::{Backend, Call, ExternalContext, ExternalResult, MountTxn, RecordWrite, RenewalLimits};
 
 pub struct Ldap;
@@ -29,15 +28,6 @@ impl Backend for Ldap {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
-    }
-
-    fn record_classes(&self) -> RecordClasses {
-        &[
-            ("config", RecordClass::Mixed(rotation::merge_config)),
-            (rotation::ACCEPTED, RecordClass::Operations),
-            ("user/", RecordClass::Data),
-            ("group/", RecordClass::Data),
-        ]
     }
 
     fn importer(&self) -> Option<&'static dyn Importer> {

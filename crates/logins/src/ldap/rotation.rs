@@ -12,7 +12,6 @@ use subtle::ConstantTimeEq;
 use super::config::{self, Config};
 use crate::CLUSTER_VERSION;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rollback::RecordMerge;
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record, passwords,
 };
@@ -100,27 +99,6 @@ async fn connect(outside: &mut ExternalContext<'_>) -> Result<Option<(Config, Ld
     }
     let directory = LdapConnection::connect(outside.runtime, &config.connection).await?;
     Ok(Some((config, directory)))
-}
-
-/// After a rotation, only the present password works. Otherwise the configuration is data.
-pub(super) fn merge_config(mut merge: RecordMerge<'_>) -> BoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        let Some(present) = config::load(merge.present).await? else { return Ok(()) };
-        let has_rotated = !present.next_bindpass.is_empty() || merge.has_changed(ACCEPTED).await?;
-        match config::load(merge.past).await? {
-            _ if !has_rotated => {}
-            Some(past) if past.binddn == present.binddn => {
-                let Config { bindpass, next_bindpass, .. } = present;
-                config::store(merge.past, &Config { bindpass, next_bindpass, ..past });
-            }
-            past => {
-                // The stored form may need the backup's record of the accepted password, which goes.
-                past.iter().for_each(|past| config::store(merge.past, past));
-                merge.report_loss();
-            }
-        }
-        Ok(())
-    })
 }
 
 fn is_next(config: &Config, password: &str) -> bool {

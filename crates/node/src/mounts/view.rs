@@ -5,12 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::mounts::table::Mount;
 use crate::namespace::Namespace;
 use crate::state::SharedState;
-use holdfast_backend::Backend;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rollback::find_class;
 use holdfast_backend::{MountTxn, passwords};
 use holdfast_base::records::{codec, schema};
 use holdfast_raft::barrier::BarrierTxn;
@@ -89,20 +86,6 @@ impl<'a> MountView<'a> {
 
     fn key(&self, key: &str) -> Bytes {
         [self.prefix.as_slice(), key.as_bytes()].concat().into()
-    }
-}
-
-/// In a debug build, panics if the transaction stores a key in the mount that its backend has given no class.
-pub fn assert_classes(txn: &BarrierTxn, mount: &Mount, backend: &dyn Backend) {
-    if !cfg!(debug_assertions) || backend.record_classes().is_empty() {
-        return;
-    }
-    let prefix = schema::mount_prefix(mount.namespace, &mount.uuid);
-    for change in txn.changes().filter(|change| change.after > 0) {
-        let Some(key) = change.stored_key.strip_prefix(prefix.as_slice()).map(String::from_utf8_lossy) else {
-            continue;
-        };
-        assert!(find_class(backend.record_classes(), &key).is_some(), "{}: the key {key:?} has no class", mount.kind);
     }
 }
 

@@ -163,12 +163,3 @@ impl SharedState {
         Ok(stored.map(|stored| codec::decode(&key, &stored.value)).transpose()?)
     }
 }
-
-/// Lets a request that grants something without a write wait for a restore, as writes do.
-///
-/// # Errors
-/// [`Error::Conflict`] if the transaction has read the replaced state.
-pub async fn wait_for_restore(state: &SharedState, txn: &mut BarrierTxn) -> Result<()> {
-    holdfast_raft::restore::wait_while_writes_pause(&state.raft).await;
-    if state.raft.state().is_replaced_since(txn.raw_txn().epoch()) { Err(Error::Conflict) } else { Ok(()) }
-}

@@ -2,39 +2,9 @@
 
 use bytes::Bytes;
 use holdfast_backend::logical::Result;
-use holdfast_backend::rollback::RecordClass::{Data, Operations, Outside};
-use holdfast_backend::rollback::{RecordClasses, find_class};
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::schema;
 use holdfast_raft::barrier::BarrierTxn;
-
-/// What a rollback does with each setting. A debug build refuses to store other names.
-pub const CLASSES: RecordClasses = &[
-    (schema::AUTOPILOT, Operations),
-    (schema::SUFFRAGES, Operations),
-    (schema::VERSIONS, Operations),
-    ("snapshot-auto/", Operations),
-    ("audit-devices", Operations),
-    ("audit-headers", Operations),
-    ("imported-audit-salts", Operations),
-    ("batch-token-key", Operations),
-    ("batch-token-issuers", Operations),
-    ("imported-token-keys", Operations),
-    ("rotate", Operations),
-    ("unseal-shares-backup", Operations),
-    ("lockouts", Operations),
-    ("revoke-prefix-fence", Operations),
-    ("revoke-prefix-logins/", Outside),
-    ("revoke-prefix/", Data),
-    ("cors", Data),
-    ("policy-defaults", Data),
-    ("ui-headers", Data),
-    ("quotas", Data),
-    ("rate-limit/", Data),
-    ("lease-count/", Data),
-    ("password-policy/", Data),
-    ("password-source/", Data),
-];
 
 pub fn key(name: &str) -> Bytes {
     schema::key(schema::Kind::Setting, name.as_bytes())
@@ -48,7 +18,6 @@ pub async fn get<T: Record>(txn: &mut BarrierTxn, name: &str) -> Result<Option<T
 }
 
 pub fn put<T: Record>(txn: &mut BarrierTxn, name: &str, value: &T) {
-    debug_assert!(find_class(CLASSES, name).is_some(), "the setting {name:?} has no class");
     txn.put_record(key(name), value);
 }
 

@@ -66,7 +66,7 @@ fn reference_of(kind: Kind) -> Option<Reference> {
         // These records name no mount.
         Kind::Init | Kind::SealConfig | Kind::Keyring | Kind::RootKey | Kind::SealRecord | Kind::Removed => None,
         Kind::Lineage | Kind::ClusterVersion | Kind::SealedCount | Kind::Replication => None,
-        Kind::ClusterSecret | Kind::TokenRole => None,
+        Kind::History | Kind::ClusterSecret | Kind::TokenRole => None,
     }
 }
 

@@ -12,6 +12,7 @@ mod forms;
 mod generate_root;
 mod group_policies;
 pub(crate) mod help;
+mod history;
 mod host;
 mod keys;
 mod kv;
@@ -36,7 +37,6 @@ pub(crate) mod raft_snapshot;
 mod rekey;
 mod remount;
 mod replication;
-mod rollback;
 mod share_backup;
 pub(crate) mod snapshot_auto;
 mod snapshot_export;
@@ -74,7 +74,7 @@ static TABLES: &[&[Endpoint]] = &[
     raft_snapshot::ENDPOINTS,
     snapshot_load::ENDPOINTS,
     snapshot_auto::ENDPOINTS,
-    rollback::ENDPOINTS,
+    history::ENDPOINTS,
     leases::ENDPOINTS,
     remount::ENDPOINTS,
     kv::ENDPOINTS,

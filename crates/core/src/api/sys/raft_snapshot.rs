@@ -4,15 +4,15 @@ use serde_json::json;
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
-use crate::rollback::merge::MergeSummary;
-use crate::rollback::objects::ObjectKind;
-use crate::rollback::{self, RestoreOptions, RestoreResult};
+use crate::restore::objects::ObjectKind;
+use crate::restore::{RestoreOptions, RestoreResult, replace};
 use crate::snapshots::restore::{ReceivedSnapshot, check_version, receive_archive, unrelated_error};
 use crate::snapshots::save::save_archive;
+use crate::snapshots::undo;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_node::history::{self, BackupOrigin, Relation};
+use holdfast_node::history::{self, BackupOrigin};
 use holdfast_raft::undo::UndoReport;
 
 const OPTIONS: &[Field] = &[
@@ -36,30 +36,29 @@ pub(super) const REPORT: &[Field] = &[
         FieldKind::Any,
         "The secrets, policies, roles and other objects that change. Each row has `kind`, `change`, `count` and `names`.",
     ),
-    Field::new("merged", FieldKind::Flag, "Whether leases, keys, schedules and audit devices stay as they are."),
     Field::new(
-        "exceptions",
-        FieldKind::Any,
-        "The objects in which a rollback differs from the archive, in the form of `objects`.",
+        "lost_keys",
+        FieldKind::List,
+        "The first 100 present keys and rotated passwords that the archive lacks.",
     ),
-    Field::new("locks_out_caller", FieldKind::Flag, "Whether the caller's token cannot undo the rollback."),
-    Field::new("refused", FieldKind::Integer, "Number of the archive's credentials that stay refused."),
-    Field::new("revived", FieldKind::Integer, "Number of refused credentials that work again."),
-    Field::new("lost", FieldKind::List, "Later mounts and keys that other systems may use, and that are removed."),
     Field::new("undo_node", FieldKind::Text, "Node that has saved the replaced data."),
+    Field::new("undo_file", FieldKind::Text, "Path of that snapshot on the node."),
     Field::new(
-        "undo_file",
-        FieldKind::Text,
-        "Path of that snapshot on the node, which keeps it for at least seven days.",
+        "undo_file_kept",
+        FieldKind::Flag,
+        "Whether it stays until an operator deletes it, not only seven days.",
     ),
 ];
 
 const REPLACEMENT_WARNING: &str = "this restore replaces everything: credentials that were revoked since the backup work \
-    again, and leases, rotated passwords, key versions, schedules and audit devices are those of its time. `operator \
-    rollback` keeps the present ones, in place of this restore or after its undo. If the backup lacks your token, log in again";
+    again, and leases, rotated passwords, key versions, schedules and audit devices are those of its time. If the backup \
+    lacks your token, log in again";
 
 const AUDIT_WARNING: &str = "if none of the backup's audit devices works any more, all requests fail, even an undo: repair one, \
     or run `operator audit-override`";
+
+/// Maximum number of lost keys that a warning names.
+const WARNING_KEYS_MAX: usize = 10;
 
 /// The objects on which other systems rely.
 const OUTSIDE_KINDS: &[ObjectKind] = &[
@@ -126,7 +125,7 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
         }
     };
     let options = RestoreOptions { is_dry_run, wants_changes: wants_report, foreign, ..RestoreOptions::default() };
-    let result = rollback::replace(core, received, options).await?;
+    let result = replace(core, received, options).await?;
     Ok(if is_dry_run || wants_report { report(&id, &origin, foreign, result) } else { Response::empty() })
 }
 
@@ -159,51 +158,56 @@ async fn check_origin(
         ));
     }
     core.state.linearize().await?;
-    match history::relation(&core.node, &received.origin).await? {
-        Relation::Unrelated => Err(unrelated_error(core, &received.origin)),
-        Relation::LivedThrough | Relation::Related => Ok(false),
+    match history::is_related(&core.node, &received.origin).await? {
+        true => Ok(false),
+        false => Err(unrelated_error(core, &received.origin)),
     }
 }
 
-pub(super) fn report(
-    id: &str,
-    origin: &BackupOrigin,
-    seals: bool,
-    RestoreResult { undo, merge, changes }: RestoreResult,
-) -> Response {
+pub(super) fn report(id: &str, origin: &BackupOrigin, seals: bool, result: RestoreResult) -> Response {
     let (BackupOrigin { cluster_id, index, .. }, time) = (origin, origin.time.map(UnixTime::rfc3339));
-    let mut data = json!({ "id": id, "index": index, "cluster_id": cluster_id, "time": time, "seals": seals, "merged": merge.is_some() });
-    let mut warnings = match &merge {
-        Some(summary) => summary.warnings(),
-        None => {
-            let rewound = changes.as_ref().and_then(|changes| changes.objects.summary(OUTSIDE_KINDS));
-            let devices = changes.as_ref().and_then(|changes| changes.objects.summary(&[ObjectKind::AuditDevices]));
-            let rewound = rewound.map(|text| format!("it rewinds {text}"));
-            [Some(REPLACEMENT_WARNING.into()), rewound, devices.map(|_| AUDIT_WARNING.into())]
-                .into_iter()
-                .flatten()
-                .collect()
-        }
-    };
+    let mut data = json!({ "id": id, "index": index, "cluster_id": cluster_id, "time": time, "seals": seals });
+    let (mut warnings, mut lost_keys) = (vec![REPLACEMENT_WARNING.to_string()], Vec::new());
+    if let Some(changes) = result.changes {
+        warnings.extend(changes.objects.summary(OUTSIDE_KINDS).map(|text| format!("it rewinds {text}")));
+        warnings.extend(changes.objects.summary(&[ObjectKind::AuditDevices]).map(|_| AUDIT_WARNING.into()));
+        lost_keys = changes.objects.lost_keys();
+        (data["changes"], data["objects"]) = (changes.key_counts, changes.objects.to_json());
+        data["lost_keys"] = json!(lost_keys);
+    }
     if seals {
         warnings.push("from now on, only the unseal keys or the KMS key of the snapshot open this cluster".into());
     }
-    if let Some(MergeSummary { report, exceptions, ends_caller, .. }) = merge {
-        (data["exceptions"], data["locks_out_caller"]) = (exceptions.to_json(), ends_caller.into());
-        (data["refused"], data["revived"], data["lost"]) =
-            (report.refused.into(), report.revived.into(), report.lost.into());
-    }
-    if let Some(changes) = changes {
-        (data["changes"], data["objects"]) = (changes.key_counts, changes.objects.to_json());
-    }
-    match undo {
+    warnings.extend(undo_warning(result.undo.as_ref(), &lost_keys));
+    match result.undo {
         Some(UndoReport { node, file: Ok(path) }) => {
-            (data["undo_node"], data["undo_file"]) = (node.into(), path.into())
+            data["undo_file_kept"] = undo::is_kept(&path).into();
+            (data["undo_node"], data["undo_file"]) = (node.into(), path.into());
         }
-        Some(UndoReport { node, file: Err(reason) }) => {
-            warnings.push(format!("{node} could not save the replaced data: {reason}"))
-        }
-        None => {}
+        Some(_) => {}
+        None => data["undo_file_kept"] = (!lost_keys.is_empty()).into(),
     }
     warnings.into_iter().fold(Response::data(data), |response, warning| response.warn(warning))
+}
+
+/// Explains an undo file that is kept or missing. `report` is `None` in a dry run.
+fn undo_warning(report: Option<&UndoReport>, lost_keys: &[String]) -> Option<String> {
+    let more = if lost_keys.len() > WARNING_KEYS_MAX { ", ..." } else { "" };
+    let names = lost_keys[..lost_keys.len().min(WARNING_KEYS_MAX)].join(", ");
+    let keys = (!lost_keys.is_empty()).then(|| format!("the only copy of these keys and passwords: {names}{more}"));
+    match report {
+        None => keys.map(|keys| format!("the undo file would stay until you delete it, because it would have {keys}")),
+        Some(UndoReport { node, file: Ok(path) }) => undo::is_kept(path).then(|| {
+            // The comparison has failed, or the leader has seen a later key.
+            let reason = keys.map_or("may have the only copy of some keys".into(), |keys| format!("has {keys}"));
+            format!(
+                "the undo file {path} on {node} stays until you delete it, because it {reason}. When nothing needs them \
+                 any more, delete that file on the node"
+            )
+        }),
+        Some(UndoReport { node, file: Err(reason) }) => {
+            let loss = keys.map(|keys| format!(". Unless a backup has them, that data had {keys}"));
+            Some(format!("{node} could not save the replaced data: {reason}{}", loss.unwrap_or_default()))
+        }
+    }
 }

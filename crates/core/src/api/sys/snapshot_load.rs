@@ -62,10 +62,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "storage/raft/snapshot-load/{snapshot_id}/export",
         about: "The loaded snapshot as an archive that can be restored.",
-        fields: &[
-            ID,
-            Field::new("keep_tokens", FieldKind::Flag, "Whether the archive keeps the tokens that were revoked later."),
-        ],
+        fields: &[ID],
         verbs: &[read("Returns the archive. It needs today's unseal keys.", serve!(export))
             .sudo()
             .with_file_response("application/gzip")],

@@ -140,11 +140,6 @@ impl Dispatch<'_> {
             }
             (None, Some(row)) => {
                 let effect = self.call_backend(row).await?;
-                if cfg!(debug_assertions)
-                    && let Some(backend) = core.mounts.backend(mount)
-                {
-                    holdfast_node::mounts::view::assert_classes(self.txn, mount, backend);
-                }
                 self.check_effect_in_rehearsal(row, &effect)?;
                 match effect {
                     Effect::Answer(response) => NextStep::Respond(response),

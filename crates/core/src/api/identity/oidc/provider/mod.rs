@@ -226,7 +226,7 @@ async fn select_from_clients(
 /// Returns the client with this id.
 async fn client_by_id(context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Client>> {
     match read_record::<String>(context, CLIENT_IDS, id).await? {
-        // A rollback leaves the ids of replaced clients in the index.
+        // A rollback of an earlier release may have left the ids of replaced clients in the index.
         Some(name) => Ok(read_record::<Client>(context, CLIENTS, &name).await?.filter(|client| client.id == id)),
         None => Ok(None),
     }

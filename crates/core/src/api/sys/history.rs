@@ -1,29 +1,31 @@
-//! `sys/storage/raft/history` and `sys/storage/raft/rollback`: the past states of the cluster, and the return to one.
+//! `sys/storage/raft/history`: the past states of the cluster, how to load one, and how to restore it.
 
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::raft_snapshot::{REPORT, report};
 use super::snapshot_load::{FORCE, STATUS, begin_load};
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
-use crate::rollback::merge::MergeOptions;
-use crate::rollback::{self, RestoreOptions, RestoreResult};
+use crate::restore::{RestoreOptions, replace};
 use crate::snapshots::loaded::{self, LoadSource, LoadedSnapshot};
 use crate::snapshots::log_archive::inventory::RestoreTarget;
 use crate::snapshots::log_archive::replay::Replay;
 use crate::snapshots::records::load_schedules;
-use crate::snapshots::restore::{check_version, describe_origin};
+use crate::snapshots::restore::{check_version, unrelated_error};
 use crate::snapshots::retention::Destination;
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
+use crate::snapshots::undo;
 use holdfast_backend::logical::route::{Field, FieldKind};
-use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::rollback::Denials;
-use holdfast_backend::token::Hash;
+use holdfast_backend::logical::{Error, Operation, Response, Result};
+use holdfast_backend::policy::AclRequest;
 use holdfast_base::runtime::UnixTime;
-use holdfast_node::history::{self, Cause, Entry, HISTORY_VERSION, Relation};
+use holdfast_node::history::{self, Entry};
 use holdfast_raft::restore::read_undo_file;
+
+/// The path whose permission allows the restore of another cluster's data.
+const FORCED_RESTORE: &str = "sys/storage/raft/snapshot-force";
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -34,7 +36,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "entries",
             FieldKind::Any,
             "Each has `id`, `cluster_id`, `cause` and `time`; a restore also `data_time`, `undo_file` and `is_undo`.",
-        ), Field::new("undo_files", FieldKind::List, "The active node's undo files that expire, also those of forgotten events.")])],
+        ), Field::new("undo_files", FieldKind::List, "The active node's undo files that expire, also those of forgotten events."),
+        Field::new("kept_undo_files", FieldKind::List, "Its undo files that stay until an operator deletes them.")])],
     },
     Endpoint {
         path: "storage/raft/history/load",
@@ -47,45 +50,36 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         verbs: &[update("Begins to load this state beside the live data.", serve!(load).journaled()).sudo().with_response_fields(STATUS)],
     },
     Endpoint {
-        path: "storage/raft/rollback",
-        about: "Return of the whole cluster to the loaded snapshot.",
+        path: "storage/raft/history/restore",
+        about: "Restore of the loaded snapshot.",
         fields: &[
             Field::new("snapshot_id", FieldKind::Text, "Id of the loaded snapshot."),
-            Field::new("keep_tokens", FieldKind::Flag, "Whether credentials that were revoked since then work again."),
-            Field::new("dry_run", FieldKind::Flag, "Whether to return only what the rollback would change."),
-            Field::new("force", FieldKind::Flag, "Whether to replace everything if the present data does not descend from the snapshot."),
+            Field::new("dry_run", FieldKind::Flag, "Whether to return only what the restore would change."),
+            FORCE,
         ],
-        verbs: &[update("Saves the present data, and rolls back. Leases, keys, schedules, audit devices and revocations stay.", serve!(roll_back).journaled())
+        verbs: &[update("Saves the present data in an undo file, and replaces the whole state.", serve!(restore).journaled())
             .sudo()
-            .risky("Secrets, policies and tokens that were written since the snapshot remain only in the undo file.")
+            .risky("All changes since the snapshot remain only in the undo file.")
             .with_response_fields(REPORT)],
     },
 ];
 
 type Fill = BoxFuture<'static, Result<ScratchSnapshot>>;
 
-/// The fields of a rollback.
-#[derive(Clone, Copy)]
-struct RollbackRequest {
-    keeps_tokens: bool,
-    is_dry_run: bool,
-    force: bool,
-    caller: Hash,
-    has_batch_token: bool,
-}
-
 async fn read_history(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+    let names = undo::list_undo_files(core).await?.into_iter().map(|(_, file)| file.name);
+    let (kept, expiring): (Vec<String>, Vec<String>) = names.partition(|name| undo::is_kept(name));
     let to_json = |entry: &Entry| {
         let Entry { id, cluster_id, undo_file, is_undo, .. } = entry;
+        let kept_file = undo_file.as_deref().map(undo::kept_name).filter(|name| kept.contains(name));
+        let undo_file = kept_file.as_ref().or(undo_file.as_ref());
         json!({
             "id": id, "cluster_id": cluster_id, "cause": entry.cause.name(), "time": entry.time.rfc3339(),
             "data_time": entry.data_time.map(UnixTime::rfc3339), "undo_file": undo_file, "is_undo": is_undo,
         })
     };
     let entries: Vec<Value> = history::load(&core.node).await?.entries.iter().map(to_json).collect();
-    let files: Vec<String> =
-        crate::snapshots::undo::list_undo_files(core).await?.into_iter().map(|(_, file)| file.name).collect();
-    Ok(Response::data(json!({ "entries": entries, "undo_files": files })))
+    Ok(Response::data(json!({ "entries": entries, "undo_files": expiring, "kept_undo_files": kept })))
 }
 
 async fn load(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -94,8 +88,12 @@ async fn load(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response
     let (source, fill) = match (text("time")?, text("undo_file")?) {
         (Some(time), None) => find_backup(core, RestoreTarget::parse(&time)?, &progress).await?,
         (None, Some(name)) => {
-            require_history(core)?;
-            let pieces = read_undo_file(&core.raft, &name).await.map_err(|error| Error::invalid(error.to_string()))?;
+            // The history has the name from before the leader decided to keep the file.
+            let pieces = match read_undo_file(&core.raft, &name).await {
+                Err(error) => read_undo_file(&core.raft, &undo::kept_name(&name)).await.or(Err(error)),
+                found => found,
+            };
+            let pieces = pieces.map_err(|error| Error::invalid(error.to_string()))?;
             let (core, progress) = (core.clone(), progress.clone());
             let fill: Fill =
                 Box::pin(
@@ -145,95 +143,43 @@ async fn find_backup(core: &Core, target: RestoreTarget, progress: &LoadProgress
     Ok((LoadSource { schedule: Some(name), url: Some(folder.url(&file)), ..LoadSource::default() }, fill))
 }
 
-fn require_history(core: &Core) -> Result<()> {
-    if core.raft.cluster_version() >= HISTORY_VERSION {
-        return Ok(());
-    }
-    let remedy = core.raft.upgrade_instructions(HISTORY_VERSION);
-    Err(Error::Unavailable(format!("a rollback needs version {HISTORY_VERSION} of the cluster: {remedy}")))
-}
-
-async fn roll_back(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn restore(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let flag = |name| context.request.flag(name).map(Option::unwrap_or_default);
-    let caller = context.authorized.caller()?.hash;
-    let request = RollbackRequest {
-        keeps_tokens: flag("keep_tokens")?,
-        is_dry_run: flag("dry_run")?,
-        force: flag("force")?,
-        caller,
-        has_batch_token: context.authorized.caller()?.entry.batch,
-    };
+    let (is_dry_run, force) = (flag("dry_run")?, flag(FORCE.name)?);
     let id = context.request.text("snapshot_id")?.ok_or_else(|| Error::field("snapshot_id", "is required"))?;
-    require_history(core)?;
+    if force {
+        let (data, wrap_ttl) = (&Map::new(), context.request.wrap_ttl);
+        let forced = AclRequest { operation: Operation::Update, path: FORCED_RESTORE, data, wrap_ttl };
+        if !context.authorized.acl.check(&forced).allowed {
+            return Err(Error::Forbidden(format!("permission denied: force needs update on {FORCED_RESTORE}")));
+        }
+    }
     let (core, loaded) = (core.clone(), loaded::find(core, &id)?);
-    // A rollback must not run again, and a client that leaves must not end it half-way.
+    // A restore must not run again, and a client that leaves must not end it half-way.
     context.txn.raw_txn().retain_reads(|_| false);
-    let task = tokio::spawn(async move { roll_back_to(&core, &loaded, request).await });
-    task.await.map_err(|_| Error::Unknown("the rollback ended with a panic".into()))?
+    let task = tokio::spawn(async move { restore_loaded(&core, &loaded, is_dry_run, force).await });
+    task.await.map_err(|_| Error::Unknown("the restore ended with a panic".into()))?
 }
 
-async fn roll_back_to(core: &Core, loaded: &LoadedSnapshot, request: RollbackRequest) -> Result<Response> {
+/// A loaded snapshot has the keys of this cluster, so the nodes stay unsealed.
+async fn restore_loaded(core: &Core, loaded: &LoadedSnapshot, is_dry_run: bool, force: bool) -> Result<Response> {
     let contents = loaded.contents()?;
     check_version(core, &contents.meta)?;
     let origin = contents.origin().await?;
-    let (history, revision) = history::stored(&core.node).await?.unwrap_or_default();
-    let undone = match &loaded.source.undo_file {
-        Some(name) => history.undone_by(Some(name)),
-        None => history.rollbacks_after(&origin),
-    };
+    // Another operator may have forced the load.
+    if !force && !history::is_related(&core.node, &origin).await? {
+        return Err(unrelated_error(core, &origin));
+    }
+    let last = history::load(&core.node).await?.last();
+    let [source, saved] = [&loaded.source.undo_file, &last.undo_file].map(|name| name.as_deref().map(undo::kept_name));
     let options = RestoreOptions {
-        is_dry_run: request.is_dry_run,
+        is_dry_run,
         wants_changes: true,
         needs_undo_file: true,
-        is_undo: undone.len() == 1,
+        is_undo: source.is_some() && source == saved,
         foreign: false,
         epoch: Some(loaded.epoch),
     };
-    let mut result: RestoreResult = match history::relation(&core.node, &origin).await? {
-        Relation::LivedThrough => {
-            let denials = if request.keeps_tokens { Denials::Lift } else { denials_of_undo(undone, revision) };
-            let merging = MergeOptions { denials, is_descendant: true, caller: Some(request.caller) };
-            rollback::roll_back(core, (contents.state.state(), contents.meta.size), &origin, merging, options).await?
-        }
-        // A restore rewinds the history too, which then lacks the undo files of earlier restores.
-        _ if request.force || options.is_undo || loaded.source.undo_file.is_some() => {
-            rollback::replace(core, contents.write_file(core).await?, options).await?
-        }
-        _ => {
-            return Err(Error::invalid(format!(
-                "the present data does not descend from {}, so the two cannot be merged: force replaces everything, \
-                 including leases, keys and revocations",
-                describe_origin(&origin, core.runtime.clock.now())
-            )));
-        }
-    };
-    let refuses = undone.is_empty() && result.merge.as_ref().is_some_and(|merge| merge.report.refused > 0);
-    // No record can keep a batch token.
-    result.merge.iter_mut().for_each(|merge| merge.ends_caller |= request.has_batch_token);
-    let restore =
-        history.holding_restore(core.runtime.clock.now()).filter(|entry| !entry.is_undo && result.merge.is_some());
-    let mut response = report(&contents.meta.id, &origin, false, result);
-    if let Some(file) = restore.and_then(|entry| entry.undo_file.as_ref()) {
-        response = response.warn(format!(
-            "a restore has just rewound leases, passwords and keys, and this rollback does not bring them back. To keep them, \
-             run `operator rollback -undo={file}` first, and then roll back"
-        ));
-    }
-    Ok(match history.rollback_past(&origin).filter(|_| refuses).and_then(|entry| entry.undo_file.as_ref()) {
-        Some(file) => response.warn(format!(
-            "the credentials that an earlier rollback has discarded count as revoked. If that rollback went too far back, \
-             run `operator rollback -undo={file}` first, and then roll back again"
-        )),
-        None => response,
-    })
-}
-
-/// `revision` is that of the records that the last entry has written.
-fn denials_of_undo(undone: &[Entry], revision: u64) -> Denials {
-    if undone.is_empty() || undone.iter().any(|entry| entry.cause != Cause::Rollback) {
-        return Denials::Keep;
-    }
-    // A later rollback has rewritten the denials of the time between two of them.
-    let index = (undone.len() == 1).then_some(revision);
-    Denials::Undo { index, discarded: undone.iter().map(|entry| entry.discarded.clone()).collect() }
+    let result = replace(core, contents.write_file(core).await?, options).await?;
+    Ok(report(&contents.meta.id, &origin, false, result))
 }

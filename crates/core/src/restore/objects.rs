@@ -126,7 +126,8 @@ const PATHS: &[(&str, &str, ObjectKind, &str)] = &[
     ("", "roles/", Roles, "roles/"),
 ];
 
-/// The starts of the keys of indexes, and of other records that change only together with a named one.
+/// The starts of the keys of indexes, of other records that change only together with a named one, and of those that
+/// only earlier releases wrote.
 const UNNAMED: &[(&str, &[&str])] = &[
     ("kv", &["versions/"]),
     ("approle", &["accessor/", "ends/", "removed/", "role-id/", "salt"]),
@@ -179,11 +180,7 @@ impl Objects {
     /// Returns the objects of a mount's record. `roles` has the names of AppRole's roles by their UUIDs.
     pub(crate) fn of_mount(mount: &Mount, key: &str, plain: &[u8], roles: &BTreeMap<String, String>) -> Objects {
         let (mut objects, path) = (Objects::default(), &mount.path);
-        let kind = match mount.kind.as_str() {
-            "generic" => "kv",
-            "openldap" => "ldap",
-            kind => kind,
-        };
+        let kind = canonical_kind(&mount.kind);
         let json = || holdfast_backend::json::decode::<Value>(key, plain).unwrap_or_default();
         let is_unnamed = |(own, starts): &(&str, &[&str])| *own == kind && starts.iter().any(|it| key.starts_with(it));
         match (kind, key.split_once('/').unwrap_or((key, ""))) {
@@ -194,6 +191,11 @@ impl Objects {
                 let uuid = rest.split('/').next().unwrap_or_default();
                 let role = roles.get(uuid).map_or(uuid, String::as_str);
                 objects.add(Credentials, format!("{path}role/{role}/secret-id"), plain);
+            }
+            // The directory may have the password of an unfinished rotation already.
+            ("ldap", ("config", "")) if json()["next_bindpass"].as_str().is_some_and(|next| !next.is_empty()) => {
+                objects.add(RotatedPasswords, format!("{path}config"), json()["next_bindpass"].to_string());
+                objects.add(Settings, format!("{path}config"), plain);
             }
             ("aws", ("role", name)) if mount.class == MountClass::Secret => {
                 objects.add(Roles, format!("{path}roles/{name}"), plain);
@@ -244,6 +246,15 @@ impl Objects {
             self.0.insert(object, digest(content.to_string()));
         }
         self.add(Settings, name, record.to_string());
+    }
+}
+
+/// Returns the present name of a type of mount that has an older one.
+pub(super) fn canonical_kind(kind: &str) -> &str {
+    match kind {
+        "generic" => "kv",
+        "openldap" => "ldap",
+        kind => kind,
     }
 }
 

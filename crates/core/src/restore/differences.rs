@@ -1,23 +1,30 @@
 //! Collects the [objects](super::objects) in which two states differ, for the report of a restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::objects::{Object, ObjectKind, Objects};
+use super::objects::{Object, ObjectKind, Objects, canonical_kind};
+use holdfast_backend::catalog::Catalog;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::codec;
 use holdfast_base::records::namespace::{NamespaceId, has_kind, is_registry_key, split_namespace};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_node::lease::MountId;
-use holdfast_node::mounts::table::Mount;
+use holdfast_node::mounts::table::{Mount, MountClass};
 use holdfast_node::namespace::{NamespaceRecord, keys};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::state::State;
 
 /// Maximum number of names for each kind and change.
 const NAMES_MAX: usize = 1000;
+
+/// Maximum number of names of lost keys.
+const LOST_KEYS_MAX: usize = 100;
+
+/// The objects whose secrets the server may have generated, so that nobody else has them.
+const KEY_KINDS: [ObjectKind; 3] = [ObjectKind::KeyVersions, ObjectKind::Issuers, ObjectKind::RotatedPasswords];
 
 /// Maximum number of names in a warning.
 const WARNING_NAMES_MAX: usize = 5;
@@ -29,6 +36,7 @@ const CHANGES: [&str; 3] = ["added", "changed", "removed"];
 pub(crate) struct Comparison {
     unsealed: UnsealedKeys,
     first: State,
+    catalog: &'static Catalog,
     pub(super) mounts: BTreeMap<MountId, Mount>,
     /// See [`Objects::of_mount`].
     roles: BTreeMap<String, String>,
@@ -39,6 +47,8 @@ pub(crate) struct Comparison {
 pub(crate) struct Differences {
     /// One list for each of the [`CHANGES`].
     kinds: BTreeMap<ObjectKind, [NameList; 3]>,
+    /// The first names of the keys that the second state lacks, or has in another form.
+    lost_keys: BTreeSet<(NamespaceId, String)>,
     pub(super) namespaces: BTreeMap<NamespaceId, String>,
 }
 
@@ -50,9 +60,9 @@ struct NameList {
 }
 
 impl Comparison {
-    pub(crate) fn new(unsealed: UnsealedKeys, first: State) -> Comparison {
+    pub(crate) fn new(unsealed: UnsealedKeys, first: State, catalog: &'static Catalog) -> Comparison {
         let (mounts, roles, differences) = Default::default();
-        Comparison { unsealed, first, mounts, roles, differences }
+        Comparison { unsealed, first, catalog, mounts, roles, differences }
     }
 
     /// Takes the two values of a key. Those of another cluster's snapshot cannot be decrypted, and count as absent.
@@ -76,8 +86,16 @@ impl Comparison {
             Some(Objects::of_mount(self.mounts.get(uuid)?, &String::from_utf8_lossy(rest), &plain, &self.roles))
         };
         let [first, second] = values.map(|value| value.and_then(describe).unwrap_or_default());
-        self.differences.add(namespace, first, second);
+        let is_custom = in_mount.and_then(|(uuid, _)| self.mounts.get(uuid)).is_some_and(|mount| self.is_custom(mount));
+        self.differences.add(namespace, first, second, is_custom);
         Ok(())
+    }
+
+    /// Returns whether a program has added the backend of this mount.
+    fn is_custom(&self, mount: &Mount) -> bool {
+        let (kind, is_auth) = (mount.kind.as_str(), mount.class == MountClass::Auth);
+        let built_in = if is_auth { self.catalog.auth_kinds } else { self.catalog.engine_kinds };
+        (self.catalog.has)(kind, is_auth) && !built_in.contains(&canonical_kind(kind))
     }
 
     /// Notes the paths of mounts and namespaces, and the names of AppRole's roles.
@@ -107,7 +125,13 @@ fn split_mount(key: &[u8]) -> Option<(&MountId, &[u8])> {
 }
 
 impl Differences {
-    fn add(&mut self, namespace: NamespaceId, Objects(mut first): Objects, Objects(second): Objects) {
+    /// Any record of a custom backend may be a key.
+    fn add(&mut self, namespace: NamespaceId, Objects(mut first): Objects, Objects(second): Objects, is_custom: bool) {
+        let lost = first.iter().filter(|(object, content)| {
+            (is_custom || KEY_KINDS.contains(&object.kind)) && second.get(*object) != Some(*content)
+        });
+        let room = LOST_KEYS_MAX - self.lost_keys.len();
+        self.lost_keys.extend(lost.take(room).map(|(object, _)| (namespace, object.name.clone())));
         let mut note = |object: Object, change: usize| {
             let (list, name) = (&mut self.kinds.entry(object.kind).or_default()[change], (namespace, object.name));
             list.count += 1;
@@ -127,6 +151,14 @@ impl Differences {
 
     fn full_name(&self, (namespace, name): &(NamespaceId, String)) -> String {
         format!("{}{name}", self.namespaces.get(namespace).map_or("", String::as_str))
+    }
+
+    pub(crate) fn loses_keys(&self) -> bool {
+        !self.lost_keys.is_empty()
+    }
+
+    pub(crate) fn lost_keys(&self) -> Vec<String> {
+        self.lost_keys.iter().map(|name| self.full_name(name)).collect()
     }
 
     /// Returns the number and the first names of the differing objects of each of these kinds.
@@ -169,12 +201,41 @@ mod tests {
         let mut differences = Differences::default();
         for number in 0..NAMES_MAX + 7 {
             let secret = Objects::of_mount(&mount, &format!("metadata/{number:04}"), b"", &BTreeMap::new());
-            differences.add(NamespaceId::ROOT, secret, Objects::default());
+            differences.add(NamespaceId::ROOT, secret, Objects::default(), false);
         }
         let row = &differences.to_json()[0];
         assert_eq!((&row["change"], &row["count"]), (&json!("removed"), &json!(1007)));
         assert_eq!(row["names"].as_array().map(Vec::len), Some(NAMES_MAX));
         let summary = differences.summary(&[ObjectKind::Secrets]).unwrap();
         assert!(summary.starts_with("secrets (1007: secret/0000, ") && summary.ends_with("secret/0004, ...)"));
+        assert!(!differences.loses_keys());
+    }
+
+    #[test]
+    fn a_key_is_lost_unless_the_second_state_has_it() {
+        let versions = |count: usize| {
+            let versions = (0..count).map(|number| (number.to_string(), json!({ "hmac": number })));
+            json!({ "versions": versions.collect::<serde_json::Map<_, _>>(), "latest": count })
+        };
+        let (none, one, two) = (json!({}), json!({ "password": 1 }), json!({ "password": 2 }));
+        let issuer = json!({ "issuers": { "a": {} } });
+        for (kind, key, first, second, is_lost) in [
+            ("transit", "keys/a", &versions(2), &versions(1), true),
+            ("transit", "keys/a", &versions(1), &versions(2), false),
+            ("ssh", "authority", &issuer, &none, true),
+            ("ssh", "authority", &none, &issuer, false),
+            ("database", "root/a", &two, &one, true),
+            ("database", "roles/a", &two, &one, false),
+            ("aws", "rotation/new-key", &two, &one, true),
+            ("ldap", "config", &json!({ "next_bindpass": "a" }), &none, true),
+            ("ldap", "config", &two, &one, false),
+            ("custom", "a", &two, &one, true),
+        ] {
+            let (mount, mut differences) = (Mount { kind: kind.into(), ..Mount::default() }, Differences::default());
+            let objects =
+                |record: &Value| Objects::of_mount(&mount, key, record.to_string().as_bytes(), &BTreeMap::new());
+            differences.add(NamespaceId::ROOT, objects(first), objects(second), kind == "custom");
+            assert_eq!(differences.loses_keys(), is_lost, "{kind} {key}: {first} to {second}");
+        }
     }
 }

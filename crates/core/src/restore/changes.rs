@@ -106,7 +106,7 @@ pub(crate) async fn find_changes(
     let opened = core.raft.disk().open(&file.path(core.raft.data_dir()), FileOptions::READ).await?;
     let mut then = ArchiveReader { file: opened, len: file.len, offset: 0, pairs: PairReader::default() };
     let stays = schema::kinds_kept_on_restore(foreign);
-    let mut comparison = Comparison::new(unsealed.clone(), core.raft.state().clone());
+    let mut comparison = Comparison::new(unsealed.clone(), core.raft.state().clone(), core.mounts.catalog);
     let mut changes: BTreeMap<(NamespaceId, Vec<u8>), ChangeCounts> = BTreeMap::new();
     let (mut present, mut archived) = (now.next().await?, then.next().await?);
     loop {
@@ -116,7 +116,7 @@ pub(crate) async fn find_changes(
         let before = present.take_if(|_| is_present).map(|(_, found)| found.value);
         let after = archived.take_if(|_| is_archived).map(|(_, value)| value);
         if key != point::KEY
-            && key != holdfast_node::history::KEY
+            && key[..] != [schema::Kind::History as u8]
             && !stays.iter().any(|kind| key.first() == Some(&(*kind as u8)))
         {
             comparison.add(&key, [before.as_ref(), after.as_ref()]).await?;
