@@ -142,11 +142,6 @@ impl Role for User {
         roles::put(call.txn, name, &user);
         Ok(Response::empty().into())
     }
-
-    async fn delete(call: Call<'_>, name: &str) -> Result<()> {
-        call.txn.delete(&roles::storage_key::<User>(name));
-        Ok(())
-    }
 }
 
 /// Returns the hash to store for the field `password`, or else for `password_hash`.

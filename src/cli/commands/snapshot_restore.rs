@@ -21,10 +21,10 @@ const EARLIER_FILES_MAX: usize = 3;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
-    /// Instead of a file: restore the data of this time (RFC 3339 with its zone, or "latest") from the backups.
+    /// Instead of a file: restore the data of this time (RFC 3339 with its zone, or "latest") from the backups (preview).
     #[arg(long, value_name = "time")]
     at: Option<String>,
-    /// Instead of a file: undo the last restore. With a name, restore that undo file.
+    /// Instead of a file: undo the last restore. With a name, restore that undo file (preview).
     #[arg(long, value_name = "name", num_args = 0..=1, require_equals = true, default_missing_value = LAST_FILE)]
     undo: Option<String>,
     /// Accept the snapshot of another cluster. If it has other unseal keys, those are needed afterwards.

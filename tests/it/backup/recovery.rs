@@ -43,7 +43,7 @@ fn a_mount_comes_back_through_a_standby_under_writes() {
 
     let file = cluster.folder.path().join("export.snap");
     let said = run(&cluster, standby, &format!("operator raft snapshot save -snapshot-id={id} {}", file.display()));
-    assert_contains_all(&said, &["WARNING", "operator rollback"]);
+    assert_contains_all(&said, &["WARNING", "revocations of tokens"]);
     let changes = run(&cluster, standby, &format!("operator raft snapshot restore -dry-run {}", file.display()));
     assert_contains_all(&changes, &["Would be removed"]);
 

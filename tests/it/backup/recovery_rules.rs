@@ -50,9 +50,9 @@ impl Loaded<'_> {
         }
     }
 
-    async fn export(&self, keep_tokens: bool) -> Vec<u8> {
-        let (path, query) = (format!("{LOAD}/{}/export", self.id), json!({ "keep_tokens": keep_tokens }));
-        let response = self.node.call(Read, &path, &self.node.root, query).await.expect("an export");
+    async fn export(&self) -> Vec<u8> {
+        let path = format!("{LOAD}/{}/export", self.id);
+        let response = self.node.call(Read, &path, &self.node.root, json!({})).await.expect("an export");
         let (mut parts, mut archive) = (response.rest.expect("a body"), Vec::new());
         while let Some(part) = parts.recv().await {
             archive.extend_from_slice(&part);
@@ -274,27 +274,29 @@ async fn a_cluster_with_older_nodes_loads_nothing() {
 }
 
 #[tokio::test]
-async fn an_export_revives_no_token() {
+async fn an_export_has_the_loaded_data_and_the_present_keyring() {
     let node = start().await;
     let (revoked, _) = node.create_token(&node.root, json!({})).await;
-    let (orphan, _) = node.create_token(&revoked, json!({})).await;
     let (batch, _) = node.create_token(&node.root, json!({ "type": "batch", "policies": ["default"] })).await;
     let loaded = Loaded::now(&node).await;
     node.write("sys/rotate", json!({})).await;
-    node.write("auth/token/revoke-orphan", json!({ "token": revoked })).await;
+    node.write("auth/token/revoke", json!({ "token": revoked })).await;
     node.write("sys/rotate/batch-token-key", json!({})).await;
+    let (later, _) = node.create_token(&node.root, json!({})).await;
     delete(&node, "kv/a").await;
-    let (strict, keeping) = (loaded.export(false).await, loaded.export(true).await);
+    let export = loaded.export().await;
 
     // Another cluster has only the keys in the file.
     let other = LocalNode::start().await;
-    other.restore_snapshot(strict).await.unwrap();
+    other.restore_snapshot(export.clone()).await.unwrap();
     other.unseal_with(&node.share).await;
-    node.restore_snapshot(keeping).await.unwrap();
-    for (restored, keeps) in [(&other, false), (&node, true)] {
-        assert_eq!(data(restored.call(Read, "kv/a", &orphan, json!({})).await.unwrap())["v"], "a");
-        for (token, is_valid) in [(&revoked, keeps), (&batch, false)] {
-            assert_eq!(restored.call(Read, "auth/token/lookup-self", token, json!({})).await.is_ok(), is_valid);
+    node.restore_snapshot(export).await.unwrap();
+    for restored in [&other, &node] {
+        let read = async |path: &str, token: &str| restored.call(Read, path, token, json!({})).await.map(data);
+        assert_eq!(read("kv/a", &revoked).await.unwrap()["v"], "a");
+        assert_eq!(read("sys/key-status", &revoked).await.unwrap()["term"], 2);
+        for (token, is_valid) in [(&batch, true), (&later, false)] {
+            assert_eq!(read("auth/token/lookup-self", token).await.is_ok(), is_valid);
         }
     }
 }

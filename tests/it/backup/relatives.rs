@@ -153,16 +153,19 @@ fn the_snapshot_of_a_clone_needs_force() {
     staging.unseal_all();
     poll_until("the clone serves", 30, || staging.put(0, "app", "staging").then_some(()));
     let file = save_snapshot(&staging);
-    for command in ["operator raft snapshot restore ", "operator raft snapshot load ", "operator rollback -to="] {
+    for command in ["operator raft snapshot restore ", "operator raft snapshot load "] {
         let (code, said) = cluster.run_own_cli(0, &format!("{command}{}", file.display()));
         assert_ne!(code, Some(0), "{command}: {said}");
         assert_contains_all(&said, &[&cluster_id(&staging.nodes[0]), "force"]);
     }
+    let id = run(&cluster, 0, &format!("operator raft snapshot load -force -field=snapshot_id {}", file.display()));
+    let restore = format!("write sys/storage/raft/history/restore snapshot_id={id}");
+    assert_contains_all(&cluster.run_own_cli(0, &restore).1, &[&cluster_id(&staging.nodes[0]), "force"]);
     assert_eq!(cluster.read(0, "app"), None);
-    run(&staging, 0, &format!("operator rollback -to={}", original.display()));
-    run(&cluster, 0, &format!("operator rollback -force -to={}", file.display()));
+    run(&staging, 0, &format!("operator raft snapshot restore {}", original.display()));
+    run(&cluster, 0, &format!("{restore} force=true"));
     assert_eq!(cluster.read(0, "app").as_deref(), Some("staging"));
-    run(&cluster, 0, "operator rollback -undo");
+    run(&cluster, 0, "operator raft snapshot restore -undo");
     assert_eq!(cluster.read(0, "app"), None);
 }
 

@@ -10,6 +10,7 @@ use super::copies::{move_data_aside, restore_at_start, save_snapshot};
 use super::log_archive::BackgroundWriter;
 use super::recovery::run;
 use super::recovery_rules::live;
+use super::restore::RESTORE;
 use crate::support::{Cluster, LocalNode, assert_contains_all, poll_until};
 
 /// Restores a file through a node. Returns the output of the command, and the undo file that it names.
@@ -45,6 +46,62 @@ fn a_restore_under_load_is_undone_without_losing_a_write() {
     for path in lost {
         assert_eq!(cluster.read(leader, path).as_deref(), Some("kept"), "{path}");
     }
+}
+
+/// Returns the first flag `-undo=NAME` that a command offers.
+fn offered_undo(output: &str) -> &str {
+    let mut words = output.split([' ', '\n', '`']);
+    words.find(|word| word.starts_with("-undo=")).unwrap_or_else(|| panic!("{output}"))
+}
+
+#[test]
+fn an_undo_runs_once_and_can_be_undone() {
+    let cluster = Cluster::start_ready(1);
+    let snapshot = save_snapshot(&cluster);
+    assert!(cluster.put(0, "app", "before"));
+    restore(&cluster, 0, "", &snapshot);
+    assert!(cluster.put(0, "app", "between"));
+    let said = run(&cluster, 0, &format!("{RESTORE} -undo"));
+    assert_contains_all(&said, &["for seven days"]);
+
+    let (code, refusal) = cluster.run_own_cli(0, &format!("{RESTORE} -undo"));
+    assert!(code != Some(0) && refusal.contains("an undo already"), "{refusal}");
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("before"));
+    assert_eq!(offered_undo(&refusal), offered_undo(&said));
+    run(&cluster, 0, &format!("{RESTORE} {}", offered_undo(&said)));
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("between"));
+}
+
+#[test]
+fn the_data_before_two_restores_is_offered_and_returns() {
+    let cluster = Cluster::start_ready(1);
+    let snapshot = save_snapshot(&cluster);
+    assert!(cluster.put(0, "app", "real"));
+    (0..2).for_each(|_| drop(restore(&cluster, 0, "", &snapshot)));
+    let said = run(&cluster, 0, &format!("{RESTORE} -undo"));
+    let earlier = said.split_once("To go further back").unwrap_or_else(|| panic!("{said}")).1;
+    run(&cluster, 0, &format!("{RESTORE} {}", offered_undo(earlier)));
+    assert_eq!(cluster.read(0, "app").as_deref(), Some("real"));
+}
+
+#[test]
+fn only_a_file_with_the_only_copy_of_a_key_is_kept() {
+    let cluster = Cluster::start_ready(1);
+    run(&cluster, 0, "secrets enable transit");
+    run(&cluster, 0, "write -f transit/keys/app");
+    let snapshot = save_snapshot(&cluster);
+    run(&cluster, 0, "write -f transit/keys/app/rotate");
+    let (said, kept) = restore(&cluster, 0, "", &snapshot);
+    let reason = "until you delete it, because it has the only copy of these keys and passwords: transit/keys/app.";
+    assert_contains_all(&said, &[reason, "delete that file on the node"]);
+    assert!(kept.exists() && kept.to_string_lossy().ends_with("-kept.snap"), "{said}");
+
+    // The undo file has every version of the key.
+    assert_contains_all(&run(&cluster, 0, &format!("{RESTORE} -undo")), &["for seven days"]);
+    assert_eq!(run(&cluster, 0, "read -field=latest_version transit/keys/app"), "2");
+    let history = cluster.active().get("sys/storage/raft/history", &cluster.root).ok()["data"].take();
+    assert_eq!(history["kept_undo_files"], json!([kept.file_name().and_then(|name| name.to_str())]));
+    assert_eq!(history["undo_files"].as_array().map(Vec::len), Some(1));
 }
 
 #[test]

@@ -219,10 +219,6 @@ impl RootAccount for Connection {
         &self.url
     }
 
-    fn is_same_user(&self, other: &Connection) -> bool {
-        self.kind == other.kind && self.username == other.username
-    }
-
     async fn generate_password(&self, call: &mut Call<'_>) -> Result<String> {
         passwords::generate_offloaded(call.txn, &self.password_policy, call.entropy, call.offload).await
     }
@@ -241,12 +237,6 @@ impl RootAccount for Connection {
 impl StaticAccount for StaticRole {
     fn timing(&self) -> &RotationTiming {
         &self.timing
-    }
-
-    /// In MySQL, another host means another user, so the statements count if they name one.
-    fn identity(self) -> Vec<String> {
-        let statements = if mysql::has_specific_hosts(&self.rotation) { self.rotation } else { Vec::new() };
-        [vec![self.database, self.username], statements].concat()
     }
 
     async fn generate_password(&self, call: &mut Call<'_>, name: &str) -> Result<String> {

@@ -132,10 +132,6 @@ impl RootAccount for Config {
         &self.connection.url
     }
 
-    fn is_same_user(&self, other: &Config) -> bool {
-        self.bind_name() == other.bind_name()
-    }
-
     async fn generate_password(&self, call: &mut Call<'_>) -> Result<String> {
         self.new_password(call.txn, call.entropy, call.offload).await
     }

@@ -57,10 +57,6 @@ impl StaticAccount for StaticRole {
         &self.timing
     }
 
-    fn identity(self) -> Vec<String> {
-        self.index_keys()
-    }
-
     fn index_keys(&self) -> Vec<String> {
         self.account_names().into_iter().map(|name| names::account_key(OWNERS, name)).collect()
     }

@@ -25,8 +25,6 @@ pub(crate) trait RootAccount: DeserializeOwned + Send + Sync + 'static {
 
     fn url(&self) -> &str;
 
-    fn is_same_user(&self, other: &Self) -> bool;
-
     fn generate_password(&self, call: &mut Call<'_>) -> impl Future<Output = Result<String>> + Send;
 
     /// Has the same duties as [`StaticAccount::set_password`](super::static_password::StaticAccount::set_password).

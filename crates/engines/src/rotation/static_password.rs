@@ -30,9 +30,6 @@ pub(crate) trait StaticAccount: DeserializeOwned + Send + Sync + 'static {
 
     fn timing(&self) -> &RotationTiming;
 
-    /// Returns texts that are equal for two roles of the same account.
-    fn identity(self) -> Vec<String>;
-
     /// Returns the keys of further records that end with the role.
     fn index_keys(&self) -> Vec<String> {
         Vec::new()
