@@ -3,13 +3,11 @@
 mod import;
 
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 use crate::roles::{self, Role};
@@ -19,9 +17,9 @@ use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, field_named, joined};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams};
-use holdfast_backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields, json};
+use holdfast_backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields};
 use holdfast_base::limits;
-use holdfast_base::runtime::{Entropy, Offload, Pool, UnixTime};
+use holdfast_base::runtime::{Entropy, Offload, Pool};
 
 pub struct Userpass;
 

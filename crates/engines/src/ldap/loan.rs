@@ -23,7 +23,7 @@ use holdfast_backend::{
 };
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
-pub(super) const LOANS: &str = "loans/";
+const LOANS: &str = "loans/";
 
 /// This name in the mount's memory says that a check-out has failed at its account.
 const REFUSAL_NOTE: &str = "refused-check-out";

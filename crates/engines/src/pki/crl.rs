@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use x509_cert::Certificate;
 use x509_cert::crl::{RevokedCert, TbsCertList};

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +13,7 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
 /// Storage prefix of the passwords of the connections' users.
-pub(crate) const ROOTS: &str = "root/";
+const ROOTS: &str = "root/";
 
 /// The settings of a connection, with the calls to its service. `name` tells the connections of a mount apart.
 pub(crate) trait RootAccount: DeserializeOwned + Send + Sync + 'static {

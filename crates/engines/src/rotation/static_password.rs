@@ -1,10 +1,8 @@
 //! The passwords of static roles. Such a role is an existing account whose password only this server knows.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -12,12 +10,12 @@ use super::finish_rotation;
 use super::timing::RotationTiming;
 use crate::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::{Call, ExternalContext, ExternalResult, MountCache, MountTxn, RecordWrite, json};
+use holdfast_backend::{Call, ExternalContext, ExternalResult, RecordWrite, json};
 use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
 pub(crate) const STATIC_ROLES: &str = "static-roles/";
-pub(crate) const STATIC_PASSWORDS: &str = "static-passwords/";
+const STATIC_PASSWORDS: &str = "static-passwords/";
 
 /// Pause after the first failed rotation. Each further failure doubles it, up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_secs(4);

@@ -7,12 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateRevocationListDer, Der, TrustAnchor};
 use rustls::server::WebPkiClientVerifier;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use x509_parser::prelude::X509Certificate;
 
 use super::CLUSTER_VERSION;
