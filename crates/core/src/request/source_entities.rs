@@ -55,10 +55,6 @@ impl SourceEntities {
         }
     }
 
-    pub(crate) fn iter(&self) -> std::slice::Iter<'_, (NamespaceId, String)> {
-        self.0.iter()
-    }
-
     pub(crate) fn contains(&self, entity_id: &str) -> bool {
         self.0.iter().any(|(_, id)| id == entity_id)
     }
