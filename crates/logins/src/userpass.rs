@@ -306,6 +306,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use holdfast_backend::json;
     use holdfast_backend::testing::TestMount;
 
     #[test]
