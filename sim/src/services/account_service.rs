@@ -103,7 +103,7 @@ async fn call_service(runtime: &Runtime, what: &str, body: &Value) -> Result<u16
     match http.send(Request::json(format!("http://{a}.{b}.{c}.{d}/{what}"), body)).await {
         Ok(answer) if answer.status == 204 || answer.status == 403 && what == "login" => Ok(answer.status.as_u16()),
         Ok(_) => Err(Error::Unknown("the service has failed".into())),
-        Err(broken) if broken.sent => Err(Error::Unknown(broken.reason)),
+        Err(broken) if broken.was_sent() => Err(Error::Unknown(broken.reason)),
         Err(broken) => Err(Error::Unavailable(broken.reason)),
     }
 }
