@@ -21,6 +21,7 @@ archives! {
     one_node_of_9ed32c6_is_served_whole: serve("9ed32c6-one.tar.xz", &[]);
     three_nodes_of_9ed32c6_are_served_whole: serve("9ed32c6-three.tar.xz", &[]);
     an_absent_member_of_9ed32c6_blocks_nothing_and_catches_up: serve("9ed32c6-three.tar.xz", &["--absent"]);
+    an_absent_member_of_4a04ecee_blocks_nothing_and_catches_up: serve("4a04ecee-rollback.tar.xz", &["--absent"]);
     all_engines_of_d7c4f37_are_served_whole: serve("d7c4f37-all.tar.xz", &[]);
     all_engines_of_aafa7ad4_are_served_whole: serve("aafa7ad4-all.tar.xz", &[]);
     all_engines_of_0b31eeeb_are_served_whole: serve("0b31eeeb-all.tar.xz", &[]);
@@ -42,6 +43,23 @@ archives! {
     two_sites_of_c26d4490_follow_and_switch: switch_sites("c26d4490-sites.txz", None);
     two_sites_of_52cc872c_follow_and_switch: switch_sites("52cc872c-sites.txz", None);
     two_sites_of_4a04ecee_follow_and_switch: switch_sites("4a04ecee-sites.txz", None);
+}
+
+/// The credentials that the rollback has ended stay refused, and those that it has kept work. Only its undo file, in
+/// which they were valid, brings the later ones back. The undo of that undo ends them again.
+#[test]
+fn three_nodes_that_a_rollback_of_4a04ecee_has_merged_are_served_whole() {
+    let undo = [
+        "--undo",
+        "kv/later-service=200",
+        "kv/later-batch=200",
+        "kv/later-secret=200",
+        "auth/userpass/login/changed?new=200",
+        "auth/approle/login?later=200",
+        "kv/service-after-rollback=403",
+        "kv/secret-after-rollback=404",
+    ];
+    serve("4a04ecee-rollback.tar.xz", &undo);
 }
 
 #[test]
