@@ -9,6 +9,7 @@ use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::{Runtime, UnixTime};
 use holdfast_node::history::{self, Cause, Entry};
+use holdfast_node::state::SharedState;
 use holdfast_raft::conditions::{self, NodeCondition};
 use serde_json::{Value, json};
 
@@ -155,9 +156,10 @@ async fn no_restore_of_older_data_returns_a_batch_token_that_a_rollback_has_ende
     let before = history::load(&core.node).await.expect("a history");
     let (cluster_id, time) = (before.last().cluster_id, core.runtime.clock.now());
     let entry = Entry { id: "r".into(), cluster_id, cause: Cause::Rollback, time, data_time, ..Entry::default() };
-    let mut txn = core.node.state.begin_in(&core.node.require_unsealed().await.expect("keys"), NamespaceId::ROOT);
+    let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
+    let mut txn = state.begin_in(&core.node.require_unsealed().await.expect("keys"), NamespaceId::ROOT);
     txn.raw_txn().put_plain(history::key(), codec::encode(&before.with(entry)));
-    core.node.state.commit(txn).await.expect("a commit");
+    state.commit(txn).await.expect("a commit");
 
     let tokens = [earlier, ended, create().await];
     let accepted = || futures_util::future::join_all(tokens.iter().map(|token| is_accepted(&node, token)));
