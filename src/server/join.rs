@@ -227,7 +227,14 @@ async fn fetch_in_turn<'a>(
 pub(super) fn request_challenge(node: Node, target: RetryJoin) -> BoxFuture<'static, Result<Challenge, String>> {
     Box::pin(async move {
         let runtime = node.runtime.clone();
-        fetch_challenge(&node, &runtime, &target).await
+        let challenge = fetch_challenge(&node, &runtime, &target).await?;
+        let (transport, api) = (node.raft.transport(), target.leader_api_addr.at.to_string());
+        for address in cluster_addresses(&transport.advertised_address(), &target) {
+            if address != api {
+                transport.check_join_partner(&address, challenge.granter_key).await?;
+            }
+        }
+        Ok(challenge)
     })
 }
 

@@ -180,9 +180,6 @@ impl Node {
             }
         };
         let raft = Raft::start(&data, setup).await?;
-        if runtime.is_rehearsal() {
-            raft.identity().require_cluster_version(rehearsal::VERSION).await.map_err(StartError::from)?;
-        }
         let mut settings = build::core_settings(&config);
         settings.audit.stand_in = audit_override::load_device(&config, &data).await;
         let core =

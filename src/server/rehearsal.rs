@@ -13,9 +13,6 @@ use holdfast_core::snapshots::log_archive::startup::{BackupChoices, is_url};
 use holdfast_node::audit::EmergencyDevice;
 use holdfast_raft::identity::IDENTITY_FILE;
 
-/// Programs without this cluster version do not know the marker, so they must refuse the directory.
-pub(super) const VERSION: u32 = 5;
-
 const MARKER_FILE: &str = "rehearsal";
 
 /// A copy of the identity file after a failed restore. Each start changes the identity, so the two files are equal only

@@ -97,11 +97,19 @@ pub async fn create_challenge(node: &Node) -> Result<Challenge> {
 /// Admits a node that has answered its challenge, as a learner. The active node makes it a voter when it has caught up.
 ///
 /// # Errors
-/// [`Error::Standby`] if this node is not the active one; 400 if the answer is wrong.
+/// [`Error::Standby`] if this node is not the active one; 400 if the answer is wrong, or its sender is too old.
 pub async fn admit_learner(node: &Node, answer: &ChallengeResponse) -> Result<GrantReply> {
     hold_point("join-answer").await;
     let unsealed = node.require_unsealed_active().await?;
     node.require_no_running_original()?;
+    // Only a node with a valid proof can make this node connect to an address.
+    check_challenge_response(node, &unsealed.secrets, answer)?;
+    node.raft
+        .transport()
+        .check_join_partner(&answer.cluster_address, answer.public_key)
+        .await
+        .map_err(Error::invalid)?;
+    // The members may have changed meanwhile.
     let granted = check_challenge_response(node, &unsealed.secrets, answer)?;
     if !granted.members.contains_key(&answer.incarnation) {
         let (label, address) = (answer.label.clone(), answer.cluster_address.clone());

@@ -132,6 +132,12 @@ impl Node {
         let steps = async {
             self.state.linearize().await?;
             load_cluster_version(&self.raft).await?;
+            match self.raft.raise_old_version().await.map_err(Error::from) {
+                Err(error @ (Error::Unknown(_) | Error::Standby)) => return Err(error),
+                // A cluster with full disks must still serve reads.
+                Err(error) => tracing::warn!(%error, "could not record the cluster's version, will retry"),
+                Ok(()) => {}
+            }
             hold_point("activation").await;
             let unsealed = self.require_unsealed().await?;
             relatives::check_before_service(self, &unsealed, term).await?;

@@ -379,7 +379,7 @@ mod tests {
     use super::*;
 
     async fn member(runtime: &Runtime, directory: &Path, label: &str) -> Identity {
-        let identity = Identity::open(runtime, directory, None, label).await.unwrap();
+        let identity = Identity::open(runtime, directory, None, label, crate::version::KNOWN).await.unwrap();
         let key = SigningKey::from_bytes(&[1; 32]);
         let grant = Grant::sign(&key, "c", identity.incarnation(), identity.public_key(), label);
         identity
@@ -403,7 +403,8 @@ mod tests {
         let book = AddressBook::open(&runtime, directory.path()).await.unwrap();
         assert!(book.store_peer(&signed_peer(&b, 1, "b:1"), &cluster));
         assert!(!book.store_peer(&signed_peer(&b, 0, "b:0"), &cluster));
-        let restarted = Identity::open(&runtime, &directory.path().join("b"), None, "b").await.unwrap();
+        let restarted =
+            Identity::open(&runtime, &directory.path().join("b"), None, "b", crate::version::KNOWN).await.unwrap();
         assert!(book.store_peer(&signed_peer(&restarted, 0, "b:2"), &cluster));
         assert_eq!(book.entries().by_incarnation[&b.incarnation()].counter, 0, "the card may come from a copy");
         book.check_start(b.incarnation(), StartInfo { counter: 2, nonce: 2, term: 0 }, None).unwrap();

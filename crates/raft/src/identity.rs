@@ -22,7 +22,7 @@ use crate::conditions::REJOIN;
 use crate::grant::{Grant, PublicKey, SignatureBytes};
 use crate::node_file::{self, NodeFileError};
 use crate::types::Incarnation;
-use crate::version::{FIRST, KNOWN};
+use crate::version::{self, FIRST};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::TaskLock;
 use holdfast_base::runtime::failpoint::plant;
@@ -67,7 +67,8 @@ pub fn is_known_outdated(identity: &Identity) -> bool {
 impl Identity {
     /// Loads the identity of `directory` and raises the start counter durably. Creates an identity if the directory
     /// has none. `key_path` is the path of the private key (`node_key_path`), by default `node-key` in the directory.
-    /// `label` is the operator's `node_id`.
+    /// `label` is the operator's `node_id`, and `knows` the latest cluster version that this node supports. From now on,
+    /// programs that are too old for this one refuse the directory.
     ///
     /// # Errors
     /// I/O errors; a damaged identity; a private key that is missing or belongs to another incarnation.
@@ -76,11 +77,12 @@ impl Identity {
         directory: &Path,
         key_path: Option<&Path>,
         label: &str,
+        knows: u32,
     ) -> Result<Identity, IdentityError> {
         let key_path = key_path.map_or_else(|| directory.join(KEY_FILE), Path::to_path_buf);
         let path = directory.join(IDENTITY_FILE);
-        let facts = match runtime.disk.read_if_exists(&path).await.map_err(|error| io_error(&path, error))? {
-            Some(bytes) => load_identity(runtime, &path, &bytes, &key_path, label).await?,
+        let mut facts = match runtime.disk.read_if_exists(&path).await.map_err(|error| io_error(&path, error))? {
+            Some(bytes) => load_identity(runtime, &path, &bytes, &key_path, label, knows).await?,
             None => {
                 runtime.disk.create_dir_all(directory).await.map_err(|error| io_error(directory, error))?;
                 if let Some(parent) = directory.parent().filter(|parent| !parent.as_os_str().is_empty()) {
@@ -89,6 +91,7 @@ impl Identity {
                 generate_identity(runtime, &key_path, label).await?
             }
         };
+        facts.format = facts.format.max(to_format(version::oldest_for(knows)));
         let identity = Identity(Arc::new(IdentityInner {
             runtime: runtime.clone(),
             directory: directory.to_path_buf(),
@@ -184,15 +187,10 @@ impl Identity {
         self.update_stored(|stored| stored.cluster = Some(cluster)).await
     }
 
-    /// Returns the highest argument of [`Identity::require_cluster_version`].
-    pub(crate) fn required_cluster_version(&self) -> u32 {
-        self.read(|facts| facts.format.into())
-    }
-
     /// Durably prevents programs that do not support `version` of the cluster from using this directory.
-    pub async fn require_cluster_version(&self, version: u32) -> Result<(), IdentityError> {
+    pub(crate) async fn require_cluster_version(&self, version: u32) -> Result<(), IdentityError> {
         let _writing = self.0.writing.lock().await;
-        let format = u8::try_from(version).unwrap_or(u8::MAX);
+        let format = to_format(version);
         let (present, stored) = self.read(|facts| (facts.format, facts.stored.clone()));
         if present >= format {
             return Ok(());
@@ -253,10 +251,10 @@ pub enum IdentityError {
     Io { path: String, error: io::Error },
     /// The cluster's version is newer than this build supports.
     #[error(
-        "{path}: this data belongs to a cluster at version {version}; this program supports only version {KNOWN}: \
+        "{path}: this data belongs to a cluster at version {version}; this program supports only version {knows}: \
          start the release that last used this data, or a newer one"
     )]
-    Newer { path: String, version: u8 },
+    Newer { path: String, version: u8, knows: u8 },
     /// A file is damaged or of another kind.
     #[error("{path}: {error}; restore it, or {REJOIN}")]
     File { path: String, error: NodeFileError },
@@ -281,7 +279,7 @@ pub async fn read_node_key(
     let key_path = key_path.map_or_else(|| directory.join(KEY_FILE), Path::to_path_buf);
     let path = directory.join(IDENTITY_FILE);
     let bytes = runtime.disk.read(&path).await.map_err(|error| io_error(&path, error))?;
-    Ok(load_identity(runtime, &path, &bytes, &key_path, "").await?.key)
+    Ok(load_identity(runtime, &path, &bytes, &key_path, "", version::KNOWN).await?.key)
 }
 
 async fn load_identity(
@@ -290,8 +288,9 @@ async fn load_identity(
     bytes: &[u8],
     key_path: &Path,
     label: &str,
+    knows: u32,
 ) -> Result<IdentityData, IdentityError> {
-    let decoded = node_file::decode_upto(NEWEST, IDENTITY_MAGIC, bytes);
+    let decoded = node_file::decode_upto(to_format(knows), IDENTITY_MAGIC, bytes);
     let (format, mut stored): (u8, StoredIdentity) = decoded.map_err(|error| file_error(path, error))?;
     let key = runtime.disk.read_if_exists(key_path).await.map_err(|error| io_error(key_path, error))?;
     let key = Zeroizing::new(key.ok_or_else(|| IdentityError::KeyMissing { path: format_path(key_path) })?.to_vec());
@@ -337,6 +336,10 @@ struct StoredKey {
     seed: [u8; 32],
 }
 
+fn to_format(version: u32) -> u8 {
+    u8::try_from(version).unwrap_or(u8::MAX)
+}
+
 fn format_path(path: &Path) -> String {
     path.display().to_string()
 }
@@ -347,7 +350,9 @@ fn io_error(path: &Path, error: io::Error) -> IdentityError {
 
 fn file_error(path: &Path, error: NodeFileError) -> IdentityError {
     match error {
-        NodeFileError::Format { format, .. } => IdentityError::Newer { path: format_path(path), version: format },
+        NodeFileError::Format { format, newest } => {
+            IdentityError::Newer { path: format_path(path), version: format, knows: newest }
+        }
         error => IdentityError::File { path: format_path(path), error },
     }
 }
@@ -358,8 +363,6 @@ pub const KEY_FILE: &str = "node-key";
 /// The file names the refused incarnation, so it has no effect after a recovery, which creates a new one.
 const OUTDATED_FILE: &str = "outdated";
 const IDENTITY_MAGIC: &[u8; 4] = b"HFID";
-/// The latest format of the identity file that this build reads.
-const NEWEST: u8 = KNOWN as u8;
 const KEY_MAGIC: &[u8; 4] = b"HFNK";
 
 #[cfg(test)]

@@ -136,7 +136,8 @@ mod tests {
         let mut succeeded: ReplacedCluster = codec::decode(b"", &read(key("old"))).expect("a record");
 
         let directory = tempfile::tempdir().expect("a directory");
-        let identity = crate::identity::Identity::open(&Runtime::real(), directory.path(), None, "a").await;
+        let identity =
+            crate::identity::Identity::open(&Runtime::real(), directory.path(), None, "a", crate::version::KNOWN).await;
         let identity = identity.expect("an identity");
         let me = Member { label: "a".into(), address: String::new(), public_key: identity.public_key() };
         let members = || std::iter::once((identity.incarnation(), &me));

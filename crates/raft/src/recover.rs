@@ -23,7 +23,7 @@ use openraft::{EntryPayload, Membership, RaftLogReader};
 
 use crate::Raft;
 use crate::command::{Batch, Command, CommandBody, Write};
-use crate::lineage::{self, HISTORY_VERSION, SERVICE, ServiceRecord};
+use crate::lineage::{self, SERVICE, ServiceRecord};
 use crate::peers_file::{self, ListedPeer};
 use crate::start::{self, DataDir, Setup, StartError};
 use crate::survivors::{self, PeerReply, Search};
@@ -254,16 +254,14 @@ async fn recover_data_dir(
     let gone: BTreeMap<_, _> = gone.into_iter().chain([(own, before)]).collect();
     let lost: Vec<Incarnation> = gone.keys().copied().collect();
     let mut writes = removal_writes(gone);
-    if stored.identity.required_cluster_version() >= HISTORY_VERSION {
-        let recovery = Some((end.map_or(0, |id| id.index), runtime.clock.now()));
-        // Otherwise a clone that still runs would count as the successor of this cluster.
-        let (key, founding) = (lineage::key(SERVICE), runtime.entropy.uuid());
-        let before = latest.service.as_ref().and_then(|value| codec::decode::<ServiceRecord>(&key, value).ok());
-        let ServiceRecord { mistakes, mut lost_members, .. } = before.unwrap_or_default();
-        lost_members.extend(lost);
-        let service = ServiceRecord { founding, recovery, mistakes, lost_members, ..ServiceRecord::default() };
-        writes.push(Write::Put { key, value: codec::encode(&service) });
-    }
+    let recovery = Some((end.map_or(0, |id| id.index), runtime.clock.now()));
+    // Otherwise a clone that still runs would count as the successor of this cluster.
+    let (key, founding) = (lineage::key(SERVICE), runtime.entropy.uuid());
+    let before = latest.service.as_ref().and_then(|value| codec::decode::<ServiceRecord>(&key, value).ok());
+    let ServiceRecord { mistakes, mut lost_members, .. } = before.unwrap_or_default();
+    lost_members.extend(lost);
+    let service = ServiceRecord { founding, recovery, mistakes, lost_members, ..ServiceRecord::default() };
+    writes.push(Write::Put { key, value: codec::encode(&service) });
     let epochs = latest.or_epoch.into_iter().chain([latest.epoch]).collect();
     stored.append_membership(&setup.advertise, epochs, kept, writes).await.map_err(unreadable_error)?;
     Ok(recovered)
@@ -334,12 +332,11 @@ async fn query_members(
             search.describe(&missing)
         )));
     }
-    // This comes after the shutdown, because a member that connects at the last moment may be recovering too. A member
-    // that runs release 9ed32c6 connects, but does not answer.
+    // This comes after the shutdown, because a member that connects at the last moment may be recovering too.
     let met = transport.peers().into_iter().filter(|peer| peer.knows.is_some()).map(|peer| peer.incarnation);
     if let Some(member) = met.filter(|id| !survivors.replies.contains_key(id)).find_map(|id| others.get(&id)) {
         let reason = format!(
-            "{} is running but does not report the end of its log: start this release on it, or stop it if it is lost \
+            "{} is running but does not report the end of its log: stop it if it is lost \
              permanently. If it has only just started, repeat the recovery",
             member.label
         );

@@ -217,7 +217,7 @@ impl DataDir {
         // Frees space: a node with a full disk must be able to start, and each start writes the identity file.
         log::remove_spare_segment(&runtime.disk, &log_dir).await;
         let (data_dir, key) = (&setup.options.data_dir, setup.node_key_path.as_deref());
-        let identity = Identity::open(runtime, data_dir, key, &setup.label).await?;
+        let identity = Identity::open(runtime, data_dir, key, &setup.label, setup.options.knows).await?;
         let log = match identity.cluster() {
             Some(_) => Log::open_as_member(runtime, &log_dir, setup.log.clone()).await?,
             None => Log::open(runtime, &log_dir, setup.log.clone()).await?,
@@ -250,7 +250,7 @@ impl DataDir {
         if let Some(applied) = machine.applied() {
             log.start_after_snapshot(applied);
         }
-        Ok(DataDir { identity, log, machine, state, version })
+        Ok(DataDir { identity, log, machine, state, version: version.max(version::oldest_for(setup.options.knows)) })
     }
 }
 

@@ -6,6 +6,7 @@ pub mod threads;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::command::CommandBody;
 use crate::node::Options;
 use crate::settings::Timing;
 use crate::start::Setup;
@@ -69,14 +70,15 @@ pub(crate) struct Voter {
 }
 
 impl Voter {
-    async fn start(shared: &Runtime, number: u8, seed: u64) -> Voter {
+    async fn start(shared: &Runtime, number: u8, seed: u64, knows: u32) -> Voter {
         let (memory, label) = (MemDisk::new(), char::from(b'a' + number).to_string());
         let runtime = Runtime {
             disk: memory.disk(),
             entropy: Entropy::seeded_u64(seed << 8 | u64::from(number)),
             ..shared.clone()
         };
-        let setup = setup_at(&label, &label);
+        let mut setup = setup_at(&label, &label);
+        (setup.options.knows, setup.transport.knows) = (knows, knows);
         let raft = Raft::start(&runtime, setup.clone()).await.expect("it starts");
         join_test_cluster(raft.identity()).await;
         Voter { raft, runtime, setup, memory }
@@ -95,10 +97,15 @@ pub(crate) async fn cluster<const N: usize>() -> [Voter; N] {
 
 /// Like [`cluster`], with other incarnations and random numbers for each seed.
 pub(crate) async fn seeded_cluster<const N: usize>(seed: u64) -> [Voter; N] {
+    cluster_at(KNOWN, seed).await
+}
+
+/// Like [`seeded_cluster`], with programs that support versions up to `knows`.
+pub(crate) async fn cluster_at<const N: usize>(knows: u32, seed: u64) -> [Voter; N] {
     let shared = paused_runtime(&TestNet::default());
     let mut voters = Vec::new();
     for number in (0..).take(N) {
-        voters.push(Voter::start(&shared, number, seed).await);
+        voters.push(Voter::start(&shared, number, seed, knows).await);
     }
     let leader = voters[0].raft.clone();
     leader.initialize(&voters[0].setup.advertise).await.expect("a cluster of one");
@@ -108,9 +115,8 @@ pub(crate) async fn seeded_cluster<const N: usize>(seed: u64) -> [Voter; N] {
         leader.add_learner(voter.id(), voter.raft.own_member(&voter.setup.advertise)).await.expect("a learner");
         leader.promote(voter.id(), BTreeSet::new()).await.expect("a voter");
     }
-    let is_ready = |voter: &Voter| {
-        voter.raft.cluster_version() == KNOWN && voter.raft.term_and_indexes() == leader.term_and_indexes()
-    };
+    leader.propose(CommandBody::ClusterVersion { epoch: 0, version: knows }).await.expect("a version");
+    let is_ready = |voter: &Voter| voter.raft.term_and_indexes() == leader.term_and_indexes();
     wait_until("all nodes have applied the log", || voters.iter().all(is_ready)).await;
     voters.try_into().ok().expect("N voters")
 }

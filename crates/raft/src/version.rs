@@ -2,6 +2,8 @@
 //! run a program that can read the new formats, and it never falls. So nodes of two releases can work together during
 //! an upgrade, and none of them receives data that it cannot read. A program that does not support the version is not
 //! admitted, and does not start with data of that version.
+//!
+//! Only versions after [`OLDEST`] wait for the members. No peer below it is admitted, so older data rises to it at once.
 
 use std::io;
 use std::sync::Arc;
@@ -12,26 +14,24 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::command::CommandBody;
+use crate::node::{DiskAllowance, ProposeError};
 use crate::state::State;
 use crate::transport::MessageKind;
 use crate::{MemberStatus, Raft};
+use holdfast_base::limits::PROPOSAL_DEADLINE;
 use holdfast_base::records::plain::ClusterVersion;
 use holdfast_base::records::{codec, schema};
 
-/// Version of a cluster that has no record of its version: release 9ed32c6.
-pub const FIRST: u32 = 1;
+/// Version of data that has no record of its version, and of a peer that names none.
+pub(crate) const FIRST: u32 = 1;
+
+/// The version of the previous release. This build works with no peer that supports less, and always writes its formats.
+pub const OLDEST: u32 = 7;
+
+/// The first release that supports [`OLDEST`].
+const OLDEST_RELEASE: &str = "0.5.0";
 
 /// The latest version that this build supports.
-///
-/// | version | formats that may be written from then on |
-/// |---|---|
-/// | 1 | the formats that release 9ed32c6 reads |
-/// | 2 | formats per kind of record; commands of format 2 (`crates/raft/src/command.rs`); engines and auth methods beside `kv` and `token` |
-/// | 3 | the commands and records of replication |
-/// | 4 | the kinds and fields of records that release aafa7ad4 does not know; groups of batches |
-/// | 5 | the records, fields and messages that release 0b31eeeb does not know |
-/// | 6 | the records, fields and messages that release c26d4490 does not know |
-/// | 7 | the records, fields and messages that release 52cc872c does not know |
 pub const KNOWN: u32 = 7;
 
 /// The first version in which several batches can share a log entry.
@@ -42,9 +42,6 @@ pub const REPLICATES: u32 = 3;
 
 /// The first version in which snapshots can be restored.
 pub const RESTORES: u32 = 2;
-
-/// The first version in which the segments of the log do not end in `.log`.
-const RENAMES_SEGMENTS: u32 = 7;
 
 /// Interval at which the leader checks whether the version can rise.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -74,6 +71,23 @@ impl Raft {
         known.load(Ordering::SeqCst)
     }
 
+    /// Records [`OLDEST`] as the version of older data, without waiting for absent members. This node does not need the
+    /// record, but a member of the previous release would go on with the older formats.
+    ///
+    /// # Errors
+    /// If the record is not committed.
+    pub async fn raise_old_version(&self) -> Result<(), ProposeError> {
+        let version = oldest_for(self.supported_version());
+        let stored =
+            read_cluster_version(self.state()).await.map_err(|error| ProposeError::Refused(error.to_string()))?;
+        if stored < version {
+            let raised = CommandBody::ClusterVersion { epoch: self.state().epoch(), version };
+            self.propose_with_allowance(raised, DiskAllowance::Reserve, PROPOSAL_DEADLINE).await?;
+            tracing::info!(from = stored, to = version, "raised the cluster's version");
+        }
+        Ok(())
+    }
+
     /// Raises the version when all members support the next one. Runs until the node stops.
     pub(crate) async fn raise_version_loop(self) {
         let mut last_logged = None;
@@ -91,14 +105,11 @@ impl Raft {
                     }
                 }
             }
-            // Only a protected directory gets the new names: an older program would find no log.
-            if last_logged >= Some(RENAMES_SEGMENTS) {
-                self.inner().log.rename_segments();
+            let leads = self.inner().fit.load(Ordering::SeqCst) && self.leader_term().is_some();
+            if leads && let Err(error) = self.raise_old_version().await {
+                tracing::debug!(%error, "could not record the cluster's version, will retry");
             }
-            if version < self.supported_version()
-                && self.inner().fit.load(Ordering::SeqCst)
-                && self.leader_term().is_some()
-            {
+            if leads && version < self.supported_version() {
                 // No node may join meanwhile: a joining node must support the new version.
                 let _nobody_joins = self.inner().locks.changing.lock().await;
                 let common = self.common_version();
@@ -194,6 +205,20 @@ impl Raft {
     }
 }
 
+/// Returns the oldest version that a program works with if it supports versions up to `knows`. That is [`OLDEST`], unless
+/// a test imitates an older program.
+pub(crate) fn oldest_for(knows: u32) -> u32 {
+    OLDEST.min(knows)
+}
+
+/// Returns the reason and the remedy for a node that supports only versions up to `knows`, which is below [`OLDEST`].
+pub(crate) fn format_too_old(node: &str, knows: u32) -> String {
+    format!(
+        "{node} runs a release before {OLDEST_RELEASE} (cluster version {knows}), from which there is no rolling upgrade: \
+         stop all nodes that run such a release, upgrade them, and start them"
+    )
+}
+
 fn encode(version: u32) -> Bytes {
     postcard::to_allocvec(&version).expect("a number always encodes").into()
 }
@@ -220,4 +245,66 @@ pub async fn load_cluster_version(raft: &Raft) -> io::Result<()> {
 
 fn key() -> bytes::Bytes {
     schema::key(schema::Kind::ClusterVersion, &[])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Voter, cluster_at, wait_until};
+
+    async fn restart(voter: &mut Voter, knows: u32) {
+        voter.raft.stop().await;
+        (voter.setup.options.knows, voter.setup.transport.knows) = (knows, knows);
+        voter.raft = Raft::start(&voter.runtime, voter.setup.clone()).await.unwrap();
+        voter.raft.set_leader_eligibility(true, true);
+    }
+
+    async fn stored_version(voter: &Voter) -> u32 {
+        read_cluster_version(voter.raft.state()).await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn old_data_rises_although_a_member_is_absent() {
+        let [mut a, mut b, c] = cluster_at(OLDEST - 1, 0).await;
+        c.raft.stop().await;
+        assert_eq!(stored_version(&a).await, OLDEST - 1);
+        for voter in [&mut a, &mut b] {
+            restart(voter, OLDEST).await;
+            assert_eq!(voter.raft.cluster_version(), OLDEST);
+        }
+        // An election and a round of the loop.
+        tokio::time::sleep(PAUSE * 30).await;
+        assert_eq!((stored_version(&a).await, stored_version(&b).await), (OLDEST, OLDEST));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_too_old_member_is_refused_and_harms_nobody() {
+        let [mut a, mut b, c] = cluster_at(OLDEST - 1, 0).await;
+        restart(&mut a, OLDEST).await;
+        restart(&mut b, OLDEST).await;
+        let leader = || [&a, &b].into_iter().find(|voter| voter.raft.leader_term().is_some());
+        wait_until("an upgraded node leads", || leader().is_some()).await;
+        let leader = &leader().unwrap().raft;
+        wait_until("the leader knows why", || leader.transport().too_old_member(c.id()).is_some()).await;
+        assert!(leader.transport().too_old_member(c.id()).unwrap().contains("stop all nodes"));
+        wait_until("the old node knows why", || !c.raft.transport().refusals().is_empty()).await;
+        leader.propose(CommandBody::Noop).await.unwrap();
+        assert_eq!((a.raft.fault(), b.raft.fault()), (None, None));
+        assert_eq!(stored_version(&c).await, OLDEST - 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_next_version_waits_for_every_member() {
+        let [mut a, mut b, mut c] = cluster_at(KNOWN, 0).await;
+        restart(&mut a, KNOWN + 1).await;
+        restart(&mut b, KNOWN + 1).await;
+        // Nothing may happen in these periods.
+        tokio::time::sleep(PAUSE * 30).await;
+        c.raft.stop().await;
+        tokio::time::sleep(PAUSE * 30).await;
+        assert_eq!((a.raft.cluster_version(), b.raft.cluster_version()), (KNOWN, KNOWN));
+        restart(&mut c, KNOWN + 1).await;
+        let has_risen = || [&a, &b, &c].iter().all(|voter| voter.raft.cluster_version() == KNOWN + 1);
+        wait_until("the version rises", has_risen).await;
+    }
 }

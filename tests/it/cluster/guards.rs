@@ -295,7 +295,7 @@ fn a_cleaner_of_log_files_takes_no_data() {
     let with_suffix = |suffix: &'static str| {
         list_tree(&data).into_iter().filter(move |path| path.extension() == Some(suffix.as_ref()))
     };
-    poll_until("the segment has its name", 20, || with_suffix("wal").next());
+    assert!(with_suffix("wal").next().is_some());
     write(&cluster, 0, "kept");
     with_suffix("log").for_each(|path| std::fs::remove_file(path).expect("a file"));
     // These writes need a further segment, a flush and a checkpoint.

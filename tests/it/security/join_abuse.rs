@@ -20,7 +20,8 @@ use crate::support::{Cluster, ExtraConfig, call, poll_until};
 /// Creates a node with its own key that belongs to no cluster and speaks the cluster protocol.
 async fn stranger(folder: &std::path::Path, port: u16) -> Transport {
     let runtime = Runtime::real();
-    let identity = Identity::open(&runtime, folder, None, "stranger").await.expect("an identity");
+    let identity =
+        Identity::open(&runtime, folder, None, "stranger", holdfast_raft::version::KNOWN).await.expect("an identity");
     let config = TransportConfig { keep_connected: Duration::ZERO, ..TransportConfig::default() };
     let at = format!("127.0.0.1:{port}");
     let listener = runtime.net.listen(&at).await.expect("a free port");

@@ -164,6 +164,10 @@ async fn ask_all(node: &Node, targets: &[Target]) -> Survey {
         if answers.iter().all(|answer| matches!(answer, Err(DialError::Unreachable { .. }))) {
             survey.silent.push(target.name.clone());
         }
+        // Such a node cannot be asked, and its cluster may serve.
+        if answers.iter().any(|answer| matches!(answer, Err(DialError::TooOld(_)))) {
+            survey.ahead = Some(target.name.clone());
+        }
         for (incarnation, answer) in answers.into_iter().flatten().filter(|(incarnation, _)| *incarnation != own) {
             match answer {
                 Answer::Restoring(FoundingState::Claiming) if incarnation > own => survey.has_rival = true,

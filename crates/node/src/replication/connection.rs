@@ -37,11 +37,13 @@ impl Connection {
 
 impl Replication {
     /// # Errors
-    /// [`Error::Forbidden`] if the other cluster does not know this one, otherwise [`Error::Unavailable`].
+    /// [`Error::Forbidden`] if the other cluster does not know this one or is too old, otherwise [`Error::Unavailable`].
     pub(super) async fn dial(&self, peer: &PeerCluster, address: &str) -> Result<Connection> {
         match self.raft.transport().dial_site(address, &peer.cluster_id, &peer.keys).await {
             Ok(connection) => Ok(Connection { address: address.to_string(), connection }),
             Err(DialError::Refused(reason)) => Err(Error::Forbidden(format!("{address}: {reason}"))),
+            // As after any refusal, that cluster may serve although this one hears nothing of it.
+            Err(DialError::TooOld(reason)) => Err(Error::Forbidden(reason)),
             Err(error) => Err(Error::Unavailable(error.to_string())),
         }
     }

@@ -371,13 +371,17 @@ impl Replication {
         let mut secondaries = Vec::new();
         for (name, peer) in records::secondaries(site).filter_map(|(name, known)| Some((name, known.peer?))) {
             let silence = secondary_idle_time(&peer, members);
-            secondaries.push(json!({
+            let mut entry = json!({
                 "node_id": name,
                 "api_address": peer.api_address,
                 "cluster_address": peer.addresses.last().map_or_else(String::new, |address| format_url(address)),
                 "connection_status": connection_status(silence.is_some_and(|silence| silence < CONNECTED)),
                 "last_heartbeat": silence.map(|silence| self.wall_time(now.saturating_sub(silence)).rfc3339()),
-            }));
+            });
+            if let Some(reason) = self.raft.transport().too_old_site(&peer.cluster_id) {
+                entry["last_error"] = reason.into();
+            }
+            secondaries.push(entry);
         }
         Ok(json!({
             "state": "running",

@@ -44,10 +44,6 @@ pub(super) struct LogMemory {
     pub(super) end: u64,
     /// Size of the segment that is prepared in advance, in bytes.
     pub(super) spare_bytes: u64,
-    /// The segments below this sequence number have the present suffix.
-    pub(super) renamed_below: u64,
-    /// Whether the writer must rename the other segments.
-    pub(super) is_rename_due: bool,
     /// Time at which the current disk operation began, by the boot clock.
     pub(super) busy_since: Option<Duration>,
     pub(super) fault: Option<String>,

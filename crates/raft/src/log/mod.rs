@@ -329,13 +329,6 @@ impl Log {
         self.shared.is_deleted.load(Ordering::Relaxed)
     }
 
-    /// Lets the writer give the segments their present suffix, which 0.4.0 does not read.
-    pub(crate) fn rename_segments(&self) {
-        if self.shared.memory().renamed_below != segment::ALL_RENAMED {
-            self.shared.update_memory(|memory| memory.is_rename_due = true);
-        }
-    }
-
     /// Returns whether half of the reserve was free at the last check, which is enough for commands that free space.
     pub fn has_reserve(&self) -> bool {
         self.shared.reserve.load(Ordering::Relaxed)
@@ -408,7 +401,7 @@ impl LogInner {
     }
 
     fn segment_path(&self, sequence: u64) -> PathBuf {
-        segment::path(&self.dir, sequence, self.memory().renamed_below)
+        segment::path(&self.dir, sequence)
     }
 
     /// Runs `change`, which queues items in memory, and wakes the writer.
@@ -487,13 +480,8 @@ impl LogInner {
                 .map(|end| end.map(|(base, one)| (*base, one.clone())))
         };
         for (base, one) in ends.into_iter().flatten() {
-            // The writer may rename or purge it meanwhile.
-            let is_gone = one.file.is_gone_from(self.segment_path(one.sequence)).await.unwrap_or(false)
-                && one
-                    .file
-                    .is_gone_from(segment::path(&self.dir, one.sequence, segment::ALL_RENAMED))
-                    .await
-                    .unwrap_or(false);
+            // The writer may purge it meanwhile.
+            let is_gone = one.file.is_gone_from(self.segment_path(one.sequence)).await.unwrap_or(false);
             if is_gone && self.memory().segments.contains_key(&base) {
                 return true;
             }

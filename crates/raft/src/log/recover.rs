@@ -32,15 +32,13 @@ pub(super) struct RecoveredLog {
 /// Reads the log in `dir`. Returns `None` if there is none. Repairs and syncs the end of the log.
 pub(super) async fn recover(disk: &Disk, dir: &Path) -> Result<Option<RecoveredLog>, OpenError> {
     let entries = disk.list(dir).await.map_err(|error| OpenError::io(dir, error))?;
-    let renamed_below =
-        segment::finish_renaming(disk, dir, &entries).await.map_err(|error| OpenError::io(dir, error))?;
+    segment::rename_old(disk, dir, &entries).await.map_err(|error| OpenError::io(dir, error))?;
     let (mut sequences, old) = list_segments(&entries);
     let mut replay = LogReplay::default();
     let mut tail: Option<(SegmentScan, Bytes)> = None;
-    let mut surplus: Vec<PathBuf> =
-        old.into_iter().map(|sequence| segment::path(dir, sequence, renamed_below)).collect();
+    let mut surplus: Vec<PathBuf> = old.into_iter().map(|sequence| segment::path(dir, sequence)).collect();
     while let Some(sequence) = sequences.pop_front() {
-        let path = segment::path(dir, sequence, renamed_below);
+        let path = segment::path(dir, sequence);
         let bytes = disk.read(&path).await.map_err(|error| OpenError::io(&path, error))?;
         let walked = replay.scan_segment(&bytes, sequence, &path)?;
         let is_last = sequences.is_empty();
@@ -57,7 +55,7 @@ pub(super) async fn recover(disk: &Disk, dir: &Path) -> Result<Option<RecoveredL
                     let file = disk.open(&path, FileOptions::default()).await;
                     replay.add_segment(&walked, file.map_err(|error| OpenError::io(&path, error))?, bytes.len() as u64);
                     tail = Some((walked, bytes));
-                    surplus.extend(sequences.drain(..).map(|sequence| segment::path(dir, sequence, renamed_below)));
+                    surplus.extend(sequences.drain(..).map(|sequence| segment::path(dir, sequence)));
                     break;
                 });
                 return Err(damage);
@@ -72,9 +70,7 @@ pub(super) async fn recover(disk: &Disk, dir: &Path) -> Result<Option<RecoveredL
     }
     disk.sync_dir(dir).await.map_err(|error| OpenError::io(dir, error))?;
     let Some((walked, bytes)) = tail else { return Ok(None) };
-    let mut found = replay.repair_end(disk, walked, bytes).await?;
-    found.memory.renamed_below = renamed_below;
-    Ok(Some(found))
+    replay.repair_end(disk, walked, bytes).await.map(Some)
 }
 
 /// Returns the sequence numbers of the segments, in order, and those before a gap. The latter are left over

@@ -11,37 +11,22 @@ use holdfast_base::runtime::disk::{DirEntry, FileOptions};
 use holdfast_base::runtime::{Disk, File};
 
 const SUFFIX: &str = ".wal";
+
+/// The suffix in the data of 0.4.0 and earlier. Cleaners of log files delete such files.
 const OLD_SUFFIX: &str = ".log";
 
-pub(super) const NONE_RENAMED: u64 = 0;
-pub(super) const ALL_RENAMED: u64 = u64::MAX;
-
-/// Returns the path of a segment. Those from `renamed_below` on have the suffix that 0.4.0 reads, and that cleaners of logs take.
-pub(super) fn path(dir: &Path, sequence: u64, renamed_below: u64) -> PathBuf {
-    dir.join(format!("{sequence:012}{}", if sequence < renamed_below { SUFFIX } else { OLD_SUFFIX }))
+pub(super) fn path(dir: &Path, sequence: u64) -> PathBuf {
+    dir.join(format!("{sequence:012}{SUFFIX}"))
 }
 
-/// Gives a segment the present suffix.
-pub(super) async fn rename(disk: &Disk, dir: &Path, sequence: u64) -> io::Result<()> {
-    disk.rename(&path(dir, sequence, NONE_RENAMED), &path(dir, sequence, ALL_RENAMED)).await
-}
-
-/// Renames the remaining segments if any has the present suffix. Returns `renamed_below`.
-pub(super) async fn finish_renaming(disk: &Disk, dir: &Path, entries: &[DirEntry]) -> io::Result<u64> {
-    let with = |suffix| -> Vec<u64> {
-        entries
-            .iter()
-            .filter(|entry| entry.name.ends_with(suffix))
-            .filter_map(|entry| parse_sequence(&entry.name))
-            .collect()
-    };
-    if with(SUFFIX).is_empty() {
-        return Ok(NONE_RENAMED);
+/// Gives all segments the present suffix. After a crash, any mix of the two names opens.
+pub(super) async fn rename_old(disk: &Disk, dir: &Path, entries: &[DirEntry]) -> io::Result<()> {
+    for entry in entries.iter().filter(|entry| entry.name.ends_with(OLD_SUFFIX)) {
+        if let Some(sequence) = parse_sequence(&entry.name) {
+            disk.rename(&dir.join(&entry.name), &path(dir, sequence)).await?;
+        }
     }
-    for sequence in with(OLD_SUFFIX) {
-        rename(disk, dir, sequence).await?;
-    }
-    Ok(ALL_RENAMED)
+    Ok(())
 }
 
 /// Returns the sequence number in a segment's name; `None` for any other name.
@@ -119,8 +104,8 @@ mod tests {
 
     #[test]
     fn file_names_decode_to_their_sequence() {
-        for (renamed_below, name) in [(42, "000000000042.log"), (43, "000000000042.wal")] {
-            assert_eq!(path(Path::new(""), 42, renamed_below), Path::new(name));
+        assert_eq!(path(Path::new(""), 42), Path::new("000000000042.wal"));
+        for name in ["000000000042.log", "000000000042.wal"] {
             assert_eq!(parse_sequence(name), Some(42));
         }
         for name in ["next.new", "42.log", "00000000004x.log", "000000000042.log.new", ".log"] {

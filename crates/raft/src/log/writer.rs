@@ -67,9 +67,6 @@ impl Writer {
     pub(super) async fn run(mut self) {
         self.prepare_spare_segment();
         loop {
-            if std::mem::take(&mut self.shared.memory().is_rename_due) {
-                self.rename_segments().await;
-            }
             let (items, committed, closing) = {
                 let mut memory = self.shared.memory();
                 let items = memory.take_group(self.shared.options.group_bytes);
@@ -93,36 +90,6 @@ impl Writer {
             }
             self.shared.memory().busy_since = None;
         }
-    }
-
-    /// Gives all segments the present suffix. After a crash, any mix of the two names opens.
-    async fn rename_segments(&self) {
-        let shared = &self.shared;
-        let remaining: Vec<u64> = {
-            let mut memory = shared.memory();
-            memory.busy_since = Some(shared.clock.boot());
-            memory
-                .segments
-                .values()
-                .map(|one| one.sequence)
-                .filter(|sequence| *sequence >= memory.renamed_below)
-                .collect()
-        };
-        let rename = async {
-            for sequence in remaining {
-                segment::rename(&shared.disk, &shared.dir, sequence).await?;
-                shared.memory().renamed_below = sequence + 1;
-            }
-            shared.disk.sync_dir(&shared.dir).await
-        };
-        match rename.await {
-            Ok(()) => shared.memory().renamed_below = segment::ALL_RENAMED,
-            Err(error) if shared.throttle.allows(&shared.clock, "rename") => {
-                tracing::warn!(%error, "{}: could not rename the segments of the log, will retry", shared.dir.display());
-            }
-            Err(_) => {}
-        }
-        shared.memory().busy_since = None;
     }
 
     /// Marks the end of the log and closes it.
@@ -396,7 +363,7 @@ impl TailSegment {
             chain: 0,
             state: DurableState::default(),
         };
-        begin_segment(disk, dir, spare, (0, &segment::path(dir, 0, segment::NONE_RENAMED)), 0, &before).await
+        begin_segment(disk, dir, spare, (0, &segment::path(dir, 0)), 0, &before).await
     }
 }
 

@@ -155,11 +155,11 @@ impl Transport {
         let (hello, knows): (Hello, u32) = admission::decode_versioned(&first.body)?;
         let name = format!("{:016x}", hello.introduction.incarnation);
         self.trace("recv", "Hello", &name, &first.body);
-        let is_single = match hello.purpose {
-            ConnectionPurpose::Member => self.refuse_duplicate(&hello.introduction, proven).await,
-            ConnectionPurpose::Join | ConnectionPurpose::Site => Ok(()),
-        };
-        let mut decision = is_single.map_err(Refusal::from).and_then(|()| self.decide_admission(&hello, knows, proven));
+        let mut checked = self.refuse_too_old_hello(&hello, knows, proven);
+        if checked.is_ok() && hello.purpose == ConnectionPurpose::Member {
+            checked = self.refuse_duplicate(&hello.introduction, proven).await;
+        }
+        let mut decision = checked.map_err(Refusal::from).and_then(|()| self.decide_admission(&hello, knows, proven));
         let mut joiner = None;
         if hello.purpose != ConnectionPurpose::Member && decision.is_ok() {
             let (places, full) = match hello.purpose {
@@ -181,7 +181,6 @@ impl Transport {
             }
         };
         let is_copy = matches!(&answer, HelloReply::Removed(removal) if removal.index == super::copies::COPY_INDEX);
-        let answer = if is_copy { super::copies::spare_older_node(answer, &hello, knows) } else { answer };
         let code = code.and_then(|code| code.encode_after(&answer));
         let mut answer = admission::encode_versioned(&answer, self.0.config.knows);
         answer.extend(code);
@@ -216,7 +215,9 @@ impl Transport {
 
     fn decide_admission(&self, hello: &Hello, knows: u32, proven: PublicKey) -> Result<PeerInfo, Refusal> {
         if hello.purpose == ConnectionPurpose::Site {
-            return self.admit_site(hello, proven).map_err(Refusal::from);
+            let site = self.admit_site(hello, proven)?;
+            self.peer_table().too_old_sites.remove(&site.label);
+            return Ok(site);
         }
         let has_log = self.peer_table().last_log.is_some();
         let is_restoring = self.peer_table().is_restoring;

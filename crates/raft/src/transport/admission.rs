@@ -336,13 +336,13 @@ pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(message).expect("a hello always encodes")
 }
 
-/// Encodes a hello or an answer, followed by the latest version of the cluster that this node supports. Release
-/// 9ed32c6 reads only the message, and writes nothing after it.
+/// Encodes a hello or an answer, followed by the latest version of the cluster that this node supports.
 pub(super) fn encode_versioned(message: &impl Serialize, knows: u32) -> Vec<u8> {
     postcard::to_extend(&knows, encode(message)).expect("a number always encodes")
 }
 
-/// Decodes a hello or an answer, and the latest version of the cluster that its sender supports.
+/// Decodes a hello or an answer, and the latest version of the cluster that its sender supports. Release 0.1.0 names
+/// none, and must learn why it is refused.
 pub(super) fn decode_versioned<T: DeserializeOwned>(bytes: &[u8]) -> std::io::Result<(T, u32)> {
     let (message, rest) = postcard::take_from_bytes(bytes).map_err(std::io::Error::other)?;
     let knows = if rest.is_empty() { FIRST } else { postcard::from_bytes(rest).map_err(std::io::Error::other)? };

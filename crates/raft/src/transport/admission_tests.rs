@@ -5,6 +5,7 @@ use ed25519_dalek::SigningKey;
 use super::*;
 use crate::address_book::AddressRecord;
 use crate::transport::testing::{cluster_key, join_test_cluster};
+use crate::version::KNOWN;
 use holdfast_base::runtime::Runtime;
 
 struct Fixture {
@@ -21,8 +22,8 @@ impl Fixture {
     async fn new() -> Fixture {
         let directory = tempfile::tempdir().unwrap();
         let runtime = Runtime::real();
-        let ours = Identity::open(&runtime, &directory.path().join("a"), None, "a").await.unwrap();
-        let theirs = Identity::open(&runtime, &directory.path().join("b"), None, "b").await.unwrap();
+        let ours = Identity::open(&runtime, &directory.path().join("a"), None, "a", KNOWN).await.unwrap();
+        let theirs = Identity::open(&runtime, &directory.path().join("b"), None, "b", KNOWN).await.unwrap();
         join_test_cluster(&ours).await;
         join_test_cluster(&theirs).await;
         let book = AddressBook::open(&runtime, directory.path()).await.unwrap();
@@ -129,7 +130,7 @@ async fn a_node_that_does_not_support_the_clusters_version_learns_the_reason() {
     let hello = world.hello(ConnectionPurpose::Member);
     world.version = FIRST + 1;
     assert!(matches!(world.admit(&hello), Err(HelloReply::Refused(reason)) if reason.contains("newer release")));
-    // Release 9ed32c6 writes only the hello, and reads nothing after it.
+    // Release 0.1.0 writes only the hello, and reads nothing after it.
     assert_eq!(decode_versioned::<Hello>(&encode(&hello)).unwrap(), (hello.clone(), FIRST));
     assert_eq!(decode_versioned::<Hello>(&encode_versioned(&hello, FIRST + 1)).unwrap(), (hello.clone(), FIRST + 1));
     assert_eq!(decode::<Hello>(&encode_versioned(&hello, FIRST + 1)).unwrap(), hello);

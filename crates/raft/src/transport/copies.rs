@@ -20,9 +20,6 @@ const ID_BYTES_MAX: usize = 64;
 /// Maximum number of nodes of the original that a copy remembers.
 const ORIGINALS_MAX: usize = 64;
 
-/// Programs that support this cluster version decide themselves whether to obey a copy.
-const DECIDES_SINCE: u32 = 5;
-
 impl Transport {
     /// Sets the function that learns of copies. Without it, a removal by a copy has no effect.
     pub fn on_copy(&self, hook: CopyHook) {
@@ -52,8 +49,7 @@ impl Transport {
         if removal.by.public_key != key {
             return DialError::Refused("a removal without proof".into());
         }
-        // Versions before 0.3.0 send no id, so each of their nodes counts as a copy.
-        let id = decode_copy_id(answer).unwrap_or_else(|| format!("node-{:016x}", removal.by.incarnation));
+        let Some(id) = decode_copy_id(answer) else { return DialError::Refused("a removal without a valid id".into()) };
         let hook = self.0.hooks.read().copy.clone();
         if let Some(hook) = hook {
             hook(&id, address);
@@ -89,14 +85,6 @@ impl Transport {
     }
 }
 
-/// Replaces a copy's removal by a refusal if the node may be serving, and its program would obey anyway.
-pub(super) fn spare_older_node(removal: HelloReply, hello: &Hello, knows: u32) -> HelloReply {
-    match knows < DECIDES_SINCE && !hello.introduction.fitness.fitness.sealed {
-        true => HelloReply::Refused("this address belongs to a restored copy of the cluster".into()),
-        false => removal,
-    }
-}
-
 fn decode_copy_id(answer: &[u8]) -> Option<String> {
     let (_, _, id): (HelloReply, u32, String) = postcard::from_bytes(answer).ok()?;
     (id.len() <= ID_BYTES_MAX).then_some(id)
@@ -104,13 +92,11 @@ fn decode_copy_id(answer: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::ConnectionPurpose;
-    use super::super::testing::{TestNet, TestNode};
     use super::*;
     use crate::transport::admission::{decode_versioned, encode, encode_versioned};
 
     #[test]
-    fn the_id_is_optional_and_invisible_to_older_versions() {
+    fn the_id_follows_the_answer_and_the_version() {
         let reply = HelloReply::Retry("later".into());
         let without = encode_versioned(&reply, 4);
         let with = |id: &str| [without.clone(), encode(&id)].concat();
@@ -118,18 +104,5 @@ mod tests {
         assert_eq!(decode_copy_id(&with("copy")).as_deref(), Some("copy"));
         assert_eq!(decode_copy_id(&with(&"c".repeat(ID_BYTES_MAX + 1))), None);
         assert_eq!(decode_versioned::<HelloReply>(&with("copy")).unwrap(), (reply, 4));
-    }
-
-    #[tokio::test]
-    async fn an_older_node_gets_a_removal_only_while_it_is_sealed() {
-        let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
-        let (node, purpose) =
-            (TestNode::start(&net, directory.path(), "n0").await.transport, ConnectionPurpose::Member);
-        let mut hello = Hello { protocol: 1, purpose, label: "n0".into(), introduction: node.introduction(purpose) };
-        let answer = HelloReply::Retry("stands for the removal".into());
-        for (knows, sealed, is_sent) in [(4, false, false), (4, true, true), (5, false, true)] {
-            hello.introduction.fitness.fitness.sealed = sealed;
-            assert_eq!(spare_older_node(answer.clone(), &hello, knows) == answer, is_sent, "{knows} {sealed}");
-        }
     }
 }

@@ -36,6 +36,9 @@ pub enum DialError {
     /// The peer does not admit this node.
     #[error("refused: {0}")]
     Refused(String),
+    /// The peer runs a release that this one does not work with. The text has the remedy.
+    #[error("{0}")]
+    TooOld(String),
     /// This node was removed from the cluster (with proof), or the peer was removed.
     #[error("removed from the cluster")]
     Removed,
@@ -52,7 +55,7 @@ pub struct JoinReply {
 /// Sends [`MessageKind::Relatives`] to any node. Returns its incarnation, and its answer.
 ///
 /// # Errors
-/// [`DialError::Retry`] if the node belongs to no cluster. A node that lacks the message counts as unreachable.
+/// [`DialError::Retry`] if the node belongs to no cluster.
 pub async fn ask_about_cluster(
     transport: &Transport,
     address: &str,
@@ -170,6 +173,7 @@ impl Transport {
         let (stream, input, key, encoded) =
             exchange.inspect_err(|_| drop(self.peer_table().refusals.remove(address)))?;
         let (answer, knows) = admission::decode_versioned(&encoded).map_err(|error| unreachable(error.to_string()))?;
+        self.refuse_too_old_answer(address, purpose, knows, key)?;
         if purpose == ConnectionPurpose::Member {
             self.check_directory_refusal(&answer, RefusalCode::decode(&encoded), key, expected.is_some()).await?;
         }
@@ -320,10 +324,7 @@ impl Transport {
             tracing::warn!(peer = address, %reason, "a peer does not admit this node, will retry");
         }
         self.0.runtime.trace.event("raft", format_args!("refuse reason={}", reason.replace(' ', "_")));
-        let mut facts = self.peer_table();
-        if facts.refusals.len() < MAX_REFUSALS || facts.refusals.contains_key(address) {
-            facts.refusals.insert(address.to_string(), reason.to_string());
-        }
+        self.peer_table().store_refusal(address, reason);
     }
 
     /// Starts the task of an admitted connection.
@@ -360,7 +361,7 @@ impl Transport {
 }
 
 /// Maximum number of addresses whose refusals are kept.
-const MAX_REFUSALS: usize = 64;
+pub(super) const MAX_REFUSALS: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -377,7 +378,7 @@ mod tests {
     #[tokio::test]
     async fn another_site_gets_twice_the_time_for_its_answer() {
         let (directory, runtime) = (tempfile::tempdir().unwrap(), TestNet::default().runtime());
-        let identity = Identity::open(&runtime, directory.path(), None, "n0").await.unwrap();
+        let identity = Identity::open(&runtime, directory.path(), None, "n0", crate::version::KNOWN).await.unwrap();
         let handshake = Duration::from_millis(100);
         let config = TransportConfig { handshake, ..TransportConfig::default() };
         let transport = Transport::start(&runtime, identity, Vec::new(), "n0", config).await.unwrap();

@@ -129,7 +129,7 @@ impl PeerLink {
             Err(error) => {
                 let pause = match error {
                     // A refusal is permanent until an operator acts, and each attempt causes a line in both logs.
-                    DialError::Refused(_) => config.max_backoff * 10,
+                    DialError::Refused(_) | DialError::TooOld(_) => config.max_backoff * 10,
                     DialError::Removed => config.max_backoff * 120,
                     _ => config.min_backoff.saturating_mul(1 << state.failures.min(10)).min(config.max_backoff),
                 };

@@ -38,6 +38,7 @@ mod serve;
 mod sites;
 pub mod snapshot;
 pub mod tls;
+mod too_old;
 pub(crate) mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};

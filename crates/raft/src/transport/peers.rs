@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::admission::{Fitness, FitnessReport, Introduction, RemovalNotice, encode};
 use super::kind::MessageKind;
+use super::dial::MAX_REFUSALS;
 use super::mux::Mux;
 use super::serve::Handler;
 use super::{PeerInfo, Transport};
@@ -73,6 +74,10 @@ pub(super) struct PeerTable {
     pub(super) refusals: BTreeMap<String, String>,
     /// The address and the reason of the last refusal by each member.
     member_refusals: BTreeMap<Incarnation, (String, String)>,
+    /// The version that each too old member supports.
+    pub(super) too_old_members: BTreeMap<Incarnation, u32>,
+    /// The same for other sites, by the ids of their clusters.
+    pub(super) too_old_sites: BTreeMap<String, u32>,
     /// Addresses at which this node has reached itself.
     pub(super) own_addresses: BTreeSet<String>,
     /// This node's grants of older clusters that its cluster has replaced, by the ids of these clusters.
@@ -118,6 +123,8 @@ impl PeerTable {
             unsealed_originals: BTreeMap::new(),
             refusals: BTreeMap::new(),
             member_refusals: BTreeMap::new(),
+            too_old_members: BTreeMap::new(),
+            too_old_sites: BTreeMap::new(),
             own_addresses: BTreeSet::new(),
             old_grants: BTreeMap::new(),
             cluster_version: crate::version::FIRST,
@@ -144,9 +151,19 @@ impl PeerTable {
 
     /// Stores a refusal if the node with `key` is a member. A node of another cluster may have the same address.
     pub(super) fn store_member_refusal(&mut self, key: PublicKey, address: &str, reason: &str) {
-        if let Some((id, _)) = self.members.iter().find(|(_, member)| member.public_key == key) {
-            self.member_refusals.insert(*id, (address.to_string(), reason.to_string()));
+        if let Some(id) = self.member_with_key(key) {
+            self.member_refusals.insert(id, (address.to_string(), reason.to_string()));
         }
+    }
+
+    pub(super) fn store_refusal(&mut self, address: &str, reason: &str) {
+        if self.refusals.len() < MAX_REFUSALS || self.refusals.contains_key(address) {
+            self.refusals.insert(address.to_string(), reason.to_string());
+        }
+    }
+
+    pub(super) fn member_with_key(&self, key: PublicKey) -> Option<Incarnation> {
+        self.members.iter().find(|(_, member)| member.public_key == key).map(|(id, _)| *id)
     }
 
     /// Stores a report if it is newer than the stored one. A hello lacks the conditions, which arrive in a message.
@@ -314,6 +331,7 @@ impl Transport {
         let peer = mux.peer().incarnation;
         let own = {
             let mut facts = self.peer_table();
+            facts.too_old_members.remove(&peer);
             facts.store_fitness_report(peer, theirs.fitness, None);
             let state = facts.peers.entry(peer).or_default();
             (state.knows, state.address) = (Some(knows), theirs.card.as_ref().map(|card| card.record.address.clone()));

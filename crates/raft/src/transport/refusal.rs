@@ -1,5 +1,5 @@
 //! The reason for which a hello was not admitted, as a code. [`HelloReply`] is a released format that has only a text for
-//! operators. So the code follows the answer and the version, where older releases ignore it.
+//! operators. So the code follows the answer and the version.
 
 use super::admission::HelloReply;
 
@@ -29,9 +29,6 @@ impl From<HelloReply> for Refusal {
     }
 }
 
-/// Releases up to 0.2.0 send no code. Their refusal of an outdated directory begins with this text.
-const RELEASED_OUTDATED_TEXT: &str = "this directory is a copy, or older than what the cluster has seen";
-
 impl RefusalCode {
     /// Returns the byte that follows `reply` and the version. The other variants are their own reason.
     pub(super) fn encode_after(self, reply: &HelloReply) -> Option<u8> {
@@ -46,9 +43,6 @@ impl RefusalCode {
             (HelloReply::Refused(_), Some(1)) => RefusalCode::OutdatedDirectory,
             (HelloReply::Retry(_), Some(2)) => RefusalCode::OwnAddress,
             (HelloReply::Retry(_), Some(3)) => RefusalCode::RecoveredAndSealed,
-            (HelloReply::Refused(text), None) if text.starts_with(RELEASED_OUTDATED_TEXT) => {
-                RefusalCode::OutdatedDirectory
-            }
             _ => RefusalCode::Other,
         }
     }
@@ -57,12 +51,12 @@ impl RefusalCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::admission::{decode_versioned, encode, encode_versioned};
+    use crate::transport::admission::{decode_versioned, encode_versioned};
 
     #[test]
     fn the_code_decides_and_not_the_text() {
         for (reply, code, byte) in [
-            (HelloReply::Refused(RELEASED_OUTDATED_TEXT.into()), RefusalCode::Other, 0),
+            (HelloReply::Refused("this directory is a copy".into()), RefusalCode::Other, 0),
             (HelloReply::Refused("reworded".into()), RefusalCode::OutdatedDirectory, 1),
             (HelloReply::Retry("reworded".into()), RefusalCode::OwnAddress, 2),
             (HelloReply::Retry("reworded".into()), RefusalCode::RecoveredAndSealed, 3),
@@ -71,19 +65,7 @@ mod tests {
             let answer = |byte| [encode_versioned(&reply, 5), vec![byte]].concat();
             assert_eq!(RefusalCode::decode(&answer(byte)), code);
             assert_eq!(RefusalCode::decode(&answer(200)), RefusalCode::Other, "a code of a later release");
-            assert_eq!(decode_versioned(&answer(byte)).ok(), Some((reply.clone(), 5)), "0.2.0 decodes like this");
-        }
-    }
-
-    #[test]
-    fn older_releases_report_an_outdated_directory_without_a_code() {
-        let outdated = "this directory is a copy, or older than what the cluster has seen; wipe it and rejoin";
-        for (text, code) in
-            [(outdated, RefusalCode::OutdatedDirectory), ("the node_id is too long", RefusalCode::Other)]
-        {
-            let reply = HelloReply::Refused(text.into());
-            assert_eq!(RefusalCode::decode(&encode(&reply)), code);
-            assert_eq!(RefusalCode::decode(&encode_versioned(&reply, 4)), code);
+            assert_eq!(decode_versioned(&answer(byte)).ok(), Some((reply.clone(), 5)));
         }
     }
 }

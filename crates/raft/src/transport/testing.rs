@@ -163,7 +163,7 @@ impl TestNode {
     /// Starts a node with a directory and an address.
     pub async fn start_at(net: &TestNet, directory: &Path, label: &str, address: &str) -> TestNode {
         let runtime = net.runtime();
-        let identity = Identity::open(&runtime, directory, None, label).await.unwrap();
+        let identity = Identity::open(&runtime, directory, None, label, crate::version::KNOWN).await.unwrap();
         let config = TransportConfig { keep_connected: std::time::Duration::ZERO, ..TransportConfig::default() };
         let listener = runtime.net.listen(address).await.unwrap();
         let transport = Transport::start(&runtime, identity, vec![listener], address, config).await.unwrap();

@@ -471,7 +471,8 @@ async fn a_peer_that_does_not_read_its_answers_is_disconnected() {
     use tokio::io::AsyncWriteExt;
     let directory = tempfile::tempdir().unwrap();
     let runtime = Runtime::real();
-    let key = Identity::open(&runtime, directory.path(), None, "stranger").await.unwrap().public_key();
+    let key =
+        Identity::open(&runtime, directory.path(), None, "stranger", crate::version::KNOWN).await.unwrap().public_key();
     let peer = PeerInfo {
         incarnation: 1,
         label: "stranger".into(),

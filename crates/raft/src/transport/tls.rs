@@ -243,7 +243,7 @@ mod tests {
     use holdfast_base::runtime::Runtime;
 
     async fn node(runtime: &Runtime, directory: &std::path::Path) -> (Identity, Tls) {
-        let identity = Identity::open(runtime, directory, None, "n").await.unwrap();
+        let identity = Identity::open(runtime, directory, None, "n", crate::version::KNOWN).await.unwrap();
         let tls = Tls::new(&identity, &runtime.clock).unwrap();
         (identity, tls)
     }

@@ -198,7 +198,8 @@ fn state_to_json(
         if let Some(index) = compared_index_of(&core.raft, member.incarnation).filter(|_| !member.leader) {
             entry["compared_index"] = index.into();
         }
-        if let Some(reason) = explain_unfitness(&core.node, server).filter(|_| node_status != "failed") {
+        let unfitness = || explain_unfitness(&core.node, server).filter(|_| node_status != "failed");
+        if let Some(reason) = core.raft.transport().too_old_member(member.incarnation).or_else(unfitness) {
             entry["reason"] = reason.into();
         }
         (member.label.clone(), entry)

@@ -46,7 +46,7 @@ fn groups(bytes: &[u8]) -> Vec<(u64, u64)> {
 }
 
 fn files(world: &TestDisk) -> Vec<(PathBuf, Vec<(u64, u64)>)> {
-    let logs = world.memory.paths().into_iter().filter(|path| path.extension().is_some_and(|ext| ext == "log"));
+    let logs = world.memory.paths().into_iter().filter(|path| path.extension().is_some_and(|ext| ext == "wal"));
     logs.map(|path| (path.clone(), groups(&world.memory.bytes(&path).unwrap()))).collect()
 }
 
@@ -113,7 +113,7 @@ fn a_torn_end_is_cut_and_erased() {
         let world = TestDisk::new(13);
         let mut log = world.open().await.unwrap();
         world.append(&mut log, vec![entry(1, 0, 100)]).await;
-        let path = Path::new("/data/raft/log/000000000000.log").to_path_buf();
+        let path = Path::new("/data/raft/log/000000000000.wal").to_path_buf();
         let before = world.memory.bytes(&path).unwrap();
         world.append(&mut log, vec![entry(1, 1, 1500)]).await;
         drop(log);
@@ -159,7 +159,7 @@ fn an_idle_log_marks_its_end() {
     run(async {
         let world = TestDisk::new(14);
         let mut log = world.open().await.unwrap();
-        let path = Path::new("/data/raft/log/000000000000.log");
+        let path = Path::new("/data/raft/log/000000000000.wal");
         world.append(&mut log, vec![entry(1, 0, 100)]).await;
         // The three groups are the segment's head, the entry and the mark.
         while files(&world)[0].1.len() < 3 {
@@ -168,7 +168,7 @@ fn an_idle_log_marks_its_end() {
         world.cut_power(0);
         world.memory.flip_bits(path, 512 + 60, 1).unwrap();
         let error = world.open().await.expect_err("damaged");
-        assert!(error.to_string().contains("000000000000.log: the log is damaged at byte 556"), "{error}");
+        assert!(error.to_string().contains("000000000000.wal: the log is damaged at byte 556"), "{error}");
     });
 }
 
@@ -179,14 +179,14 @@ fn an_interrupted_first_start_is_repeated() {
         let disk = world.memory.disk();
         let dir = Path::new("/data/raft/log");
         disk.create_dir_all(dir).await.unwrap();
-        disk.replace(&dir.join("000000000000.log"), vec![7; 3000].into()).await.unwrap();
+        disk.replace(&dir.join("000000000000.wal"), vec![7; 3000].into()).await.unwrap();
         disk.replace(&dir.join("next.new"), vec![7; 3000].into()).await.unwrap();
         let mut log = world.open().await.unwrap();
         world.append(&mut log, vec![entry(1, 0, 100)]).await;
         drop(log);
         // A later file of a log without its first segments must not be accepted in the same way.
         world.kill();
-        disk.rename(&dir.join("000000000000.log"), &dir.join("000000000001.log")).await.unwrap();
+        disk.rename(&dir.join("000000000000.wal"), &dir.join("000000000001.wal")).await.unwrap();
         world.open().await.expect_err("damaged");
     });
 }
