@@ -32,38 +32,38 @@ pub use holdfast_backend::catalog::{check_options, is_versioned};
 
 /// The built-in backends, and those that [`register_backends`] adds.
 pub static ALL: Catalog =
-    Catalog { engine_kinds: KINDS, auth_kinds: AUTH_KINDS, has: is_mountable, find: find_backend, cluster_version };
+    Catalog { engine_kinds: KINDS, auth_kinds: AUTH_KINDS, has: is_mountable, find: find_backend };
 
-/// The name of a type of mount, the cluster version that introduced it, and its backend.
-type MountType = (&'static str, u32, &'static dyn Backend);
+/// The name of a type of mount and its backend.
+type MountType = (&'static str, &'static dyn Backend);
 
 /// The secret engines, sorted by name.
 const ENGINES: &[MountType] = &[
-    ("aws", 4, &AwsEngine),
+    ("aws", &AwsEngine),
     #[cfg(not(madsim))]
-    ("database", 2, &Database),
-    ("kv", 1, &Kv1),
-    ("ldap", 7, &LdapEngine),
-    ("pki", 2, &Pki),
-    ("rabbitmq", 7, &RabbitMq),
-    ("ssh", 2, &Ssh),
-    ("totp", 2, &Totp),
-    ("transit", 2, &Transit),
+    ("database", &Database),
+    ("kv", &Kv1),
+    ("ldap", &LdapEngine),
+    ("pki", &Pki),
+    ("rabbitmq", &RabbitMq),
+    ("ssh", &Ssh),
+    ("totp", &Totp),
+    ("transit", &Transit),
 ];
 
 /// The auth methods, sorted by name.
 const AUTH_METHODS: &[MountType] = &[
-    ("approle", 2, &AppRole),
-    ("aws", 2, &Aws),
-    ("azure", 4, &Azure),
-    ("cert", 2, &Cert),
-    ("gcp", 4, &Gcp),
-    ("github", 4, &GitHub),
-    ("jwt", 2, &Jwt),
-    ("kubernetes", 2, &Kubernetes),
-    ("ldap", 2, &Ldap),
-    ("oidc", 2, &Jwt),
-    ("userpass", 2, &Userpass),
+    ("approle", &AppRole),
+    ("aws", &Aws),
+    ("azure", &Azure),
+    ("cert", &Cert),
+    ("gcp", &Gcp),
+    ("github", &GitHub),
+    ("jwt", &Jwt),
+    ("kubernetes", &Kubernetes),
+    ("ldap", &Ldap),
+    ("oidc", &Jwt),
+    ("userpass", &Userpass),
 ];
 
 /// Types of secret engines that an operator may mount.
@@ -102,17 +102,13 @@ pub fn is_mountable(kind: &str, is_auth: bool) -> bool {
     find_type(kind, is_auth).is_some()
 }
 
-fn cluster_version(kind: &str, is_auth: bool) -> u32 {
-    find_type(kind, is_auth).map_or(1, |(_, version, _)| version)
-}
-
 fn find_type(kind: &str, is_auth: bool) -> Option<MountType> {
     let built_in = if is_auth { AUTH_METHODS } else { ENGINES };
     // Vault still accepts this older name, and its mounts keep it.
     let name_now = if !is_auth && kind == "openldap" { "ldap" } else { kind };
-    built_in.iter().copied().find(|(name, _, _)| *name == name_now).or_else(|| {
+    built_in.iter().copied().find(|(name, _)| *name == name_now).or_else(|| {
         let extra = BROUGHT.get()?.iter().find(|extra| extra.kind == kind && extra.is_auth == is_auth)?;
-        Some((extra.kind, 2, extra.backend))
+        Some((extra.kind, extra.backend))
     })
 }
 
@@ -121,7 +117,7 @@ pub fn find_backend(kind: &str, is_auth: bool, options: &BTreeMap<String, String
     match (kind, is_auth) {
         ("kv", false) if is_versioned(options) => Some(&Kv2),
         ("cubbyhole", false) => Some(&Cubbyhole),
-        _ => find_type(kind, is_auth).map(|(_, _, backend)| backend),
+        _ => find_type(kind, is_auth).map(|(_, backend)| backend),
     }
 }
 
@@ -141,7 +137,7 @@ mod tests {
     use holdfast_node::audit::redact::SECRET_FIELDS;
 
     fn all_backends() -> impl Iterator<Item = &'static dyn Backend> {
-        ENGINES.iter().chain(AUTH_METHODS).map(|(_, _, backend)| *backend).chain([&Kv2 as &dyn Backend])
+        ENGINES.iter().chain(AUTH_METHODS).map(|(_, backend)| *backend).chain([&Kv2 as &dyn Backend])
     }
 
     #[test]

@@ -20,19 +20,11 @@ pub struct Catalog {
     /// Returns the backend of a mount; `None` if the core serves the mount itself. An engine and an auth method may have
     /// the same name.
     pub find: fn(kind: &str, is_auth: bool, options: &MountOptions) -> Option<&'static dyn Backend>,
-    /// Returns the cluster version from which all nodes can serve a mount of this type.
-    pub cluster_version: fn(kind: &str, is_auth: bool) -> u32,
 }
 
 impl Catalog {
     /// A catalog without any backend.
-    pub const EMPTY: Catalog = Catalog {
-        engine_kinds: &[],
-        auth_kinds: &[],
-        has: |_, _| false,
-        find: |_, _, _| None,
-        cluster_version: |_, _| 1,
-    };
+    pub const EMPTY: Catalog = Catalog { engine_kinds: &[], auth_kinds: &[], has: |_, _| false, find: |_, _, _| None };
 }
 
 /// Returns whether the options of a `kv` mount select version 2.

@@ -145,12 +145,6 @@ pub trait MountTxn: Send {
         let _ = version;
     }
 
-    /// Returns whether the cluster has this version, for data that a write may omit until then.
-    fn has_version(&self, version: u32) -> bool {
-        let _ = version;
-        false
-    }
-
     /// Returns whether the answer goes straight to a client, so that it may be a [`logical::data_text::response`].
     fn accepts_data_text(&self) -> bool {
         false

@@ -33,7 +33,7 @@ const NEW_KEY: &str = "rotation/new-key";
 /// Key of [`UnusedKeys`].
 const UNUSED_KEYS: &str = "rotation/unused-keys";
 
-/// Key of the ids of the keys that an interrupted rotation may have created, the newest last. Older nodes ignore it.
+/// Key of the ids of the keys that an interrupted rotation may have created, the newest last.
 const UNKNOWN_KEYS: &str = "rotation/unknown-keys";
 
 /// Maximum number of these ids. A further one replaces the oldest.

@@ -44,10 +44,9 @@ pub struct TestMount<B> {
     cache: MountCache,
 }
 
-/// A transaction on a map, which writes directly to the map. The numbers are the cluster version that the writes
-/// need, and the one that the cluster has.
+/// A transaction on a map, which writes directly to the map.
 #[derive(Clone, Default)]
-struct MemTxn(BTreeMap<String, Bytes>, u32, u32);
+struct MemTxn(BTreeMap<String, Bytes>);
 
 impl<B: Backend> TestMount<B> {
     pub fn new(backend: B) -> TestMount<B> {
@@ -226,16 +225,6 @@ impl<B: Backend> TestMount<B> {
         self.data.put(key, value);
     }
 
-    /// Returns the cluster version that the writes so far need; 0 for any.
-    pub fn needed_version(&self) -> u32 {
-        self.data.1
-    }
-
-    /// Sets the version that [`MountTxn::has_version`] reports.
-    pub fn set_cluster_version(&mut self, version: u32) {
-        self.data.2 = version;
-    }
-
     /// Clears the backend's memory, like a change of the active node.
     pub fn restart(&mut self) {
         self.cache = MountCache::default();
@@ -347,13 +336,5 @@ impl MountTxn for MemTxn {
         let records = (self.0.range(format!("{folder}{after}\0")..))
             .map_while(|(key, value)| Some((key.strip_prefix(folder)?.to_string(), value.clone())));
         Box::pin(ready(Ok(records.take(limit).collect())))
-    }
-
-    fn need_version(&mut self, version: u32) {
-        self.1 = self.1.max(version);
-    }
-
-    fn has_version(&self, version: u32) -> bool {
-        self.2 >= version
     }
 }

@@ -251,8 +251,7 @@ fn decode_versioned<'a, T: serde::Deserialize<'a>>(bytes: &'a [u8]) -> Result<T,
 
 const VERSION: u8 = 1;
 
-/// Name under which the client's certificates are forwarded among the headers. HTTP has no header of this name, and
-/// older nodes ignore it.
+/// Name under which the client's certificates are forwarded among the headers. HTTP has no header of this name.
 const CERTIFICATES: &str = ":client-certificates";
 
 #[cfg(test)]

@@ -19,9 +19,6 @@ mod roles;
 mod root_rotation;
 pub mod userpass;
 
-/// Cluster version from which all nodes understand bcrypt hashes and rotated credentials.
-const CLUSTER_VERSION: u32 = 4;
-
 /// Records of real servers, for the tests of imports.
 #[cfg(test)]
 const EXAMPLES: &str = include_str!("../testdata/imports.json");

@@ -149,9 +149,6 @@ async fn requested_hash(call: &mut Call<'_>) -> Result<Option<String>> {
     }
     let Some(hash) = call.request.text("password_hash")?.filter(|hash| !hash.is_empty()) else { return Ok(None) };
     check_hash(&hash)?;
-    if bcrypt_cost(&hash).is_some() {
-        call.txn.need_version(crate::CLUSTER_VERSION);
-    }
     Ok(Some(hash))
 }
 
@@ -340,7 +337,6 @@ mod tests {
         let mut mount = TestMount::new(Userpass);
         for (path, password) in [("users/ann", "sesame"), ("users/ann/password", "other")] {
             mount.update(path, json!({ "password_hash": bcrypt_hash(password) })).unwrap();
-            assert_eq!(mount.needed_version(), 4);
             assert!(mount.login("login/ann", json!({"password": "wrong"})).is_err());
             assert_eq!(stored_hash(&mount), bcrypt_hash(password));
             for _ in 0..2 {

@@ -251,12 +251,12 @@ pub fn serve_cluster_port(node: &Node) {
     let this = node.clone();
     transport.register(
         MessageKind::Status,
-        Arc::new(move |_, asked| {
+        Arc::new(move |_, _| {
             let node = this.clone();
             Box::pin(async move {
                 let mut info = node.node_info();
                 info.non_voter |= has_non_voter_request(&node).await.map_err(|error| error.to_string())?;
-                Ok(bytes::Bytes::from(info.to_text(&asked)))
+                Ok(bytes::Bytes::from(info.to_text()))
             })
         }),
     );

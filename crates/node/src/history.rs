@@ -41,7 +41,6 @@ pub struct History {
 
 impl Record for History {
     const NAME: &'static str = "history";
-    const SINCE: u32 = HISTORY_VERSION;
 }
 
 /// The beginning of a period in which one cluster has only appended to its log.

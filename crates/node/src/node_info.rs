@@ -59,17 +59,15 @@ pub struct NodeInfo {
 }
 
 impl NodeInfo {
-    /// Returns the data as lines. Release 9ed32c6 knows only the first two, and reads everything after the first as the
-    /// host name. It does not ask for the version, so it does not get it.
-    pub(crate) fn to_text(&self, asked: &[u8]) -> String {
+    /// Returns the data as lines.
+    pub(crate) fn to_text(&self) -> String {
         let NodeInfo { api_address, host, non_voter, version } = self;
         let non_voter = if *non_voter { NON_VOTER } else { "" };
-        let version = if asked == WITH_VERSION { format!("{VERSION}{version}") } else { String::new() };
-        format!("{api_address}\n{host}{non_voter}{version}")
+        format!("{api_address}\n{host}{non_voter}{VERSION}{version}")
     }
 
     pub(crate) fn parse(text: &str) -> NodeInfo {
-        let (text, version) = text.split_once(VERSION).unwrap_or((text, FIRST_VERSION));
+        let (text, version) = text.split_once(VERSION).unwrap_or((text, ""));
         let (text, non_voter) = text.strip_suffix(NON_VOTER).map_or((text, false), |rest| (rest, true));
         let (api_address, host) = text.split_once('\n').unwrap_or((text, ""));
         NodeInfo { api_address: api_address.into(), host: host.into(), non_voter, version: version.into() }
@@ -80,11 +78,8 @@ pub(crate) const NON_VOTER: &str = "\nnon-voter";
 
 pub(crate) const VERSION: &str = "\nversion=";
 
-/// Question that asks for the version too.
-pub(crate) const WITH_VERSION: &[u8] = b"version";
-
-/// Version of release 9ed32c6, which does not report its version here.
-pub(crate) const FIRST_VERSION: &str = "1.19.0+hf.0.1.0";
+/// The body of the question. Without it, 0.5.0 omits its version.
+const WITH_VERSION: &[u8] = b"version";
 
 impl Node {
     /// Asks a member for its data. Returns `None` if it does not answer within 500 ms, which allows for a member on
@@ -133,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_releases_get_no_version() {
+    fn the_text_keeps_all_fields() {
         let info_of = |non_voter| NodeInfo {
             api_address: "https://a:8200".into(),
             host: "a".into(),
@@ -146,10 +141,7 @@ mod tests {
             (non_voter, version)
         };
         for non_voter in [false, true] {
-            assert_eq!(seen(&info_of(non_voter).to_text(WITH_VERSION)), (non_voter, "1.20.0+hf.0.2.0".into()));
+            assert_eq!(seen(&info_of(non_voter).to_text()), (non_voter, "1.20.0+hf.0.2.0".into()));
         }
-        // Release 9ed32c6 sends an empty question, and answers like this.
-        assert_eq!(info_of(false).to_text(b""), "https://a:8200\na");
-        assert_eq!(seen("https://a:8200\na"), (false, FIRST_VERSION.into()));
     }
 }

@@ -21,7 +21,7 @@ pub trait RecordWriter {
     }
 
     fn put_record<T: Record>(&mut self, key: Bytes, record: &T) {
-        self.require_cluster_version(codec::cluster_version(record));
+        self.require_cluster_version(record.required_version());
         self.put(key, &codec::encode(record));
     }
 }

@@ -13,13 +13,13 @@ use crate::sites::{FollowSteps, InstallCopy, ModeChange};
 /// new kind of command needs a new format, which is written only from a certain version of the cluster on
 /// (`crates/raft/src/version.rs`).
 ///
-/// | format | since | commands |
-/// |---|---|---|
-/// | 1 | release 9ed32c6 | all others |
-/// | 2 | version 2 of the cluster | [`CommandBody::Restore`] |
-/// | 3 | version 3 | [`CommandBody::Turn`], [`CommandBody::Follow`] |
-/// | 4 | version 3 | [`CommandBody::Adopt`] |
-/// | 5 | version 4 | [`CommandBody::Group`] |
+/// | format | commands |
+/// |---|---|
+/// | 1 | all others |
+/// | 2 | [`CommandBody::Restore`] |
+/// | 3 | [`CommandBody::Turn`], [`CommandBody::Follow`] |
+/// | 4 | [`CommandBody::Adopt`] |
+/// | 5 | [`CommandBody::Group`] |
 pub const FORMAT: u8 = 5;
 
 const RESTORES: u8 = 2;

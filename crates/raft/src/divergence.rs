@@ -9,7 +9,7 @@
 //! | this node has applied more than the leader's log holds | with each read index, by [`answer`] |
 //!
 //! No evidence depends on time or lag. A [`question`] follows the request for a read index, and its [`answer`] follows
-//! the reply. Older releases ignore a question, and get no answer because they ask none.
+//! the reply.
 
 use std::time::Duration;
 
@@ -20,9 +20,6 @@ use crate::transport::messages::encode;
 use crate::types::Incarnation;
 use crate::{Raft, ReadIndexError};
 use holdfast_base::runtime::failpoint::plant;
-
-/// Programs that support this cluster version compare their states.
-const COMPARISON_VERSION: u32 = 6;
 
 /// Interval of the comparisons of a node that serves no reads.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -51,7 +48,7 @@ enum Answer {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadPoint {
     index: u64,
-    /// `None` on the leader itself, and if the leader runs an older release.
+    /// `None` on the leader itself.
     answer: Option<(Incarnation, Answer)>,
 }
 
@@ -85,9 +82,6 @@ pub fn compared_index_of(raft: &Raft, member: Incarnation) -> Option<u64> {
 
 /// Returns the bytes to append to a request for a read index.
 pub fn question(raft: &Raft) -> Vec<u8> {
-    if raft.supported_version() < COMPARISON_VERSION {
-        return Vec::new();
-    }
     let (node, compared) = (raft.identity().incarnation(), compared_index(raft));
     encode(&Question { applied: raft.state().observed_index(), node, compared }).into()
 }
@@ -98,7 +92,7 @@ pub fn question(raft: &Raft) -> Vec<u8> {
 /// # Errors
 /// If the question is malformed, or the state is faulted.
 pub async fn answer(raft: &Raft, question: &[u8], read_index: u64) -> Result<Vec<u8>, ReadIndexError> {
-    if question.is_empty() || raft.supported_version() < COMPARISON_VERSION {
+    if question.is_empty() {
         return Ok(Vec::new());
     }
     let Question { applied, node, compared } =
@@ -204,9 +198,6 @@ pub(crate) async fn watch_for_divergence(raft: Raft) {
 
 /// Compares at each change of the leader, and then at intervals, also on a sealed node. Never returns.
 async fn compare_regularly(raft: &Raft) {
-    if raft.supported_version() < COMPARISON_VERSION {
-        return std::future::pending().await;
-    }
     let (mut changes, mut pause) = (raft.watch_leadership(), INTERVAL);
     loop {
         let _ = tokio::time::timeout(pause, changes.changed()).await;

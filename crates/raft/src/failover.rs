@@ -21,9 +21,6 @@ use crate::transport::{MessageKind, is_majority};
 use crate::types::{Incarnation, LogId, Vote};
 use holdfast_base::runtime::failpoint::plant;
 
-/// Programs that support this cluster version take part in polls. Older ones decline them.
-const POLL_VERSION: u32 = 5;
-
 /// Pause before the second attempt. It doubles up to a heartbeat. The first attempt may come too early, because a host
 /// closes the sockets of a process one after the other.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
@@ -85,9 +82,6 @@ impl ElectionState {
 impl Raft {
     /// Checks the leader whenever a connection ends, until the node stops.
     pub(crate) async fn replace_dead_leaders(self) {
-        if self.inner().options.knows < POLL_VERSION {
-            return;
-        }
         loop {
             self.transport().wait_for_disconnect().await;
             // After this time the leases have expired, and ordinary elections work.
@@ -120,7 +114,7 @@ impl Raft {
         }
     }
 
-    /// Returns the answers of the connected voters. A voter that is silent, faulted or of an older release has none.
+    /// Returns the answers of the connected voters. A voter that is silent or faulted has none.
     async fn poll_voters(&self, state: &ElectionState) -> BTreeMap<Incarnation, PollReply> {
         // The voter may need one heartbeat for its own attempt to connect.
         let deadline = self.inner().options.timing.heartbeat * 2;
@@ -148,9 +142,6 @@ impl Raft {
     }
 
     pub(crate) fn serve_failover_polls(&self) {
-        if self.inner().options.knows < POLL_VERSION {
-            return;
-        }
         let raft = self.clone();
         self.transport().register(
             MessageKind::FailoverPoll,

@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::command::{ApplyResult, Batch, CommandBody, KeyCheck, Outcome};
 use crate::read_batcher::gather_callers;
-use crate::version::GROUPS;
 use crate::{ProposeError, Raft};
 use holdfast_base::limits;
 use holdfast_base::records::schema;
@@ -49,7 +48,7 @@ impl Raft {
     pub(crate) async fn write_command(&self, body: CommandBody, bytes: usize) -> ProposeResult {
         let queue = &self.inner().queue;
         let batch = match body {
-            CommandBody::Batch(batch) if self.may_join_group(&batch) => batch,
+            CommandBody::Batch(batch) if Self::may_join_group(&batch) => batch,
             body => return self.write_alone(body).await,
         };
         match queue.begin_if_idle(&batch) {
@@ -59,9 +58,8 @@ impl Raft {
     }
 
     /// A secondary learns of new shares at the end of an entry, so writes of the site's own records stay alone.
-    fn may_join_group(&self, batch: &Batch) -> bool {
-        let version = self.cluster_version();
-        version >= GROUPS && !batch.writes.iter().any(|write| schema::is_site_local(write.key()))
+    fn may_join_group(batch: &Batch) -> bool {
+        !batch.writes.iter().any(|write| schema::is_site_local(write.key()))
     }
 
     async fn write_alone(&self, body: CommandBody) -> ProposeResult {

@@ -1,6 +1,6 @@
 //! Whether the leader can serve (protocol.md, section 9). A follower cannot see this: a leader without a quorum still
 //! sends heartbeats. So the leader reports its problem for as long as the problem lasts. A healthy leader sends nothing.
-//! Probes decide whether a node is ready. These reports explain a failed probe, and cover writes and older releases.
+//! Probes decide whether a node is ready. These reports explain a failed probe, and cover writes.
 
 use std::sync::Arc;
 use std::time::Duration;

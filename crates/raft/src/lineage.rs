@@ -61,7 +61,6 @@ pub struct ServiceRecord {
 
 impl Record for ServiceRecord {
     const NAME: &'static str = "record of the cluster's service";
-    const SINCE: u32 = HISTORY_VERSION;
 }
 
 pub fn key(cluster_id: &str) -> Bytes {

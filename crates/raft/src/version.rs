@@ -34,15 +34,6 @@ const OLDEST_RELEASE: &str = "0.5.0";
 /// The latest version that this build supports.
 pub const KNOWN: u32 = 7;
 
-/// The first version in which several batches can share a log entry.
-pub(crate) const GROUPS: u32 = 4;
-
-/// The first version in which a cluster can be a primary or a secondary.
-pub const REPLICATES: u32 = 3;
-
-/// The first version in which snapshots can be restored.
-pub const RESTORES: u32 = 2;
-
 /// Interval at which the leader checks whether the version can rise.
 const PAUSE: Duration = Duration::from_secs(1);
 

@@ -7,9 +7,6 @@ use serde_json::{Map, Value};
 
 use super::path::MAX_PATH_BYTES;
 
-/// The first cluster version whose nodes know scans and the keys of this module.
-pub const CLUSTER_VERSION: u32 = 4;
-
 /// Maximum size of a filter in bytes. It is rendered for each name of a list.
 const FILTER_BYTES_MAX: usize = 1024;
 

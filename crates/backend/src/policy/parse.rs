@@ -97,28 +97,12 @@ impl Policy {
         self.rules.iter().any(|rule| rule.capabilities.has(Capability::Scan))
     }
 
-    /// Returns whether a rule has one of the keys for lists, even with an empty value. Nodes before cluster version 4
-    /// cannot parse such a policy.
+    /// Returns whether a rule has one of the keys for lists, even with an empty value.
     pub fn has_list_keys(&self) -> bool {
         let has_key =
             |block: &Block<'_>| [PAGINATION_LIMIT, KEY_FILTER].iter().any(|key| block.body.get(key).is_some());
         hcl::parse(&self.text)
             .is_ok_and(|body| body.labelled_blocks("path").is_ok_and(|blocks| blocks.iter().any(has_key)))
-    }
-
-    /// Returns whether a rule has a restriction or its capabilities in several parts. Nodes before
-    /// [`REPEATED_KEYS_SINCE`] misread or refuse such a policy.
-    pub fn has_repeated_keys(&self) -> bool {
-        let has_parts = |item: &Item| match &item.value.value {
-            hcl::Value::Object(names) => repeated_items(names).next().is_some(),
-            _ => true,
-        };
-        let repeats = |block: &Block<'_>| {
-            repeated_items(block.body).next().is_some()
-                || [ALLOWED, DENIED].iter().filter_map(|key| block.body.get(key)).any(has_parts)
-        };
-        hcl::parse(&self.text)
-            .is_ok_and(|body| body.labelled_blocks("path").is_ok_and(|blocks| blocks.iter().any(repeats)))
     }
 }
 
@@ -305,9 +289,6 @@ fn check_keys(body: &Body, known: &[&str]) -> Result<(), String> {
 fn wrong_type_message(item: &Item, expected: &str) -> String {
     format!("key {:?} on line {}: expected {expected}, got {}", item.key(), item.line, item.value.value.kind())
 }
-
-/// The first cluster version whose nodes read all parts of a repeated key.
-pub const REPEATED_KEYS_SINCE: u32 = 5;
 
 const ALLOWED: &str = "allowed_parameters";
 const DENIED: &str = "denied_parameters";

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::Hash;
 use holdfast_base::cidr::Cidr;
 use holdfast_base::records::codec::{self, AddedFields, Record, UnreadableRecord};
-use holdfast_base::records::namespace::{self, NamespaceId};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 
 /// The stored record of a token.
@@ -35,7 +35,7 @@ pub struct Entry {
     /// Uses left; zero for no limit, [`Entry::USED_UP`] if no use is left.
     pub num_uses: u64,
     pub renewable: bool,
-    /// Number of the token's namespace. A child's token has format 3, which older programs refuse: they ignore this field.
+    /// Number of the token's namespace. A child's token has format 3.
     pub namespace: u32,
     /// For a wrapping token: the creator of the answer and the path of the wrapped request.
     pub wraps: Option<String>,
@@ -68,10 +68,7 @@ pub struct Login {
 
 impl Record for Entry {
     const NAME: &'static str = "token";
-    const ADDED: &'static [AddedFields] = &[
-        AddedFields { empty_bytes: 3, cluster_version: 2 },
-        AddedFields { empty_bytes: 0, cluster_version: namespace::CLUSTER_VERSION },
-    ];
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 3 }, AddedFields { empty_bytes: 0 }];
 
     fn format(&self) -> u8 {
         if !NamespaceId::new(self.namespace).is_root() {

@@ -5,9 +5,9 @@
 //!
 //! 1. Put the field at the end of the struct. Its empty value (no text, `None`, `false`, zero) must mean what applied
 //!    before the field existed.
-//! 2. Add an element to the record's [`Record::ADDED`]: the size of the new fields while they are empty, and the cluster
-//!    version that introduces them ([`AddedFields`]).
-//! 3. Return the new format from [`Record::format`] if one of the new fields is set.
+//! 2. Add an element to the record's [`Record::ADDED`]: the size of the new fields while they are empty.
+//! 3. If one of the new fields is set, return the new format from [`Record::format`], and the cluster version that
+//!    introduces it from [`Record::required_version`].
 //! 4. Add a record of the new format with its bytes to the test of the record's golden bytes. Never change the
 //!    existing bytes.
 //!
@@ -30,15 +30,18 @@ pub trait Record: Serialize + DeserializeOwned {
     /// The name of the record in errors: "the {NAME} ...".
     const NAME: &'static str;
 
-    /// The cluster version that introduced this kind of record; 0 unless older nodes would do harm by ignoring it.
-    const SINCE: u32 = 0;
-
     /// For each format since format 2, the fields that it added.
     const ADDED: &'static [AddedFields] = &[];
 
     /// Returns the oldest format that can hold this record.
     fn format(&self) -> u8 {
         1
+    }
+
+    /// Returns the cluster version that all members must support before this record may be written; 0 for any. A new kind
+    /// of record needs a version too, if a node of the previous release would do harm by ignoring it.
+    fn required_version(&self) -> u32 {
+        0
     }
 
     /// Reads the bytes of an older format. Returns `None` if they are malformed. Fields that were added later are
@@ -54,8 +57,6 @@ pub struct AddedFields {
     /// Size of the new fields while they are empty: one byte for each text, number, flag, list, map or `Option`, two
     /// for a `Duration`, N for an array of N bytes.
     pub empty_bytes: usize,
-    /// The cluster version from which on all members can read the new fields.
-    pub cluster_version: u32,
 }
 
 /// Returns the newest format of a kind of record.
@@ -76,12 +77,6 @@ pub fn encode<T: Record>(record: &T) -> Bytes {
     assert!(bytes[kept..].iter().all(|byte| *byte == 0), "format {format} does not hold all of the {}", T::NAME);
     bytes.truncate(kept);
     bytes.into()
-}
-
-/// Returns the cluster version that this record needs; 0 for any.
-pub fn cluster_version<T: Record>(record: &T) -> u32 {
-    let added = T::ADDED.iter().take(usize::from(record.format().saturating_sub(1)));
-    added.map(|added| added.cluster_version).fold(T::SINCE, u32::max)
 }
 
 /// Decodes the record that is stored under `key`; only the error uses the key.
@@ -185,7 +180,7 @@ mod tests {
 
     impl Record for Second {
         const NAME: &'static str = "sample";
-        const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 2, cluster_version: 7 }];
+        const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 2 }];
 
         fn format(&self) -> u8 {
             if self.size == 0 && self.tags.is_empty() { 1 } else { 2 }
@@ -199,14 +194,14 @@ mod tests {
         let old = encode(&FirstFormat { name: "a".into() });
         let read: Second = decode(KEY, &old).unwrap();
         assert_eq!(read, Second { name: "a".into(), size: 0, tags: Vec::new() });
-        assert_eq!((encode(&read), cluster_version(&read)), (old, 0), "written as the older version reads it");
+        assert_eq!(encode(&read), old, "written as the older version reads it");
     }
 
     #[test]
     fn the_error_for_a_newer_format_names_the_record() {
         let record = Second { name: "a".into(), size: 0, tags: vec!["b".into()] };
         let new = encode(&record);
-        assert_eq!((decode::<Second>(KEY, &new).unwrap(), cluster_version(&record)), (record, 7));
+        assert_eq!(decode::<Second>(KEY, &new).unwrap(), record);
         let refused = decode::<FirstFormat>(KEY, &new).unwrap_err().to_string();
         assert!(refused.starts_with("the sample \"a name\" was written by a newer version"), "{refused}");
     }

@@ -10,9 +10,6 @@ use super::schema::{self, Kind, NAMESPACE_ROOT};
 /// The reserved mount UUID below which a child keeps the records whose keys have no place for its number.
 const SYSTEM: [u8; 16] = *b"\0holdfast-system";
 
-/// The cluster version that introduces namespaces.
-pub const CLUSTER_VERSION: u32 = 5;
-
 /// Length of a kind and a namespace's number, with which some keys begin.
 const NUMBER_END: usize = 5;
 

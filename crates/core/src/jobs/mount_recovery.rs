@@ -37,7 +37,6 @@ pub(crate) struct MountRecovery {
 
 impl Record for MountRecovery {
     const NAME: &'static str = "mark of a mount's recovery";
-    const SINCE: u32 = loaded::CLUSTER_VERSION;
 }
 
 impl MountRecovery {

@@ -14,7 +14,7 @@ use crate::Core;
 use crate::jobs::leases::has_leases;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::codec::{self, Record};
-use holdfast_base::records::namespace::{CLUSTER_VERSION, NamespaceId};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_node::lease::{self, MountId};
@@ -34,7 +34,6 @@ struct MountTransfer {
 
 impl Record for MountTransfer {
     const NAME: &'static str = "mark of a mount's move between namespaces";
-    const SINCE: u32 = CLUSTER_VERSION;
 }
 
 pub(super) fn mark_key(source: &MountId) -> Bytes {

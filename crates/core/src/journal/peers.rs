@@ -15,9 +15,6 @@ use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::MessageKind;
 use holdfast_raft::types::Incarnation;
 
-/// Programs that support this cluster version keep a journal.
-const JOURNAL_VERSION: u32 = 5;
-
 /// An idle connection would send a ping after the same time.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -64,9 +61,6 @@ pub(crate) async fn fetch_journal(core: &Core, node_id: &str) -> Result<Bytes> {
         return Ok(export_own_journal(core).await);
     }
     let transport = core.raft.transport();
-    if transport.peer(member).and_then(|peer| peer.knows).is_some_and(|version| version < JOURNAL_VERSION) {
-        return Err(Error::invalid(format!("{node_id} runs a release that keeps no journal")));
-    }
     let answer = transport.call(member, MessageKind::Journal, Bytes::new(), READ_DEADLINE + TRANSFER_DEADLINE);
     answer.await.map_err(|error| Error::Unavailable(format!("{node_id} did not send its journal: {error}")))
 }
@@ -103,7 +97,6 @@ fn start_probes(core: &Core) -> Vec<JoinHandle<()>> {
     }
     for peer in core.raft.transport().peers() {
         if peer.connected
-            && peer.knows >= Some(JOURNAL_VERSION)
             && let Some(member) = members.remove(&peer.incarnation)
         {
             probes.push(tokio::spawn(probe(core.clone(), peer.incarnation, member.label)));

@@ -111,7 +111,7 @@ impl RecordWriter for Output {
     }
 
     fn name_hashing(&self) -> Option<NameHashing> {
-        Some(NameHashing { salt: self.salt.0, cluster_version: KNOWN })
+        Some(NameHashing { salt: self.salt.0 })
     }
 }
 

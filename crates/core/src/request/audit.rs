@@ -67,8 +67,6 @@ pub(crate) struct StoredDevices(pub Vec<Definition>);
 
 impl Record for StoredDevices {
     const NAME: &'static str = "setting";
-    // A leader that cannot read this record would not write to the devices.
-    const SINCE: u32 = 2;
 }
 
 /// Name of the setting with the [`ImportedSalts`].
@@ -81,7 +79,6 @@ pub(crate) struct ImportedSalts(pub BTreeMap<[u8; 16], String>);
 
 impl Record for ImportedSalts {
     const NAME: &'static str = "setting";
-    const SINCE: u32 = 4;
 }
 
 impl std::fmt::Debug for ImportedSalts {

@@ -33,8 +33,6 @@ pub(crate) struct BatchKey([u8; 32]);
 
 impl Record for BatchKey {
     const NAME: &'static str = "key of batch tokens";
-    // An older node would still accept the tokens of the salt.
-    const SINCE: u32 = 4;
 }
 
 /// Ids of the restored clusters that have issued batch tokens. Their secondaries and successors learn the keys from it.
@@ -43,7 +41,6 @@ struct RestoredIssuers(Vec<String>);
 
 impl Record for RestoredIssuers {
     const NAME: &'static str = "list of restored clusters that issue batch tokens";
-    const SINCE: u32 = 5;
 }
 
 /// Cache of the key. It also remembers that there is none.
@@ -78,8 +75,7 @@ impl AccessControl {
         entry: &Entry,
     ) -> Result<String> {
         let mut key = self.batch_key(unsealed).await?;
-        let is_supported = txn.name_hashing().is_some_and(|hashing| hashing.cluster_version >= RestoredIssuers::SINCE);
-        if is_supported && let Some(id) = self.restored_cluster_id().await? {
+        if let Some(id) = self.restored_cluster_id().await? {
             key = key_of_copy(&key, &id);
             let mut issuers: RestoredIssuers = settings::get(txn, ISSUERS).await?.unwrap_or_default();
             if !issuers.0.contains(&id) {

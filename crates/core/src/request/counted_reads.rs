@@ -15,9 +15,6 @@ use holdfast_raft::Raft;
 use holdfast_raft::divergence::{self, ReadPoint};
 use holdfast_raft::transport::MessageKind;
 
-/// The cluster version from which every leader counts the reads of standbys.
-const CLUSTER_VERSION: u32 = 5;
-
 /// Number of reads in one message.
 const BATCH_READS: usize = 1024;
 
@@ -79,7 +76,7 @@ impl ReadQueue {
     /// Lets the active node count a request, and waits until this node has applied the read index. Returns `None` if the
     /// request must be forwarded.
     pub(crate) async fn count(&self, raft: &Raft, request: &Request) -> Option<ReadPermit> {
-        if raft.cluster_version() < CLUSTER_VERSION || request.whole_path().len() > PATH_BYTES {
+        if request.whole_path().len() > PATH_BYTES {
             return None;
         }
         let (path, client) = (request.whole_path().into_owned(), Arc::clone(&request.client.address));

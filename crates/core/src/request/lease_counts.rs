@@ -48,8 +48,6 @@ pub(crate) struct LeaseCountQuota {
 
 impl Record for LeaseCountQuota {
     const NAME: &'static str = "lease count";
-    // A leader that cannot read this record would not enforce the quota.
-    const SINCE: u32 = 2;
 }
 
 /// A lease or token that is about to be created.

@@ -53,8 +53,6 @@ pub(crate) struct RateLimit {
 
 impl Record for RateLimit {
     const NAME: &'static str = "rate limit";
-    // A leader that cannot read this record would not enforce the limit.
-    const SINCE: u32 = 2;
 }
 
 /// Options for all rules.

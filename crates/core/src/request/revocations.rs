@@ -15,7 +15,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::entry::Login;
 use holdfast_backend::token::{Entry, keys};
 use holdfast_base::records::codec::{self, AddedFields, Record};
-use holdfast_base::records::namespace::{self, NamespaceId};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::Kind;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::shares::TenantId;
@@ -40,9 +40,6 @@ const FENCE: &str = "revoke-prefix-fence";
 fn fence_key(namespace: NamespaceId) -> Bytes {
     if namespace.is_root() { settings::key(FENCE) } else { namespace.system_key("revocation-fence", b"") }
 }
-
-/// The first cluster version in which every node writes [`LAST_MOVE`].
-const LAST_MOVE_CLUSTER_VERSION: u32 = 5;
 
 /// Prefix of the settings for paths that an auth method has left. Each is a [`PrefixRevocation`] for the logins without
 /// [`LAST_MOVE`]. It stays, because no job can delete a batch token.
@@ -101,10 +98,7 @@ impl PrefixRevocation {
 
 impl Record for PrefixRevocation {
     const NAME: &'static str = "mark of a revocation by prefix";
-    const ADDED: &'static [AddedFields] = &[
-        AddedFields { empty_bytes: 1, cluster_version: 2 },
-        AddedFields { empty_bytes: 1, cluster_version: namespace::CLUSTER_VERSION },
-    ];
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 1 }, AddedFields { empty_bytes: 1 }];
 
     fn format(&self) -> u8 {
         match (NamespaceId::new(self.namespace).is_root(), self.force) {
@@ -232,10 +226,8 @@ pub(super) fn last_move(mount: &Mount) -> &str {
 }
 
 /// Ends the imported tokens and those of earlier releases, whose auth method leaves `path` in this transaction.
-pub(crate) fn vacate_path(core: &Core, unsealed: &UnsealedKeys, txn: &mut BarrierTxn, path: &str) {
-    // During an upgrade, an older node may still create valid tokens without `LAST_MOVE` there.
-    let is_upgraded = core.raft.cluster_version() >= LAST_MOVE_CLUSTER_VERSION;
-    let until = if is_upgraded { UnixTime(i64::MAX) } else { core.runtime.clock.now().max(core.lease_time()) };
+pub(crate) fn vacate_path(unsealed: &UnsealedKeys, txn: &mut BarrierTxn, path: &str) {
+    let until = UnixTime(i64::MAX);
     let (name, namespace) = (vacated_path_name(unsealed, path), txn.namespace().number());
     settings::put(
         txn,

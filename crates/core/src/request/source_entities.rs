@@ -6,7 +6,7 @@
 //!
 //! [`Entry`] is a released type and cannot get a field, and a batch token can have no second record. So the sources stand
 //! at the beginning of `identity_policies`, which grants nothing. Only this file knows their form there. A token that was
-//! created before [`CLUSTER_VERSION`] has only the sources that its parents show.
+//! created before 0.4.0 has only the sources that its parents show.
 
 use crate::Core;
 use crate::request::authorize::{AccessControl, Caller};
@@ -17,9 +17,6 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::identity::resolve::enabled_entity;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
-
-/// Older nodes would show the stored sources as policies.
-const CLUSTER_VERSION: u32 = 6;
 
 /// Begins a stored source, before the number of the namespace and the id. No policy's name has a capital.
 const PREFIX: &str = "Source ";
@@ -60,8 +57,8 @@ impl SourceEntities {
     }
 
     /// Writes the sources into the record of a new token, after its identity policies were set. Returns whether it wrote any.
-    pub(crate) fn store_in(&self, core: &Core, entry: &mut Entry) -> bool {
-        if self.0.is_empty() || core.raft.cluster_version() < CLUSTER_VERSION {
+    pub(crate) fn store_in(&self, entry: &mut Entry) -> bool {
+        if self.0.is_empty() {
             return false;
         }
         let stored = self.0.iter().map(|(namespace, id)| format!("{PREFIX}{} {id}", namespace.number()));

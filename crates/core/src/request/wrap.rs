@@ -205,7 +205,7 @@ impl Core {
             wraps: Some(stored_path),
             ..Entry::default()
         };
-        sources.store_in(self, &mut entry);
+        sources.store_in(&mut entry);
         self.access.check_new_token(unsealed, txn, &entry).await?;
         token_store::create(txn, &unsealed.secrets.salt, &hash, &entry);
         let mount = self.cubbyhole_mount(unsealed).await?;

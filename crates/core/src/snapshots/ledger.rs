@@ -27,7 +27,7 @@ const SNAPSHOTS_MAX: usize = 50_000;
 /// still arrive.
 const UNLISTED_MAX: usize = 16;
 
-/// This cluster's snapshots in one folder. Older releases ignore the record.
+/// This cluster's snapshots in one folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ledger {
     /// The times in the snapshots' names, by `file_prefix`.

@@ -23,9 +23,6 @@ use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::{BarrierTxn, Txn};
 use holdfast_raft::scratch::ScratchFolder;
 
-/// The first cluster version in which every node knows the requests for a loaded snapshot.
-pub(crate) const CLUSTER_VERSION: u32 = 5;
-
 /// A snapshot is unloaded after this time, as in Vault.
 const LIFETIME: Duration = Duration::from_secs(72 * 3600);
 
@@ -82,7 +79,6 @@ pub(crate) fn start_load(
     progress: LoadProgress,
     fill: BoxFuture<'static, Result<ScratchSnapshot>>,
 ) -> Result<Arc<LoadedSnapshot>> {
-    require_cluster_version(core)?;
     let site = core.raft.state().site();
     let loaded = Arc::new(LoadedSnapshot {
         id: core.runtime.entropy.uuid(),
@@ -104,15 +100,6 @@ pub(crate) fn start_load(
     *slot = Some(Arc::clone(&loaded));
     tokio::spawn(Arc::clone(&loaded).run(core.clone(), fill));
     Ok(loaded)
-}
-
-/// An older node would ignore the id of a snapshot: it would return live data, or take a recovery for a write.
-pub(crate) fn require_cluster_version(core: &Core) -> Result<()> {
-    if core.raft.cluster_version() >= CLUSTER_VERSION {
-        return Ok(());
-    }
-    let remedy = core.raft.upgrade_instructions(CLUSTER_VERSION);
-    Err(Error::Unavailable(format!("a loaded snapshot needs version {CLUSTER_VERSION} of the cluster: {remedy}")))
 }
 
 /// Returns the snapshot in the slot, with any status.

@@ -302,7 +302,6 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     }
     if kind.protocol == Protocol::Mongodb {
         mongodb::write_concern(&connection)?;
-        call.txn.need_version(mongodb::VERSION);
     }
     // Check the template and the password policy now, not when a client requests credentials.
     let repeats_names = statements::repeats_usernames(kind, &connection.username_template, call.entropy, call.now)?;

@@ -19,9 +19,6 @@ pub(super) const ROLES: &str = "roles/";
 /// A type of credentials that a role may have, as in Vault, although neither PostgreSQL nor MySQL can use it.
 const RSA_KEY: &str = "rsa_private_key";
 
-/// Older nodes would issue passwords for a role of the type [`RSA_KEY`].
-const RSA_KEY_VERSION: u32 = 5;
-
 pub(super) const RSA_KEY_UNSUPPORTED: &str =
     "unsupported credential_type: \"rsa_private_key\": connections to PostgreSQL and MySQL issue only passwords";
 
@@ -117,7 +114,6 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Response> {
     };
     json::put(call.txn, &role_key(name), &role);
     if rsa_key_bits.is_some() {
-        call.txn.need_version(RSA_KEY_VERSION);
         return Ok(Response::empty().warn(RSA_KEY_UNSUPPORTED));
     }
     match !role.max_ttl.is_zero() && role.ttl > role.max_ttl {

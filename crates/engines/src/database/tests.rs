@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::rotation::root_password::{UNCONFIRMED_MAX, UNCONFIRMED_VERSION};
+use crate::rotation::root_password::UNCONFIRMED_MAX;
 use holdfast_backend::logical::{Error, Operation};
 use holdfast_backend::testing::TestMount;
 use holdfast_backend::{ExternalIntent, json};
@@ -116,11 +116,6 @@ fn overtaken_rotation(mount: &mut TestMount<Database>) -> (ExternalIntent, Strin
 #[tokio::test]
 async fn the_newest_passwords_of_failed_rotations_are_kept() {
     let (mut mount, runtime) = (mount(), holdfast_base::runtime::Runtime::real());
-    let (intent, _) = overtaken_rotation(&mut mount);
-    mount.undo(&intent, &runtime).await.unwrap();
-    assert!(root_password(&mount).unconfirmed.is_empty(), "older nodes do not know the field");
-
-    mount.set_cluster_version(UNCONFIRMED_VERSION);
     let rotations: Vec<_> = (0..=UNCONFIRMED_MAX).map(|_| overtaken_rotation(&mut mount)).collect();
     for (intent, _) in rotations.iter().flat_map(|rotation| [rotation; 2]) {
         mount.undo(intent, &runtime).await.unwrap();

@@ -317,9 +317,6 @@ fn issuer_response(authority: &Authority, reference: &str) -> Result<Response> {
     Ok(Response::data(shown))
 }
 
-/// Cluster version of `always_enforce_err`. An older node would shorten the certificate of a CA instead.
-const ENFORCED_END_VERSION: u32 = 5;
-
 /// Changes the settings of an issuer. A patch keeps missing fields, an update resets them.
 pub(super) async fn update(call: Call<'_>, reference: &str, is_patch: bool) -> Result<Response> {
     let request = call.request;
@@ -332,9 +329,6 @@ pub(super) async fn update(call: Call<'_>, reference: &str, is_patch: bool) -> R
         behavior.as_deref().filter(|known| !["err", "always_enforce_err", "truncate", "permit"].contains(known))
     {
         return Err(Error::invalid(format!("unknown value for field `leaf_not_after_behavior`: {other}")));
-    }
-    if behavior.as_deref() == Some("always_enforce_err") {
-        call.txn.need_version(ENFORCED_END_VERSION);
     }
     let usage = request.list("usage")?;
     if let Some(other) = usage.iter().flatten().find(|usage| !USAGES.contains(&usage.as_str())) {

@@ -817,7 +817,7 @@ fn an_imported_rsa_key_may_have_another_length() {
     let (text, signature) = (leaf.tbs_certificate.to_der().expect("DER"), leaf.signature.raw_bytes());
     let key = &root.tbs_certificate.subject_public_key_info;
     assert!(key_pair::is_signed(key, leaf.signature_algorithm.oid, &text, signature));
-    // During an upgrade, nodes of release d7c4f37 read this record. They know no other types of RSA keys.
+    // The stored names of the key types must not change.
     let stored: Value = decode("authority", &mount.stored_value("authority").expect("a record")).expect("JSON");
     let keys = stored["keys"].as_object().expect("keys").values();
     let kinds: BTreeSet<&str> = keys.filter_map(|key| key["pair"]["kind"].as_str()).collect();

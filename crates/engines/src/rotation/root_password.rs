@@ -61,9 +61,6 @@ pub(crate) struct RootPassword {
     pub rotated: Option<UnixTime>,
 }
 
-/// The cluster version that introduces [`RootPassword::unconfirmed`].
-pub(crate) const UNCONFIRMED_VERSION: u32 = 6;
-
 /// Maximum number of unconfirmed passwords. Each one costs a failed login, and failed logins may lock the user.
 pub(crate) const UNCONFIRMED_MAX: usize = 8;
 
@@ -189,7 +186,6 @@ pub(crate) async fn resume<A: RootAccount>(
     if let Some(RootRotation { password, url }) = rotation
         && refused.as_deref() != Some(password)
         && url == account.url()
-        && outside.data.has_version(UNCONFIRMED_VERSION)
     {
         root.add_unconfirmed(password);
     }

@@ -65,7 +65,7 @@ pub(crate) struct StaticPassword {
     /// Whether a refused rotation may have replaced `password` in the service. Only a new rotation can repair that.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unverified: bool,
-    /// Pause after the last failed rotation. Older nodes drop it, which only shortens the next pause.
+    /// Pause after the last failed rotation.
     #[serde(skip_serializing_if = "Duration::is_zero")]
     pub pause: Duration,
     /// See [`StaticAccount::KEEPS_FORMER_PASSWORD`].

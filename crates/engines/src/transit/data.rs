@@ -122,7 +122,7 @@ async fn upsert_key(call: &mut Call<'_>, items: &Items) -> Result<Key> {
         return Err(Error::invalid(text));
     }
     let mut key = Key::new(kind, derived, convergent, KeyVersion::generate(kind, 0, call.entropy, call.now)?)?;
-    key.begin_full_nonces(call.txn);
+    key.begin_full_nonces();
     Ok(key)
 }
 

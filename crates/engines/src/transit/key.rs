@@ -13,9 +13,6 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{MountTxn, json};
 use holdfast_base::runtime::UnixTime;
 
-/// Cluster version for [`Key::counter_kdf`]. Older nodes would ignore the field and derive other keys.
-const COUNTER_KDF_VERSION: u32 = 5;
-
 /// A key with all its versions. Stored as JSON, so that a later release can add settings.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Key {
@@ -62,9 +59,6 @@ pub(super) struct Key {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_nonces_from: Option<u32>,
 }
-
-/// The first cluster version whose nodes all know [`Key::full_nonces_from`].
-const FULL_NONCES_VERSION: u32 = 6;
 
 /// Time of a backup or restore, and the latest version at that time.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -123,12 +117,6 @@ impl Key {
     }
 
     pub fn store(&self, txn: &mut dyn MountTxn, name: &str) {
-        if self.full_nonces_from.is_some() {
-            txn.need_version(FULL_NONCES_VERSION);
-        }
-        if self.counter_kdf {
-            txn.need_version(COUNTER_KDF_VERSION);
-        }
         txn.put(&storage_key(name), &zeroize::Zeroizing::new(json::encode(self)));
     }
 
@@ -172,8 +160,8 @@ impl Key {
     }
 
     /// Call this for a latest version that has encrypted nothing yet.
-    pub fn begin_full_nonces(&mut self, txn: &dyn MountTxn) {
-        if self.convergent && txn.has_version(FULL_NONCES_VERSION) {
+    pub fn begin_full_nonces(&mut self) {
+        if self.convergent {
             self.full_nonces_from.get_or_insert(self.latest);
         }
     }

@@ -56,7 +56,7 @@ pub(super) async fn create(mut call: Call<'_>, name: &str) -> Result<Response> {
         size,
         ..Key::new(kind, derived, convergent, first)?
     };
-    key.begin_full_nonces(call.txn);
+    key.begin_full_nonces();
     key.store(call.txn, name);
     Ok(Response::data(key.to_json(name, None)?))
 }
@@ -155,7 +155,7 @@ pub(super) async fn rotate(mut call: Call<'_>, name: &str) -> Result<Response> {
         return Err(Error::invalid(format!("imported key {name} does not allow rotation within Vault")));
     }
     key.add_version(generate_version(&mut call, key.kind, key.size).await?);
-    key.begin_full_nonces(call.txn);
+    key.begin_full_nonces();
     // After a rotation, the key counts as created by this server.
     key.imported = None;
     key.store(call.txn, name);
@@ -195,7 +195,7 @@ pub(super) async fn rotate_if_due(mut call: Call<'_>) -> Result<bool> {
         if found.is_rotation_due(call.now) {
             let mut key = Key::clone(&found);
             key.add_version(generate_version(&mut call, key.kind, key.size).await?);
-            key.begin_full_nonces(call.txn);
+            key.begin_full_nonces();
             key.imported = None;
             key.store(call.txn, name);
             call.kept.put(CURSOR, Arc::new(name.clone()));

@@ -23,7 +23,6 @@ fn error_message(result: Result<Response>) -> String {
 #[test]
 fn every_cipher_decrypts_its_text_and_refuses_changed_ones() {
     let mut mount = mount();
-    mount.set_cluster_version(6);
     for kind in ["aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "xchacha20-poly1305"] {
         for (derived, convergent) in [(false, false), (true, false), (true, true)] {
             let name = format!("{kind}-{derived}-{convergent}");

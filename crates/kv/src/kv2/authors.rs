@@ -8,11 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
+use holdfast_backend::Call;
 use holdfast_backend::token::Entry;
-use holdfast_backend::{Call, MountTxn};
-
-/// The first cluster version whose nodes read the authors in the metadata of a key.
-pub(super) const CLUSTER_VERSION: u32 = 4;
 
 /// A client and its operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,15 +34,12 @@ pub(super) struct Authors {
 }
 
 impl Author {
-    /// Returns the caller; `None` while older nodes could not read the record.
+    /// Returns the caller; `None` for a call without a token.
     pub fn of_call(call: &Call<'_>, operation: &str) -> Option<Author> {
-        Author::of_token(call.caller?, &*call.txn, operation)
+        Some(Author::of_token(call.caller?, operation))
     }
 
-    pub fn of_token(token: &Entry, txn: &dyn MountTxn, operation: &str) -> Option<Author> {
-        if !txn.has_version(CLUSTER_VERSION) {
-            return None;
-        }
+    pub fn of_token(token: &Entry, operation: &str) -> Author {
         let client_id = match token.entity_id.as_str() {
             // The same id as in Vault, so that the versions from before a move can be compared with later ones.
             "" => {
@@ -56,7 +50,7 @@ impl Author {
             entity => entity.to_string(),
         };
         let (actor, entity_id) = (token.display_name.clone(), token.entity_id.clone());
-        Some(Author { actor, operation: operation.to_string(), entity_id, client_id })
+        Author { actor, operation: operation.to_string(), entity_id, client_id }
     }
 
     fn to_json(&self) -> Value {
@@ -150,9 +144,8 @@ mod tests {
     use holdfast_backend::logical::Operation;
     use holdfast_backend::testing::TestMount;
 
-    fn mount(cluster_version: u32) -> TestMount<Kv2> {
+    fn mount() -> TestMount<Kv2> {
         let mut mount = TestMount::new(Kv2);
-        mount.set_cluster_version(cluster_version);
         mount.caller = Some(token("userpass-ann", "e1"));
         mount
     }
@@ -172,7 +165,7 @@ mod tests {
         let ann = |operation| json!({ "actor": "userpass-ann", "operation": operation, "entity_id": "e1", "client_id": "e1" });
         let id = "EUnubWptqIjVjj3Z8qVZGR6ZaMw5stIGSQncu2GnNM4=";
         let other = |operation| json!({ "actor": "token", "operation": operation, "client_id": id });
-        let mut mount = mount(CLUSTER_VERSION);
+        let mut mount = mount();
         mount.update("data/a", json!({ "data": {} })).unwrap();
         mount.update("data/a", json!({ "data": {} })).unwrap();
         mount.run(Operation::Patch, "data/a", json!({ "data": {} })).unwrap();
@@ -193,21 +186,11 @@ mod tests {
             (&shown["versions"]["3"]["deleted_by"], &shown["last_updated_by"]),
             (&Value::Null, &other("undelete"))
         );
-        assert_eq!(mount.needed_version(), CLUSTER_VERSION);
-    }
-
-    #[test]
-    fn an_older_cluster_writes_the_first_format() {
-        let mut mount = mount(CLUSTER_VERSION - 1);
-        mount.update("data/a", json!({ "data": {} })).unwrap();
-        mount.run(Operation::Delete, "data/a", json!({})).unwrap();
-        assert_eq!((mount.stored_value("metadata/a").unwrap()[0], mount.needed_version()), (1, 0));
-        assert_eq!(metadata(&mut mount)["last_updated_by"], Value::Null);
     }
 
     #[test]
     fn authors_are_removed_with_their_versions() {
-        let (mut mount, mut sizes) = (mount(CLUSTER_VERSION), Vec::new());
+        let (mut mount, mut sizes) = (mount(), Vec::new());
         for number in 10..40 {
             mount.caller = Some(token(&format!("client-{number}"), "e1"));
             mount.update("data/a", json!({ "data": {} })).unwrap();

@@ -60,7 +60,7 @@ impl Record for Config {
 
 impl Record for Metadata {
     const NAME: &'static str = "metadata of the secret";
-    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 4, cluster_version: authors::CLUSTER_VERSION }];
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 4 }];
 
     fn format(&self) -> u8 {
         if self.authors.is_empty() { 1 } else { 2 }
@@ -133,7 +133,7 @@ impl Metadata {
     }
 
     pub fn store(&self, txn: &mut dyn MountTxn, path: &str) {
-        txn.need_version(codec::cluster_version(self));
+        txn.need_version(self.required_version());
         txn.put(&metadata_key(path), &codec::encode(self));
     }
 

@@ -150,10 +150,10 @@ impl Transfer<'_> {
     ///
     /// # Errors
     /// 400 if the secret becomes too large.
-    pub fn set_author(&self, txn: &dyn MountTxn, secret: &mut SourceSecret, caller: &Entry) -> Result<()> {
+    pub fn set_author(&self, secret: &mut SourceSecret, caller: &Entry) -> Result<()> {
         let other_bytes = secret.bytes - codec::encode(&secret.metadata).len();
-        let author = Author::of_token(caller, txn, if self.removes_source { "move" } else { "copy" });
-        secret.metadata.authors.set_last(author.as_ref());
+        let author = Author::of_token(caller, if self.removes_source { "move" } else { "copy" });
+        secret.metadata.authors.set_last(Some(&author));
         secret.metadata.authors.remove_unused();
         secret.bytes = self.check_size(other_bytes + codec::encode(&secret.metadata).len())?;
         Ok(())

@@ -5,7 +5,6 @@ use futures_util::future::BoxFuture;
 use super::accounts;
 use super::config::{self, Config};
 use super::iam::request_error;
-use crate::CLUSTER_VERSION;
 use crate::root_rotation::RootKeyConfig;
 use holdfast_backend::logical::Result;
 use holdfast_backend::root_key::{self, ListedKey, RootKey};
@@ -15,7 +14,6 @@ use holdfast_outbound::aws::{self, Iam, Service};
 pub(super) async fn begin(call: Call<'_>) -> Result<Effect> {
     let config = config::load(call.txn).await?;
     if call.told.is_some() {
-        call.txn.need_version(CLUSTER_VERSION);
         config::store(call.txn, &config);
     }
     root_key::begin(call, &config).await

@@ -356,7 +356,6 @@ async fn an_interrupted_rotation_reports_its_key_and_deletes_none() {
         let rotate =
             |mount: &mut TestMount<Aws>| mount.run_for_effect(Operation::Update, "config/rotate-root", json!({}));
         let Ok(Effect::Act(intent)) = rotate(&mut mount) else { panic!("no intent") };
-        assert_eq!(mount.needed_version(), 4);
         assert!(matches!(rotate(&mut mount), Err(Error::Unavailable(_))));
         let iam = iam_with_keys(keys);
         mount.undo(&intent, &iam.runtime()).await.unwrap();

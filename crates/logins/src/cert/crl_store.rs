@@ -7,13 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rustls::RootCertStore;
-use rustls::pki_types::{CertificateRevocationListDer, Der, TrustAnchor};
-use rustls::server::WebPkiClientVerifier;
 use serde::{Deserialize, Serialize};
 use x509_parser::prelude::X509Certificate;
 
-use super::CLUSTER_VERSION;
 use super::crl_der::Crl;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Call, MountTxn, json as record};
@@ -131,12 +127,8 @@ pub(super) async fn put(call: &mut Call<'_>, name: &str, der: Bytes) -> Result<(
     let key = format!("{LISTS}{name}");
     if der.len() <= RECORD_BYTES_MAX {
         call.txn.put(&key, &der);
-        if !call.offload.compute(der.len(), move || is_readable_by_older_nodes(&der)).await {
-            call.txn.need_version(CLUSTER_VERSION);
-        }
         return Ok(());
     }
-    call.txn.need_version(CLUSTER_VERSION);
     let parts = CrlParts { id: call.entropy.uuid(), count: der.len().div_ceil(PART_BYTES) };
     for (number, part) in der.chunks(PART_BYTES).enumerate() {
         call.txn.put_ahead(&parts.part_key(number), part);
@@ -175,15 +167,4 @@ async fn bump_version(call: &mut Call<'_>) -> Result<()> {
     call.txn.get(VERSION).await?;
     call.txn.put(VERSION, call.entropy.uuid().as_bytes());
     Ok(())
-}
-
-/// Whether nodes before [`CLUSTER_VERSION`] can use the list. They give it to this verifier, and refuse all logins if the
-/// verifier refuses the list.
-fn is_readable_by_older_nodes(der: &[u8]) -> bool {
-    let nothing = || Der::from_slice(&[]);
-    let nobody = TrustAnchor { subject: nothing(), subject_public_key_info: nothing(), name_constraints: None };
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let roots = Arc::new(RootCertStore { roots: vec![nobody] });
-    let list = CertificateRevocationListDer::from(der.to_vec());
-    WebPkiClientVerifier::builder_with_provider(roots, provider).with_crls([list]).build().is_ok()
 }

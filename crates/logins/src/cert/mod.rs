@@ -24,10 +24,6 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
 use holdfast_backend::{Backend, Call, ExternalContext, ExternalIntent, RecordWrite, RenewalLimits};
 
-/// The first cluster version whose nodes all read long lists, delta lists and lists of version 1, and know
-/// `allowed_organizations`.
-const CLUSTER_VERSION: u32 = 4;
-
 pub struct Cert;
 
 impl Backend for Cert {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{CLUSTER_VERSION, ocsp, trust};
+use super::{ocsp, trust};
 use crate::{private_keys, roles};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::token_params::OLDER;
@@ -67,9 +67,6 @@ impl roles::Role for Role {
     async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect> {
         let mut role = found.unwrap_or_else(|| Role { ocsp: ocsp::Settings::of_new_role(), ..Role::default() });
         apply_fields(&mut role, name, call.request)?;
-        if !role.allowed_organizations.is_empty() {
-            call.txn.need_version(CLUSTER_VERSION);
-        }
         let mut response = Response::empty();
         if private_keys::remove(&mut role.certificate) {
             response = response.warn("the field certificate has a private key, which was not stored");

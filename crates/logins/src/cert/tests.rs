@@ -169,7 +169,6 @@ fn an_outdated_ocsp_answer_does_not_hide_the_next_service() {
 fn a_role_limits_organizations_and_takes_the_oldest_name_of_the_ttl() {
     let ca = new_root_ca("ca");
     let mut mount = mount(&ca, json!({"allowed_organizations": "Shop*", "lease": 60}));
-    assert_eq!(mount.needed_version(), 4, "older nodes would ignore the limit");
     let of = |organization: &str| {
         let mut params = client_params("a");
         params.distinguished_name.push(DnType::OrganizationName, organization);
@@ -370,7 +369,6 @@ fn every_list_of_a_ca_counts() {
     params.crl_distribution_points = vec![point("http://b.test")];
     assert!(log_in(&mut mount, &ca, params).is_err());
     assert!(log_in(&mut mount, &ca, client_params_with_serial(15)).is_ok());
-    assert_eq!(mount.needed_version(), 0, "older nodes read these lists");
 }
 
 #[test]
@@ -456,7 +454,6 @@ fn delta_lists_count_and_indirect_lists_are_refused() {
         log_in(&mut mount, &ca, client_params_with_serial(13)).is_err()
             && log_in(&mut mount, &ca, client_params_with_serial(14)).is_ok()
     );
-    assert_eq!(mount.needed_version(), 4, "older nodes would refuse all logins");
     let indirect = modify_crl(&list, |list| {
         let other_issuer = critical_extension("2.5.29.29", &[0x30, 3, 0x82, 1, b'a']);
         list.revoked_certificates.as_mut().unwrap()[0].crl_entry_extensions = Some(vec![other_issuer]);
@@ -490,7 +487,6 @@ async fn a_list_of_100_000_entries_is_fetched_and_stored_in_parts() {
     mount.external_reply = Some(mount.query_external(&asked, &runtime).await.unwrap());
     mount.update("crls/ca", asked).unwrap();
     mount.external_reply = None;
-    assert_eq!(mount.needed_version(), 4);
     assert!(
         mount.keys().iter().all(|key| mount.stored_value(key).unwrap().len() < holdfast_base::limits::ENTRY_BYTES_MAX)
     );

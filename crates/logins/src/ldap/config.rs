@@ -14,9 +14,6 @@ use holdfast_ldap::settings::{ConnectionSettings, check_urls};
 
 const KEY: &str = "config";
 
-/// Nodes before this cluster version would ignore `use_pre111_group_cn_behavior`, and so grant other policies.
-const OLD_GROUP_NAMES_VERSION: u32 = 5;
-
 /// The default of `userfilter`, which finds every user.
 const USER_FILTER: &str = "({{.UserAttr}}={{.Username}})";
 
@@ -267,9 +264,6 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     config.schema = non_empty_or(&config.schema, "openldap").to_string();
     config.token.apply_fields(request)?;
     config.check()?;
-    if config.use_pre111_group_cn_behavior {
-        call.txn.need_version(OLD_GROUP_NAMES_VERSION);
-    }
     store(call.txn, &config);
     let mut response = Response::empty();
     if config.enable_samaccountname_login && config.binddn.is_empty() && !config.discoverdn {

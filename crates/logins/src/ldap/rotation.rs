@@ -9,7 +9,6 @@ use serde_json::Value;
 use subtle::ConstantTimeEq;
 
 use super::config::{self, Config};
-use crate::CLUSTER_VERSION;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record, passwords,
@@ -51,7 +50,6 @@ pub(super) async fn begin(call: Call<'_>) -> Result<Effect> {
         config.next_bindpass =
             passwords::generate_offloaded(call.txn, &config.password_policy, call.entropy, call.offload).await?;
     }
-    call.txn.need_version(CLUSTER_VERSION);
     config::store(call.txn, &config);
     Ok(Effect::Act(ExternalIntent(Value::Null)))
 }

@@ -385,7 +385,7 @@ async fn an_interrupted_rotation_locks_nobody_out() {
     for has_arrived in [false, true] {
         let mut mount = mount_with_binddn();
         let (intent, next) = begin_rotation(&mut mount);
-        assert_eq!((begin_rotation(&mut mount).1, mount.needed_version()), (next.clone(), 4));
+        assert_eq!(begin_rotation(&mut mount).1, next);
         let (runtime, saw_wrong) = directory_with_bindpass(if has_arrived { &next } else { "own" });
         assert!(log_in(&mut mount, &runtime).await.is_ok(), "{has_arrived}");
         mount.undo(&intent, &runtime).await.unwrap();

@@ -16,10 +16,6 @@ use holdfast_raft::conditions::{self, NodeCondition};
 use holdfast_raft::transport::PeerStatus;
 use probe::ProbeError;
 
-/// The first cluster version whose programs send and answer probes. Older ones decline the message, so probes begin
-/// before the cluster has this version.
-const PROBE_VERSION: u32 = 6;
-
 const NO_AUDIT: &str = "no unfiltered audit device of the active node accepts entries";
 
 /// Returns the reason why a node cannot serve requests, or `None` if it serves or forwards them.

@@ -13,7 +13,6 @@ use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout};
 
-use super::PROBE_VERSION;
 use crate::Node;
 use holdfast_backend::logical::Error;
 use holdfast_base::records::namespace::NamespaceId;
@@ -186,18 +185,14 @@ async fn within_deadline(node: &Node, steps: impl Future<Output = Result<(), Err
 
 async fn ask_leader(node: &Node) -> Result<(), ProbeError> {
     let leader = node.leader_peer().ok_or(ProbeError::NoLeader)?;
-    let has_probes = node.raft.supported_version().min(leader.knows.unwrap_or(0)) >= PROBE_VERSION;
-    let kind = if has_probes { MessageKind::Probe } else { MessageKind::Status };
-    let call = node.raft.transport().call(leader.incarnation, kind, Bytes::new(), deadline(node.raft.timing()));
+    let call =
+        node.raft.transport().call(leader.incarnation, MessageKind::Probe, Bytes::new(), deadline(node.raft.timing()));
     match call.await {
-        Ok(reason) if has_probes => {
+        Ok(reason) => {
             let obstacle = (!reason.is_empty()).then(|| (leader.incarnation, String::from_utf8_lossy(&reason).into()));
             node.proof.0.lock().write_obstacle = obstacle;
             Ok(())
         }
-        // The answer of an older leader proves only the connection. Its reports stand in for the other steps.
-        Ok(_) if !node.raft.has_leader() => Err(ProbeError::NoLeader),
-        Ok(_) => node.leader_obstacle().map_or(Ok(()), |reason| Err(ProbeError::Refused(reason))),
         Err(CallError::Remote(reason)) => Err(ProbeError::Refused(reason)),
         Err(CallError::NotSent(reason) | CallError::Unknown(reason)) => Err(ProbeError::Unreachable(reason)),
     }
@@ -205,9 +200,6 @@ async fn ask_leader(node: &Node) -> Result<(), ProbeError> {
 
 /// Answers the probes of standbys. An answer is empty, or says why this node cannot write.
 pub(crate) fn serve_probes(node: &Node) {
-    if node.raft.supported_version() < PROBE_VERSION {
-        return;
-    }
     let this = node.clone();
     node.raft.transport().register(
         MessageKind::Probe,

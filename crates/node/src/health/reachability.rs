@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::{PROBE_VERSION, probe};
+use super::probe;
 use crate::Node;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::conditions::{self, NodeCondition};
@@ -69,9 +69,6 @@ pub(super) fn record_probe(node: &Node, member: Incarnation) {
 /// Watches the links whenever this node is active, and reports it if no voter reaches it. Runs until the node
 /// stops.
 pub(crate) async fn watch_members(node: &Node) {
-    if node.raft.supported_version() < PROBE_VERSION {
-        return;
-    }
     let (mut watched_term, mut handed_over_at) = (None, None);
     loop {
         tokio::time::sleep(probe::interval(node.raft.timing()) / 2).await;
@@ -113,10 +110,6 @@ fn patience(node: &Node) -> Duration {
     node.raft.timing().max_leaderless_time().max(config.handshake + config.max_backoff * 2)
 }
 
-fn sends_probes(peer: &PeerStatus) -> bool {
-    peer.knows >= Some(PROBE_VERSION) && !is_out_of_service(peer)
-}
-
 fn is_out_of_service(peer: &PeerStatus) -> bool {
     peer.fitness.is_none_or(|fitness| fitness.sealed || fitness.faulted)
 }
@@ -133,7 +126,7 @@ fn update_links(node: &Node) {
         if has_outgoing_connection(transport, peer.incarnation) {
             link.reached_at = now;
         }
-        if !sends_probes(peer) {
+        if is_out_of_service(peer) {
             link.probed_at = now;
         }
         let fault = if now.saturating_sub(link.reached_at) >= patience {
@@ -158,7 +151,6 @@ fn should_hand_over(node: &Node) -> bool {
     let voters: Vec<_> = members.iter().filter(|member| member.voter).map(|member| member.incarnation).collect();
     let mut others = transport.peers();
     others.retain(|peer| peer.connected && voters.contains(&peer.incarnation));
-    // A voter of an older release sends no probes, so it may well reach this node.
     let is_unreachable = others.iter().all(|peer| {
         is_out_of_service(peer) || matches!(link_fault(node, peer.incarnation), Some(LinkFault::Incoming(_)))
     });

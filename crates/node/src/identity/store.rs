@@ -10,9 +10,6 @@ use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_raft::barrier::{BarrierError, BarrierTxn};
 
-/// The first cluster version whose nodes all find aliases by hashes.
-const HASHES_SINCE: u32 = 4;
-
 /// Returns the key of an entity's record.
 pub fn entity_key(id: &str) -> Bytes {
     schema::key(Kind::Entity, id.as_bytes())
@@ -44,16 +41,11 @@ fn hashed_alias_key(txn: &impl RecordWriter, accessor: &str, name: &str) -> Opti
     Some(schema::key(Kind::EntityAlias, &[b"#".as_slice(), &hash].concat()))
 }
 
-fn uses_hashed_alias_keys(txn: &impl RecordWriter) -> bool {
-    txn.name_hashing().is_some_and(|hashing| hashing.cluster_version >= HASHES_SINCE)
-}
-
 /// Returns the index key under which this transaction writes an alias. A plain key that a hashed one replaces is left to
 /// [`hash_alias_keys`]: it may belong to another alias, whose name differs only in case.
 fn alias_key_to_write(txn: &impl RecordWriter, kind: Kind, alias: &Alias) -> Bytes {
     let (accessor, name) = (&alias.mount_accessor, &alias.name);
-    let hashed =
-        hashed_alias_key(txn, accessor, name).filter(|_| kind == Kind::EntityAlias && uses_hashed_alias_keys(txn));
+    let hashed = hashed_alias_key(txn, accessor, name).filter(|_| kind == Kind::EntityAlias);
     hashed.unwrap_or_else(|| alias_key(kind, accessor, name))
 }
 
@@ -153,9 +145,6 @@ async fn entity_by_exact_alias(
 /// Replaces at most `page` plain index keys of aliases by hashed ones, if the cluster's version allows that. Returns
 /// whether there were any.
 pub async fn hash_alias_keys(txn: &mut BarrierTxn, page: usize) -> Result<bool, BarrierError> {
-    if !uses_hashed_alias_keys(txn) {
-        return Ok(false);
-    }
     for kind in alias::HASHED {
         let from = schema::key(Kind::EntityAlias, kind.as_bytes());
         let plain = txn.scan(&from, &schema::prefix_end(&from), u32::try_from(page).unwrap_or(u32::MAX)).await?;
@@ -299,8 +288,8 @@ mod tests {
 
     const CERT: &str = "auth_cert_0a1b2c3d";
 
-    fn begin(store: &Store, cluster_version: u32) -> BarrierTxn {
-        store.begin().with_name_hashing(NameHashing { salt: [7; 32], cluster_version })
+    fn begin(store: &Store) -> BarrierTxn {
+        store.begin().with_name_hashing(NameHashing { salt: [7; 32] })
     }
 
     fn entity_with_alias(id: &str, name: &str) -> Entity {
@@ -309,34 +298,33 @@ mod tests {
         Entity { id: id.into(), name: id.into(), aliases: vec![alias], ..Entity::default() }
     }
 
-    async fn change(store: &mut Store, version: u32, old: Option<&Entity>, new: Option<&Entity>) {
-        let mut txn = begin(store, version);
+    async fn change(store: &mut Store, old: Option<&Entity>, new: Option<&Entity>) {
+        let mut txn = begin(store);
         change_entity(&mut txn, old, new);
         store.commit(txn).await;
     }
 
     /// Returns the id of the alias's entity; empty if there is none.
-    async fn alias_owner(store: &Store, version: u32, name: &str) -> String {
-        entity_by_alias(&mut begin(store, version), CERT, name).await.unwrap().unwrap_or_default().id
+    async fn alias_owner(store: &Store, name: &str) -> String {
+        entity_by_alias(&mut begin(store), CERT, name).await.unwrap().unwrap_or_default().id
     }
 
     #[tokio::test]
     async fn aliases_of_earlier_releases_join_the_index_of_twins() {
         let mut store = Store::new().await;
-        let mut txn = begin(&store, 4);
+        let mut txn = begin(&store);
         for entity in [entity_with_alias("1", "Ann"), entity_with_alias("2", "bob"), entity_with_alias("3", "ann")] {
             txn.put(entity_key(&entity.id), &codec::encode(&entity));
         }
         let alias = entity_with_alias("4", "Staff").aliases.pop();
         txn.put(group_key("4"), &codec::encode(&Group { id: "4".into(), alias, ..Group::default() }));
         store.commit(txn).await;
-        assert!(!twins::index_old_aliases(&mut begin(&store, 4), 2).await.unwrap());
         for is_busy in [true, true, true, false] {
-            let mut txn = begin(&store, 5);
+            let mut txn = begin(&store);
             assert_eq!(twins::index_old_aliases(&mut txn, 2).await.unwrap(), is_busy);
             store.commit(txn).await;
         }
-        let txn = &mut begin(&store, 5);
+        let txn = &mut begin(&store);
         assert_eq!(twins::entities(txn, CERT, "ANN").await.unwrap().unwrap().len(), 2);
         assert_eq!(twins::groups(txn, CERT, "STAFF").await.unwrap().len(), 1);
         assert_eq!(twins::owners_of_twins(txn, Kind::EntityAlias, CERT).await.unwrap(), [["1", "3"]]);
@@ -348,23 +336,24 @@ mod tests {
         let (first, second, renamed) =
             (entity_with_alias("1", "Admin"), entity_with_alias("2", "admin"), entity_with_alias("3", "ann"));
         for entity in [&first, &renamed] {
-            change(&mut store, 3, None, Some(entity)).await;
+            // Without a salt, the keys are plain as in old data.
+            let mut txn = store.begin();
+            change_entity(&mut txn, None, Some(entity));
+            store.commit(txn).await;
         }
-        assert!(!hash_alias_keys(&mut begin(&store, 3), 1).await.unwrap());
-        assert_eq!(alias_owner(&store, 4, "admin").await, "");
+        assert_eq!(alias_owner(&store, "admin").await, "");
         // Neither change may touch the plain key of `Admin`, or be undone by the plain key of `ann`.
-        change(&mut store, 4, None, Some(&second)).await;
-        change(&mut store, 4, Some(&second), Some(&second)).await;
-        change(&mut store, 4, Some(&renamed), Some(&entity_with_alias("3", "bob"))).await;
+        change(&mut store, None, Some(&second)).await;
+        change(&mut store, Some(&second), Some(&second)).await;
+        change(&mut store, Some(&renamed), Some(&entity_with_alias("3", "bob"))).await;
         for is_left in [true, true, false] {
             for (name, id) in [("Admin", "1"), ("admin", "2"), ("ADMIN", ""), ("ann", ""), ("bob", "3")] {
-                assert_eq!(alias_owner(&store, 4, name).await, id, "{name}");
+                assert_eq!(alias_owner(&store, name).await, id, "{name}");
             }
-            let mut txn = begin(&store, 4);
+            let mut txn = begin(&store);
             assert_eq!(hash_alias_keys(&mut txn, 1).await.unwrap(), is_left);
             store.commit(txn).await;
         }
         assert!(store.keys().await.iter().all(|key| !String::from_utf8_lossy(key).contains(CERT)));
-        assert_eq!(alias_owner(&store, 3, "Admin").await, "1", "a transaction that began before the version rose");
     }
 }

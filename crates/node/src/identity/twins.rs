@@ -2,7 +2,7 @@
 //! that was moved from there ignores case unless an alias matches exactly. A new mount does so for groups.
 //!
 //! The index has one key for each alias: `~`, a hash of the accessor, a hash of the name in lower case, and the id of the
-//! owner. Nodes before cluster version 5 do not maintain it, so readers check each entry against its owner.
+//! owner. Releases before 0.3.0 did not maintain it, so readers check each entry against its owner.
 
 use bytes::Bytes;
 
@@ -14,9 +14,6 @@ use holdfast_base::records::codec;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_raft::barrier::{BarrierError, BarrierTxn};
 
-/// The first cluster version whose nodes all maintain the index.
-const INDEX_SINCE: u32 = 5;
-
 /// Maximum number of aliases that differ only in case.
 pub const TWINS_MAX: usize = 64;
 
@@ -25,9 +22,6 @@ const REPORT_PAGE: usize = 1000;
 
 /// Under `Kind::EntityAlias`: the key at which [`index_old_aliases`] continues; empty when it has finished.
 const CURSOR: &[u8] = b"!twin-cursor";
-
-/// The first cluster version whose nodes all know [`CaseRule::IgnoredForGroups`].
-const GROUP_RULE_SINCE: u32 = 7;
 
 /// Decides whether a name without an exact alias finds a twin. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,14 +47,13 @@ pub async fn case_rule(txn: &mut BarrierTxn, accessor: &str) -> Result<CaseRule,
 
 pub fn set_case_rule(txn: &mut impl RecordWriter, accessor: &str, rule: CaseRule) {
     if alias::can_have_twins(accessor) {
-        txn.require_cluster_version(INDEX_SINCE);
         txn.put(setting_key(accessor), &[rule as u8]);
     }
 }
 
 /// Lets a new mount match the groups of its logins as Vault does.
-pub fn set_initial_case_rule(txn: &mut BarrierTxn, mount: &Mount, cluster_version: u32) {
-    if matches!(mount.kind.as_str(), "jwt" | "oidc") && cluster_version >= GROUP_RULE_SINCE {
+pub fn set_initial_case_rule(txn: &mut BarrierTxn, mount: &Mount) {
+    if matches!(mount.kind.as_str(), "jwt" | "oidc") {
         set_case_rule(txn, &mount.accessor, CaseRule::IgnoredForGroups);
     }
 }
@@ -152,9 +145,6 @@ pub async fn owners_of_twins(
 /// Adds the aliases of a page of entities or groups to the index, and logs the twins among them. Returns whether there
 /// was any work.
 pub async fn index_old_aliases(txn: &mut BarrierTxn, page: usize) -> Result<bool, BarrierError> {
-    if txn.name_hashing().is_none_or(|hashing| hashing.cluster_version < INDEX_SINCE) {
-        return Ok(false);
-    }
     let (cursor, first_group) = (schema::key(Kind::EntityAlias, CURSOR), store::group_key(""));
     let stored = txn.get(&cursor).await?;
     let from = stored.clone().unwrap_or_else(|| store::entity_key(""));

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::record_writer::RecordWriter;
 use crate::state::views::{Table, TableView};
 use holdfast_base::records::codec::{self, Record};
-use holdfast_base::records::namespace::{CLUSTER_VERSION, NamespaceId};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_raft::barrier::{BarrierError, BarrierTxn};
 
@@ -27,7 +27,6 @@ pub struct UpperMembers {
 
 impl Record for UpperMembers {
     const NAME: &'static str = "members of a group from above";
-    const SINCE: u32 = CLUSTER_VERSION;
 }
 
 impl UpperMembers {

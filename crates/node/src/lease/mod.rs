@@ -20,9 +20,6 @@ use holdfast_base::runtime::{Entropy, UnixTime};
 /// The UUID of a mount.
 pub type MountId = [u8; 16];
 
-/// Leases need this cluster version: an older node that became active would never revoke one.
-pub const CLUSTER_VERSION: u32 = 2;
-
 /// Random characters at the end of a lease's id.
 const RANDOM_CHARACTERS: usize = 24;
 

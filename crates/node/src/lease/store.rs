@@ -1,14 +1,13 @@
 //! Creates, changes and removes leases within a transaction.
 
 use super::keys::{self, DueTime};
-use super::{CLUSTER_VERSION, Lease, MountId};
+use super::{Lease, MountId};
 use crate::record_writer::RecordWriter;
 use holdfast_base::records::codec;
 use holdfast_raft::barrier::{BarrierError, BarrierTxn};
 
 /// Creates a lease. The caller has checked that the token is valid, and has the token in the read set.
 pub fn create(txn: &mut impl RecordWriter, id: &str, lease: &Lease) {
-    txn.require_cluster_version(CLUSTER_VERSION);
     txn.put_record(keys::record_key(id), lease);
     txn.put(keys::schedule_key(lease, id), b"");
     if let Some(token) = &lease.token {

@@ -54,8 +54,6 @@ pub struct StoredIntent {
 
 impl Record for StoredIntent {
     const NAME: &'static str = "intent";
-    // Older versions would not undo intents.
-    const SINCE: u32 = 2;
 }
 
 /// Intents that this node is working on, or has failed to undo.

@@ -170,10 +170,6 @@ impl MountTxn for MountView<'_> {
     fn tenant_ttl_max(&self) -> Option<Duration> {
         self.tenant_ttl_max
     }
-
-    fn has_version(&self, version: u32) -> bool {
-        self.txn.name_hashing().is_some_and(|hashing| hashing.cluster_version >= version)
-    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use crate::namespace::{TenantLimits, keys};
 use crate::record_writer::RecordWriter;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::codec::{self, AddedFields, Record};
-use holdfast_base::records::namespace::{CLUSTER_VERSION, NamespaceId};
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::sandbox::HostAccess;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -40,8 +40,7 @@ pub struct NamespaceRecord {
 
 impl Record for NamespaceRecord {
     const NAME: &'static str = "namespace";
-    const SINCE: u32 = CLUSTER_VERSION;
-    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 3, cluster_version: 6 }];
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 3 }];
 
     fn format(&self) -> u8 {
         if self.has_small_inputs || !self.max_lease_ttl.is_zero() { 2 } else { 1 }
@@ -107,7 +106,6 @@ pub(super) struct IndexedNumber(pub(super) u32);
 
 impl Record for IndexedNumber {
     const NAME: &'static str = "index entry of a namespace";
-    const SINCE: u32 = CLUSTER_VERSION;
 }
 
 /// The entry of a child's mount in the index by UUID. Leases and intents know only the UUID.
@@ -121,7 +119,6 @@ pub struct IndexedMount {
 
 impl Record for IndexedMount {
     const NAME: &'static str = "index entry of a mount";
-    const SINCE: u32 = CLUSTER_VERSION;
 }
 
 #[cfg(test)]

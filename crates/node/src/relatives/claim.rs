@@ -11,8 +11,8 @@ use holdfast_raft::join::encode;
 /// Clocks that differ by less count as equal. Otherwise the delay of a message would give the two sides different times.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 
-/// An entry of [`Claim::replaced`] by which a cluster announces that the breaks of both sides count. The signature covers it,
-/// and 0.4.0 ignores it. With different rules, both sides could stop.
+/// An entry of [`Claim::replaced`] by which a cluster announces that it has not yielded. Only if both sides have it do the
+/// breaks of both count. The signature covers it.
 pub(super) const COUNTS_ALL_BREAKS: &str = "rule/all-breaks";
 
 /// What a serving cluster says about itself.
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_that_returns_yields_if_both_sides_know_that_rule() {
+    fn a_successor_that_returns_yields_if_neither_side_has_yielded() {
         let (original, abandoned) =
             (claim("a", [0, 60, 100]), Claim { cluster_id: "a".into(), ..claim("b", [50, 90, 100]) });
         let new = |claim: &Claim| Claim { replaced: vec![COUNTS_ALL_BREAKS.into()], ..claim.clone() };

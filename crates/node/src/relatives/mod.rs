@@ -35,15 +35,12 @@ use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::grant::{PublicKey, SignatureBytes};
 use holdfast_raft::join::{decode, encode};
-use holdfast_raft::lineage::{self, HISTORY_VERSION, SERVICE, ServiceRecord};
+use holdfast_raft::lineage::{self, SERVICE, ServiceRecord};
 use holdfast_raft::transport::{DialError, MessageKind, ask_about_cluster};
 use holdfast_raft::types::Incarnation;
 
 /// Time without service that counts as a break. An election or the restart of a node takes less.
 const BREAK: Duration = Duration::from_secs(30);
-
-/// The cluster version from which a successor also yields after a break.
-const ALL_BREAKS_VERSION: u32 = 7;
 
 /// A node writes this file when it obeys a removal or a successor. Its cluster then cannot win by a later break of that
 /// successor, until an operator deletes the file. The node is usually sealed, so it can commit no record.
@@ -70,7 +67,7 @@ struct RelativesState {
     strangers: BTreeSet<String>,
     /// Boot time of the last probe that has shown the cluster serving.
     last_service: Option<Duration>,
-    /// The end of the last break, while the record does not show it. A full disk or an older member delays the record.
+    /// The end of the last break, while the record does not show it. A full disk delays the record.
     unrecorded_break: Option<UnixTime>,
     /// Boot time at which the process was last seen running.
     last_awake: Option<Duration>,
@@ -219,8 +216,7 @@ async fn own_claim(node: &Node, unsealed: &UnsealedKeys, record: &ServiceRecord)
     // Only a node that knows that it has not yielded may win by its successor's break.
     let has_yielded =
         !matches!(node.raft.disk().read_if_exists(&node.raft.data_dir().join(YIELDED_FILE)).await, Ok(None));
-    replaced
-        .extend((node.raft.cluster_version() >= ALL_BREAKS_VERSION && !has_yielded).then(|| COUNTS_ALL_BREAKS.into()));
+    replaced.extend((!has_yielded).then(|| COUNTS_ALL_BREAKS.into()));
     Ok(Claim {
         founding: record.founding.clone(),
         cluster_id: unsealed.secrets.cluster.cluster_id.clone(),
@@ -234,10 +230,7 @@ async fn own_claim(node: &Node, unsealed: &UnsealedKeys, record: &ServiceRecord)
 
 /// Returns the record as it should be stored; `None` if this cluster keeps none.
 async fn present_record(node: &Node, unsealed: &UnsealedKeys) -> Result<Option<ServiceRecord>> {
-    if node.raft.cluster_version() < HISTORY_VERSION
-        || node.runtime.is_rehearsal()
-        || node.raft.state().mode() == holdfast_raft::sites::Mode::Secondary
-    {
+    if node.runtime.is_rehearsal() || node.raft.state().mode() == holdfast_raft::sites::Mode::Secondary {
         return Ok(None);
     }
     let (init, now) = (&unsealed.secrets.cluster, node.runtime.clock.now());

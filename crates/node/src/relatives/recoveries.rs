@@ -36,7 +36,7 @@ struct Report {
     is_serving: bool,
 }
 
-/// Follows an [`Answer`] in its message. Earlier releases ignore it.
+/// Follows an [`Answer`] in its message.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SignedReport {
     report: Report,

@@ -1,11 +1,11 @@
 //! The messages between two sites, in postcard. New requests go to the end of [`SiteRequest`], and new fields to the end of
-//! an answer, where older releases ignore them.
+//! an answer, where the previous release ignores them.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::records::PromotionClaim;
 use super::role::ReignReport;
@@ -31,9 +31,6 @@ pub(super) enum SiteRequest {
     /// Returns whether another secondary has stopped asking, so that it may have been promoted.
     Siblings,
 }
-
-/// The first cluster version in which all members answer [`SiteRequest::Siblings`].
-pub(super) const SIBLINGS_VERSION: u32 = 4;
 
 /// A node's view of its cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -72,7 +69,6 @@ pub(super) struct StepsReply {
     /// `None` if this node cannot continue from the secondary's position.
     pub steps: Option<StepBatch>,
     /// The time of the answer, by the node's clock.
-    #[serde(deserialize_with = "deserialize_or_default")]
     pub sent_at: Option<UnixTime>,
 }
 
@@ -92,41 +88,10 @@ pub(super) struct CheckpointInfo {
     pub bytes: u64,
 }
 
-/// Reads the last field of a message. Older releases do not send it.
-pub(super) fn deserialize_or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
-    from: D,
-) -> Result<T, D::Error> {
-    Ok(T::deserialize(from).unwrap_or_default())
-}
-
 pub(super) fn encode(message: &impl Serialize) -> Bytes {
     postcard::to_allocvec(message).expect("a message always encodes").into()
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     postcard::from_bytes(bytes).map_err(|error| format!("a malformed message, perhaps of a newer release: {error}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn release_aafa7ad4_and_this_one_read_each_others_steps() {
-        type OldStepsReply = (ClusterInfo, Position, Duration, Option<StepBatch>);
-        let about = ClusterInfo {
-            mode: Mode::Primary,
-            reign: 1,
-            is_confirmed: true,
-            addresses: vec![],
-            version: 3,
-            claim: None,
-        };
-        let older: OldStepsReply = (about, Position { reign: 1, term: 2, index: 3 }, Duration::ZERO, None);
-        let pulled: StepsReply = decode(&encode(&older)).unwrap();
-        assert_eq!((pulled.head, pulled.sent_at), (older.1, None));
-        let newer = encode(&StepsReply { sent_at: Some(UnixTime(5)), ..pulled });
-        assert_eq!(decode::<OldStepsReply>(&newer).unwrap().1, older.1);
-        assert_eq!(decode::<StepsReply>(&newer).unwrap().sent_at, Some(UnixTime(5)));
-    }
 }

@@ -14,7 +14,6 @@ use holdfast_base::runtime::delay::hold_point;
 use holdfast_raft::command::{CommandBody, Write};
 use holdfast_raft::sites::{Mode, ModeChange, ModeTransition};
 use holdfast_raft::state::Site;
-use holdfast_raft::version::REPLICATES;
 
 /// Name of the [`PrimaryAddress`] record.
 pub(super) const ENTRANCE: &[u8] = b"entrance";
@@ -82,7 +81,6 @@ impl Replication {
         if let Some(predecessor) = records::last_predecessor(&now)
             && let name = records::predecessor_name(&predecessor.peer.cluster_id)
             && keeps_predecessor(&name)
-            && self.raft.cluster_version() >= records::NOTES_VERSION
         {
             writes.push(records::put(&name, &predecessor));
         }
@@ -137,15 +135,8 @@ impl Replication {
     }
 
     /// # Errors
-    /// 400 if the cluster has another mode; 503 while some of its members run a release without replication.
+    /// 400 if the cluster has another mode.
     pub(super) fn expect_mode(&self, site: &Site, expected: Mode) -> Result<()> {
-        let version = self.raft.cluster_version();
-        if version < REPLICATES {
-            let remedy = self.raft.upgrade_instructions(REPLICATES);
-            return Err(Error::Unavailable(format!(
-                "this needs version {REPLICATES} of the cluster, which has {version}: {remedy}"
-            )));
-        }
         match (site.standing.mode, expected) {
             (mode, _) if mode == expected => Ok(()),
             (mode, Mode::Disabled) => Err(Error::invalid(format!("this cluster is already a DR {}", mode.name()))),

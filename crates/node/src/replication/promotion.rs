@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use tokio::time::Instant;
 
-use super::messages::{ClusterInfo, SIBLINGS_VERSION, SiteRequest};
+use super::messages::{ClusterInfo, SiteRequest};
 use super::modes::{ENTRANCE, PrimaryAddress};
 use super::records::{self, FormerPrimary, PeerCluster, PromotionClaim};
 use super::role::{PromotionVerdict, ReignReport, RoleInputs, SecondaryFaults, SiteReplies, WriteLoss};
@@ -147,14 +147,14 @@ impl Replication {
         let mut open: Vec<&str> = peers.iter().map(|peer| peer.cluster_id.as_str()).collect();
         let (ask, mut found, mut has_refusal) =
             (SiteRequest::About { confirmed: true }, PromotionSurvey::default(), false);
-        let (mut answers, mut version) = (self.call_all::<ClusterInfo>(&peers, &ask, ASK_WAIT), 0);
+        let mut answers = self.call_all::<ClusterInfo>(&peers, &ask, ASK_WAIT);
         // One confirmed answer speaks for its whole cluster.
         while !open.is_empty()
             && let Some((peer, answer)) = answers.next().await
         {
             let is_settled = match answer {
                 Ok(about) => {
-                    (found.reign, version) = (found.reign.max(about.reign), version.max(about.version));
+                    found.reign = found.reign.max(about.reign);
                     found.reign_report = found.reign_report.max(followed.map(|_| about.reign_report()));
                     found.others.has_answer = true;
                     found.others.has_primary |= about.is_serving();
@@ -171,7 +171,7 @@ impl Replication {
         found.is_refused = followed.is_some() && has_refusal && !found.others.has_answer;
         found.others.is_complete = open.is_empty() && (followed.is_some() || site.standing.source.is_some());
         let is_demoted = found.others.is_complete && !found.others.has_primary;
-        if let Some(primary) = followed.filter(|_| is_demoted && version >= SIBLINGS_VERSION) {
+        if let Some(primary) = followed.filter(|_| is_demoted) {
             let answer = self.query_silent_sibling(primary).await;
             (found.others.is_complete, found.others.has_silent_sibling) = (answer.is_some(), answer == Some(true));
         }

@@ -260,10 +260,7 @@ impl Replication {
         let (mut writes, news) = (Vec::new(), about.reign_report());
         lock(&self.progress).reception.record_report(news);
         let is_later = site.standing.position().is_some_and(|position| news.reign > position.reign);
-        if (news.is_demoted || is_later)
-            && Some(news) > records::reign_report(&site)
-            && self.raft.cluster_version() >= records::NOTES_VERSION
-        {
+        if (news.is_demoted || is_later) && Some(news) > records::reign_report(&site) {
             writes.push(records::put(records::NEWS, &news));
         }
         let has_moved = about.is_confirmed && primary.peer.addresses != about.addresses;

@@ -35,12 +35,8 @@ pub(super) const NEWS: &[u8] = b"news";
 /// Name of the [`PendingShares`] record.
 pub(super) const NEW_SHARES: &[u8] = b"new-shares";
 
-/// The first cluster version in which a secondary stores [`ReignReport`], [`PendingShares`] and [`Predecessor`].
-pub(super) const NOTES_VERSION: u32 = 4;
-
 impl Record for ReignReport {
     const NAME: &'static str = "record of the primary's last report";
-    const SINCE: u32 = NOTES_VERSION;
 }
 
 /// On a secondary without a KMS: the records of its primary's seal, whose shares it cannot take until it has a KMS.
@@ -49,7 +45,6 @@ pub(super) struct PendingShares(pub Vec<(Bytes, Bytes)>);
 
 impl Record for PendingShares {
     const NAME: &'static str = "record of the primary's new shares";
-    const SINCE: u32 = NOTES_VERSION;
 }
 
 /// Another cluster.
@@ -76,7 +71,6 @@ pub(super) struct Secondary {
 
 impl Record for Secondary {
     const NAME: &'static str = "record of a secondary";
-    const SINCE: u32 = holdfast_raft::version::REPLICATES;
 }
 
 /// On a secondary: the cluster that it follows. The record of a forgotten primary has neither keys nor addresses.
@@ -136,7 +130,6 @@ pub(super) struct Predecessor {
 
 impl Record for Predecessor {
     const NAME: &'static str = "record of a replaced primary";
-    const SINCE: u32 = NOTES_VERSION;
 }
 
 /// Proof that a cluster was promoted, signed by its cluster key.

@@ -98,9 +98,7 @@ impl Replication {
             None if records::pending_shares(site).is_some_and(|known| known.0 == theirs) => {}
             None => {
                 tracing::warn!("replication: {}", super::role::RETIRED_SHARES);
-                if self.raft.cluster_version() >= records::NOTES_VERSION {
-                    writes.push(records::put(records::NEW_SHARES, &PendingShares(theirs.to_vec())));
-                }
+                writes.push(records::put(records::NEW_SHARES, &PendingShares(theirs.to_vec())));
             }
         }
         writes.extend(puts.into_iter().map(|(key, value)| Write::Put { key, value }));

@@ -130,11 +130,10 @@ pub(super) struct MemberView {
     lag: Option<Duration>,
     /// The time since the last request of each secondary, by cluster id.
     silences: Vec<(String, Duration)>,
-    #[serde(deserialize_with = "messages::deserialize_or_default")]
     report: ViewExtension,
 }
 
-/// The part of [`MemberView`] that release aafa7ad4 does not send.
+/// The part of [`MemberView`] that a promotion depends on.
 #[derive(Default, Serialize, Deserialize)]
 struct ViewExtension {
     contact: PrimaryContact,

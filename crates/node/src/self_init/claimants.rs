@@ -1,6 +1,6 @@
 //! Checks that a claimant exists. A claim needs no token, and a stored claimant that never answers prevents the founding.
 //! So a node with `initialize` stanzas accepts only the claims of nodes that it has found at its own `retry_join` targets,
-//! or that can use its seal. A node of version 0.2.0 sends no proof of the seal.
+//! or that can use its seal.
 
 use std::collections::VecDeque;
 use std::time::Duration;

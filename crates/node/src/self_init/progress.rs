@@ -35,7 +35,6 @@ struct RootToken(String);
 
 impl Record for RootToken {
     const NAME: &'static str = "root token of the initialization";
-    const SINCE: u32 = 4;
 }
 
 /// Number of members that the cluster needs before it serves.
@@ -44,7 +43,6 @@ struct Quorum(usize);
 
 impl Record for Quorum {
     const NAME: &'static str = "quorum of the initialization";
-    const SINCE: u32 = 4;
 }
 
 /// An [`Exchange`] in JSON.
@@ -53,7 +51,6 @@ struct StoredExchange(String);
 
 impl Record for StoredExchange {
     const NAME: &'static str = "request of the initialization";
-    const SINCE: u32 = 4;
 }
 
 /// A request that was carried out, as later requests see it.

@@ -26,10 +26,7 @@ impl SharedState {
         BarrierTxn::new(txn, Arc::clone(&unsealed.keyring), self.runtime.entropy.clone())
             .in_namespace(namespace)
             .with_read_timing(self.runtime.clock.clone())
-            .with_name_hashing(NameHashing {
-                salt: unsealed.secrets.salt.0,
-                cluster_version: self.raft.cluster_version(),
-            })
+            .with_name_hashing(NameHashing { salt: unsealed.secrets.salt.0 })
     }
 
     /// Commits the transaction; does nothing if it wrote nothing.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::template::AllowedChars;
-use holdfast_backend::policy::{Capability, Policy, lists};
+use holdfast_backend::policy::{Capability, Policy};
 use holdfast_base::records::codec::{self, AddedFields, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
@@ -42,7 +42,7 @@ pub struct StoredPolicy {
 
 impl Record for StoredPolicy {
     const NAME: &'static str = "policy";
-    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 1, cluster_version: lists::CLUSTER_VERSION }];
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 1 }];
 
     fn format(&self) -> u8 {
         if self.has_list_words { 2 } else { 1 }
@@ -91,7 +91,6 @@ pub struct PolicyDefaults {
 
 impl Record for PolicyDefaults {
     const NAME: &'static str = "defaults of policies";
-    const SINCE: u32 = 7;
 }
 
 impl PolicyDefaults {

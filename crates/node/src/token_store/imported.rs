@@ -46,7 +46,6 @@ pub struct ImportedKeys {
 
 impl Record for ImportedKeys {
     const NAME: &'static str = "record of imported token keys";
-    const SINCE: u32 = 4;
 }
 
 /// Returns whether the token may be a signed one. One of 14 million new ids begins in the same way.

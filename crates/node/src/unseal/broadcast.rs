@@ -1,5 +1,5 @@
 //! Sends a seal to the other members directly, because a full or stuck disk stops the log (protocol.md, section 5).
-//! Each message may be lost, late or repeated. A node of an older release declines them, and is sealed by the log.
+//! Each message may be lost, late or repeated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,6 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::transport::{MessageKind, PeerStatus};
 use holdfast_raft::types::Incarnation;
-
-/// The programs that support this cluster version answer these messages, also before the cluster has the version.
-const VERSION: u32 = 5;
 
 /// Pause between two rounds of messages.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -55,9 +52,6 @@ pub(super) enum SealReply {
 pub(crate) fn serve_seals(node: &Node) {
     let (transport, this) = (node.raft.transport(), node.clone());
     plant!("seal-only-by-log", return);
-    if transport.config().knows < VERSION {
-        return;
-    }
     transport.register(
         MessageKind::Seal,
         Arc::new(move |_, bytes| {

@@ -54,8 +54,6 @@ pub struct BarrierTxn {
 pub struct NameHashing {
     /// The cluster's salt.
     pub salt: [u8; 32],
-    /// The cluster's version when the transaction began. Nodes of older versions do not find hashed names.
-    pub cluster_version: u32,
 }
 
 /// A plain value that this transaction has read or written. The bytes are wiped when the last handle is dropped.
@@ -250,7 +248,7 @@ impl BarrierTxn {
 
     /// Writes a record. `key` must be of an encrypted kind.
     pub fn put_record<T: Record>(&mut self, key: Bytes, record: &T) {
-        self.txn.require_cluster_version(codec::cluster_version(record));
+        self.txn.require_cluster_version(record.required_version());
         self.put(key, &codec::encode(record));
     }
 

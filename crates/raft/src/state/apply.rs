@@ -22,7 +22,6 @@ use super::{Site, VersionedValue};
 use crate::command::{ApplyResult, Batch, CommandBody, DecodeError, FORMAT, Outcome, RangeCheck, Write};
 use crate::sites::ReplicatedStep;
 use crate::types::{Entry, Incarnation, LogId, StoredMembership};
-use crate::version::GROUPS;
 use holdfast_base::limits::Limits;
 use holdfast_base::records::codec;
 use holdfast_base::records::plain::{self, ClusterVersion, EncryptionCount, Init, LiftedSeals, SealConfig, SealRecord};
@@ -156,10 +155,6 @@ impl Applier<'_> {
     /// Applies each batch as if it had an entry of its own, except that all writes get the same revision. A check still
     /// notices each write of an earlier batch: no proposer can have read the revision of this entry.
     fn apply_group(&mut self, id: LogId, batches: Vec<Batch>) -> io::Result<Vec<Outcome>> {
-        if self.knows < GROUPS {
-            let message = format!("a group of batches, which version {} of the cluster does not have", self.knows);
-            return Err(io::Error::new(io::ErrorKind::Unsupported, message));
-        }
         let mut outcomes = Vec::with_capacity(batches.len());
         for batch in batches {
             let is_later = !outcomes.is_empty();

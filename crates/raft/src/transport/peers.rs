@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::admission::{Fitness, FitnessReport, Introduction, RemovalNotice, encode};
-use super::kind::MessageKind;
 use super::dial::MAX_REFUSALS;
+use super::kind::MessageKind;
 use super::mux::Mux;
 use super::serve::Handler;
 use super::{PeerInfo, Transport};

@@ -68,7 +68,7 @@ pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>,
         entity.metadata = metadata;
     }
     if let Some(policies) = context.request.list("policies")? {
-        entity.policies = policies_to_store(core, &policies)?;
+        entity.policies = policies_to_store(&policies)?;
     }
     if let Some(disabled) = context.request.flag("disabled")? {
         entity.disabled = disabled;

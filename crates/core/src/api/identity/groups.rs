@@ -74,7 +74,7 @@ pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, 
         group.metadata = metadata;
     }
     if let Some(policies) = context.request.list("policies")? {
-        group.policies = policies_to_store(core, &policies)?;
+        group.policies = policies_to_store(&policies)?;
     }
     apply_members(core, context, &mut group).await?;
     group.updated = context.now;

@@ -147,15 +147,9 @@ async fn alias_response(
 }
 
 /// Returns the sorted names of policies for an entity or group. Refuses `root`.
-fn policies_to_store(core: &Core, given: &[String]) -> Result<Vec<String>> {
-    /// Older nodes look a name up as it is stored, so they would miss a policy with capitals, even one that denies.
-    const CAPITALS_SINCE: u32 = 5;
-    let normalized = name::normalize_list(given);
-    if normalized.iter().any(|policy| policy == name::ROOT) {
+fn policies_to_store(given: &[String]) -> Result<Vec<String>> {
+    if name::normalize_list(given).iter().any(|policy| policy == name::ROOT) {
         return Err(Error::invalid("policies cannot contain root"));
-    }
-    if core.raft.cluster_version() < CAPITALS_SINCE {
-        return Ok(normalized);
     }
     let mut policies = name::trim_list(given);
     policies.sort();

@@ -146,10 +146,7 @@ async fn enable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mou
         tune_new_mount(core, &mut mount, &config)?;
     }
     check_room(core, context.txn, &mount.path).await?;
-    // A node of an older release may become active, and must know the type.
-    let version = (core.mounts.catalog.cluster_version)(&mount.kind, class == MountClass::Auth);
-    context.txn.raw_txn().require_cluster_version(version);
-    twins::set_initial_case_rule(context.txn, &mount, core.raft.cluster_version());
+    twins::set_initial_case_rule(context.txn, &mount);
     mount.store(context.txn)?;
     Ok(Response::empty())
 }
@@ -329,7 +326,7 @@ async fn disable_mount(core: &Core, context: &mut EndpointContext<'_>, class: Mo
         revoke_mount_leases(context.txn, namespace, &id, &path, revocation_cutoff(core)).await?;
         // All other tokens name the UUID of their mount, so they need no lasting record.
         if core.access.accepts_imported_batch_tokens(context.unsealed, core.lease_time()).await? {
-            vacate_path(core, context.unsealed, context.txn, &path);
+            vacate_path(context.unsealed, context.txn, &path);
         }
     }
     Ok(Response { warnings, ..Response::empty() })

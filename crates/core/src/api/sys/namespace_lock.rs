@@ -57,7 +57,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-/// The level from which a namespace was locked. Older nodes neither write nor delete it, so it names the lock that it belongs to.
+/// The level from which a namespace was locked. Earlier releases neither wrote nor deleted it, so it names the lock that it belongs to.
 #[derive(Serialize, Deserialize)]
 struct LockOwner {
     lock: Option<[u8; 32]>,

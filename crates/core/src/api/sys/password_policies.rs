@@ -94,7 +94,6 @@ async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     let text = decode_base64(text.ok_or_else(|| Error::invalid("missing policy"))?);
     let (policy, entropy) = (PasswordPolicy::parse(&text).map_err(invalid_policy)?, core.runtime.entropy.fork());
     policy.check(&entropy).map_err(invalid_policy)?;
-    super::policies::check_trailing_commas(core, &text)?;
     let source = context.request.text("entropy_source")?.unwrap_or_default();
     let (key, source_key) = (policy_key(context.param()), source_key(context.param()));
     context.txn.put_record(key, &StoredPolicy { text });

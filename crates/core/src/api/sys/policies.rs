@@ -13,8 +13,8 @@ use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::aliases::find_denial;
-use holdfast_backend::policy::parse::{REPEATED_KEYS_SINCE, depends_on_slashes};
-use holdfast_backend::policy::{self, Policy, lists};
+use holdfast_backend::policy::parse::depends_on_slashes;
+use holdfast_backend::policy::{self, Policy};
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::telemetry::Metric;
@@ -287,7 +287,7 @@ async fn write_policy_text(core: &Core, context: &mut EndpointContext<'_>, rules
         return Err(Error::invalid("check-and-set parameter required for this call"));
     }
     check_cas(cas, present)?;
-    let mut new = with_text(core, new, text)?;
+    let mut new = with_text(new, text)?;
     // Vault's tools do not know these settings, so their writes must not reset them.
     new.wildcards_in_templates = present.is_some_and(|present| present.wildcards_in_templates);
     new.slashes_in_templates = match present {
@@ -311,7 +311,7 @@ async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     check_cas(request.integer("cas")?, Some(present))?;
     match request.text("policy")? {
         Some(text) if text.is_empty() => return Err(Error::invalid(NO_TEXT)),
-        Some(text) => patched = with_text(core, patched, decode_base64(text))?,
+        Some(text) => patched = with_text(patched, decode_base64(text))?,
         None => {}
     }
     let response = Response { warnings: scan_warning(&patched), ..Response::default() };
@@ -319,35 +319,10 @@ async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     Ok(response)
 }
 
-/// Checks a text and gives it to the policy. A cluster of an older version refuses the keys for lists at the commit. It
-/// accepts `scan` without an effect, as it always did.
-fn with_text(core: &Core, policy: StoredPolicy, text: String) -> Result<StoredPolicy> {
+/// Checks a text and gives it to the policy.
+fn with_text(policy: StoredPolicy, text: String) -> Result<StoredPolicy> {
     let parsed = Policy::parse(&policy.name, &text).map_err(|error| Error::invalid(error.to_string()))?;
-    if core.raft.cluster_version() < REPEATED_KEYS_SINCE && parsed.has_repeated_keys() {
-        return Err(Error::invalid(format!(
-            "a rule with a repeated key or a list of blocks needs version {REPEATED_KEYS_SINCE} of the cluster: join the \
-             parts into one"
-        )));
-    }
-    check_trailing_commas(core, &text)?;
-    let scans = parsed.grants_scan() && core.raft.cluster_version() >= lists::CLUSTER_VERSION;
-    Ok(StoredPolicy { text, has_list_words: scans || parsed.has_list_keys(), ..policy })
-}
-
-/// Refuses JSON with a comma before a closing bracket while the cluster may have nodes that cannot parse it.
-pub(super) fn check_trailing_commas(core: &Core, text: &str) -> Result<()> {
-    const SINCE: u32 = 5;
-    let text = text.trim_start_matches('\u{feff}').trim_start();
-    let has_comma = || {
-        text.split(',').any(|rest| rest.trim_start().starts_with(['}', ']']))
-            && serde_json::from_str::<serde::de::IgnoredAny>(text).is_err()
-    };
-    if core.raft.cluster_version() < SINCE && text.starts_with('{') && has_comma() {
-        return Err(Error::invalid(format!(
-            "a trailing comma in JSON needs version {SINCE} of the cluster: remove it"
-        )));
-    }
-    Ok(())
+    Ok(StoredPolicy { text, has_list_words: parsed.grants_scan() || parsed.has_list_keys(), ..policy })
 }
 
 /// Returns a warning if the policy has a `scan` without an effect.
@@ -356,7 +331,7 @@ fn scan_warning(stored: &StoredPolicy) -> Vec<String> {
         && stored.text.contains("scan")
         && Policy::parse(&stored.name, &stored.text).is_ok_and(|parsed| parsed.grants_scan());
     let text = "The capability \"scan\" of this policy grants nothing, because the policy was written before cluster \
-                version 4. Write the policy again to a cluster of that version.";
+                version 4. Write the policy again.";
     is_ignored.then(|| text.to_string()).into_iter().collect()
 }
 

@@ -110,7 +110,7 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     // The leases must end now: a later revocation by prefix would search for them at the new path.
     revoke_mount_leases(&mut txn, &source, &uuid, &from, revocation_cutoff(core)).await?;
     if old.class == MountClass::Auth {
-        vacate_path(core, context.unsealed, &mut txn.enter(source.id()), &from);
+        vacate_path(context.unsealed, &mut txn.enter(source.id()), &from);
     }
     tracing::info!(migration_id = moved.id, from = moved.from, to = moved.to, "a mount was moved");
     response.warnings.extend(warnings);

@@ -10,7 +10,6 @@ use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::api::sys::snapshot_load::{FORCE, begin_load};
 use crate::snapshots::loaded::LoadSource;
-use crate::snapshots::log_archive::CLUSTER_VERSION;
 use crate::snapshots::log_archive::folder::{BackupFolder, FILES_MAX};
 use crate::snapshots::log_archive::inventory::RestoreTarget;
 use crate::snapshots::log_archive::job::archive_status;
@@ -335,7 +334,6 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     }
     if schedule.archives() {
         require_only_archive(context, &name).await?;
-        context.txn.raw_txn().require_cluster_version(CLUSTER_VERSION);
     }
     if schedule.archives() != has_archived {
         RestorePoint::end_timeline(context.txn);
@@ -345,17 +343,12 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     }
     let others = load_schedules(core, context.unsealed).await?;
     let is_twin = |other: &str, found: &Schedule| other != name && found.destination() == schedule.destination();
-    let twin = others.iter().find(|(other, found, _)| is_twin(other, found) && found.tag.is_none());
+    let has_twin = others.iter().any(|(other, found, _)| is_twin(other, found) && found.tag.is_none());
     let mut response = Response::empty();
     response.warnings.extend(memory_disk_warning(core, &schedule));
     response.warnings.extend(temporary_directory_warning(core, &schedule).await);
-    if let Some((other, ..)) = twin.filter(|_| schedule.tag.is_none()) {
+    if has_twin && schedule.tag.is_none() {
         schedule.tag = Some(new_tag(&core.runtime.entropy));
-        if core.raft.cluster_version() < holdfast_node::history::HISTORY_VERSION {
-            response = response.warn(format!(
-                "{other:?} has the same location and file_prefix: older nodes delete the snapshots of both"
-            ));
-        }
     }
     records::put_schedule(context.txn, &name, &schedule).await?;
     let seals = core.node.seals.enabled();

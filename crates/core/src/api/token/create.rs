@@ -86,7 +86,7 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
         None => entry.identity_policies.clone_from(&context.authorized.caller()?.identity.policies),
     }
     let sources = SourceEntities::of_new_token(context.authorized.caller()?, context.namespace());
-    if sources.store_in(core, &mut entry) && entry.parent.is_none() {
+    if sources.store_in(&mut entry) && entry.parent.is_none() {
         warnings.push(BOUND_ORPHAN.to_string());
     }
     let id = match entry.batch {

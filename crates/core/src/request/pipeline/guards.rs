@@ -16,11 +16,9 @@ use crate::request::pipeline::tenants::{brief_owner, slot_owner};
 use crate::request::pipeline::{namespace, standby};
 use crate::request::record_sizes::new_account;
 use crate::request::wrap::consumes_caller_token;
-use crate::snapshots::loaded;
 use holdfast_backend::logical::contract::size_in_memory;
 use holdfast_backend::logical::route::WrappingUse;
-use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
-use holdfast_backend::policy::lists::CLUSTER_VERSION as SCAN_VERSION;
+use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::runtime::box_in_place;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::mark_if;
@@ -35,7 +33,7 @@ pub(super) async fn run_attempt(core: &Core, request: &Request, state: &mut Requ
     // 1. The node is unsealed, and its cluster serves such requests.
     let mut unsealed = core.node.require_unsealed().await?;
     hold_point("request-keys-read").await;
-    require_service(core, request, state).await?;
+    require_service(core, state).await?;
     // 2. The request will see all acknowledged writes. A standby continues only with a read.
     observe!(request_arrives(&core.raft));
     let proof = catch_up(core, request, state, &mut unsealed).await?;
@@ -95,18 +93,14 @@ pub(super) async fn run_anonymous(
     memory.scope(Meter::new(&core.runtime, 0).run(account, work)).await
 }
 
-async fn require_service(core: &Core, request: &Request, state: &RequestState) -> Result<()> {
+async fn require_service(core: &Core, state: &RequestState) -> Result<()> {
     if state.init_name.is_none() {
         core.node.self_init.require_finished()?;
     }
     if !core.replication.confirm_serving().await && !state.target.is_for_secondary {
         return Err(secondary_error());
     }
-    // A standby must not forward an operation that an older leader cannot decode.
-    if request.operation == Operation::Scan && core.raft.cluster_version() < SCAN_VERSION {
-        return Err(Error::Unavailable(format!("a scan needs version {SCAN_VERSION} of the cluster")));
-    }
-    if state.target.source.is_live() { Ok(()) } else { loaded::require_cluster_version(core) }
+    Ok(())
 }
 
 impl Attempt<'_> {

@@ -10,7 +10,6 @@ use crate::Core;
 use crate::api::endpoint::needs_no_token;
 use crate::api::sys::{self, RowScope};
 use crate::request::authorize::{Caller, missing_caller_error};
-use crate::request::pipeline::election::linearize_after_election;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::subject::{NamespaceSource, RequestSubject};
 use holdfast_backend::logical::namespace::{HEADER, ResolvedNamespace, is_reserved, not_found_error, parse_path};
@@ -18,7 +17,6 @@ use holdfast_backend::logical::route::WrappingUse;
 use holdfast_backend::logical::snapshot::SOURCE_HEADER;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::policy::path::lowercase_policy_name;
-use holdfast_base::records::namespace::CLUSTER_VERSION;
 use holdfast_node::namespace::Namespace;
 use holdfast_node::replication::secondary_error;
 use holdfast_node::state::UnsealedKeys;
@@ -78,13 +76,6 @@ pub(super) async fn resolve(core: &Core, request: &Request, path: &str) -> Resul
     let unsealed = core.node.require_unsealed().await?;
     if !core.replication.confirm_serving().await {
         return Err(secondary_error());
-    }
-    // An older leader would ignore the header, and serve the request in the root.
-    if core.raft.cluster_version() < CLUSTER_VERSION {
-        linearize_after_election(core).await.map_err(|_| Error::Unavailable("there is no active node".into()))?;
-        if core.raft.cluster_version() < CLUSTER_VERSION {
-            return Err(not_found_error());
-        }
     }
     resolve_names(core, &unsealed, request, &header, path).await
 }

@@ -75,9 +75,7 @@ async fn require_any_node(
     state: &mut RequestState,
     unsealed: &UnsealedKeys,
 ) -> Result<()> {
-    // An older leader could refuse a follow-up request if it has not yet applied the write that this answer shows.
-    let is_able =
-        core.settings.standby_reads && core.raft.cluster_version() >= 2 && conditions::allow_reads(&core.raft);
+    let is_able = core.settings.standby_reads && conditions::allow_reads(&core.raft);
     let is_able = is_able && holdfast_node::relatives::freeze::allows_standby_reads(&core.node);
     let is_plain = request.token.is_some() && request.wrap_ttl.is_none() && state.target.source.is_live();
     // The active node audits all refusals, and may know a namespace that this node does not know yet.

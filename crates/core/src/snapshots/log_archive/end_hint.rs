@@ -15,9 +15,6 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_raft::barrier::BarrierTxn;
 
-/// An older active node would begin timelines without updating the hint.
-const CLUSTER_VERSION: u32 = 6;
-
 /// Under `Kind::ClusterSecret`, which stays in a restore and is not sent to a second site.
 const NAME: &[u8] = b"archive-end";
 
@@ -44,7 +41,6 @@ impl EndHint {
     pub(super) async fn update(core: &Core, txn: &mut BarrierTxn) -> Result<()> {
         let writer = core.log_archive.writer.lock().upgrade();
         if let Some(hint) = writer.and_then(|writer| writer.end_hint())
-            && core.raft.cluster_version() >= CLUSTER_VERSION
             && EndHint::read(txn).await?.as_ref() != Some(&hint)
         {
             txn.put_record(schema::key(Kind::ClusterSecret, NAME), &hint);

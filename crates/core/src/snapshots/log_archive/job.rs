@@ -10,10 +10,10 @@ use futures_util::future::BoxFuture;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::find_schedule;
 use super::inventory::{Period, gaps};
 use super::point::RestorePoint;
 use super::writer::ArchiveWriter;
-use super::{CLUSTER_VERSION, find_schedule};
 use crate::Core;
 use crate::snapshots::records::Schedule;
 use holdfast_backend::logical::{Error, Result};
@@ -161,11 +161,7 @@ async fn find_archived_end(core: &Core, name: &str) -> (Option<UnixTime>, bool) 
 
 async fn run_writer(core: &Core, name: &str, schedule: &Schedule, term: u64) {
     let writer = loop {
-        // A promoted secondary may have the schedule and an older version.
-        let opened = match core.raft.cluster_version() >= CLUSTER_VERSION {
-            true => ArchiveWriter::new(core, name, schedule, Some(term)).await,
-            false => Err(Error::Unavailable(core.raft.upgrade_instructions(CLUSTER_VERSION))),
-        };
+        let opened = ArchiveWriter::new(core, name, schedule, Some(term)).await;
         match record_result(core, "starting", opened) {
             Some(writer) => break Arc::new(writer),
             None => sleep(SECOND).await,
@@ -193,7 +189,7 @@ async fn run_points(core: &Core, term: u64) {
 }
 
 async fn commit_due_point(core: &Core, term: u64) {
-    let is_due = core.log_archive.has_new_writes() && core.raft.cluster_version() >= CLUSTER_VERSION;
+    let is_due = core.log_archive.has_new_writes();
     let result = if is_due { RestorePoint::commit(core, term).await.map(drop) } else { Ok(()) };
     record_result(core, "committing a restore point", result);
 }

@@ -37,9 +37,6 @@ use holdfast_base::runtime::TaskLock;
 use holdfast_base::sync::Mutex;
 use writer::ArchiveWriter;
 
-/// An active node without this version would ignore `archive_interval`.
-pub(crate) const CLUSTER_VERSION: u32 = 5;
-
 /// The log archive's state in the memory of a node.
 #[derive(Default)]
 pub(crate) struct ArchiveState {

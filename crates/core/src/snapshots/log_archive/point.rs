@@ -40,7 +40,6 @@ pub(crate) struct RestorePoint {
 
 impl Record for RestorePoint {
     const NAME: &'static str = "restore point";
-    const SINCE: u32 = super::CLUSTER_VERSION;
 }
 
 /// Reports new writes again if a point fails or is cancelled.

@@ -17,9 +17,6 @@ use wire::Wire;
 
 pub(super) use commands::{Statement, UserCommand, WRITE_CONCERN, user_databases, write_concern};
 
-/// The cluster version that introduces connections to MongoDB.
-pub(super) const VERSION: u32 = 7;
-
 /// The database of users for which nothing names another one.
 pub(super) const ADMIN: &str = "admin";
 

@@ -15,14 +15,7 @@ use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::plain::{self, SealConfig};
 use holdfast_base::records::schema::{self, Kind};
-use holdfast_config::SealKind;
 use holdfast_raft::barrier::RootKey;
-
-/// First cluster version in which all members support a KMS.
-const CLUSTER_VERSION: u32 = 2;
-
-/// First cluster version in which all members support an HSM.
-const HSM_CLUSTER_VERSION: u32 = 4;
 
 /// After this time of failure, a KMS may be lost forever.
 const AWAY: Duration = Duration::from_secs(60);
@@ -183,7 +176,7 @@ async fn shares_key(node: &Node, present: &SealConfig) -> Result<Option<SharesKe
     let key = schema::key(Kind::ClusterSecret, schema::SHARES_KEY);
     let Some(stored) = node.raft.state().get(&key).await? else { return Ok(None) };
     let plain = node.barrier.keyring()?.open(&key, &stored.value)?;
-    // A node with an older release may have replaced the shares without this key.
+    // An earlier release may have replaced the shares without this key.
     Ok(SharesKey::decode(&plain).filter(|people| people.check_key == present.check_key))
 }
 
@@ -220,14 +213,6 @@ async fn commit_change(node: &Node, term: u64, present: &SealConfig, change: Sea
     let stored = txn.raw_txn().get(&key).await?;
     if stored.is_none_or(|stored| stored.value != codec::encode(present)) {
         return Err(Error::Unavailable("the seal was changed in the meantime".into()));
-    }
-    if change.config.kind != present.kind {
-        // Members with an older release support only shares, and could not be unsealed again.
-        txn.raw_txn().require_cluster_version(CLUSTER_VERSION);
-    }
-    let copies = AutoSeal::from_config(&change.config)?.map(|auto| auto.copies).unwrap_or_default();
-    if copies.iter().any(|copy| copy.kind == SealKind::Pkcs11.name()) {
-        txn.raw_txn().require_cluster_version(HSM_CLUSTER_VERSION);
     }
     txn.raw_txn().put_plain(key, codec::encode(&change.config));
     if let Some(new) = &change.key {

@@ -254,14 +254,3 @@ async fn added_seals_get_copies_of_the_seal_key_and_the_first_seal_keeps_its_cop
     assert_eq!(names, ["first", "second", "shamir"]);
     assert!(auto.open_by_shares(&recovery).is_some());
 }
-
-#[tokio::test]
-async fn an_hsm_needs_cluster_version_4() {
-    let runtime = Runtime { disk: MemDisk::new().disk(), offload: Offload::inline(), ..TestNet::default().runtime() };
-    let mut setup = setup_at("a", "a");
-    setup.options.knows = 3;
-    let (node, _) = activate_with_kms(testing::start(runtime, setup).await).await;
-    node.set_seals(vec![(1, Seal { kind: SealKind::Pkcs11, ..seal("hsm", Arc::default()) })]);
-    let refused = rotate_seal_key(&node, node.active_term().unwrap()).await.unwrap_err();
-    assert!(refused.to_string().contains("needs version 4"), "{refused}");
-}

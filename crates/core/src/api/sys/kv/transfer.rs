@@ -172,7 +172,7 @@ impl Options<'_> {
         }
         let transfer = self.transfer(source, destination);
         let mut secret = transfer.read_source(&mut source.view(txn)).await?;
-        transfer.set_author(&destination.view(txn), &mut secret, self.caller)?;
+        transfer.set_author(&mut secret, self.caller)?;
         transfer.check_destination(&mut destination.view(txn), secret).await
     }
 

@@ -54,7 +54,7 @@ struct CodeGrant {
     /// Time of the user's login.
     login: UnixTime,
     until: UnixTime,
-    /// The token with which the code ends: the caller's, or the parent of a batch token. Older nodes ignore this field.
+    /// The token with which the code ends: the caller's, or the parent of a batch token.
     #[serde(default)]
     token: Option<Hash>,
 }
