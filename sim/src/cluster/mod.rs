@@ -92,7 +92,7 @@ pub enum ClusterChange {
     RestoreImage(usize, String),
     /// Gives a node the address of this generation at its next start.
     Readdress(usize, u8),
-    /// Installs the present release on a node that started with an older release. Only the simulator can do this.
+    /// Installs the next release on a node that started with the old one. Only the simulator can do this.
     Upgrade(usize),
     /// Lets a node that is down continue without the other nodes after its next start.
     Recover(usize),

@@ -198,7 +198,7 @@ impl Driver {
 
     /// An acknowledged seal must reach every running node while the links work, whatever the disks do.
     async fn try_seal(&self, node: usize) -> StepResult {
-        if self.seal_through(node).await.is_err() || self.has_link_faults || !self.old_nodes.is_empty() {
+        if self.seal_through(node).await.is_err() || self.has_link_faults {
             return Ok(());
         }
         let end = tokio::time::Instant::now() + SEAL_WITHIN;

@@ -121,8 +121,6 @@ pub struct Driver {
     /// Nodes that may end by themselves, because their disk failed or was damaged.
     excused: BTreeSet<usize>,
     addresses: u8,
-    /// Nodes that still have the older release.
-    old_nodes: BTreeSet<usize>,
     /// Whether a step has cut or degraded a link between nodes since the last `heal-links`.
     has_link_faults: bool,
     /// Whether `generate-root` has left a token that the loads do not know.
@@ -156,7 +154,6 @@ impl Driver {
             damage_budget: DamageBudget::new(scenario.sites),
             archive: log_archive::ArchiveHistory::default(),
             addresses: 1,
-            old_nodes: (0..scenario.nodes).filter(|_| scenario.old_release).collect(),
             has_link_faults: false,
             has_generated_root: false,
             accident: None,

@@ -246,7 +246,6 @@ impl Driver {
             DiskAction::Upgrade(who) => {
                 for node in self.select_nodes(who, bind).await? {
                     self.cluster.apply_change(ClusterChange::Upgrade(node)).await?;
-                    self.old_nodes.remove(&node);
                 }
             }
         }
@@ -402,8 +401,8 @@ impl Driver {
                 let node = self.select_nodes(who, bind).await?[0];
                 self.expect_reads(node, span, *within).await?;
             }
-            ExpectAction::ExpectRisen(within) => self.expect_new_feature(*within).await?,
-            ExpectAction::ExpectNotRisen(span) => self.expect_no_new_feature(span).await?,
+            ExpectAction::ExpectRisen(within) => self.expect_risen(*within).await?,
+            ExpectAction::ExpectNotRisen(span) => self.expect_not_risen(span).await?,
             ExpectAction::ExpectNoActive(span) => self.expect_no_active(span).await?,
             ExpectAction::ExpectPeers { count, within } => self.expect_peers(*count, *within).await?,
             ExpectAction::ExpectSealed { who, within } => {
@@ -511,52 +510,31 @@ impl Driver {
         }
     }
 
-    /// Uses a feature that the older release does not have. Returns the last answer, if there was one.
-    async fn use_new_feature(&self) -> Option<HttpResponse> {
-        let leader = self.active_node().await?;
-        match self.scenario.old_version {
-            1 => self.call(leader, Method::POST, "/v1/sys/mounts/new", Some(json!({"type": "totp"}))).await,
-            3 => self.call(leader, Method::POST, "/v1/sys/rotate/batch-token-key", None).await,
-            4 => {
-                let rule = "allowed_parameters = { a = [] }\nallowed_parameters = { b = [] }";
-                let policy = format!("path \"new\" {{\ncapabilities = [\"update\"]\n{rule}\n}}");
-                self.call(leader, Method::PUT, "/v1/sys/policies/acl/new", Some(json!({ "policy": policy }))).await
-            }
-            // No request needs the next version, so the version itself stands for the feature.
-            old => {
-                let state = self.call(leader, Method::GET, "/v1/sys/storage/raft/autopilot/state", None).await;
-                state.filter(|state| state.body["data"]["cluster_version"].as_u64() > Some(old.into()))
-            }
-        }
+    /// Returns whether the active node reports a later version than that of the old release.
+    async fn has_version_risen(&self) -> bool {
+        let Some(leader) = self.active_node().await else { return false };
+        let state = self.call(leader, Method::GET, "/v1/sys/storage/raft/autopilot/state", None).await;
+        state.and_then(|state| state.body["data"]["cluster_version"].as_u64()) > Some(self.scenario.old_version.into())
     }
 
-    /// Waits until a feature of the new release works.
-    async fn expect_new_feature(&self, within: Duration) -> StepResult {
+    async fn expect_risen(&self, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
-        loop {
-            let answer = self.use_new_feature().await;
-            // An earlier attempt may have succeeded although its answer was lost.
-            if answer.as_ref().is_some_and(|answer| answer.status < 300 || answer.body.to_string().contains("in use")) {
-                return Ok(());
-            }
+        while !self.has_version_risen().await {
             if tokio::time::Instant::now() > self.extended_deadline(end) {
-                let what = format!("the cluster did not upgrade its version within {within:?}: {answer:?}");
+                let what = format!("the cluster did not raise its version within {within:?}");
                 return Err(Violation::liveness("serves-again", what));
             }
             tokio::time::sleep(PAUSE).await;
         }
+        Ok(())
     }
 
-    /// Checks that a feature of the new release is refused during the whole time: a node of the older release could
-    /// become the leader, and it does not have the feature.
-    async fn expect_no_new_feature(&self, span: &Range<Duration>) -> StepResult {
+    /// Checks that the version stays during the whole time: a node of the old release could not read the new formats.
+    async fn expect_not_risen(&self, span: &Range<Duration>) -> StepResult {
         let end = tokio::time::Instant::now() + self.draw.duration(span);
         while tokio::time::Instant::now() < end {
-            let answer = self.use_new_feature().await;
-            // Version 4 refuses the new form of a policy as invalid.
-            let refusal = if self.scenario.old_version == 4 { 400 } else { 500 };
-            if let Some(answer) = answer.filter(|answer| answer.status < refusal) {
-                let what = format!("the cluster accepted a feature that an older member does not have: {answer:?}");
+            if self.has_version_risen().await {
+                let what = "the cluster has raised its version, although a member has the old release".to_string();
                 return Err(Violation::safety("nobody-is-left-behind", what));
             }
             tokio::time::sleep(PAUSE).await;

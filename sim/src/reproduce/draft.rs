@@ -14,8 +14,6 @@ const STEADY_MAX: i64 = 120 * SECOND;
 /// Longest scenario, after that shortening.
 const LENGTH_MAX: i64 = 1800 * SECOND;
 const NODES_MAX: usize = 9;
-/// Cluster version of the oldest release that has a journal.
-const JOURNAL_VERSION: i64 = 5;
 
 /// A change to the scenario of an incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,7 +179,6 @@ impl<'a> Draft<'a> {
         put("audit", audit.into());
         if self.first_fault(&FaultKind::Upgraded).is_some() {
             put("old_release", true.into());
-            put("old_version", JOURNAL_VERSION.into());
         }
         // The checkers would take the writes that a restore or a recovery drops for lost ones, and they expect no limits.
         let has_checks =

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_raft::version::OLDEST;
 use serde_json::{Value, json};
 
 use super::steps::keys::key_schema;
@@ -36,7 +37,7 @@ pub fn json_schema() -> Value {
             "performance_multiplier": { "type": "integer", "minimum": 1, "maximum": 10, "default": 1, "description": "the nodes' factor on Raft's timeouts; a server's own default is 5" },
             "audit": { "type": "array", "items": { "enum": AUDIT_DEVICES }, "description": "each node's audit devices" },
             "old_release": { "type": "boolean", "default": false, "description": "the nodes start as programs of an older release" },
-            "old_version": { "enum": [1, 3, 4, 5, 6], "default": 1, "description": "the cluster version of that older release" },
+            "old_version": { "enum": [OLDEST - 1, OLDEST], "default": OLDEST, "description": "the cluster version of that older release" },
             "stalls": { "type": "boolean", "description": "true: every seed has many delays and stalls of tasks; false: no seed has any; without this key the seed decides" },
             "load": {
                 "type": "object",

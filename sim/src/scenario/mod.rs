@@ -60,7 +60,7 @@ pub struct Scenario {
     pub audit: Vec<String>,
     /// Whether the nodes start as programs of an older release.
     pub old_release: bool,
-    /// The latest cluster version that the older release knows.
+    /// The latest cluster version that the older release knows. An upgraded node knows the next one.
     pub old_version: u32,
     /// Whether every seed has many delays and stalls of tasks, or no seed has any. If missing, the seed decides.
     pub stalls: Option<bool>,

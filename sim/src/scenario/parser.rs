@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use holdfast_raft::version::OLDEST;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -129,9 +130,13 @@ impl Parser<'_> {
             return Err(self.error(factor, "performance_multiplier", "expected 1 to 10"));
         }
         if let Some(version) =
-            raw.old_version.as_ref().filter(|it| !raw.old_release || ![1, 3, 4, 5, 6].contains(it.get_ref()))
+            raw.old_version.as_ref().filter(|it| !raw.old_release || ![OLDEST - 1, OLDEST].contains(it.get_ref()))
         {
-            return Err(self.error(version, "old_version", "expected 1, 3, 4, 5 or 6, and `old_release = true`"));
+            return Err(self.error(
+                version,
+                "old_version",
+                &format!("expected {} or {OLDEST}, and `old_release = true`", OLDEST - 1),
+            ));
         }
         if let Some(expected) = &raw.self_init {
             let can_found = raw.bare && !raw.old_release && kms.is_some_and(SealConfig::is_auto);
@@ -169,7 +174,7 @@ impl Parser<'_> {
             limit: or(&raw.limit, "limit", 180_000)?,
             latency_max: or(&raw.latency_max, "latency_max", 4)?,
             log_kept: raw.log_kept,
-            performance_multiplier: raw.performance_multiplier.map_or(1, Spanned::into_inner),
+            performance_multiplier: raw.performance_multiplier.map_or(OLDEST, Spanned::into_inner),
             audit: raw.audit.map(Spanned::into_inner).unwrap_or_default(),
             old_release: raw.old_release,
             old_version: raw.old_version.map_or(1, Spanned::into_inner),

@@ -750,10 +750,9 @@ async fn run_process(hands: SimCluster, node: Arc<Node>) {
         rocks: uses_rocksdb(seed).then(|| node.real_dir()),
         segment_bytes,
         checkpoint_log_bytes: hands.0.settings.log_kept.unwrap_or(checkpoint_log_bytes),
-        max_cluster_version: if hands.0.settings.old_release && !node.is_upgraded() {
-            hands.0.settings.old_version
-        } else {
-            KNOWN
+        max_cluster_version: match hands.0.settings.old_release {
+            true => hands.0.settings.old_version + u32::from(node.is_upgraded()),
+            false => KNOWN,
         },
     };
     let raft_seed = SeededRng::new(seed, &format!("raft {} {start}", node.name)).next_u64();

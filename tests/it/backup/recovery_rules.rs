@@ -267,13 +267,6 @@ async fn one_sound_snapshot_stays_until_a_seal_or_a_restore() {
 }
 
 #[tokio::test]
-async fn a_cluster_with_older_nodes_loads_nothing() {
-    let node = LocalNode::start_with(None, &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 4).await;
-    assert_refused(upload(&node, &node.root, Vec::new()).await, "needs version 5");
-    assert_refused(Loaded { node: &node, id: "a".into() }.recover("cubbyhole/a").await, "needs version 5");
-}
-
-#[tokio::test]
 async fn an_export_has_the_loaded_data_and_the_present_keyring() {
     let node = start().await;
     let (revoked, _) = node.create_token(&node.root, json!({})).await;

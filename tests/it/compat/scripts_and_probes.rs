@@ -30,12 +30,8 @@ fn a_development_server_reads_loose_json_and_prints_the_awaited_lines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_may_have_a_trailing_comma_once_all_nodes_read_it() {
+async fn a_policy_may_have_a_trailing_comma() {
     let text = r#"{"path": {"a": {"capabilities": ["read",]},}}"#;
-    let data = tempfile::tempdir().expect("a folder");
-    let node = LocalNode::start_with(Some(data.path()), &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 4).await;
-    let refused = node.call(Update, "sys/policies/acl/a", &node.root, json!({ "policy": text })).await;
-    assert_contains_all(&refused.expect_err("an old cluster").to_string(), &["trailing comma"]);
     let node = LocalNode::start().await;
     node.write("sys/policies/acl/a", json!({ "policy": text })).await;
     let with_rest = json!({ "policy": format!("{text}, \"path\": {{}}") });

@@ -348,20 +348,6 @@ fn the_next_leader_cleans_up_after_a_killed_one() {
     setup.wait_for_only_own_users();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_engine_needs_cluster_version_4_and_the_login_does_not() {
-    let data = tempfile::tempdir().expect("a folder");
-    let node = LocalNode::start_with(Some(data.path()), &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 3).await;
-    node.write("sys/auth/aws", json!({ "type": "aws" })).await;
-    let refused = node.call(Update, "sys/mounts/aws", &node.root, json!({ "type": "aws" })).await.expect_err("too old");
-    assert!(refused.to_string().contains("version"), "{refused}");
-    let node = node.upgrade().await;
-    poll_until("the version has risen", 60, || (node.cluster_version() >= 4).then_some(()));
-    node.write("sys/mounts/aws", json!({ "type": "aws" })).await;
-    node.write("aws/roles/user", json!({ "credential_type": "iam_user" })).await;
-    node.write("auth/aws/config/client", json!({ "max_retries": 3 })).await;
-}
-
 #[test]
 fn a_new_static_role_replaces_the_inactive_key() {
     needs!("moto_server");

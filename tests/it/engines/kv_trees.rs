@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use holdfast_backend::logical::{Error, Operation, Response};
 use holdfast_base::limits::Limits;
+use holdfast_base::records::namespace::NamespaceId;
+use holdfast_node::state::policies::{self, StoredPolicy};
 use serde_json::{Value, json};
 
 use crate::support::LocalNode;
@@ -232,20 +234,12 @@ async fn a_search_finds_names_and_readable_metadata_but_no_values() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_adds_no_right_to_a_stored_policy() {
     const TEXT: &str = r#"path "kv/*" { capabilities = ["scan"] }"#;
-    let folder = tempfile::tempdir().expect("a folder");
-    let node = LocalNode::start_with(Some(folder.path()), &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 3).await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/kv", json!({ "type": "kv" })).await;
     node.write("kv/a", json!({ "a": 1 })).await;
     let token = node.token_with_policy("p", TEXT).await;
-    let limited = json!({ "policy": r#"path "kv/*" { pagination_limit = 0 }"# });
-    let refused = node.call(Operation::Update, "sys/policies/acl/q", &node.root, limited.clone()).await;
-    assert!(matches!(refused, Err(Error::Unavailable(text)) if text.contains("version 4")));
-    assert!(matches!(node.call(Operation::Scan, "kv/", &node.root, json!({})).await, Err(Error::Unavailable(_))));
-
-    let node = node.upgrade().await;
-    while node.call(Operation::Update, "sys/policies/acl/q", &node.root, limited.clone()).await.is_err() {
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    let old = StoredPolicy::new("p", TEXT, node.core().runtime.clock.now());
+    node.change_records(NamespaceId::ROOT, async |txn| txn.put_record(policies::key("p"), &old)).await;
     node.call(Operation::Patch, "sys/policies/acl/p", &node.root, json!({ "ttl": "1h" })).await.expect("a patch");
     assert_eq!(node.call(Operation::Scan, "kv/", &token, json!({})).await.err(), Some(Error::denied()));
     let read = node.call(Operation::Read, "sys/policies/acl/p", &node.root, json!({})).await.expect("the policy");

@@ -1,28 +1,11 @@
-//! The rules of the engines `ldap` and `rabbitmq` that need tokens or an older cluster. `tests/accounts/` has the others.
+//! The rules of the engines `ldap` and `rabbitmq` that need tokens. `tests/accounts/` has the others.
 
 use holdfast_backend::logical::Operation::Update;
-use holdfast_base::limits::Limits;
 use serde_json::json;
 
 use crate::logins::openldap::Directory;
 use crate::support::local::LocalNode;
 use crate::support::poll_until;
-
-#[tokio::test(flavor = "multi_thread")]
-async fn both_engines_need_cluster_version_7() {
-    let (data, kinds) = (tempfile::tempdir().expect("a folder"), ["ldap", "openldap", "rabbitmq"]);
-    let node = LocalNode::start_with(Some(data.path()), &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 6).await;
-    node.write("sys/auth/ldap", json!({ "type": "ldap" })).await;
-    for kind in kinds {
-        let refused = node.call(Update, "sys/mounts/new", &node.root, json!({ "type": kind })).await.expect_err(kind);
-        assert!(refused.to_string().contains("version"), "{refused}");
-    }
-    let node = node.upgrade().await;
-    poll_until("the version has risen", 60, || (node.cluster_version() >= 7).then_some(()));
-    for kind in kinds {
-        node.write(&format!("sys/mounts/{kind}"), json!({ "type": kind })).await;
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_check_in_needs_the_borrower_and_the_own_set() {

@@ -1,4 +1,4 @@
-//! Records of logins whose formats need cluster version 4: before that version, and after the upgrade.
+//! The stored forms of aliases and revocation lists.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use holdfast_backend::logical::Operation::{Read, Update};
 use holdfast_base::limits::Limits;
+use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::records::schema::{self, Kind};
 use serde_json::{Value, json};
 
 use super::accessor;
 use crate::support::local::LocalNode;
 
-async fn of_version_3(data: &Path) -> Arc<LocalNode> {
-    let node = LocalNode::start_with(Some(data), &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 3).await;
+async fn start_with_logins(data: &Path) -> Arc<LocalNode> {
+    let node = LocalNode::start_in(Some(data), &[], Limits::PRODUCTION).await;
     for kind in ["approle", "cert"] {
         node.write(&format!("sys/auth/{kind}"), json!({ "type": kind })).await;
     }
@@ -31,7 +33,7 @@ async fn until(what: &str, done: impl AsyncFn() -> bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn aliases_keep_their_entities_and_leave_the_storage_keys() {
     let data = tempfile::tempdir().expect("a folder");
-    let node = of_version_3(data.path()).await;
+    let node = start_with_logins(data.path()).await;
     for role in ["old", "new"] {
         let settings =
             json!({"role_id": format!("{role}-role-id"), "bind_secret_id": false, "token_bound_cidrs": "10.0.0.0/8"});
@@ -47,9 +49,21 @@ async fn aliases_keep_their_entities_and_leave_the_storage_keys() {
         node.write("identity/entity-alias", json!({"name": name, "mount_accessor": cert})).await["canonical_id"].clone()
     };
     let admin = alias(&node, "Admin").await;
-    assert!(node.has_key_with("old-role-id").await, "older nodes need the plain key");
+    // Old data has the names in the keys.
+    let hashed = schema::key(Kind::EntityAlias, b"#");
+    let hashed = node.core().raft.state().all_keys(&hashed).await.expect("the keys");
+    let plain = [
+        (format!("{}\0old-role-id", accessor(&node, "approle").await), program.as_str()),
+        (format!("{cert}\0admin"), admin.as_str().expect("an id")),
+    ];
+    assert_eq!(hashed.len(), plain.len());
+    node.change_records(NamespaceId::ROOT, async |txn| {
+        hashed.into_iter().for_each(|key| txn.delete(key));
+        plain.iter().for_each(|(name, id)| txn.put(schema::key(Kind::EntityAlias, name.as_bytes()), id.as_bytes()));
+    })
+    .await;
 
-    let node = node.upgrade().await;
+    let node = node.restart_with(|_| {}).await;
     assert_eq!(entity_of(&node, "old-role-id").await, program);
     until("the plain key is gone", async || !node.has_key_with("old-role-id").await).await;
     assert_eq!(entity_of(&node, "old-role-id").await, program);
@@ -60,18 +74,14 @@ async fn aliases_keep_their_entities_and_leave_the_storage_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revocation_list_above_the_size_of_a_log_entry_waits_for_the_upgrade() {
+async fn a_revocation_list_above_the_size_of_a_log_entry_is_stored_in_parts() {
     let data = tempfile::tempdir().expect("a folder");
-    let node = of_version_3(data.path()).await;
+    let node = start_with_logins(data.path()).await;
     let (short, long) = (revocations(10), revocations(100_000));
     node.write("auth/cert/crls/short", short).await;
-    let refused = node.call(Update, "auth/cert/crls/long", &node.root, long.clone()).await.expect_err("version 3");
-    assert!(refused.to_string().contains("needs version 4"), "{refused}");
     assert!(!node.has_key_with("crl-part/").await);
-
-    let node = node.upgrade().await;
-    let is_written = async || node.call(Update, "auth/cert/crls/long", &node.root, long.clone()).await.is_ok();
-    until("the version has risen", is_written).await;
+    node.write("auth/cert/crls/long", long).await;
+    assert!(node.has_key_with("crl-part/").await);
     for (name, count) in [("short", 10), ("long", 100_000)] {
         let read = node.call(Read, &format!("auth/cert/crls/{name}"), &node.root, json!({})).await.expect("a list");
         assert_eq!(read.data.expect("data")["serials"].as_object().expect("serial numbers").len(), count);

@@ -1,7 +1,10 @@
 //! The tokens that a member from above creates end with its entity.
 
 use holdfast_backend::logical::Operation::Read;
-use holdfast_base::limits::Limits;
+use holdfast_backend::token::Entry;
+use holdfast_node::namespace::Namespace;
+use holdfast_node::token_store;
+use holdfast_raft::barrier::BarrierTxn;
 use serde_json::{Value, json};
 
 use super::groups::{create_group, log_in};
@@ -102,15 +105,22 @@ async fn a_wrapped_answer_follows_the_entity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_of_cluster_version_5_follow_the_entity_through_their_parents() {
-    let data = tempfile::tempdir().expect("a folder");
-    let node = LocalNode::start_with(Some(data.path()), &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 5);
-    let tree = Tree::create_on(node.await).await;
+async fn tokens_without_stored_sources_follow_the_entity_through_their_parents() {
+    let tree = Tree::start().await;
     let (ann, entity) = add_member(&tree).await;
     let child = id(&create(&tree, &ann, "a", json!({})).await);
+    let core = tree.node.core();
+    let unsealed = core.node.require_unsealed().await.unwrap();
+    let namespace = core.mounts.namespaces.child(&unsealed, &Namespace::ROOT, "a").await.unwrap().unwrap().id();
+    // Releases before 0.4.0 stored no sources.
+    let hash = unsealed.secrets.salt.hash(&child);
+    let remove_sources = async |txn: &mut BarrierTxn| {
+        let entry = token_store::get(txn, &hash).await.unwrap().unwrap();
+        assert_eq!(entry.identity_policies.len(), 1);
+        token_store::update(txn, &hash, &entry, &Entry { identity_policies: Vec::new(), ..entry.clone() });
+    };
+    tree.node.change_records(namespace, remove_sources).await;
     let batch = id(&create(&tree, &child, "a/x", json!({ "type": "batch" })).await);
-    let orphan = create(&tree, &ann, "a", json!({ "no_parent": true })).await;
-    assert!(orphan["warnings"].is_null(), "older nodes must find no sources in the record");
     set_disabled(&tree, &entity, true).await;
     check_reads(&tree, &[child, batch], 403).await;
     assert_eq!(count_listed(&tree, "a", &entity).await, 1);

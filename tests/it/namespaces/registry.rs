@@ -147,17 +147,3 @@ async fn an_operator_removes_a_locked_tenant_from_above() {
                    SCAN sys/namespaces => 200 "keys":["b/"]"#;
     tree.check(&operator, lines).await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_version_4_has_no_namespaces() {
-    let node = LocalNode::start_with(None, &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 4).await;
-    let tree = Tree { root: node.root.clone(), node };
-    tree.check(
-        &tree.root,
-        "POST sys/namespaces/a => 503 version 5
-         [a] GET sys/mounts => 404 namespace not found
-         [a] GET auth/token/lookup-self => 404
-         [root] GET sys/mounts => 200",
-    )
-    .await;
-}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_backend::logical::{Error, Operation, Response};
 use holdfast_base::limits::Limits;
 use holdfast_config::address::HostPort;
-use holdfast_raft::version::KNOWN;
+use holdfast_raft::version::{KNOWN, OLDEST};
 use serde_json::{Value, json};
 
 use crate::namespaces::tree::Tree;
@@ -474,22 +474,20 @@ async fn an_operator_saves_and_seals_a_secondary() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_secondary_never_serves_a_newer_copy() {
-    // A primary of version 4 admits no older secondary, so the sites connect before its upgrade.
-    let (mut a, old, token) = sites_of_version(3).await;
+    let (mut a, old, token) = sites().await;
     a.node = a.node.upgrade().await;
-    let reason = format!("needs version {KNOWN}");
+    let reason = format!("needs version {}", KNOWN + 1);
     for _ in ["with its primary", "without it"] {
         old.assert_not_promotable(&token, &reason).await;
         assert_refused(old.operate("promote", json!({ "force": true }), &token).await, &reason);
         assert_refused(old.operate("disable", json!({}), &token).await, &reason);
         old.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
     }
-    let (copy, other) = (old.node.save_snapshot(&token).await.expect("a snapshot"), Site::of_version(3).await);
+    let (copy, other) = (old.node.save_snapshot(&token).await.expect("a snapshot"), Site::start().await);
     assert_refused(
         other.node.restore_snapshot(copy).await,
-        &format!("this snapshot {reason} of the cluster, which has 3"),
+        &format!("this snapshot {reason} of the cluster, which has {KNOWN}"),
     );
-    assert_refused(other.post("sys/rotate/batch-token-key", json!({})).await, "needs version 4");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -520,19 +518,42 @@ async fn namespaces_and_their_jobs_survive_a_planned_switch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secondary_serves_namespaces_only_after_its_upgrade() {
-    let (mut a, mut b, token) = sites_of_version(4).await;
-    assert_refused(a.post("sys/namespaces/team", json!({})).await, "needs version 5");
+async fn a_secondary_serves_a_newer_copy_after_its_upgrade() {
+    let (mut a, mut b, token) = sites().await;
     a.node = a.node.upgrade().await;
-    wait_until("the primary has namespaces", async || a.post("sys/namespaces/team", json!({})).await.is_ok()).await;
-    a.post("team/sys/mounts/kv", json!({ "type": "kv" })).await.expect("a mount");
-    b.assert_not_promotable(&token, &format!("needs version {KNOWN}")).await;
+    a.post("sys/mounts/new", json!({ "type": "kv" })).await.expect("a mount");
+    b.assert_not_promotable(&token, &format!("needs version {}", KNOWN + 1)).await;
     // A secondary opens with the shares of its primary.
     std::sync::Arc::get_mut(&mut b.node).expect("nobody else has the node").share.clone_from(&a.node.share);
     b.node = b.node.upgrade().await;
-    wait_until("the secondary has the newest version", async || b.node.cluster_version() == KNOWN).await;
+    wait_until("the secondary has the newest version", async || b.node.cluster_version() == KNOWN + 1).await;
     b.until_in_step_with(&a).await;
     a.dr("primary/demote", json!({})).await.expect("a demotion");
     b.operate("promote", json!({}), &token).await.expect("a promotion");
-    b.post("team/kv/s", json!({ "a": "b" })).await.expect("a write");
+    b.post("new/s", json!({ "a": "b" })).await.expect("a write");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sites_report_a_too_old_site_and_replicate_after_its_upgrade() {
+    let has_remedy = |error: &Value| error.as_str().is_some_and(|error| error.contains("stop all nodes"));
+    for is_primary_first in [true, false] {
+        let (mut a, mut b, token) = sites_of_version(OLDEST - 1).await;
+        // A secondary opens with the shares of its primary.
+        std::sync::Arc::get_mut(&mut b.node).expect("nobody else has the node").share.clone_from(&a.node.share);
+        if is_primary_first {
+            a.node = a.node.upgrade().await;
+            a.until(async |status| has_remedy(&status["secondaries"][0]["last_error"])).await;
+        } else {
+            b.node = b.node.upgrade().await;
+        }
+        b.until(async |status| has_remedy(&status["last_error"])).await;
+        assert_refused(b.operate("promote", json!({}), &token).await, "may still serve");
+        a.post("kv/later", json!({ "a": "b" })).await.expect("a write");
+        if is_primary_first {
+            b.node = b.node.upgrade().await;
+        } else {
+            a.node = a.node.upgrade().await;
+        }
+        b.until_in_step_with(&a).await;
+    }
 }

@@ -38,20 +38,6 @@ fn all_parts_of_a_repeated_key_hold() {
     }
 }
 
-#[tokio::test]
-async fn repeated_keys_wait_until_all_nodes_read_them() {
-    let node = LocalNode::start_with(None, &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 4).await;
-    node.write("sys/policies/acl/p", json!({ "policy": r#"path "a" { denied_parameters { x = [] y = [] } }"# })).await;
-    for policy in [
-        r#"path "a" { denied_parameters { x = [] } denied_parameters { y = [] } }"#,
-        r#"{"path": {"a": {"denied_parameters": [{"x": []}]}}}"#,
-        r#"{"path": {"a": {"denied_parameters": {"x": [], "X": []}}}}"#,
-    ] {
-        let refused = node.call(Update, "sys/policies/acl/p", &node.root, json!({ "policy": policy })).await;
-        assert!(refused.expect_err(policy).to_string().contains("needs version 5"), "{policy}");
-    }
-}
-
 #[test]
 fn requests_for_a_snapshot_do_not_reach_live_data() {
     let server = DevServer::holdfast();

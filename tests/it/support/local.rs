@@ -8,9 +8,12 @@ use std::time::Duration;
 use holdfast::server::{Environment, Node, Tuning};
 use holdfast_backend::logical::{Client, Error, Operation, Request, Response, Upload};
 use holdfast_base::limits::Limits;
+use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::secret::Secret;
 use holdfast_config::Config;
+use holdfast_node::state::SharedState;
+use holdfast_raft::barrier::BarrierTxn;
 use holdfast_raft::state::EngineKind;
 use serde_json::{Value, json};
 
@@ -113,9 +116,9 @@ impl LocalNode {
         Arc::new(standby)
     }
 
-    /// Starts a node with a data directory again, with all cluster versions, and unseals it.
+    /// Starts a node with a data directory again, as a program that supports the next cluster version, and unseals it.
     pub async fn upgrade(self: Arc<LocalNode>) -> Arc<LocalNode> {
-        self.restart_with(|tuning| tuning.knows = Tuning::default().knows).await
+        self.restart_with(|tuning| tuning.knows += 1).await
     }
 
     /// Starts a node with a data directory again, after `adjust` has changed its settings, and unseals it.
@@ -144,6 +147,16 @@ impl LocalNode {
         let local = LocalNode { node, ..old };
         local.unseal().await;
         Arc::new(local)
+    }
+
+    /// Changes records directly, to get data that only an earlier release wrote.
+    pub async fn change_records(&self, namespace: NamespaceId, change: impl AsyncFnOnce(&mut BarrierTxn)) {
+        let core = self.core();
+        let unsealed = core.node.require_unsealed().await.expect("the keys");
+        let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
+        let mut txn = state.begin_in(&unsealed, namespace);
+        change(&mut txn).await;
+        state.commit(txn).await.expect("a commit");
     }
 
     /// Returns whether a storage key contains this text.

@@ -160,3 +160,39 @@ impl SharedState {
         Ok(stored.map(|stored| codec::decode(&key, &stored.value)).transpose()?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde::{Deserialize, Serialize};
+
+    use super::*;
+    use crate::state::testing::{new_unsealed_keys, single_node};
+    use holdfast_base::telemetry::Metrics;
+    use holdfast_raft::version::KNOWN;
+
+    #[derive(Serialize, Deserialize)]
+    struct OfVersion(u32);
+
+    impl codec::Record for OfVersion {
+        const NAME: &'static str = "sample";
+
+        fn required_version(&self) -> u32 {
+            self.0
+        }
+    }
+
+    #[tokio::test]
+    async fn a_record_of_a_later_version_is_refused() {
+        let (runtime, raft) = single_node().await;
+        let unsealed = new_unsealed_keys(&runtime);
+        let state = SharedState::new(runtime.clone(), raft, Metrics::new(runtime.clock.clone()));
+        let commit = async |version| {
+            let mut txn = state.begin_in(&unsealed, NamespaceId::ROOT);
+            txn.put_record(schema::key(Kind::Setting, b"sample"), &OfVersion(version));
+            state.commit(txn).await
+        };
+        assert_eq!(commit(KNOWN).await, Ok(()));
+        let refused = commit(KNOWN + 1).await.unwrap_err().to_string();
+        assert!(refused.contains(&format!("needs version {} of the cluster", KNOWN + 1)), "{refused}");
+    }
+}

@@ -96,7 +96,7 @@ pub(super) const KINDS: &[StepKind] = &[
     step("readdress", &["who"], &["as"], "gives nodes new addresses at their next start", |fields| {
         Ok(Action::Disk(DiskAction::Readdress(fields.take_selector()?)))
     }),
-    step("upgrade", &["who"], &["as"], "installs the present release (`old_release` only); node down", |fields| {
+    step("upgrade", &["who"], &["as"], "installs the next release (`old_release` only); node down", |fields| {
         Ok(Action::Disk(DiskAction::Upgrade(fields.take_selector()?)))
     }),
 ];

@@ -25,10 +25,10 @@ pub(super) const KINDS: &[StepKind] = &[
             }))
         },
     ),
-    step("expect-risen", &["within"], &[], "waits until the features of the present release work", |fields| {
+    step("expect-risen", &["within"], &[], "waits until the cluster's version is above `old_version`", |fields| {
         Ok(Action::Expect(ExpectAction::ExpectRisen(fields.take_timeout()?)))
     }),
-    step("expect-not-risen", &["for"], &[], "checks that the features of the present release are refused", |fields| {
+    step("expect-not-risen", &["for"], &[], "checks that the cluster's version stays at `old_version`", |fields| {
         Ok(Action::Expect(ExpectAction::ExpectNotRisen(fields.take_duration_range()?)))
     }),
     step("expect-no-active", &["for"], &[], "checks that no node is active", |fields| {
@@ -120,9 +120,9 @@ pub enum ExpectAction {
         /// Longest time for each read.
         within: Duration,
     },
-    /// Waits until the features of the present release work, because the cluster's version was upgraded.
+    /// Waits until the cluster's version is above that of the old release.
     ExpectRisen(Duration),
-    /// Checks that the features of the present release are refused during this time.
+    /// Checks that the cluster's version does not rise during this time.
     ExpectNotRisen(Range<Duration>),
     /// For this long no node may be active.
     ExpectNoActive(Range<Duration>),

@@ -138,16 +138,13 @@ impl ScenarioGenerator {
                 self.add_command(&mut outage);
             }
         }
-        // An older leader does not report its state to the others.
-        if !self.has_old_nodes {
-            let is_plain = self.steps[first_step..]
-                .iter()
-                .all(|step| PLAIN_STEPS.iter().any(|kind| step["do"].as_str() == Some(kind)));
-            if is_plain && outage.has_any(&[Fault::Isolate, Fault::Cut]) {
-                self.add_step("expect-promises", &[]);
-            }
-            self.add_step("expect-true-health", &[("who", "all")]);
+        let is_plain = self.steps[first_step..]
+            .iter()
+            .all(|step| PLAIN_STEPS.iter().any(|kind| step["do"].as_str() == Some(kind)));
+        if is_plain && outage.has_any(&[Fault::Isolate, Fault::Cut]) {
+            self.add_step("expect-promises", &[]);
         }
+        self.add_step("expect-true-health", &[("who", "all")]);
         if self.has_emergencies && self.draw.one_in(2) {
             self.add_step("try-command", &[("who", "head"), ("command", "seal")]);
             self.add_wait(2000);

@@ -25,7 +25,7 @@ pub(super) struct Features {
     /// The first seals, by their name in scenarios.
     pub seal: &'static str,
     pub self_init: bool,
-    pub old_version: Option<u64>,
+    pub old_release: bool,
     pub audit: &'static [&'static str],
     /// The step that schedules snapshots.
     pub schedule: Option<&'static str>,
@@ -38,9 +38,6 @@ pub(super) struct Features {
 }
 
 const AUDIT_DEVICES: &[&[&str]] = &[&["file"], &["socket"], &["synced-file", "socket"]];
-
-/// Kinds of objects whose requests a cluster of version 3 accepts.
-const OLD_KINDS: &[&str] = &["token", "policy", "mount", "secret", "login", "entity", "alias"];
 
 impl Features {
     pub(super) fn draw(draw: &SeededRng) -> Features {
@@ -61,7 +58,7 @@ impl Features {
             sites,
             seal: if has_kms { draw.choose(&["first", "first", "both"]) } else { "shares" },
             self_init,
-            old_version: (!self_init && draw.one_in(6)).then(|| draw.choose(&[3, 4, 5, 6])),
+            old_release: !self_init && draw.one_in(6),
             audit: if !is_free && draw.one_in(3) { draw.choose(AUDIT_DEVICES) } else { &[] },
             schedule: draw.chance_percent(40).then(|| draw.choose(&["schedule-snapshots", "schedule-uploads"])),
             snapshot: matches!(data_loss, Some(DataLoss::Restore | DataLoss::Rebuild))
@@ -98,9 +95,8 @@ impl Features {
             put("bare", true.into());
             put("self_init", toml_integer(self.sites[0]));
         }
-        if let Some(version) = self.old_version {
+        if self.old_release {
             put("old_release", true.into());
-            put("old_version", toml_integer(version));
         }
         if !self.audit.is_empty() {
             put("audit", self.audit.to_vec().into());
@@ -110,7 +106,7 @@ impl Features {
             put("access", draw_access_load(draw));
         }
         if self.leases {
-            put("leases", draw_lease_load(draw, self.old_version.is_none() && draw.one_in(4)));
+            put("leases", draw_lease_load(draw, draw.one_in(4)));
         }
         if self.objects {
             put("objects", self.draw_object_load(draw));
@@ -120,7 +116,6 @@ impl Features {
 
     fn draw_object_load(&self, draw: &SeededRng) -> Value {
         let is_possible = |name: &str| match name {
-            _ if self.old_version.is_some() => OLD_KINDS.contains(&name),
             // A loss of data does not take back what has changed at a service.
             "lease" | "expiring-lease" | "static-password" | "provider-login" | "departed-user" | "aws-root-key"
             | "aws-static-key" | "aws-deleted-role" | "cloud-root-key" | "namespace-lease" => self.data_loss.is_none(),

@@ -111,8 +111,7 @@ pub fn generate(name: &str, seed: u64) -> Option<String> {
     let (_, who, lag_step) = LAGS.into_iter().find(|(name, ..)| *name == lag)?;
     let (_, sites, add_procedure) = PROCEDURES.into_iter().find(|(name, ..)| *name == procedure)?;
     let mut keys: Table = SETTINGS.into_iter().find(|(name, _)| *name == setting)?.1.parse().ok()?;
-    let features =
-        Features { sites, seal: "shares", old_version: (procedure == UPGRADE).then_some(5), ..Features::default() };
+    let features = Features { sites, seal: "shares", old_release: procedure == UPGRADE, ..Features::default() };
     let mut scenario = features.to_table(&SeededRng::new(seed, "lag loads"));
     let mut swarm = ScenarioGenerator::new(features, SeededRng::new(seed, name));
     let first_steps = keys.remove("step").and_then(|steps| steps.try_into::<Vec<Table>>().ok());

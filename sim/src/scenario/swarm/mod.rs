@@ -74,7 +74,7 @@ impl ScenarioGenerator {
             has_archive: false,
             primary: 0,
             seal: features.seal,
-            has_old_nodes: features.old_version.is_some(),
+            has_old_nodes: features.old_release,
             snapshot_seal: None,
             steps: Vec::new(),
             features,
@@ -89,7 +89,6 @@ impl ScenarioGenerator {
         if self.has_old_nodes {
             self.add_outage_or_procedure();
             self.add_rolling_restart();
-            self.add_archive();
         } else if !self.features.snapshot || self.draw.one_in(2) {
             self.add_outage_or_procedure();
         }
@@ -111,7 +110,7 @@ impl ScenarioGenerator {
     }
 
     fn add_archive(&mut self) {
-        if self.has_archive && !self.has_old_nodes {
+        if self.has_archive {
             self.add_step("archive-log", &[]);
             self.add_archive_check();
         }

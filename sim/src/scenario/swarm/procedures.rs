@@ -50,8 +50,7 @@ impl ScenarioGenerator {
             // A copy revokes the accounts of its leases, which is why rehearsals exist.
             (may_rehearse && !features.leases, 6, Self::add_copy),
             (may_rehearse, 2, Self::add_rehearsal),
-            // A cluster with older nodes loads no snapshot.
-            (!features.self_init && !self.has_old_nodes, 3, Self::add_recovery_from_snapshot),
+            (!features.self_init, 3, Self::add_recovery_from_snapshot),
         ];
         let possible = choices.into_iter().filter(|(is_possible, ..)| *is_possible);
         let procedures: Vec<Procedure> = possible.flat_map(|(_, weight, procedure)| vec![procedure; weight]).collect();
@@ -230,7 +229,7 @@ impl ScenarioGenerator {
         self.add_step("start-copy", &[SNAPSHOT, ("who", "copy")]);
         // A serving node contacts its join targets every 30 seconds.
         self.add_step("wait", &[("for", "36s")]);
-        if !self.has_old_nodes && self.draw.one_in(2) {
+        if self.draw.one_in(2) {
             self.add_step("connect-copy", &[("who", "copy")]);
             self.add_step("expect-one-writer", &[("who", "others:copy")]);
         }

@@ -197,13 +197,3 @@ fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, text: &str) {
 fn assert_unavailable<T: std::fmt::Debug>(result: Result<T, Error>) {
     assert!(matches!(result, Err(Error::Unavailable(_))), "{result:?}");
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn mounts_need_cluster_version_4() {
-    let data = tempfile::tempdir().expect("a folder");
-    let node = LocalNode::start_with(Some(data.path()), &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 3).await;
-    for kind in ["azure", "gcp", "github"] {
-        let refused = node.call(Update, &format!("sys/auth/{kind}"), &node.root, json!({ "type": kind })).await;
-        assert!(refused.is_err_and(|error| error.to_string().contains("version 4")), "{kind}");
-    }
-}
