@@ -183,7 +183,7 @@ impl Node {
         plant!("last-unsealed-voter-removed", return false);
         let (own, peers) = (self.raft.identity().incarnation(), self.raft.transport().peers());
         let is_fit = |id| match id == own {
-            true => self.raft.transport().fitness().is_fit(),
+            true => self.raft.transport().conditions().is_fit(),
             false => peers.iter().any(|peer| peer.incarnation == id && peer.connected && peer.fit),
         };
         let voters = self.raft.members().into_iter().filter(|member| member.voter).map(|member| member.incarnation);

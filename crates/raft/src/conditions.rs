@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::Raft;
-use crate::transport::Fitness;
 use crate::types::Incarnation;
 
 /// The numbers are used on the wire: never reuse one.
@@ -136,6 +135,25 @@ impl NodeCondition {
 pub struct Conditions(pub(crate) u32);
 
 impl Conditions {
+    /// A node with one of these conditions cannot serve as the active node. It is *unfit*: it replicates and votes, but
+    /// leads only until a fit node can (protocol.md, section 4). A hello has them as flags, in this order.
+    pub(crate) const UNFIT: [NodeCondition; 4] =
+        [NodeCondition::Sealed, NodeCondition::NoAudit, NodeCondition::Faulted, NodeCondition::DiskFull];
+
+    pub(crate) fn of(conditions: impl IntoIterator<Item = NodeCondition>) -> Conditions {
+        conditions.into_iter().fold(Conditions::default(), |all, condition| all.with(condition, true))
+    }
+
+    /// Returns whether the node can serve as the active node.
+    pub fn is_fit(self) -> bool {
+        !Conditions::UNFIT.iter().any(|condition| self.contains(*condition))
+    }
+
+    /// Returns whether the node's disk accepts entries.
+    pub fn can_write(self) -> bool {
+        !self.contains(NodeCondition::Faulted) && !self.contains(NodeCondition::DiskFull)
+    }
+
     pub fn contains(self, condition: NodeCondition) -> bool {
         self.0 & condition.bit() != 0
     }
@@ -148,15 +166,11 @@ impl Conditions {
         self.iter().map(|condition| condition.verdict().rank).max().unwrap_or(Rank::Sound)
     }
 
-    /// Adds the conditions that all releases send.
-    pub(crate) fn with_fitness(self, Fitness { sealed, auditless, faulted, full }: Fitness) -> Conditions {
-        self.with(NodeCondition::Sealed, sealed)
-            .with(NodeCondition::NoAudit, auditless)
-            .with(NodeCondition::Faulted, faulted)
-            .with(NodeCondition::DiskFull, full)
+    pub(crate) fn union(self, other: Conditions) -> Conditions {
+        Conditions(self.0 | other.0)
     }
 
-    fn with(self, condition: NodeCondition, holds: bool) -> Conditions {
+    pub(crate) fn with(self, condition: NodeCondition, holds: bool) -> Conditions {
         Conditions(if holds { self.0 | condition.bit() } else { self.0 })
     }
 }
@@ -191,8 +205,10 @@ pub fn sole_voter(raft: &Raft) -> Option<Incarnation> {
 }
 
 pub fn of_this_node(raft: &Raft) -> Conditions {
-    let (faulted, full) = (raft.fault().is_some(), !raft.inner().log.has_space());
-    beyond_fitness(raft).with_fitness(Fitness { faulted, full, ..raft.transport().fitness() })
+    let reported = raft.transport().conditions();
+    let (is_sealed, has_no_audit) =
+        (reported.contains(NodeCondition::Sealed), reported.contains(NodeCondition::NoAudit));
+    further(raft).union(unfit(raft, is_sealed, has_no_audit))
 }
 
 /// Returns the last known conditions of any member.
@@ -200,8 +216,17 @@ pub fn of_member(raft: &Raft, member: Incarnation) -> Conditions {
     if member == raft.identity().incarnation() { of_this_node(raft) } else { raft.transport().conditions_of(member) }
 }
 
-/// Returns this node's conditions for which [`Fitness`] has no field.
-pub(crate) fn beyond_fitness(raft: &Raft) -> Conditions {
+/// Returns this node's conditions among [`Conditions::UNFIT`]. Only the caller knows of the seal and the audit devices.
+pub(crate) fn unfit(raft: &Raft, is_sealed: bool, has_no_audit: bool) -> Conditions {
+    Conditions::default()
+        .with(NodeCondition::Sealed, is_sealed)
+        .with(NodeCondition::NoAudit, has_no_audit)
+        .with(NodeCondition::Faulted, raft.fault().is_some())
+        .with(NodeCondition::DiskFull, !raft.inner().log.has_space())
+}
+
+/// Returns this node's other conditions.
+pub(crate) fn further(raft: &Raft) -> Conditions {
     let log = &raft.inner().log;
     // A state that waits for a faulted log only repeats the log's error.
     let has_disk_error = if log.fault().is_some() { !log.has_lost_entries() } else { raft.state().has_disk_error() };

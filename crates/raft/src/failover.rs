@@ -179,8 +179,8 @@ impl Raft {
     }
 
     fn candidacy(&self, state: &ElectionState) -> Candidacy {
-        let fitness = self.transport().fitness();
-        if !state.is_voter(self.identity().incarnation()) || self.transport().is_removed() || !fitness.can_write() {
+        let can_write = self.transport().conditions().can_write();
+        if !state.is_voter(self.identity().incarnation()) || self.transport().is_removed() || !can_write {
             Candidacy::Ineligible
         } else if conditions::of_this_node(self).rank() == Rank::Sound {
             Candidacy::Fit

@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::Raft;
+use crate::conditions::NodeCondition;
 use crate::join::{decode, encode};
 use crate::transport::MessageKind;
 use crate::types::Incarnation;
@@ -95,7 +96,7 @@ impl Raft {
         for member in self.members().into_iter().filter(|member| member.voter) {
             voters += 1;
             match peers.iter().find(|peer| peer.incarnation == member.incarnation && peer.connected) {
-                Some(peer) if peer.fitness.is_some_and(|fitness| fitness.full) => full.push(member.label),
+                Some(peer) if peer.has(NodeCondition::DiskFull) => full.push(member.label),
                 Some(peer) if peer.can_write() => writable += 1,
                 None if member.incarnation == own => writable += 1,
                 _ => {}

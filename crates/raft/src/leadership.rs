@@ -58,7 +58,7 @@ impl Raft {
         let voters = self.members().into_iter().filter(|member| member.voter && member.incarnation != own);
         let rank = |peer: &PeerStatus| conditions::of_member(self, peer.incarnation).rank();
         let may_lead = |peer: &&PeerStatus| {
-            (peer.fit && rank(peer) < own_rank || cannot_serve && peer.fitness.is_some() && peer.can_write())
+            (peer.fit && rank(peer) < own_rank || cannot_serve && peer.conditions.is_some() && peer.can_write())
                 && peer.is_recent(recent)
         };
         let mut able: Vec<_> = voters
@@ -227,7 +227,7 @@ impl Raft {
             let is_state_stuck =
                 stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
             conditions::report(&self, NodeCondition::DiskStuck, is_state_stuck || self.is_log_stuck());
-            self.transport().set_conditions(conditions::beyond_fitness(&self));
+            self.transport().set_further_conditions(conditions::further(&self));
             self.transport().set_leader(self.leader().filter(|_| self.has_leader()));
             if self.is_leader() {
                 leaderless = Duration::ZERO;
@@ -250,7 +250,8 @@ impl Raft {
                 if lacks_quorum || leaderless > self.election_delay(turn) {
                     silences = LeaderSilences::default();
                     if stood.allows(&self.inner().runtime.clock, "") {
-                        let kind = if self.transport().fitness().sealed { "sealed" } else { "impaired" };
+                        let is_sealed = self.transport().conditions().contains(NodeCondition::Sealed);
+                        let kind = if is_sealed { "sealed" } else { "impaired" };
                         tracing::info!(
                             "no leader for {leaderless:?}: this {kind} node starts an election, to lead until a sound node can"
                         );
@@ -314,10 +315,10 @@ impl Raft {
 mod tests {
     use super::*;
     use crate::command::CommandBody;
+    use crate::conditions::Conditions;
     #[cfg(feature = "mutants")]
     use crate::node::ProposeError;
     use crate::testing::{cluster, seeded_cluster, setup, wait_until};
-    use crate::transport::Fitness;
     use holdfast_base::runtime::Runtime;
     use holdfast_base::runtime::mem_disk::MemDisk;
 
@@ -362,7 +363,10 @@ mod tests {
         let [a, b, c] = cluster().await;
         // They still vote, but neither can take the place of the lost successor.
         for voter in [&b, &c] {
-            voter.raft.transport().set_fitness(Fitness { sealed: true, auditless: false, faulted: false, full: true });
+            voter
+                .raft
+                .transport()
+                .set_unfit_conditions(Conditions::of([NodeCondition::Sealed, NodeCondition::DiskFull]));
         }
         wait_until("the leader knows this", || !a.raft.transport().peers().iter().any(PeerStatus::can_write)).await;
         let term = a.raft.leader_term().unwrap();

@@ -27,8 +27,8 @@ use crate::settings::Timing;
 use crate::sites::SecondaryPositions;
 use crate::state::State;
 use crate::state_machine::StateMachine;
+use crate::transport::Transport;
 use crate::transport::raft_server::RpcActivity;
-use crate::transport::{Fitness, Transport};
 use crate::types::{Incarnation, LogId, Member, TypeConfig};
 use holdfast_base::limits;
 use holdfast_base::runtime::TaskLock;
@@ -626,8 +626,7 @@ impl Raft {
     pub fn set_leader_eligibility(&self, unsealed: bool, audits: bool) {
         self.0.fit.store(unsealed && audits, Ordering::SeqCst);
         self.0.openraft.runtime_config().elect(self.stands_at_once());
-        let (faulted, full) = (self.fault().is_some(), !self.0.log.has_space());
-        self.0.transport.set_fitness(Fitness { sealed: !unsealed, auditless: !audits, faulted, full });
+        self.0.transport.set_unfit_conditions(crate::conditions::unfit(self, !unsealed, !audits));
     }
 }
 

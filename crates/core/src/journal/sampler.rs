@@ -12,8 +12,8 @@ use crate::Core;
 use holdfast_base::runtime::delay::wait_while_suspended;
 use holdfast_node::replication::has_lost_other_site;
 use holdfast_node::seal::kms::RetryClass;
+use holdfast_raft::conditions::NodeCondition;
 use holdfast_raft::identity::is_known_outdated;
-use holdfast_raft::transport::Fitness;
 use holdfast_raft::{MemberStatus, divergence};
 
 /// Time after which the states are recorded again, because the ring drops old records.
@@ -88,7 +88,8 @@ struct PeerSample {
     /// The uptime at which the peer became a member.
     known_since: Duration,
     is_lost: bool,
-    fitness: Fitness,
+    /// The flags of the last [`Event::PeerHealth`].
+    health: [bool; 4],
 }
 
 impl Sampler {
@@ -150,7 +151,7 @@ impl Sampler {
     }
 
     fn sample_storage(&mut self, core: &Core) {
-        let full = core.raft.transport().fitness().full;
+        let full = core.raft.transport().conditions().contains(NodeCondition::DiskFull);
         if update(&mut self.is_disk_full, full) {
             core.journal.record(Event::DiskSpace { full, free_bytes: core.raft.free_space() });
         }
@@ -216,7 +217,7 @@ impl Sampler {
             let Some(status) = statuses.iter().find(|status| status.incarnation == member.incarnation) else {
                 continue;
             };
-            let first = PeerSample { known_since: now, is_lost: false, fitness: Fitness::default() };
+            let first = PeerSample { known_since: now, is_lost: false, health: [false; 4] };
             let sample = self.peers.entry(name.to_string()).or_insert(first);
             let is_lost = match status.last_heard {
                 Some(silence) => !status.connected || silence > SILENCE_MAX,
@@ -234,10 +235,11 @@ impl Sampler {
                 }
                 (false, _) => {}
             }
-            if let Some(fitness) = status.fitness
-                && update(&mut sample.fitness, fitness)
-            {
-                let Fitness { sealed, auditless: audit_failed, faulted: storage_failed, full: disk_full } = fitness;
+            let health =
+                [NodeCondition::Sealed, NodeCondition::NoAudit, NodeCondition::Faulted, NodeCondition::DiskFull]
+                    .map(|condition| status.has(condition));
+            if status.conditions.is_some() && update(&mut sample.health, health) {
+                let [sealed, audit_failed, storage_failed, disk_full] = health;
                 let peer = name.to_string();
                 core.journal.record(Event::PeerHealth { peer, sealed, audit_failed, storage_failed, disk_full });
             }

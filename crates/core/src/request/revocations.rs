@@ -9,7 +9,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::Core;
 use crate::request::authorize::AccessControl;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::token::entry::Login;

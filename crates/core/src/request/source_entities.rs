@@ -8,7 +8,6 @@
 //! at the beginning of `identity_policies`, which grants nothing. Only this file knows their form there. A token that was
 //! created before 0.4.0 has only the sources that its parents show.
 
-use crate::Core;
 use crate::request::authorize::{AccessControl, Caller};
 use holdfast_backend::logical::Result;
 use holdfast_backend::token::Entry;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::authors::{self, Authors};
+use super::authors::Authors;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::{Bytes, MountTxn, fields};
 use holdfast_base::records::codec::{self, AddedFields, Record};
@@ -317,7 +317,7 @@ mod tests {
             "018080d0e2c6bfce972f8080d0e2c6bfce972f020102018080d0e2c6bfce972f018080d0e2c6bfce972f00028080d0e2c6bfce972f000105007801016b01760701",
         );
         let [actor, operation, entity_id, client_id] = ["a", "o", "e", "c"].map(String::from);
-        let author = authors::Author { actor, operation, entity_id, client_id };
+        let author = crate::kv2::authors::Author { actor, operation, entity_id, client_id };
         let mut metadata = Metadata::new(now);
         metadata.authors.set_creator(1, Some(&author));
         metadata.authors.set_deleter(2, Some(&author));

@@ -17,6 +17,7 @@ use holdfast_base::records::codec;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, Metric};
+use holdfast_raft::conditions::NodeCondition;
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::lineage::{self, ReplacedCluster};
 use holdfast_raft::transport::{MessageKind, REMOVED};
@@ -129,7 +130,8 @@ impl Node {
         }
         let leader = self.raft.leader().filter(|_| self.raft.has_leader());
         let leader = leader.and_then(|leader| self.raft.transport().peer(leader));
-        leader.is_some_and(|leader| leader.connected && leader.fitness.is_some_and(|fitness| !fitness.sealed))
+        leader
+            .is_some_and(|leader| leader.connected && leader.conditions.is_some() && !leader.has(NodeCondition::Sealed))
     }
 
     /// Background job: records the copies beside which this cluster has served, so that no later start obeys them.

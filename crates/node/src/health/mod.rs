@@ -107,11 +107,11 @@ impl Node {
         self.leader_peer().is_some_and(|peer| peer.is_sealed())
     }
 
-    /// A probe writes no audit entry, so the leader's fitness stands in for that step of a request.
+    /// A probe writes no audit entry, so the leader's report stands in for that step of a request.
     fn is_leader_auditless(&self) -> bool {
         match self.is_active() {
-            true => self.raft.transport().fitness().auditless,
-            false => self.leader_peer().and_then(|peer| peer.fitness).is_some_and(|fitness| fitness.auditless),
+            true => self.raft.transport().conditions().contains(NodeCondition::NoAudit),
+            false => self.leader_peer().is_some_and(|peer| peer.has(NodeCondition::NoAudit)),
         }
     }
 

@@ -111,7 +111,7 @@ fn patience(node: &Node) -> Duration {
 }
 
 fn is_out_of_service(peer: &PeerStatus) -> bool {
-    peer.fitness.is_none_or(|fitness| fitness.sealed || fitness.faulted)
+    peer.conditions.is_none() || peer.has(NodeCondition::Sealed) || peer.has(NodeCondition::Faulted)
 }
 
 fn update_links(node: &Node) {

@@ -120,15 +120,11 @@ async fn entity_by_exact_alias(
     let Some(hashed) = hashed_alias_key(txn, accessor, name) else {
         return read_via_index(txn, plain, entity_key).await;
     };
-    // Both keys count in every version, because the version may rise during this transaction. Either may be outdated.
-    let is_exact = uses_hashed_alias_keys(txn);
-    let is_same = |alias: &Alias| match is_exact {
-        true => alias.name == name,
-        false => alias::normalize_alias_name(accessor, &alias.name) == alias::normalize_alias_name(accessor, name),
-    };
+    // A plain key counts until the migration has replaced it. Either key may be outdated.
+    let is_same = |alias: &Alias| alias.name == name;
     for (index, is_plain) in [(hashed, false), (plain, true)] {
         // The read set goes into the Raft log, so the name may be in it only while the mount still has plain keys.
-        if is_plain && is_exact {
+        if is_plain {
             let prefix = alias_key(Kind::EntityAlias, accessor, "");
             if txn.scan_keys(&prefix, &schema::prefix_end(&prefix), 1).await?.is_empty() {
                 break;

@@ -15,6 +15,7 @@ use super::kind::MessageKind;
 use super::mux::Mux;
 use super::refusal::{Refusal, RefusalCode};
 use super::{ConnectionPurpose, PeerInfo, Transport, TransportConfig};
+use crate::conditions::NodeCondition;
 use crate::grant::PublicKey;
 use crate::types::Incarnation;
 use holdfast_base::runtime::net::Peer;
@@ -133,7 +134,7 @@ impl Transport {
                 run.await;
             } else {
                 self.warn_of_two_addresses(&mux);
-                self.on_connected(&mux, &entered.theirs, entered.knows, entered.sent_fitness);
+                self.on_connected(&mux, &entered.theirs, entered.knows, entered.sent_report);
                 let reason = run.await;
                 tracing::debug!(peer = mux.peer().label, reason, "a connection has ended");
             }
@@ -172,7 +173,7 @@ impl Transport {
             }
         }
         let ours = self.introduction(hello.purpose);
-        let sent_fitness = ours.fitness;
+        let sent_report = ours.report;
         let (peer, code, answer) = match decision {
             Ok(peer) => (Some(peer), None, HelloReply::Admitted(Box::new(ours))),
             Err(Refusal { reply, code }) => {
@@ -196,7 +197,7 @@ impl Transport {
         if let Peer::Tcp(address) = from {
             peer.remote = Some(*address);
         }
-        Ok(Some(AdmittedPeer { peer, stream, input, theirs: hello.introduction, knows, sent_fitness, _joiner: joiner }))
+        Ok(Some(AdmittedPeer { peer, stream, input, theirs: hello.introduction, knows, sent_report, _joiner: joiner }))
     }
 
     fn log_not_admitted(&self, from: &Peer, hello: &Hello, answer: &HelloReply) {
@@ -238,7 +239,7 @@ impl Transport {
         admission::admit(hello, knows, proven, &rules).map_err(|refusal| match &refusal.reply {
             HelloReply::Removed(removal) if removal.index != COPY_INDEX && self.postpones_removal(hello) => {
                 let reply = HelloReply::Retry("this node has not compared its cluster with yours yet".into());
-                let may_serve_later = self.fitness().sealed && !self.is_removed();
+                let may_serve_later = self.conditions().contains(NodeCondition::Sealed) && !self.is_removed();
                 Refusal {
                     reply,
                     code: if may_serve_later { RefusalCode::RecoveredAndSealed } else { RefusalCode::Other },
@@ -249,10 +250,11 @@ impl Transport {
     }
 
     fn postpones_removal(&self, hello: &Hello) -> bool {
-        let (Introduction { incarnation, fitness, card, .. }, hook) =
+        let (Introduction { incarnation, card, .. }, hook) =
             (&hello.introduction, self.0.hooks.read().postpone.clone());
         // Only the card of a member was verified.
-        let card = card.as_ref().filter(|_| hello.purpose == ConnectionPurpose::Member && !fitness.fitness.sealed);
+        let card =
+            card.as_ref().filter(|_| hello.purpose == ConnectionPurpose::Member && !hello.introduction.is_sealed());
         hook.is_some_and(|hook| hook(*incarnation, card.map(|card| card.record.address.as_str())))
     }
 
@@ -282,6 +284,6 @@ struct AdmittedPeer {
     theirs: Introduction,
     /// The latest version of the cluster that the peer supports.
     knows: u32,
-    sent_fitness: admission::FitnessReport,
+    sent_report: admission::ConditionsReport,
     _joiner: Option<SlotPermit>,
 }

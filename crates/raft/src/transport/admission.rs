@@ -5,49 +5,36 @@
 use std::fmt;
 
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::refusal::{Refusal, RefusalCode};
 use super::{ConnectionPurpose, PeerInfo};
 use crate::address_book::{AddressBook, DataDirError, SignedPeer, StartInfo};
+use crate::conditions::{Conditions, NodeCondition};
 use crate::grant::{Grant, PublicKey, SignatureBytes};
 use crate::identity::{Cluster, Identity};
 use crate::types::{Incarnation, LogId};
 use crate::version::FIRST;
 use holdfast_base::runtime::failpoint::plant;
 
-/// Reasons why a node cannot serve as the active node. A node that is sealed, faulted or full, or that cannot audit,
-/// is *unfit*: it replicates and votes, but leads only until a fit node can (protocol.md, section 4).
+/// The conditions that make a node unfit, with their order. Of two reports from the same start, the one with the higher
+/// sequence is newer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fitness {
-    /// The node has no keys.
-    pub sealed: bool,
-    /// No audit device accepts entries.
-    pub auditless: bool,
-    pub faulted: bool,
-    /// The disk has no space for writes.
-    pub full: bool,
-}
-
-impl Fitness {
-    /// Returns whether the node can serve as the active node.
-    pub fn is_fit(self) -> bool {
-        self == Fitness::default()
-    }
-
-    /// Returns whether the node's disk accepts entries.
-    pub fn can_write(self) -> bool {
-        !self.faulted && !self.full
-    }
-}
-
-/// A fitness with its order. Of two reports from the same start, the one with the higher sequence is newer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FitnessReport {
+pub struct ConditionsReport {
     pub counter: u64,
     /// Number of the report, which rises with every change.
     pub sequence: u64,
-    pub fitness: Fitness,
+    #[serde(serialize_with = "serialize_flags", deserialize_with = "deserialize_flags")]
+    pub unfit: Conditions,
+}
+
+fn serialize_flags<S: Serializer>(conditions: &Conditions, to: S) -> Result<S::Ok, S::Error> {
+    Conditions::UNFIT.map(|condition| conditions.contains(condition)).serialize(to)
+}
+
+fn deserialize_flags<'de, D: Deserializer<'de>>(from: D) -> Result<Conditions, D::Error> {
+    let flags = Conditions::UNFIT.into_iter().zip(<[bool; 4]>::deserialize(from)?);
+    Ok(Conditions::of(flags.filter_map(|(condition, holds)| holds.then_some(condition))))
 }
 
 /// The data that each side of a connection between members sends about itself.
@@ -58,11 +45,17 @@ pub struct Introduction {
     pub start: StartInfo,
     /// Last log id, if known.
     pub last_log: Option<LogId>,
-    pub fitness: FitnessReport,
+    pub report: ConditionsReport,
     /// Grant and address; `None` until the node belongs to a cluster.
     pub card: Option<SignedPeer>,
     /// Cards of other members from the sender's address book.
     pub book: Vec<SignedPeer>,
+}
+
+impl Introduction {
+    pub(super) fn is_sealed(&self) -> bool {
+        self.report.unfit.contains(NodeCondition::Sealed)
+    }
 }
 
 /// The first frame of a connection.

@@ -49,7 +49,7 @@ impl Fixture {
                 incarnation: self.theirs.incarnation(),
                 start: StartInfo { counter: self.theirs.start_count(), nonce: self.theirs.nonce(), term: 0 },
                 last_log: None,
-                fitness: FitnessReport::default(),
+                report: ConditionsReport::default(),
                 card: Some(SignedPeer { grant, record }),
                 book: Vec::new(),
             },

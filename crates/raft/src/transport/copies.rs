@@ -66,7 +66,7 @@ impl Transport {
         if grant.public_key == proven && grant.verify(&cluster.keys) {
             let originals = &mut self.peer_table().unsealed_originals;
             originals.remove(&grant.incarnation);
-            if !hello.introduction.fitness.fitness.sealed {
+            if !hello.introduction.is_sealed() {
                 if originals.len() == ORIGINALS_MAX {
                     originals.pop_first();
                 }

@@ -83,7 +83,7 @@ pub(super) struct AdmittedStream {
     pub(super) theirs: Introduction,
     /// The latest version of the cluster that the peer supports.
     knows: u32,
-    sent_fitness: admission::FitnessReport,
+    sent_report: admission::ConditionsReport,
 }
 
 impl Transport {
@@ -167,7 +167,7 @@ impl Transport {
     ) -> Result<AdmittedStream, DialError> {
         let unreachable = |reason: String| DialError::Unreachable { address: address.to_string(), reason };
         let introduction = self.introduction(purpose);
-        let sent_fitness = introduction.fitness;
+        let sent_report = introduction.report;
         let exchange = self.exchange_hello(address, (purpose, introduction), expected.map(|(_, key)| key)).await;
         // The advice in a refusal is true only while its sender runs.
         let (stream, input, key, encoded) =
@@ -194,7 +194,7 @@ impl Transport {
         if purpose == ConnectionPurpose::Member {
             self.peer_table().refusals.remove(address);
         }
-        Ok(AdmittedStream { stream, input, key, theirs, knows, sent_fitness })
+        Ok(AdmittedStream { stream, input, key, theirs, knows, sent_report })
     }
 
     /// Sends a hello. Returns the stream with its unread input, the peer's key, and the encoded answer.
@@ -338,7 +338,7 @@ impl Transport {
         };
         let mux = Mux::new(peer, &self.0.runtime, &self.limits_for(purpose, false));
         if purpose == ConnectionPurpose::Member {
-            self.on_connected(&mux, &admitted.theirs, admitted.knows, admitted.sent_fitness);
+            self.on_connected(&mux, &admitted.theirs, admitted.knows, admitted.sent_report);
         }
         let (transport, running) = (self.clone(), mux.clone());
         tokio::spawn(async move {

@@ -16,7 +16,7 @@ const EVIDENCE_MAX: usize = 1000;
 pub(super) fn is_answered(kind: MessageKind) -> bool {
     matches!(
         kind,
-        MessageKind::Fitness | MessageKind::Status | MessageKind::Seal | MessageKind::Clock | MessageKind::Journal
+        MessageKind::Conditions | MessageKind::Status | MessageKind::Seal | MessageKind::Clock | MessageKind::Journal
     )
 }
 

@@ -7,9 +7,10 @@ use openraft::raft::{
 };
 
 use super::ConnectionPurpose;
-use super::admission::{Fitness, FitnessReport, Hello, HelloReply, Introduction, PROTOCOL, encode};
+use super::admission::{ConditionsReport, Hello, HelloReply, Introduction, PROTOCOL, encode};
 use super::snapshot::{BeginReply, BeginRequest, ChunkRequest, FinishRequest, MissingRange};
 use crate::address_book::StartInfo;
+use crate::conditions::{Conditions, NodeCondition};
 use crate::golden::{assert_golden, entries, log_id, membership, to_postcard, vote};
 use crate::grant::Grant;
 use crate::transport::wire::{AppendReply, Ballot};
@@ -60,12 +61,12 @@ fn messages_of_snapshots() {
 
 #[test]
 fn hellos() {
-    let fitness = Fitness { sealed: true, auditless: false, faulted: true, full: false };
+    let unfit = Conditions::of([NodeCondition::Sealed, NodeCondition::Faulted]);
     let introduction = Introduction {
         incarnation: 300,
         start: StartInfo { counter: 2, nonce: 400, term: 3 },
         last_log: Some(log_id(2, 600)),
-        fitness: FitnessReport { counter: 2, sequence: 1, fitness },
+        report: ConditionsReport { counter: 2, sequence: 1, unfit },
         card: None,
         book: Vec::new(),
     };

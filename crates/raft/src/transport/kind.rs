@@ -21,8 +21,8 @@ messages! {
     Answer = 2,
     /// Checks whether the peer is alive. The connection itself answers.
     Ping = 3,
-    /// Reports a change of the sender's fitness. There is no answer.
-    Fitness = 4,
+    /// Reports a change of the sender's conditions. There is no answer.
+    Conditions = 4,
     /// AppendEntries with entries. They are sent and handled in order.
     Append = 10,
     /// AppendEntries without entries, which shows that the leader is alive. It never waits behind entries.
@@ -115,7 +115,7 @@ impl MessageKind {
     /// Returns whether requests of this kind are handled and answered in the order in which they were sent, for each
     /// lane.
     pub(super) fn is_ordered(self) -> bool {
-        matches!(self, MessageKind::Append | MessageKind::Fitness | MessageKind::SnapshotChunk)
+        matches!(self, MessageKind::Append | MessageKind::Conditions | MessageKind::SnapshotChunk)
     }
 
     /// Returns whether a repeated request does no harm, so that it can be abandoned at once on a suspect connection.

@@ -192,7 +192,7 @@ impl Transport {
         }
     }
 
-    /// Keeps connections to all members, so that they exchange fitness and addresses without requests.
+    /// Keeps connections to all members, so that they exchange conditions and addresses without requests.
     pub(super) async fn keep_connected(self) {
         let pause = self.0.config.keep_connected;
         if pause.is_zero() {

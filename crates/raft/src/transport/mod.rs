@@ -53,7 +53,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
-pub use admission::{Fitness, REMOVED, RemovalNotice};
+pub use admission::{REMOVED, RemovalNotice};
 pub(crate) use confirm_leadership::is_majority;
 pub use copies::CopyHook;
 pub use dial::{DialError, JoinReply, ask_about_cluster, set_restoring};
@@ -119,7 +119,7 @@ pub struct TransportConfig {
     /// Pause after a failed attempt to connect. It doubles with each failure, up to `max_backoff`.
     pub min_backoff: Duration,
     pub max_backoff: Duration,
-    /// Interval at which this node connects to members without a connection, so that they learn its fitness; zero
+    /// Interval at which this node connects to members without a connection, so that they learn its conditions; zero
     /// switches this off.
     pub keep_connected: Duration,
     /// Deadline of an AppendEntries in a stream, including the follower's sync.
@@ -278,7 +278,7 @@ impl Transport {
             stop: [Notify::new(), Notify::new()],
         }));
         transport.load_divergence().await?;
-        transport.register(MessageKind::Fitness, peers::fitness_handler(&transport));
+        transport.register(MessageKind::Conditions, peers::report_handler(&transport));
         transport.serve_start_checks();
         let listening =
             listeners.into_iter().map(|listener| tokio::spawn(transport.clone().listen(listener)).abort_handle());

@@ -1,17 +1,17 @@
-//! The current data about this node and each peer: connection, last message, fitness.
+//! The current data about this node and each peer: connection, last message, conditions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use super::admission::{Fitness, FitnessReport, Introduction, RemovalNotice, encode};
+use super::admission::{ConditionsReport, Introduction, RemovalNotice, encode};
 use super::dial::MAX_REFUSALS;
 use super::kind::MessageKind;
 use super::mux::Mux;
 use super::serve::Handler;
 use super::{PeerInfo, Transport};
 use crate::address_book::StartInfo;
-use crate::conditions::Conditions;
+use crate::conditions::{Conditions, NodeCondition};
 use crate::grant::{Grant, PublicKey};
 use crate::types::{Incarnation, LogId, Member};
 use holdfast_base::runtime::{Clock, UnixTime};
@@ -25,8 +25,8 @@ pub struct PeerStatus {
     pub connected: bool,
     /// Time since the last message from the peer, by the boot clock; `None` if there was none in this process.
     pub last_heard: Option<Duration>,
-    /// The fitness that the peer last reported; `None` if it has not reported any in this process.
-    pub fitness: Option<Fitness>,
+    /// The conditions that the peer last reported; `None` if it has sent no report in this process.
+    pub conditions: Option<Conditions>,
     /// Whether the peer has reported in this process that it is fit.
     pub fit: bool,
     /// The latest version of the cluster that the peer supports, from its last hello to this process.
@@ -39,14 +39,19 @@ impl PeerStatus {
         self.last_heard.is_some_and(|age| age <= limit)
     }
 
+    /// Returns whether the peer's last report has this condition.
+    pub fn has(&self, condition: NodeCondition) -> bool {
+        self.conditions.is_some_and(|conditions| conditions.contains(condition))
+    }
+
     /// Returns whether the peer is connected and has reported that it is sealed.
     pub fn is_sealed(&self) -> bool {
-        self.connected && self.fitness.is_some_and(|fitness| fitness.sealed)
+        self.connected && self.has(NodeCondition::Sealed)
     }
 
     /// Returns whether the peer's disk accepts entries, according to its last report.
     pub fn can_write(&self) -> bool {
-        self.fitness.is_none_or(Fitness::can_write)
+        self.conditions.is_none_or(Conditions::can_write)
     }
 
     /// Returns the wall-clock time of the last message from the peer.
@@ -91,9 +96,9 @@ pub(super) struct PeerTable {
     pub(super) searches: super::duplicates::Searches,
     /// The leader, while it has a quorum.
     pub(super) leader: Option<Incarnation>,
-    fitness: FitnessReport,
-    /// The further conditions. They follow the report in its message, where older releases ignore them.
-    conditions: Conditions,
+    report: ConditionsReport,
+    /// The other conditions. They follow the report in its message; a hello lacks them.
+    further: Conditions,
     advertise: String,
     sequence: u64,
 }
@@ -101,12 +106,18 @@ pub(super) struct PeerTable {
 /// The data about one peer, except its connections.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerState {
-    pub(super) fitness: Option<FitnessReport>,
-    conditions: Conditions,
+    pub(super) report: Option<ConditionsReport>,
+    further: Conditions,
     pub(super) heard: Option<Duration>,
     pub(super) knows: Option<u32>,
     /// The address in its own last hello. The address book also takes the cards that other nodes pass on.
     pub(super) address: Option<String>,
+}
+
+impl PeerState {
+    fn conditions(&self) -> Option<Conditions> {
+        Some(self.report?.unfit.union(self.further))
+    }
 }
 
 impl PeerTable {
@@ -131,10 +142,10 @@ impl PeerTable {
             sent_snapshots: BTreeMap::new(),
             has_damaged_snapshot: false,
             leader: None,
-            conditions: Conditions::default(),
+            further: Conditions::default(),
             searches: BTreeMap::new(),
             // A node counts as sealed until it reports something else.
-            fitness: FitnessReport { fitness: Fitness { sealed: true, ..Fitness::default() }, ..Default::default() },
+            report: ConditionsReport { unfit: Conditions::of([NodeCondition::Sealed]), ..Default::default() },
             advertise: advertise.to_string(),
             sequence: 0,
         }
@@ -166,12 +177,12 @@ impl PeerTable {
         self.members.iter().find(|(_, member)| member.public_key == key).map(|(id, _)| *id)
     }
 
-    /// Stores a report if it is newer than the stored one. A hello lacks the conditions, which arrive in a message.
-    fn store_fitness_report(&mut self, peer: Incarnation, report: FitnessReport, conditions: Option<Conditions>) {
+    /// Stores a report if it is newer than the stored one. A hello lacks the further conditions, which arrive in a message.
+    fn store_report(&mut self, peer: Incarnation, report: ConditionsReport, further: Option<Conditions>) {
         let facts = self.peers.entry(peer).or_default();
-        let order = |report: FitnessReport| (report.counter, report.sequence);
-        if facts.fitness.is_none_or(|old| order(report) > order(old) || report == old && conditions.is_some()) {
-            (facts.fitness, facts.conditions) = (Some(report), conditions.unwrap_or_default());
+        let order = |report: ConditionsReport| (report.counter, report.sequence);
+        if facts.report.is_none_or(|old| order(report) > order(old) || report == old && further.is_some()) {
+            (facts.report, facts.further) = (Some(report), further.unwrap_or_default());
         }
     }
 }
@@ -191,15 +202,15 @@ impl Transport {
         let status = |incarnation: Incarnation| {
             let (member, peer) = (facts.members.get(&incarnation), facts.peers.get(&incarnation));
             let open = open.get(&incarnation).map_or(&[][..], Vec::as_slice);
-            let fitness = peer.and_then(|peer| peer.fitness).map(|report| report.fitness);
+            let report = peer.and_then(|peer| peer.report);
             let heard = open.iter().map(Mux::last_received_at).chain(peer.and_then(|peer| peer.heard)).max();
             PeerStatus {
                 incarnation,
                 address: self.0.book.address(incarnation).or_else(|| member.map(|member| member.address.clone())),
                 connected: open.iter().any(Mux::is_usable),
                 last_heard: heard.map(|heard| now.saturating_sub(heard)),
-                fitness,
-                fit: fitness.is_some_and(Fitness::is_fit),
+                conditions: peer.and_then(PeerState::conditions),
+                fit: report.is_some_and(|report| report.unfit.is_fit()),
                 knows: peer.and_then(|peer| peer.knows),
             }
         };
@@ -212,7 +223,10 @@ impl Transport {
 
     /// Returns whether any peer has reported a full disk. It is cheap enough for each write.
     pub(crate) fn has_full_peer(&self) -> bool {
-        self.peer_table().peers.values().any(|peer| peer.fitness.is_some_and(|report| report.fitness.full))
+        self.peer_table()
+            .peers
+            .values()
+            .any(|peer| peer.report.is_some_and(|report| report.unfit.contains(NodeCondition::DiskFull)))
     }
 
     /// Returns the proof that this node was removed, if a member has shown it.
@@ -263,25 +277,25 @@ impl Transport {
         self.peer_table().sent_snapshots.get(&peer).copied()
     }
 
-    /// Returns the fitness that this node has last reported.
-    pub fn fitness(&self) -> Fitness {
-        self.peer_table().fitness.fitness
+    /// Returns the conditions that this node has last reported.
+    pub fn conditions(&self) -> Conditions {
+        let table = self.peer_table();
+        table.report.unfit.union(table.further)
     }
 
-    /// Sets this node's fitness and sends it to all peers over open connections.
-    pub fn set_fitness(&self, fitness: Fitness) {
+    /// Sets this node's conditions among [`Conditions::UNFIT`], and sends them to all peers over open connections.
+    pub(crate) fn set_unfit_conditions(&self, unfit: Conditions) {
         self.update_report(|facts| {
-            std::mem::replace(&mut facts.fitness.fitness, fitness) != fitness || facts.fitness.sequence == 0
+            std::mem::replace(&mut facts.report.unfit, unfit) != unfit || facts.report.sequence == 0
         });
     }
 
-    pub(crate) fn set_conditions(&self, conditions: Conditions) {
-        self.update_report(|facts| std::mem::replace(&mut facts.conditions, conditions) != conditions);
+    pub(crate) fn set_further_conditions(&self, conditions: Conditions) {
+        self.update_report(|facts| std::mem::replace(&mut facts.further, conditions) != conditions);
     }
 
     pub(crate) fn conditions_of(&self, peer: Incarnation) -> Conditions {
-        let all = |peer: &PeerState| Some(peer.conditions.with_fitness(peer.fitness?.fitness));
-        self.peer_table().peers.get(&peer).and_then(all).unwrap_or_default()
+        self.peer_table().peers.get(&peer).and_then(PeerState::conditions).unwrap_or_default()
     }
 
     pub(crate) fn set_leader(&self, leader: Option<Incarnation>) {
@@ -295,14 +309,14 @@ impl Transport {
             if !change(&mut facts) {
                 return;
             }
-            facts.fitness.sequence += 1;
-            (self.own_fitness_report(&facts), facts.conditions.0)
+            facts.report.sequence += 1;
+            (self.own_report(&facts), facts.further.0)
         };
         let body = bytes::Bytes::from(encode(&report));
         let mut open: Vec<Mux> = self.links().values().filter_map(|link| link.mux()).collect();
         open.extend(self.0.accepted.muxes().into_values().flatten());
         for mux in open.iter().filter(|mux| mux.peer().purpose == super::ConnectionPurpose::Member) {
-            mux.notify(MessageKind::Fitness, body.clone());
+            mux.notify(MessageKind::Conditions, body.clone());
         }
     }
 
@@ -319,26 +333,26 @@ impl Transport {
             incarnation: identity.incarnation(),
             start: StartInfo { counter: identity.start_count(), nonce: identity.nonce(), term: facts.term },
             last_log: facts.last_log,
-            fitness: self.own_fitness_report(&facts),
+            report: self.own_report(&facts),
             card,
             book,
         }
     }
 
-    /// Stores the data that a member sent when a connection was made. Sends the member a new fitness report if it
+    /// Stores the data that a member sent when a connection was made. Sends the member a new report if it
     /// differs from `told`, the last report that this node sent.
-    pub(super) fn on_connected(&self, mux: &Mux, theirs: &Introduction, knows: u32, sent_fitness: FitnessReport) {
+    pub(super) fn on_connected(&self, mux: &Mux, theirs: &Introduction, knows: u32, sent_report: ConditionsReport) {
         let peer = mux.peer().incarnation;
         let own = {
             let mut facts = self.peer_table();
             facts.too_old_members.remove(&peer);
-            facts.store_fitness_report(peer, theirs.fitness, None);
+            facts.store_report(peer, theirs.report, None);
             let state = facts.peers.entry(peer).or_default();
             (state.knows, state.address) = (Some(knows), theirs.card.as_ref().map(|card| card.record.address.clone()));
-            (self.own_fitness_report(&facts), facts.conditions.0)
+            (self.own_report(&facts), facts.further.0)
         };
-        if own != (sent_fitness, 0) {
-            mux.notify(MessageKind::Fitness, encode(&own).into());
+        if own != (sent_report, 0) {
+            mux.notify(MessageKind::Conditions, encode(&own).into());
         }
     }
 
@@ -357,23 +371,24 @@ impl Transport {
         self.0.disconnected.notified().await;
     }
 
-    fn own_fitness_report(&self, facts: &PeerTable) -> FitnessReport {
-        FitnessReport { counter: self.0.identity.start_count(), ..facts.fitness }
+    fn own_report(&self, facts: &PeerTable) -> ConditionsReport {
+        ConditionsReport { counter: self.0.identity.start_count(), ..facts.report }
     }
 
-    fn receive_fitness(&self, peer: &PeerInfo, body: &[u8]) {
-        let Ok(report) = super::admission::decode::<FitnessReport>(body) else { return };
-        let conditions = super::admission::decode::<(FitnessReport, u32)>(body).ok().map(|(_, bits)| Conditions(bits));
-        self.peer_table().store_fitness_report(peer.incarnation, report, conditions);
+    fn receive_report(&self, peer: &PeerInfo, body: &[u8]) {
+        let Ok(report) = super::admission::decode::<ConditionsReport>(body) else { return };
+        let conditions =
+            super::admission::decode::<(ConditionsReport, u32)>(body).ok().map(|(_, bits)| Conditions(bits));
+        self.peer_table().store_report(peer.incarnation, report, conditions);
     }
 }
 
-/// Returns the handler of messages about a peer's fitness.
-pub(super) fn fitness_handler(transport: &Transport) -> Handler {
+/// Returns the handler of messages about a peer's conditions.
+pub(super) fn report_handler(transport: &Transport) -> Handler {
     let weak: Weak<super::TransportInner> = Arc::downgrade(&transport.0);
     Arc::new(move |peer, body| {
         if let Some(inner) = weak.upgrade() {
-            Transport(inner).receive_fitness(&peer, &body);
+            Transport(inner).receive_report(&peer, &body);
         }
         Box::pin(std::future::ready(Ok(bytes::Bytes::new())))
     })

@@ -6,6 +6,7 @@ use tokio::io::AsyncReadExt;
 
 use super::testing::{TestNet, TestNode, cluster, handler_from, join_test_cluster};
 use super::*;
+use crate::conditions::{Conditions, NodeCondition};
 use holdfast_base::runtime::trace::TraceSink;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -50,7 +51,7 @@ async fn calls_share_one_connection_and_get_their_own_answers() {
 }
 
 #[tokio::test]
-async fn three_nodes_learn_addresses_and_fitness_of_one_another() {
+async fn three_nodes_learn_addresses_and_conditions_of_one_another() {
     let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
     let nodes = cluster(&net, directory.path(), 3).await;
     let ids: Vec<u64> = nodes.iter().map(TestNode::id).collect();
@@ -58,14 +59,14 @@ async fn three_nodes_learn_addresses_and_fitness_of_one_another() {
     // n0 is connected only to n1, which passes on the address of n2.
     nodes[0].transport.discover_peer("n1").await.unwrap();
     assert_eq!(nodes[0].transport.address_book().address(ids[2]).as_deref(), Some("n2"));
-    assert_eq!(nodes[1].transport.peer(ids[0]).unwrap().fitness, Some(Fitness { sealed: true, ..Fitness::default() }));
+    assert_eq!(nodes[1].transport.peer(ids[0]).unwrap().conditions, Some(Conditions::of([NodeCondition::Sealed])));
 
-    nodes[1].transport.set_fitness(Fitness::default());
+    nodes[1].transport.set_unfit_conditions(Conditions::default());
     for at in [0, 2] {
         let transport = nodes[at].transport.clone();
-        wait_until("fitness arrives", || {
+        wait_until("the report arrives", || {
             let peer = transport.peer(ids[1]).unwrap();
-            peer.fitness == Some(Fitness::default()) && peer.connected && peer.last_heard.is_some()
+            peer.conditions == Some(Conditions::default()) && peer.connected && peer.last_heard.is_some()
         })
         .await;
     }

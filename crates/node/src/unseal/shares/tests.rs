@@ -11,7 +11,6 @@ use crate::seal::kms::{Kms, KmsError, WrappedKey};
 use crate::testing::{self, request};
 use crate::unseal::auto_unseal::checks::watch_seals;
 use crate::unseal::auto_unseal::fetch_key::unwrap_with_any_kms;
-use crate::unseal::auto_unseal::key_copies::rotate_seal_key;
 use crate::unseal::auto_unseal::{CheckSchedule, Seal};
 use crate::unseal::driver::run_seal_driver;
 use crate::unseal::init::init;
