@@ -1,12 +1,11 @@
 //! Scripts, probes and generated files that were written for the servers of Vault and OpenBao.
 
 use holdfast_backend::logical::Operation::Update;
-use holdfast_base::limits::Limits;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::ports::Ports;
-use crate::support::{Cluster, ExtraConfig, LocalNode, Node, assert_contains_all, poll_until};
+use crate::support::{Cluster, ExtraConfig, LocalNode, Node, poll_until};
 
 #[test]
 fn a_development_server_reads_loose_json_and_prints_the_awaited_lines() {

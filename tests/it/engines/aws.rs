@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use holdfast_backend::logical::Operation::Update;
-use holdfast_base::limits::Limits;
 use holdfast_base::runtime::Runtime;
 use holdfast_outbound::aws::{self, Keys, Service};
 use holdfast_outbound::{Http, HttpOptions, xml};
@@ -13,7 +11,7 @@ use serde_json::{Value, json};
 use crate::support::cloud::Moto;
 use crate::support::iam::ALLOW_ALL;
 use crate::support::ports::Ports;
-use crate::support::{Cluster, LocalNode, poll_until};
+use crate::support::{Cluster, poll_until};
 
 const DEPLOY: &str = "arn:aws:iam::123456789012:role/deploy";
 

@@ -5,7 +5,6 @@ use serde_json::json;
 
 use crate::logins::openldap::Directory;
 use crate::support::local::LocalNode;
-use crate::support::poll_until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_check_in_needs_the_borrower_and_the_own_set() {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::groups::{create_group, log_in};
 use super::tree::{ALL, Tree, text};
-use crate::support::{Cluster, LocalNode, call, poll_until};
+use crate::support::{Cluster, call, poll_until};
 
 /// Returns the token and the entity of a member of the root who administers `a`.
 async fn add_member(tree: &Tree) -> (String, String) {

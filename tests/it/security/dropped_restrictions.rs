@@ -1,12 +1,10 @@
 //! A restriction that the server accepts, and then ignores.
 
-use holdfast_backend::logical::Operation::Update;
-use holdfast_base::limits::Limits;
 use serde_json::json;
 
 use crate::migrate::servers::DevServer;
 use crate::namespaces::tree::Tree;
-use crate::support::{LocalNode, call};
+use crate::support::call;
 
 #[test]
 fn all_parts_of_a_repeated_key_hold() {
