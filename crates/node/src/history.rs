@@ -19,8 +19,6 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_raft::lineage::{self, SERVICE, ServiceRecord};
 use holdfast_raft::sites::Mode;
 
-pub use holdfast_raft::lineage::HISTORY_VERSION;
-
 /// Name of the record for operators.
 pub const NAME: &str = "core/history";
 

@@ -33,9 +33,6 @@ impl Record for ReplacedCluster {
     const NAME: &'static str = "record of a cluster that this one has succeeded";
 }
 
-/// The cluster version that introduces [`ServiceRecord`] and the history of the state.
-pub const HISTORY_VERSION: u32 = 6;
-
 /// Under `Kind::Lineage`: the name of the [`ServiceRecord`].
 pub const SERVICE: &str = "service";
 

@@ -157,7 +157,7 @@ fn read_range(content: &[u8], headers: &hyper::HeaderMap) -> Option<Vec<u8>> {
 }
 
 fn read_cluster_id(file: &[u8]) -> Option<String> {
-    if let Ok(segment) = Segment::decode(file, None) {
+    if let Ok(segment) = Segment::decode(file, None, u32::MAX) {
         return Some(segment.cluster_id);
     }
     match Reader::default().push(file).ok()?.into_iter().next()? {

@@ -14,7 +14,6 @@ use holdfast_base::runtime::clock::format_with_age;
 use holdfast_node::history::{self, BackupOrigin, History};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::restore::{IncomingFile, StagedFile};
-use holdfast_raft::version;
 
 /// Bytes of a snapshot that are read at once in search of its first records.
 const HEAD_PIECE_BYTES: usize = 4096;
@@ -96,14 +95,14 @@ pub(super) fn decode_origin(
     })
 }
 
-/// Reads the origin from the start of a snapshot, without checking the rest.
+/// Reads the origin from the start of a snapshot, without checking the rest or its cluster version.
 pub(super) async fn read_origin(mut archive: impl Stream<Item = Result<Bytes>> + Unpin) -> Result<BackupOrigin> {
     let (mut reader, mut begun) = (Reader::default(), None::<(StateValidator, Meta)>);
     while let Some(downloaded) = archive.next().await {
         for piece in downloaded?.chunks(HEAD_PIECE_BYTES) {
             for part in reader.push(piece).map_err(invalid_archive)? {
                 match (part, &mut begun) {
-                    (ArchivePart::Meta(meta), _) => begun = Some((StateValidator::new(&meta)?, *meta)),
+                    (ArchivePart::Meta(meta), _) => begun = Some((StateValidator::new(&meta, u32::MAX)?, *meta)),
                     (ArchivePart::State(bytes), Some((validator, _))) => {
                         drop(validator.feed(&bytes).map_err(invalid_archive)?)
                     }
@@ -142,19 +141,18 @@ pub(crate) struct StateValidator {
 }
 
 impl StateValidator {
-    pub(crate) fn new(meta: &Meta) -> Result<StateValidator> {
+    /// `knows` is the latest cluster version that the reader supports.
+    pub(crate) fn new(meta: &Meta, knows: u32) -> Result<StateValidator> {
         let Some(own) = &meta.holdfast else {
             return Err(Error::invalid(
                 "this snapshot is from another server, such as Vault or OpenBao: convert it with `holdfast migrate \
                  from-snapshot`, and restore the result",
             ));
         };
-        if own.format > FORMAT || own.cluster_version > version::KNOWN {
+        if own.format > FORMAT || own.cluster_version > knows {
             return Err(Error::invalid(format!(
-                "this snapshot was made by a newer release (format {}, cluster version {}); this one reads up to {FORMAT} and {}",
-                own.format,
-                own.cluster_version,
-                version::KNOWN
+                "this snapshot was made by a newer release (format {}, cluster version {}); this one reads up to {FORMAT} and {knows}",
+                own.format, own.cluster_version
             )));
         }
         Ok(StateValidator {
@@ -187,7 +185,7 @@ impl StateValidator {
             if let Some(position) = origin_keys.iter().position(|wanted| wanted[..] == key[..]) {
                 self.origin_records[position] = Some(Bytes::copy_from_slice(&value));
             }
-            // A restore leaves the mode of replication alone. Members with an older release would not know that.
+            // A restore leaves the mode of replication alone.
             if key.first() != Some(&(schema::Kind::Replication as u8))
                 && (self.keeps_history || key != [schema::Kind::History as u8])
             {
@@ -234,7 +232,7 @@ pub(crate) async fn receive_archive(
             for part in reader.push(&piece).map_err(invalid_archive)? {
                 match part {
                     ArchivePart::Meta(meta) => {
-                        check = Some(StateValidator::new(&meta)?);
+                        check = Some(StateValidator::new(&meta, core.raft.supported_version())?);
                         let name = core.runtime.entropy.next_u64();
                         let begun = IncomingFile::begin(core.raft.disk(), core.raft.data_dir(), name, meta.size).await;
                         incoming = Some(begun.map_err(|error| Error::Unavailable(error.to_string()))?);
@@ -311,7 +309,7 @@ mod tests {
             holdfast: Some(HoldfastMeta { format: FORMAT, keys, ..HoldfastMeta::default() }),
             ..Meta::default()
         };
-        let mut check = StateValidator::new(&meta).expect("a known format");
+        let mut check = StateValidator::new(&meta, holdfast_raft::version::KNOWN).expect("a known format");
         check.feed(&state)?;
         check.finish()
     }

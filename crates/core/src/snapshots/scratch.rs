@@ -84,7 +84,7 @@ impl ScratchSnapshot {
             for part in reader.push(&piece).map_err(invalid_archive)? {
                 match part {
                     ArchivePart::Meta(meta) => {
-                        let mut validator = StateValidator::new(&meta)?;
+                        let mut validator = StateValidator::new(&meta, core.raft.supported_version())?;
                         validator.keeps_history = true;
                         ScratchFolder::of(&core.raft).require_space(meta.size).await.map_err(disk_error)?;
                         progress.begin("snapshot", meta.size);

@@ -185,7 +185,9 @@ impl Replay {
             file.extend_from_slice(&part);
         }
         let keyring = self.unsealed.as_ref().map(|unsealed| Arc::clone(&unsealed.keyring));
-        let decoded = self.core.runtime.offload.compute(file.len(), move || Segment::decode(&file, keyring.as_deref()));
+        let knows = self.core.raft.supported_version();
+        let decoded =
+            self.core.runtime.offload.compute(file.len(), move || Segment::decode(&file, keyring.as_deref(), knows));
         let segment = decoded.await.map_err(refuse)?;
         let reason = if segment.cluster_id != cluster_id {
             "it is from another cluster than the snapshot"

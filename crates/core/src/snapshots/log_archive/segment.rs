@@ -10,7 +10,6 @@ use holdfast_base::limits::ENTRY_BYTES_CEILING;
 use holdfast_base::runtime::Entropy;
 use holdfast_raft::barrier::Keyring;
 use holdfast_raft::sites::EntryEffects;
-use holdfast_raft::version;
 
 /// A segment ends with the entry that reaches this size.
 pub(super) const FULL_BYTES: usize = 4 << 20;
@@ -57,7 +56,7 @@ impl Segment {
     ///
     /// # Errors
     /// If the file is damaged, from a newer release, or not sealed by `keyring`.
-    pub fn decode(file: &[u8], keyring: Option<&Keyring>) -> Result<Segment, SegmentError> {
+    pub fn decode(file: &[u8], keyring: Option<&Keyring>, knows: u32) -> Result<Segment, SegmentError> {
         const CUT: SegmentError = SegmentError::Damaged("it is cut off");
         let rest = file.strip_prefix(MAGIC).ok_or(SegmentError::Damaged("it has no header"))?;
         let (&format, rest) = rest.split_first().ok_or(CUT)?;
@@ -74,16 +73,16 @@ impl Segment {
         if !keyring.is_none_or(is_own) {
             return Err(SegmentError::Foreign(UNKNOWN_KEY));
         }
-        Segment::decode_body(body)
+        Segment::decode_body(body, knows)
     }
 
     /// Reads the part of a file that the checksum covers.
     ///
     /// # Errors
-    /// If it is malformed, or from a newer release.
-    pub fn decode_body(body: &[u8]) -> Result<Segment, SegmentError> {
+    /// If it is malformed, or of a later cluster version than `knows`.
+    pub fn decode_body(body: &[u8], knows: u32) -> Result<Segment, SegmentError> {
         match postcard::take_from_bytes::<Segment>(body) {
-            Ok((segment, _)) if segment.cluster_version > version::KNOWN => Err(SegmentError::Newer),
+            Ok((segment, _)) if segment.cluster_version > knows => Err(SegmentError::Newer),
             Ok((segment, [])) if segment.is_consistent() => Ok(segment),
             _ => Err(SegmentError::Damaged("its content is malformed")),
         }
@@ -113,6 +112,7 @@ mod tests {
     use holdfast_raft::command::Write;
     use holdfast_raft::sites::ReplicatedStep;
     use holdfast_raft::state::SetHash;
+    use holdfast_raft::version::KNOWN;
 
     fn sample() -> Segment {
         let writes = vec![Write::Put { key: "k".into(), value: "v".into() }];
@@ -132,7 +132,7 @@ mod tests {
     fn golden_bytes() {
         let body = hex::decode("05016301740708020601020700000000060001020801000100016b0176010101").unwrap();
         let file = [&b"HFLOGSEG\x01"[..], blake3::hash(&body).as_bytes(), &[0], &body].concat();
-        assert_eq!(Segment::decode(&file, None), Ok(sample()));
+        assert_eq!(Segment::decode(&file, None, KNOWN), Ok(sample()));
     }
 
     #[test]
@@ -140,20 +140,20 @@ mod tests {
         let entropy = Entropy::seeded_u64(1);
         let [own, other] = [(); 2].map(|()| Keyring::generate(&entropy, UnixTime(0)));
         let file = sample().encode(&own, &entropy);
-        assert_eq!(Segment::decode(&file, Some(&own.rotate(&entropy, UnixTime(1)))), Ok(sample()));
-        assert!(matches!(Segment::decode(&file, Some(&other)), Err(SegmentError::Foreign(_))));
+        assert_eq!(Segment::decode(&file, Some(&own.rotate(&entropy, UnixTime(1))), KNOWN), Ok(sample()));
+        assert!(matches!(Segment::decode(&file, Some(&other), KNOWN), Err(SegmentError::Foreign(_))));
         for at in 0..file.len() {
             let mut damaged = file.to_vec();
             damaged[at] ^= 1;
-            assert!(Segment::decode(&damaged, Some(&own)).is_err(), "byte {at}");
-            assert!(Segment::decode(&file[..at], None).is_err(), "length {at}");
+            assert!(Segment::decode(&damaged, Some(&own), KNOWN).is_err(), "byte {at}");
+            assert!(Segment::decode(&file[..at], None, KNOWN).is_err(), "length {at}");
         }
     }
 
     #[test]
     fn missing_entries_and_newer_versions_are_refused() {
-        let decode = |segment: Segment| Segment::decode_body(&postcard::to_stdvec(&segment).unwrap());
+        let decode = |segment: Segment| Segment::decode_body(&postcard::to_stdvec(&segment).unwrap(), KNOWN);
         assert!(matches!(decode(Segment { entries: Vec::new(), ..sample() }), Err(SegmentError::Damaged(_))));
-        assert_eq!(decode(Segment { cluster_version: version::KNOWN + 1, ..sample() }), Err(SegmentError::Newer));
+        assert_eq!(decode(Segment { cluster_version: KNOWN + 1, ..sample() }), Err(SegmentError::Newer));
     }
 }
