@@ -136,12 +136,14 @@ await runCases({
     await text(page, "The data was restored.");
     same(await data("till"), { password: "old" });
     for (const password of ["new", "old"]) {
-      await page.reload();
       await page.getByRole("button", { name: "Review the undo" }).first().click();
       await agree(page, "Undo");
       await text(page, "The restore was undone.");
       same(await data("till"), { password });
+      await check(page, `restore-undone-${password}`);
+      // The next round must not find this message.
+      await menu(page, "Secrets");
+      await menu(page, "Snapshots");
     }
-    await check(page, "restore-undone");
   },
 });
