@@ -25,7 +25,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "time")]
     at: Option<String>,
     /// Instead of a file: undo the last restore. With a name, restore that undo file (preview).
-    #[arg(long, value_name = "name", num_args = 0..=1, require_equals = true, default_missing_value = LAST_FILE)]
+    #[arg(long, value_name = "name", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     undo: Option<String>,
     /// Accept the snapshot of another cluster. If it has other unseal keys, those are needed afterwards.
     #[arg(long)]
@@ -37,20 +37,11 @@ pub(crate) struct Restore {
     args: Vec<String>,
 }
 
-/// The value of `-undo` without a name. An empty name is an error, because it may come from an unset variable.
-const LAST_FILE: &str = "last";
-
 pub(super) async fn restore(context: &Context, mut restore: Restore) -> Outcome {
     let state = match (restore.at.take(), restore.undo.take(), restore.args.is_empty()) {
         (None, None, _) => return restore.upload(context).await,
-        (Some(time), None, true) if time.trim().is_empty() => {
-            return Err(Failure::local("-at needs a time, such as 2026-03-01T10:15:00Z"));
-        }
-        (None, Some(name), true) if name.trim().is_empty() => {
-            return Err(Failure::local("-undo= needs the name of an undo file"));
-        }
         (Some(time), None, true) => Some(PastState::Time(time)),
-        (None, Some(name), true) if name == LAST_FILE => None,
+        (None, Some(name), true) if name.is_empty() => None,
         // The report of a restore has the whole path.
         (None, Some(path), true) => Some(PastState::UndoFile(path.rsplit('/').next().unwrap_or(&path).into())),
         _ => return Err(Failure::local("Give only one of a snapshot file, -at=TIME and -undo[=NAME]")),

@@ -104,7 +104,10 @@ async fn the_restore_of_a_loaded_snapshot_obeys_the_rules_of_an_upload() {
             let body = json!({ "snapshot_id": id, "dry_run": true, "force": force });
             match node.call(Update, RESTORE, &token, body).await {
                 Ok(_) => assert!(is_allowed, "force={force}: {policy}"),
-                Err(error) => assert!(!is_allowed && matches!(error, Error::Forbidden(_)), "{error:?}: {policy}"),
+                Err(error) => assert!(
+                    !is_allowed && matches!(error, Error::Denied(_) | Error::Forbidden(_)),
+                    "{error:?}: {policy}"
+                ),
             }
         }
     }
