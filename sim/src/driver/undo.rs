@@ -120,6 +120,8 @@ impl Driver {
             .await?
             .body["auth"]
             .take();
+        let secret = json!({ "data": { "v": 1 } });
+        self.call_successfully(&token, Method::POST, &format!("{name}/data/destroyed"), secret.clone()).await?;
         let revoked = self.create_token("default").await?;
         // This write is the last one, so a time that has it has all the others.
         self.write_secret(&token, &name, Stage::Backup).await?;
@@ -134,7 +136,9 @@ impl Driver {
         let entity = format!("identity/entity/id/{}", of_entity["entity_id"].as_str().unwrap_or_default());
         let schedule = json!({ "interval": "1h", "storage_type": "local", "path_prefix": format!("/{name}"), "local_max_space": 0 });
         self.write_secret(&token, &name, Stage::Present).await?;
+        self.call_successfully(&token, Method::DELETE, &format!("{name}/metadata/destroyed"), Value::Null).await?;
         for (path, body) in [
+            (format!("{name}/data/later"), secret),
             (format!("{name}-transit/keys/k/rotate"), json!({})),
             (entity, json!({ "disabled": true })),
             (format!("sys/config/auditing/request-headers/{name}"), json!({})),
@@ -199,6 +203,8 @@ impl Driver {
         let read = |token, path: String, statuses| (token, Method::GET, path, Value::Null, statuses);
         let decryption = json!({ "ciphertext": model.later_ciphertext });
         let mut probes = vec![
+            read(root, format!("{name}/data/destroyed"), [200, 404]),
+            read(root, format!("{name}/data/later"), [404, 200]),
             read(model.later_token.as_str(), LOOKUP.into(), [403, 200]),
             read(root, format!("sys/config/auditing/request-headers/{name}"), [400, 200]),
             read(root, format!("sys/storage/raft/snapshot-auto/config/{name}"), [404, 200]),
