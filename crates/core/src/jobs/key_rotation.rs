@@ -10,7 +10,7 @@ use holdfast_base::limits;
 use holdfast_base::records::codec::{self, Record};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::{plain, schema};
-use holdfast_base::runtime::failpoint::mark_if;
+use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::telemetry::Metric;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::state::settings;
@@ -28,6 +28,7 @@ pub(crate) async fn rotate(core: &Core, unsealed: &UnsealedKeys, txn: &mut Barri
     // Another rotation was quicker. A keyring made from the older one would lose the key of that rotation, and with it
     // all values that the key has encrypted.
     let is_outdated = present.is_none_or(|present| present.active != unsealed.keyring.active());
+    plant!("rotate-ignores-race", let is_outdated = false);
     if mark_if("rotated-twice", is_outdated) {
         return Err(Error::Conflict);
     }

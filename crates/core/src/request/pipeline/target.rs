@@ -12,6 +12,7 @@ use holdfast_backend::endpoint;
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::route::{AccessRule, AuditMode, OperationSpec, ServingNode, WrappingUse};
 use holdfast_backend::logical::{Operation, Request};
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::Mount;
 
 /// The endpoint and operation of a request.
@@ -44,6 +45,7 @@ impl Target {
         let (verb, handler) = (served.map(|served| &served.verb), served.map(|served| &served.serve));
         let is_alone = verb.is_some_and(|verb| verb.without_quorum) && core.node.quorum_loss_reason().is_some();
         let is_for_secondary = verb.is_some_and(|verb| verb.on_secondary);
+        plant!("secondary-serves-reads" if request.operation == Operation::Read, let is_for_secondary = true);
         Target {
             endpoint,
             operation_spec: verb,
