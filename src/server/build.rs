@@ -41,8 +41,7 @@ pub struct Tuning {
     pub checkpoint_log_bytes: u64,
     /// The log refuses writes if less disk space than this is free.
     pub reserve_bytes: u64,
-    /// The latest cluster version that this node supports. A lower one than the program's makes the node behave like
-    /// an older release.
+    /// The latest cluster version that this node supports. Tests change it to imitate another release.
     pub knows: u32,
     /// The environment of the process, for cloud credentials and proxies.
     pub environment: Environment,

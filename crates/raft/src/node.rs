@@ -100,7 +100,7 @@ pub struct Options {
     /// Size of the log since the last checkpoint, in bytes, above which a new checkpoint is taken.
     pub checkpoint_log_bytes: u64,
     /// The latest version of the cluster that this node supports: [`KNOWN`](crate::version::KNOWN), except when a
-    /// simulation imitates an older program.
+    /// test imitates another release.
     pub knows: u32,
 }
 

@@ -279,6 +279,10 @@ mod tests {
         wait_until("the leader knows why", || leader.transport().too_old_member(c.id()).is_some()).await;
         assert!(leader.transport().too_old_member(c.id()).unwrap().contains("stop all nodes"));
         wait_until("the old node knows why", || !c.raft.transport().refusals().is_empty()).await;
+        for (voter, is_too_old) in [(&b, false), (&c, true)] {
+            let key = voter.raft.identity().public_key();
+            assert_eq!(a.raft.transport().check_join_partner(&voter.setup.advertise, key).await.is_err(), is_too_old);
+        }
         leader.propose(CommandBody::Noop).await.unwrap();
         assert_eq!((a.raft.fault(), b.raft.fault()), (None, None));
         assert_eq!(stored_version(&c).await, OLDEST - 1);

@@ -52,8 +52,10 @@ async fn aliases_keep_their_entities_and_leave_the_storage_keys() {
     // Old data has the names in the keys.
     let hashed = schema::key(Kind::EntityAlias, b"#");
     let hashed = node.core().raft.state().all_keys(&hashed).await.expect("the keys");
+    let approle = accessor(&node, "approle").await;
+    let [approle, cert] = [&approle, &cert].map(|accessor| accessor.as_str().expect("an accessor"));
     let plain = [
-        (format!("{}\0old-role-id", accessor(&node, "approle").await), program.as_str()),
+        (format!("{approle}\0old-role-id"), program.as_str()),
         (format!("{cert}\0admin"), admin.as_str().expect("an id")),
     ];
     assert_eq!(hashed.len(), plain.len());

@@ -56,10 +56,7 @@ pub(crate) fn check_version(core: &Core, meta: &Meta) -> Result<()> {
     if needed <= version {
         return Ok(());
     }
-    let remedy = match needed > core.raft.supported_version() {
-        true => "upgrade its nodes".into(),
-        false => core.raft.upgrade_instructions(needed),
-    };
+    let remedy = core.raft.upgrade_instructions(needed);
     Err(Error::Unavailable(format!(
         "this snapshot needs version {needed} of the cluster, which has {version}: {remedy}"
     )))

@@ -30,8 +30,7 @@ pub(crate) enum KeyKind {
     #[serde(rename = "hmac")]
     Hmac,
     /// An RSA key of another length. Only certificate authorities have such keys, and only imported ones. Records name
-    /// the longest usual type instead, because release d7c4f37 cannot read a mount with an unknown type. No use of a
-    /// stored key depends on this length.
+    /// the longest usual type instead: no use of a stored key depends on this length.
     #[serde(rename = "rsa-4096", skip_deserializing)]
     OtherRsa,
 }

@@ -22,8 +22,8 @@ use holdfast_raft::join::{decode, encode};
 use holdfast_raft::lineage::{self, ReplacedCluster};
 use holdfast_raft::transport::{MessageKind, REMOVED};
 
-/// Under `Kind::Lineage`: prefix of the ids of recorded copies. Older versions decode all records of this kind, so the
-/// value is a [`ReplacedCluster`] without keys, which has no effect there.
+/// Under `Kind::Lineage`: prefix of the ids of recorded copies. All records of this kind are decoded alike, so the
+/// value is a [`ReplacedCluster`] without keys.
 const RECORD_PREFIX: &str = "copy/";
 
 /// The message of a node that obeys a successor, in its log and in its answers.

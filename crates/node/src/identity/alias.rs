@@ -5,8 +5,8 @@
 /// ignore it only in the plain index: see [`HASHED`].
 const WITH_CAPITALS: [&str; 3] = ["auth_approle_", "auth_jwt_", "auth_oidc_"];
 
-/// Prefixes of the accessors of mounts whose entity aliases are indexed by a hash of their exact names, from cluster
-/// version 4 on. A role id is a credential, and a CA may give `Admin` and `admin` to two owners.
+/// Prefixes of the accessors of mounts whose entity aliases are indexed by a hash of their exact names.
+/// A role id is a credential, and a CA may give `Admin` and `admin` to two owners.
 pub(super) const HASHED: [&str; 2] = ["auth_approle_", "auth_cert_"];
 
 /// Returns whether a mount can have two aliases that differ only in case: see [`super::twins`].

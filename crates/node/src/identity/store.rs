@@ -138,8 +138,7 @@ async fn entity_by_exact_alias(
     Ok(None)
 }
 
-/// Replaces at most `page` plain index keys of aliases by hashed ones, if the cluster's version allows that. Returns
-/// whether there were any.
+/// Replaces at most `page` plain index keys of aliases by hashed ones. Returns whether there were any.
 pub async fn hash_alias_keys(txn: &mut BarrierTxn, page: usize) -> Result<bool, BarrierError> {
     for kind in alias::HASHED {
         let from = schema::key(Kind::EntityAlias, kind.as_bytes());
