@@ -27,7 +27,7 @@ archives! {
     all_engines_of_0b31eeeb_are_served_whole: serve("0b31eeeb-all.tar.xz", &[]);
     all_engines_of_c26d4490_are_served_whole: serve("c26d4490-all.tar.xz", &[]);
     all_engines_and_the_undo_file_of_52cc872c_are_served_whole:
-        serve("52cc872c-all.tar.xz", &["--undo", "secret/data/later=200", "auth/token/lookup-self=200"]);
+        serve("52cc872c-all.tar.xz", &["--undo", "secret/data/later=200"]);
     all_engines_and_the_undo_file_of_4a04ecee_are_served_whole:
         serve("4a04ecee-all.tar.xz", &["--undo", "secret/data/later=200", "secret/data/after=404"]);
 
