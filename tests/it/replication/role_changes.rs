@@ -483,16 +483,8 @@ async fn an_older_secondary_never_serves_a_newer_copy() {
         assert_refused(old.operate("disable", json!({}), &token).await, &reason);
         old.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
     }
-    let (copy, mut other) = (old.node.save_snapshot(&token).await.expect("a snapshot"), Site::start().await);
-    assert_refused(other.node.restore_snapshot(copy.clone()).await, "made by a newer release");
-    // A member that is not upgraded keeps the version from rising.
-    let data = tempfile::tempdir().expect("a directory");
-    let _member = other.node.start_non_voter_on(holdfast_base::runtime::Runtime::real(), "member", data.path()).await;
-    other.node = other.node.upgrade().await;
-    assert_refused(
-        other.node.restore_snapshot(copy).await,
-        &format!("this snapshot {reason} of the cluster, which has {KNOWN}"),
-    );
+    let (copy, other) = (old.node.save_snapshot(&token).await.expect("a snapshot"), Site::start().await);
+    assert_refused(other.node.restore_snapshot(copy).await, "made by a newer release");
 }
 
 #[tokio::test(flavor = "multi_thread")]

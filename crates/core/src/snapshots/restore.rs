@@ -274,6 +274,22 @@ mod tests {
     use holdfast_base::records::schema::Kind;
 
     #[tokio::test]
+    async fn a_snapshot_of_a_later_version_waits_for_the_cluster() {
+        let (core, _) = initialized_core().await;
+        let check = |cluster_version| {
+            let holdfast = Some(HoldfastMeta { cluster_version, ..HoldfastMeta::default() });
+            check_version(&core, &Meta { holdfast, ..Meta::default() })
+        };
+        let version = core.raft.cluster_version();
+        assert!(check(version).is_ok());
+        let refused = check(version + 1).unwrap_err().to_string();
+        assert!(
+            refused.contains(&format!("needs version {} of the cluster, which has {version}", version + 1)),
+            "{refused}"
+        );
+    }
+
+    #[tokio::test]
     async fn a_discarded_upload_leaves_the_file_of_a_restore() {
         let (core, unsealed) = initialized_core().await;
         let archive = save_snapshot(&core, &unsealed).await;
