@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdfast_raft::Raft;
-use holdfast_raft::conditions::{self, NodeCondition};
+use holdfast_raft::conditions::NodeCondition;
 
 /// The service file and the chart set it. An older program ignores a variable, but would refuse a flag.
 const VARIABLE: &str = "HOLDFAST_EXIT_AFTER_DISK_ERROR";
@@ -31,7 +31,7 @@ pub(super) async fn wait_for_repaired_disk(raft: &Raft) {
     let path = raft.data_dir().join(TEST_FILE);
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if conditions::of_this_node(raft).contains(NodeCondition::DiskError)
+        if raft.own_conditions().contains(NodeCondition::DiskError)
             && raft.disk().replace(&path, vec![1; TEST_BYTES].into()).await.is_ok()
             && raft.disk().remove(&path).await.is_ok()
         {

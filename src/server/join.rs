@@ -67,7 +67,7 @@ pub(super) async fn run_join_loop(node: Node, runtime: Runtime, configured: Join
     let throttle = LogThrottle::default();
     let own_address = node.raft.transport().advertised_address();
     for address in configured.current().targets.iter().flat_map(|target| cluster_addresses(&own_address, target)) {
-        holdfast_node::relatives::freeze::add_target(&node, &address);
+        node.add_successor_target(&address);
     }
     let mut met: Option<Duration> = None;
     if node.is_in_cluster() {

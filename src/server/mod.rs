@@ -45,10 +45,7 @@ use holdfast_core::snapshots::startup_restore::StartupOutcome;
 use holdfast_core::snapshots::undo::expire_undo_files;
 use holdfast_http::forward::ForwardServer;
 use holdfast_http::{ForwardedReply, ForwardedRequest, Handler, HealthStatus};
-use holdfast_node::admit;
 use holdfast_node::discovery::JoinTargets;
-use holdfast_node::unseal::auto_unseal::checks::watch_seals;
-use holdfast_node::unseal::driver::run_seal_driver;
 use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
 use holdfast_raft::recover::PEERS;
@@ -250,8 +247,8 @@ impl Node {
         tasks.extend([
             tokio::spawn(core.node.clone().follow_role()),
             tokio::spawn(core.node.clone().watch_copies()),
-            tokio::spawn(run_seal_driver(core.node.clone())),
-            tokio::spawn(watch_seals(core.node.clone())),
+            tokio::spawn(core.node.clone().run_seal_driver()),
+            tokio::spawn(core.node.clone().watch_seals()),
             tokio::spawn(core.replication.clone().run()),
             tokio::spawn(join::run_join_loop(core.node.clone(), runtime.clone(), targets.clone())),
             tokio::spawn(Arc::clone(&self_init).run()),
@@ -604,6 +601,6 @@ fn serve_cluster_port(
         }),
     );
     pipeline::serve_counted_reads(core);
-    admit::serve_cluster_port(&core.node);
+    core.node.serve_cluster_port();
     core.replication.serve_cluster_port();
 }

@@ -12,7 +12,7 @@ use super::{Environment, Node, ServerArgs, Tuning, dev, disk_errors, node_header
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::net::Interface;
 use holdfast_base::runtime::{Pool, Runtime, path_advice};
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{self, LogHandle, Metric, Metrics};
 use holdfast_config::{BindAddress, Config, Pem};
 use holdfast_raft::start;
@@ -590,7 +590,7 @@ async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {
     }
     if let Err(error) = node.reload_tls().await {
         tracing::error!(%error, "could not reload the TLS certificates: the old certificates stay");
-        dependencies::report(&node.core.metrics, Part::TlsFiles, "reload", &error);
+        node.core.metrics.report_dependency_failure(Part::TlsFiles, "reload", &error);
         failures.push("the TLS files");
     }
     node.journal.record_reload(failures.is_empty());

@@ -9,7 +9,6 @@ use std::time::Duration;
 use super::waiting::WaitingHandler;
 use super::{ServerError, Tuning, build, join, process};
 use holdfast_base::records::plain::SealConfig;
-use holdfast_base::runtime::clock::format_with_age;
 use holdfast_base::runtime::{Pool, Runtime};
 use holdfast_config::storage::StorageKind;
 use holdfast_core::journal::bundle::Journal;
@@ -82,7 +81,7 @@ async fn describe_data_age(runtime: &Runtime, setup: &Setup) -> String {
     let age = match journal.as_ref().and_then(last_leader_contact) {
         Some((cluster, time)) => format!(
             "This node has the data of the cluster {cluster:?} up to {}, when it last had a leader.",
-            format_with_age(time, runtime.clock.now())
+            time.format_with_age(runtime.clock.now())
         ),
         None => "The journal of this node does not show how old its data is.".into(),
     };

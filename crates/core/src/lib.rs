@@ -49,7 +49,7 @@ use holdfast_node::replication::{self, Replication, SnapshotSaver};
 use holdfast_node::state::SharedState;
 use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
-use holdfast_raft::restore::{OrderHandler, set_order_handler};
+use holdfast_raft::restore::OrderHandler;
 
 pub use crate::request::audit::AuditSettings;
 
@@ -182,7 +182,7 @@ impl Core {
             }
         });
         let core = Core(inner);
-        set_order_handler(&core.raft, order_hook(Arc::downgrade(&core.0)));
+        core.raft.set_restore_order_handler(order_hook(Arc::downgrade(&core.0)));
         let weak = Arc::downgrade(&core.0);
         core.raft.state().on_change(Arc::new(move |key: Option<&[u8]>| {
             if let Some(inner) = weak.upgrade() {

@@ -1,7 +1,6 @@
 //! `sys/health` for load balancers and probes. Every node answers it without a token, sealed or not.
 
 use holdfast_base::runtime::UnixTime;
-use holdfast_node::health::not_ready_reason;
 use holdfast_node::node_info::HealthStatus;
 
 use crate::error::Refusal;
@@ -17,7 +16,7 @@ fn find_probe(path: &str) -> Option<fn(&HealthStatus) -> Option<String>> {
     match path {
         "sys/health/live" => Some(|facts| facts.fault.clone()),
         "sys/health/ready" => Some(not_ready_reason),
-        "sys/health/write" => Some(|facts| not_ready_reason(facts).or_else(|| facts.unwritable.clone())),
+        "sys/health/write" => Some(|facts| facts.not_ready_reason().or_else(|| facts.unwritable.clone())),
         _ => None,
     }
 }
@@ -182,7 +181,7 @@ fn build_body(facts: &HealthStatus, now: UnixTime) -> HealthBody<'_> {
         last_wal: facts.last_wal.filter(|_| !facts.sealed),
         ha_connection_healthy: (facts.standby && facts.initialized && !facts.sealed).then_some(!facts.ha_unhealthy),
         removed_from_cluster: facts.removed.then_some(true),
-        reason: facts.unwritable.as_ref().filter(|_| not_ready_reason(facts).is_none()).unwrap_or(&facts.reason),
+        reason: facts.unwritable.as_ref().filter(|_| facts.not_ready_reason().is_none()).unwrap_or(&facts.reason),
         enterprise: false,
         echo_duration_ms: 0,
         clock_skew_ms: 0,

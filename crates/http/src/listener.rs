@@ -13,7 +13,7 @@ use holdfast_backend::logical::{Client, ListenerAccess};
 use holdfast_base::runtime::net::{Peer, SocketFile};
 use holdfast_base::runtime::{Listener, Runtime, Stream};
 use holdfast_base::sync::Mutex;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{LogThrottle, Metric, Metrics};
 use holdfast_config::listener::{self, ForwardedFor, ProxyProtocol, ServedPaths};
 use holdfast_core::journal::event::HandshakeFailure;
@@ -384,7 +384,7 @@ async fn accept_loop(
             Ok((place, stream, peer)) => spawn_connection(&running, &connections, place, stream, peer),
             Err(error) => {
                 running.app.service.count_failed_handshake(HandshakeFailure::NotAccepted);
-                dependencies::report(&running.metrics, Part::Listener, &running.address.to_string(), &error);
+                running.metrics.report_dependency_failure(Part::Listener, &running.address.to_string(), &error);
                 tracing::warn!(target: "http", listener = %running.address, %error, "could not accept a connection, will retry");
                 tokio::select! {
                     biased;

@@ -19,7 +19,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use holdfast_base::runtime::{Clock, Disk};
 use holdfast_base::sync::RwLock;
 use holdfast_base::telemetry::Metrics;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::x509::{accept_version1, as_version3, is_ca_used_as_leaf, is_unsupported_version};
 use holdfast_config::listener::{self, ClientAuth, TlsVersion};
 use holdfast_core::journal::event::HandshakeFailure;
@@ -137,7 +137,7 @@ impl Tls {
                 }
                 _ => {}
             }
-            logged = result.err().inspect(|error| dependencies::report(metrics, Part::TlsFiles, listener, error));
+            logged = result.err().inspect(|error| metrics.report_dependency_failure(Part::TlsFiles, listener, error));
         }
     }
 

@@ -16,7 +16,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::MemberStatus;
-use holdfast_raft::conditions::{self, NodeCondition};
+use holdfast_raft::conditions::NodeCondition;
 use holdfast_raft::transport::PeerStatus;
 use holdfast_raft::types::Incarnation;
 
@@ -98,60 +98,86 @@ struct MemberObservation {
     position: (u64, Duration),
 }
 
-/// Returns the health of all members, observed in the term in which this node is active. If a member has never sent a
-/// message to this process, its silence counts from the first observation. Without a term, the node is not active: it
-/// does not know how many log entries the others lack, and a member without a connection counts as lost.
-pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Vec<MemberHealth> {
-    let (own, now, boot) = (node.raft.identity().incarnation(), node.runtime.clock.now(), node.runtime.clock.boot());
-    let peers = node.raft.transport().peers();
-    let (members, (_, last_index, _)) = (node.raft.members(), node.raft.term_and_indexes());
-    let mut watched = node.members.health_history.0.lock();
-    let term = active_in.unwrap_or(0);
-    if watched.term != term {
-        *watched = TermObservations { term, began: boot, reconciled: Duration::ZERO, members: BTreeMap::new() };
-    }
-    watched.members.retain(|id, _| members.iter().any(|member| member.incarnation == *id));
-    let unheard = if active_in.is_some() { boot.saturating_sub(watched.began) } else { boot };
-    let looked = members.into_iter().map(|member| {
-        let id = member.incarnation;
-        let peer = peers.iter().find(|peer| peer.incarnation == id);
-        let heard = peer.and_then(|peer| peer.last_heard);
-        let silence = if id == own { Duration::ZERO } else { heard.unwrap_or(unheard) };
-        let lag = if id == own { Some(0) } else { node.raft.lag(id) };
-        let is_near = match active_in {
-            Some(_) => lag.is_some_and(|lag| lag <= config.max_trailing_logs),
-            None => id == own || peer.is_some_and(|peer| peer.connected),
-        };
-        let follows = silence <= config.last_contact_threshold && is_near;
-        // A fault of the link says the same as `Unreachable`, and names the address.
-        let condition = conditions::of_member(&node.raft, id).iter().find(|it| *it != NodeCondition::Unreachable);
-        let unfit = condition
-            .map(|condition| condition.verdict().summary)
-            .or_else(|| link_fault(node, id).map(|fault| fault.summary()));
-        let index = last_index.saturating_sub(lag.unwrap_or(0));
-        let position = watched.members.get(&id).map(|seen| seen.position);
-        let position = position.filter(|(before, _)| *before == index && index < last_index).unwrap_or((index, boot));
-        // A node with a hanging disk still answers, and lacks few entries in a quiet cluster.
-        let is_stuck = follows && boot.saturating_sub(position.1) > config.last_contact_threshold.max(STUCK_TIME);
-        let unfit = unfit.or(is_stuck.then_some(NodeCondition::DiskStuck.verdict().summary));
-        let healthy = follows && unfit.is_none();
-        let first = MemberObservation { healthy, since: now, follows_since: None, position };
-        let seen = watched.members.entry(id).or_insert(first);
-        seen.position = position;
-        if seen.healthy != healthy {
-            (seen.healthy, seen.since) = (healthy, now);
+impl Node {
+    /// Returns the health of all members, observed in the term in which this node is active. If a member has never sent a
+    /// message to this process, its silence counts from the first observation. Without a term, the node is not active: it
+    /// does not know how many log entries the others lack, and a member without a connection counts as lost.
+    pub fn check_members(&self, config: &Config, active_in: Option<u64>) -> Vec<MemberHealth> {
+        let (own, now, boot) =
+            (self.raft.identity().incarnation(), self.runtime.clock.now(), self.runtime.clock.boot());
+        let peers = self.raft.transport().peers();
+        let (members, (_, last_index, _)) = (self.raft.members(), self.raft.term_and_indexes());
+        let mut watched = self.members.health_history.0.lock();
+        let term = active_in.unwrap_or(0);
+        if watched.term != term {
+            *watched = TermObservations { term, began: boot, reconciled: Duration::ZERO, members: BTreeMap::new() };
         }
-        seen.follows_since = follows.then(|| seen.follows_since.unwrap_or(boot));
-        let sealed = peer.is_some_and(PeerStatus::is_sealed);
-        MemberHealth { member, silence, lag, sealed, unfit, healthy, since: seen.since }
-    });
-    looked.collect()
-}
+        watched.members.retain(|id, _| members.iter().any(|member| member.incarnation == *id));
+        let unheard = if active_in.is_some() { boot.saturating_sub(watched.began) } else { boot };
+        let looked = members.into_iter().map(|member| {
+            let id = member.incarnation;
+            let peer = peers.iter().find(|peer| peer.incarnation == id);
+            let heard = peer.and_then(|peer| peer.last_heard);
+            let silence = if id == own { Duration::ZERO } else { heard.unwrap_or(unheard) };
+            let lag = if id == own { Some(0) } else { self.raft.lag(id) };
+            let is_near = match active_in {
+                Some(_) => lag.is_some_and(|lag| lag <= config.max_trailing_logs),
+                None => id == own || peer.is_some_and(|peer| peer.connected),
+            };
+            let follows = silence <= config.last_contact_threshold && is_near;
+            // A fault of the link says the same as `Unreachable`, and names the address.
+            let condition = self.raft.member_conditions(id).iter().find(|it| *it != NodeCondition::Unreachable);
+            let unfit = condition
+                .map(|condition| condition.verdict().summary)
+                .or_else(|| link_fault(self, id).map(|fault| fault.summary()));
+            let index = last_index.saturating_sub(lag.unwrap_or(0));
+            let position = watched.members.get(&id).map(|seen| seen.position);
+            let position =
+                position.filter(|(before, _)| *before == index && index < last_index).unwrap_or((index, boot));
+            // A node with a hanging disk still answers, and lacks few entries in a quiet cluster.
+            let is_stuck = follows && boot.saturating_sub(position.1) > config.last_contact_threshold.max(STUCK_TIME);
+            let unfit = unfit.or(is_stuck.then_some(NodeCondition::DiskStuck.verdict().summary));
+            let healthy = follows && unfit.is_none();
+            let first = MemberObservation { healthy, since: now, follows_since: None, position };
+            let seen = watched.members.entry(id).or_insert(first);
+            seen.position = position;
+            if seen.healthy != healthy {
+                (seen.healthy, seen.since) = (healthy, now);
+            }
+            seen.follows_since = follows.then(|| seen.follows_since.unwrap_or(boot));
+            let sealed = peer.is_some_and(PeerStatus::is_sealed);
+            MemberHealth { member, silence, lag, sealed, unfit, healthy, since: seen.since }
+        });
+        looked.collect()
+    }
 
-/// Returns the reason why a member cannot serve. For a fault of its connections, the reason names the address.
-pub fn explain_unfitness(node: &Node, server: &MemberHealth) -> Option<String> {
-    let summary = server.unfit?;
-    Some(link_fault(node, server.member.incarnation).map_or_else(|| summary.into(), |fault| fault.to_string()))
+    /// Returns the reason why a member cannot serve. For a fault of its connections, the reason names the address.
+    pub fn explain_unfitness(&self, server: &MemberHealth) -> Option<String> {
+        let summary = server.unfit?;
+        Some(link_fault(self, server.member.incarnation).map_or_else(|| summary.into(), |fault| fault.to_string()))
+    }
+
+    /// Background job: removes a dead member, if autopilot is configured to. Returns whether it did.
+    pub async fn remove_dead_member(&self, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
+        let config = autopilot_config(self, unsealed).await?;
+        let servers = self.check_members(&config, Some(term));
+        update_member_gauges(self, &servers);
+        if !is_time_to_reconcile(self) {
+            return Ok(false);
+        }
+        let Some(dead) = next_to_remove(&config, &servers) else { return Ok(false) };
+        // If all machines were suspended together, all members have been silent for long, but none is dead.
+        if self.raft.transport().peer(dead.member.incarnation).is_some_and(|peer| peer.connected) {
+            return Ok(false);
+        }
+        // As in a removal by an operator, a majority of the others must answer.
+        if !self.raft.has_quorum_without(dead.member.incarnation) {
+            return Ok(false);
+        }
+        tracing::warn!(self = dead.member.label, silent_for = ?dead.silence, "autopilot: removing a dead member");
+        self.remove_incarnation(unsealed, &dead.member).await?;
+        Ok(true)
+    }
 }
 
 /// Returns whether a new node has followed the log for the configured time. At the beginning of a term this is not
@@ -175,28 +201,6 @@ fn is_time_to_reconcile(node: &Node) -> bool {
         watched.reconciled = now;
     }
     is_time
-}
-
-/// Background job: removes a dead member, if autopilot is configured to. Returns whether it did.
-pub async fn remove_dead_member(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
-    let config = autopilot_config(node, unsealed).await?;
-    let servers = check_members(node, &config, Some(term));
-    update_member_gauges(node, &servers);
-    if !is_time_to_reconcile(node) {
-        return Ok(false);
-    }
-    let Some(dead) = next_to_remove(&config, &servers) else { return Ok(false) };
-    // If all machines were suspended together, all members have been silent for long, but none is dead.
-    if node.raft.transport().peer(dead.member.incarnation).is_some_and(|peer| peer.connected) {
-        return Ok(false);
-    }
-    // As in a removal by an operator, a majority of the others must answer.
-    if !node.raft.has_quorum_without(dead.member.incarnation) {
-        return Ok(false);
-    }
-    tracing::warn!(node = dead.member.label, silent_for = ?dead.silence, "autopilot: removing a dead member");
-    node.remove_incarnation(unsealed, &dead.member).await?;
-    Ok(true)
 }
 
 /// Returns the member to remove next, if any. At least `min_quorum` voters must remain.

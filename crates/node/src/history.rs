@@ -204,81 +204,95 @@ pub fn key() -> Bytes {
     schema::key(Kind::History, b"")
 }
 
-/// Returns the stored record with its revision.
-///
-/// # Errors
-/// If it cannot be read.
-pub async fn stored(node: &Node) -> Result<Option<(History, u64)>> {
-    let Some(found) = node.raft.state().get(&key()).await? else { return Ok(None) };
-    Ok(Some((codec::decode(&key(), &found.value)?, found.revision)))
-}
+impl Node {
+    /// Returns the stored record with its revision.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub async fn stored_history(&self) -> Result<Option<(History, u64)>> {
+        let Some(found) = self.raft.state().get(&key()).await? else { return Ok(None) };
+        Ok(Some((codec::decode(&key(), &found.value)?, found.revision)))
+    }
 
-/// Returns the history, including the entries that [`record`] has yet to commit.
-///
-/// # Errors
-/// If a record cannot be read.
-pub async fn load(node: &Node) -> Result<History> {
-    let init: Init = node.state.read_plain(Kind::Init).await?.ok_or(Error::Sealed)?;
-    let (standing, cluster_id) = (node.raft.state().site().standing, init.cluster_id);
-    let stored = stored(node).await?.map(|(history, _)| history);
-    let mut history = stored.unwrap_or_else(|| History::first(&cluster_id, init.created));
-    if standing.mode == Mode::Secondary {
-        return Ok(history);
+    /// Returns the history, including the entries that [`Node::record_history`] has yet to commit.
+    ///
+    /// # Errors
+    /// If a record cannot be read.
+    pub async fn history(&self) -> Result<History> {
+        let init: Init = self.state.read_plain(Kind::Init).await?.ok_or(Error::Sealed)?;
+        let (standing, cluster_id) = (self.raft.state().site().standing, init.cluster_id);
+        let stored = self.stored_history().await?.map(|(history, _)| history);
+        let mut history = stored.unwrap_or_else(|| History::first(&cluster_id, init.created));
+        if standing.mode == Mode::Secondary {
+            return Ok(history);
+        }
+        let own = Entry { cluster_id: cluster_id.clone(), ..Entry::default() };
+        if history.last().cluster_id != cluster_id {
+            let (id, time) = (format!("{cluster_id}-{}", standing.turn), self.runtime.clock.now());
+            let predecessor_end = standing.source.and_then(|source| source.fork).map_or(0, |fork| fork.index);
+            history = history.with(Entry { id, cause: Cause::Promotion, time, predecessor_end, ..own.clone() });
+        }
+        if let Some(ServiceRecord { founding: id, recovery: Some((predecessor_end, time)), .. }) =
+            service_record(self).await?
+            && history.entries.iter().all(|entry| entry.id != id)
+        {
+            history = history.with(Entry { id, cause: Cause::Recovery, time, predecessor_end, ..own });
+        }
+        Ok(history)
     }
-    let own = Entry { cluster_id: cluster_id.clone(), ..Entry::default() };
-    if history.last().cluster_id != cluster_id {
-        let (id, time) = (format!("{cluster_id}-{}", standing.turn), node.runtime.clock.now());
-        let predecessor_end = standing.source.and_then(|source| source.fork).map_or(0, |fork| fork.index);
-        history = history.with(Entry { id, cause: Cause::Promotion, time, predecessor_end, ..own.clone() });
-    }
-    if let Some(ServiceRecord { founding: id, recovery: Some((predecessor_end, time)), .. }) =
-        service_record(node).await?
-        && history.entries.iter().all(|entry| entry.id != id)
-    {
-        history = history.with(Entry { id, cause: Cause::Recovery, time, predecessor_end, ..own });
-    }
-    Ok(history)
-}
 
-/// Background job: commits the entries of the init, a promotion or a recovery.
-///
-/// # Errors
-/// If the commit fails.
-pub async fn record(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
-    let mut txn = node.state.begin_job(unsealed, NamespaceId::ROOT, term);
-    let (txn_keys, service_key) = (txn.raw_txn(), lineage::key(SERVICE));
-    let (before, service) = (txn_keys.get(&key()).await?, txn_keys.get(&service_key).await?);
-    let history = codec::encode(&load(node).await?);
-    if before.is_none_or(|before| before.value != history) {
-        txn_keys.put_plain(key(), history);
+    /// Background job: commits the entries of the init, a promotion or a recovery.
+    ///
+    /// # Errors
+    /// If the commit fails.
+    pub async fn record_history(&self, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
+        let mut txn = self.state.begin_job(unsealed, NamespaceId::ROOT, term);
+        let (txn_keys, service_key) = (txn.raw_txn(), lineage::key(SERVICE));
+        let (before, service) = (txn_keys.get(&key()).await?, txn_keys.get(&service_key).await?);
+        let history = codec::encode(&self.history().await?);
+        if before.is_none_or(|before| before.value != history) {
+            txn_keys.put_plain(key(), history);
+        }
+        let service: Option<ServiceRecord> =
+            service.map(|found| codec::decode(&service_key, &found.value)).transpose()?;
+        if let Some(service) = service.filter(|service| service.recovery.is_some()) {
+            txn_keys.put_plain(service_key, codec::encode(&ServiceRecord { recovery: None, ..service }));
+        }
+        self.state.commit(txn).await
     }
-    let service: Option<ServiceRecord> = service.map(|found| codec::decode(&service_key, &found.value)).transpose()?;
-    if let Some(service) = service.filter(|service| service.recovery.is_some()) {
-        txn_keys.put_plain(service_key, codec::encode(&ServiceRecord { recovery: None, ..service }));
+
+    /// Returns whether a backup is from this cluster, an ancestor or another site, and not from a clone or a rehearsal.
+    ///
+    /// # Errors
+    /// If a record cannot be read.
+    pub async fn is_related_to(&self, origin: &BackupOrigin) -> Result<bool> {
+        // Such a cluster has its keys from its init or from replication, so with these keys it is another site.
+        let was_never_restored =
+            origin.history.is_none() && origin.init.as_ref().is_none_or(|init| init.cluster_keys.len() == 1);
+        Ok(was_never_restored
+            || self.ancestor_clusters(&self.history().await?).await?.contains(&origin.history().last().cluster_id))
     }
-    node.state.commit(txn).await
-}
 
-/// Returns whether a backup is from this cluster, an ancestor or another site, and not from a clone or a rehearsal.
-///
-/// # Errors
-/// If a record cannot be read.
-pub async fn is_related(node: &Node, origin: &BackupOrigin) -> Result<bool> {
-    // Such a cluster has its keys from its init or from replication, so with these keys it is another site.
-    let was_never_restored =
-        origin.history.is_none() && origin.init.as_ref().is_none_or(|init| init.cluster_keys.len() == 1);
-    Ok(was_never_restored || ancestors(node, &load(node).await?).await?.contains(&origin.history().last().cluster_id))
-}
+    /// Returns the ids of all clusters that have had this data, the latest first.
+    ///
+    /// # Errors
+    /// If a record cannot be read.
+    pub async fn ancestor_clusters(&self, history: &History) -> Result<Vec<String>> {
+        let mut ids: Vec<String> = history.entries.iter().rev().map(|entry| entry.cluster_id.clone()).collect();
+        ids.dedup();
+        ids.extend(self.replaced_cluster_ids().await?);
+        Ok(ids)
+    }
 
-/// Returns the ids of all clusters that have had this data, the latest first.
-///
-/// # Errors
-/// If a record cannot be read.
-pub async fn ancestors(node: &Node, history: &History) -> Result<Vec<String>> {
-    let mut ids: Vec<String> = history.entries.iter().rev().map(|entry| entry.cluster_id.clone()).collect();
-    ids.dedup();
-    ids.extend(node.replaced_cluster_ids().await?);
-    Ok(ids)
+    /// Returns the hold that lasts at this time.
+    ///
+    /// # Errors
+    /// If the record cannot be read.
+    pub async fn restore_hold(&self, now: UnixTime) -> Result<Option<Hold>> {
+        let Some((history, revision)) = self.stored_history().await? else { return Ok(None) };
+        let Some(start) = history.holding_restore(now).map(|entry| entry.time) else { return Ok(None) };
+        Ok(Some(Hold { start, end: start.plus(HOLD_TIME), revision }))
+    }
 }
 
 /// The pause after a restore. If that restore was a mistake, its undo finds the same accounts and passwords.
@@ -288,16 +302,6 @@ pub struct Hold {
     pub end: UnixTime,
     /// The revision of the restored records.
     pub revision: u64,
-}
-
-/// Returns the hold that lasts at this time.
-///
-/// # Errors
-/// If the record cannot be read.
-pub async fn hold(node: &Node, now: UnixTime) -> Result<Option<Hold>> {
-    let Some((history, revision)) = stored(node).await? else { return Ok(None) };
-    let Some(start) = history.holding_restore(now).map(|entry| entry.time) else { return Ok(None) };
-    Ok(Some(Hold { start, end: start.plus(HOLD_TIME), revision }))
 }
 
 #[cfg(test)]

@@ -183,7 +183,7 @@ impl Node {
 
     /// Connects to the member at a cluster address. Returns whether there is one.
     pub async fn discover_member(&self, address: &str) -> bool {
-        crate::relatives::freeze::add_target(self, address);
+        self.add_successor_target(address);
         let found = self.raft.transport().discover_peer(address).await;
         let is_stranger = match &found {
             Ok(card) => !self.raft.member_map().contains_key(&card.grant.incarnation),

@@ -7,16 +7,10 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::Node;
-use crate::admit::{admit_learner, create_challenge, promote_learners, serve_cluster_port};
-use crate::autopilot::{Config, is_stable, remove_dead_member};
-use crate::non_voters::restore_non_voters;
+use crate::autopilot::{Config, is_stable};
 use crate::relatives::founder::{FoundingGuard, Target};
-use crate::relatives::serve_questions;
 use crate::state::UnsealedKeys;
 use crate::testing::{self, request};
-use crate::unseal::driver::run_seal_driver;
-use crate::unseal::init::init;
-use crate::unseal::shares::unseal;
 use holdfast_backend::logical::Error;
 use holdfast_base::records::plain;
 use holdfast_base::runtime::Runtime;
@@ -48,10 +42,10 @@ impl Cluster {
         let (net, disk) = (TestNet::default(), MemDisk::new());
         let runtime = paused_runtime(&net);
         let active = start(&runtime, &disk, "a").await;
-        let made = init(&active, &request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await;
+        let made = active.init(&request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await;
         let made: Value = serde_json::from_slice(&made.expect("a cluster").raw.expect("a body").body).expect("JSON");
         let share = json!({ "key": made["keys_base64"][0] });
-        unseal(&active, &request(&share)).await.expect("a valid share");
+        active.unseal(&request(&share)).await.expect("a valid share");
         wait_until("the first node is active", || active.is_active()).await;
         let unsealed = active.require_unsealed().await.expect("unsealed");
         Cluster { runtime, net, active, disk, unsealed, share }
@@ -62,10 +56,10 @@ impl Cluster {
         let node = start(&self.runtime, &MemDisk::new(), label).await;
         let target = json!({ "leader_api_addr": self.active.api_addr(), "retry": true, "non_voter": non_voter });
         node.serve_join_request(&request(&target)).await.expect("a valid request");
-        node.store_challenge(create_challenge(&self.active).await.expect("a challenge"), "a");
-        unseal(&node, &request(&self.share)).await.expect("a valid share");
+        node.store_challenge(self.active.create_join_challenge().await.expect("a challenge"), "a");
+        node.unseal(&request(&self.share)).await.expect("a valid share");
         let answer = node.join_answer().expect("the seal key").expect("an answer");
-        node.accept_grant(&admit_learner(&self.active, &answer).await.expect("a grant")).await.expect("a valid grant");
+        node.accept_grant(&self.active.admit_learner(&answer).await.expect("a grant")).await.expect("a valid grant");
         wait_until("the new node is unsealed", || node.cached_secrets().is_some()).await;
         node
     }
@@ -105,11 +99,11 @@ impl Cluster {
     async fn run_jobs(&self) {
         let (node, unsealed) = (&self.active, &self.unsealed);
         node.finish_removals(unsealed).await.expect("finish_removals");
-        remove_dead_member(node, unsealed, node.active_term().expect("the first node stays active"))
+        node.remove_dead_member(unsealed, node.active_term().expect("the first node stays active"))
             .await
             .expect("remove_dead");
-        promote_learners(node, unsealed).await.expect("promote_learners");
-        restore_non_voters(node, unsealed).await.expect("restore_non_voters");
+        node.promote_learners(unsealed).await.expect("promote_learners");
+        node.restore_non_voters(unsealed).await.expect("restore_non_voters");
     }
 
     /// Runs the background jobs until the condition holds. Returns the time that this took.
@@ -144,9 +138,9 @@ async fn start(runtime: &Runtime, disk: &MemDisk, label: &str) -> Node {
     let mut setup = setup_at(label, &format!("node-{}", runtime.entropy.next_u64()));
     setup.options.entry_bytes_max = ENTRY_BYTES_MAX;
     let node = testing::start(runtime, setup).await;
-    serve_cluster_port(&node);
+    node.serve_cluster_port();
     tokio::spawn(node.clone().follow_role());
-    tokio::spawn(run_seal_driver(node.clone()));
+    tokio::spawn(node.clone().run_seal_driver());
     node
 }
 
@@ -277,7 +271,7 @@ async fn an_interrupted_removal_of_the_last_unsealed_voter_waits_for_another_one
     assert_eq!(active.finish_removals(unsealed).await, Ok(false));
     assert_eq!(cluster.is_voter(id(active)), Some(true));
 
-    unseal(&other, &request(&cluster.share)).await.expect("a valid share");
+    other.unseal(&request(&cluster.share)).await.expect("a valid share");
     wait_until("the other node is fit again", || cluster.is_fit(&other)).await;
     assert_eq!(active.finish_removals(unsealed).await, Ok(true));
     wait_until("the other node is active", || other.is_active()).await;
@@ -318,7 +312,7 @@ async fn failed_challenges_are_counted_by_target() {
     let cluster = Cluster::with_one_node().await;
     let node = start(&cluster.runtime, &MemDisk::new(), "b").await;
     for target in ["x", "y", "x"] {
-        node.store_challenge(create_challenge(&cluster.active).await.unwrap(), target);
+        node.store_challenge(cluster.active.create_join_challenge().await.unwrap(), target);
         node.drop_challenge();
     }
     // There is no challenge now, so nothing has failed.
@@ -378,7 +372,7 @@ async fn a_new_member_that_has_not_applied_a_restore_keeps_and_reports_the_key_o
     let mut granted = member.raft.identity().cluster().expect("a member");
     granted.keys.insert(0, backup_key);
     member.raft.identity().join_cluster(granted).await.unwrap();
-    serve_questions(&member);
+    member.serve_relative_questions();
 
     let empty = start(&cluster.runtime, &MemDisk::new(), "c").await;
     let address = member.raft.transport().advertised_address();

@@ -102,86 +102,83 @@ pub(crate) async fn is_non_voter(txn: &mut BarrierTxn, learner: &MemberStatus) -
     Ok(known.is_some_and(|known| !known.votes && known.incarnation == learner.incarnation))
 }
 
-/// Background job: adds a node again that has dropped out of the membership while it was demoted.
-pub async fn restore_non_voters(node: &Node, unsealed: &UnsealedKeys) -> Result<bool> {
-    let from = schema::key(Kind::Setting, PREFIX.as_bytes());
-    for key in node.raft.state().all_keys(&from).await? {
-        let label = String::from_utf8_lossy(&key[from.len()..]).into_owned();
-        let name = format!("{PREFIX}{label}");
-        let Some(known) =
-            settings::get::<VoterStatus>(&mut node.state.begin_in(unsealed, NamespaceId::ROOT), &name).await?
-        else {
-            continue;
-        };
-        let is_missing = || {
-            let members = node.raft.member_map();
-            let is_here = members.iter().any(|(id, member)| *id == known.incarnation || member.label == label);
-            !is_here && node.removal_index(known.incarnation).is_none()
-        };
-        if known.votes || !is_missing() {
-            continue;
+impl Node {
+    /// Background job: adds a node again that has dropped out of the membership while it was demoted.
+    pub async fn restore_non_voters(&self, unsealed: &UnsealedKeys) -> Result<bool> {
+        let from = schema::key(Kind::Setting, PREFIX.as_bytes());
+        for key in self.raft.state().all_keys(&from).await? {
+            let label = String::from_utf8_lossy(&key[from.len()..]).into_owned();
+            let name = format!("{PREFIX}{label}");
+            let Some(known) =
+                settings::get::<VoterStatus>(&mut self.state.begin_in(unsealed, NamespaceId::ROOT), &name).await?
+            else {
+                continue;
+            };
+            let is_missing = || {
+                let members = self.raft.member_map();
+                let is_here = members.iter().any(|(id, member)| *id == known.incarnation || member.label == label);
+                !is_here && self.removal_index(known.incarnation).is_none()
+            };
+            if known.votes || !is_missing() {
+                continue;
+            }
+            // A member is missing between the two commits of its removal too.
+            let _one_at_a_time = self.members.lock().await;
+            // The mark is read first: the commit that deletes it also lists the member as removed.
+            if !self.is_being_removed(known.incarnation).await? && is_missing() {
+                let VoterStatus { incarnation, address, public_key, .. } = known;
+                self.raft.add_learner(incarnation, Member { label, address, public_key }).await?;
+                return Ok(true);
+            }
         }
-        // A member is missing between the two commits of its removal too.
-        let _one_at_a_time = node.members.lock().await;
-        // The mark is read first: the commit that deletes it also lists the member as removed.
-        if !node.is_being_removed(known.incarnation).await? && is_missing() {
-            let VoterStatus { incarnation, address, public_key, .. } = known;
-            node.raft.add_learner(incarnation, Member { label, address, public_key }).await?;
-            return Ok(true);
-        }
+        Ok(false)
     }
-    Ok(false)
-}
 
-/// Serves `sys/storage/raft/promote` and `demote`.
-pub async fn set_voter_status(
-    node: &Node,
-    unsealed: &UnsealedKeys,
-    request: &Request,
-    votes: bool,
-) -> Result<Response> {
-    let label = match request.text("server_id")? {
-        Some(label) if !label.is_empty() => label,
-        _ => return Err(Error::invalid("no server id provided")),
-    };
-    let one_at_a_time = node.members.lock().await;
-    let members = node.raft.members();
-    let member = members.iter().find(|member| member.label == label);
-    let member = member.ok_or_else(|| Error::invalid(format!("no member has the node id {label:?}")))?;
-    if !votes && member.voter {
-        if members.iter().filter(|member| member.voter).count() == 1 {
-            return Err(Error::invalid("the last voter cannot be demoted"));
+    /// Serves `sys/storage/raft/promote` and `demote`.
+    pub async fn set_voter_status(&self, unsealed: &UnsealedKeys, request: &Request, votes: bool) -> Result<Response> {
+        let label = match request.text("server_id")? {
+            Some(label) if !label.is_empty() => label,
+            _ => return Err(Error::invalid("no server id provided")),
+        };
+        let one_at_a_time = self.members.lock().await;
+        let members = self.raft.members();
+        let member = members.iter().find(|member| member.label == label);
+        let member = member.ok_or_else(|| Error::invalid(format!("no member has the node id {label:?}")))?;
+        if !votes && member.voter {
+            if members.iter().filter(|member| member.voter).count() == 1 {
+                return Err(Error::invalid("the last voter cannot be demoted"));
+            }
+            self.check_quorum_without(member).await?;
+            if member.incarnation == self.raft.identity().incarnation() && self.try_step_down().await {
+                // The new leader demotes this node.
+                return Err(Error::Standby);
+            }
         }
-        node.check_quorum_without(member).await?;
-        if member.incarnation == node.raft.identity().incarnation() && node.try_step_down().await {
-            // The new leader demotes this node.
-            return Err(Error::Standby);
+        let mut txn = self.state.begin_in(unsealed, NamespaceId::ROOT);
+        txn.raw_txn().allow_disk_reserve();
+        settings::put(&mut txn, &format!("{PREFIX}{label}"), &VoterStatus::from_member(member, votes));
+        self.state.commit(txn).await?;
+        if !votes {
+            if member.voter {
+                self.raft.demote(member.incarnation).await?;
+                tracing::info!(self = label, "a voter was demoted");
+            }
+            return Ok(Response::empty());
         }
+        // A background job promotes the node, and other jobs of its round need the lock.
+        drop(one_at_a_time);
+        self.work_signal.notify_one();
+        let is_voter = || self.raft.members().iter().any(|member| member.label == label && member.voter);
+        let promoted = async {
+            while !is_voter() {
+                tokio::time::sleep(holdfast_base::limits::ACTIVE_POLL).await;
+            }
+        };
+        Ok(match tokio::time::timeout(PROMOTE_WAIT, promoted).await {
+            Ok(()) => Response::empty(),
+            Err(_) => Response::empty().warn(format!("{label} will vote when it has caught up")),
+        })
     }
-    let mut txn = node.state.begin_in(unsealed, NamespaceId::ROOT);
-    txn.raw_txn().allow_disk_reserve();
-    settings::put(&mut txn, &format!("{PREFIX}{label}"), &VoterStatus::from_member(member, votes));
-    node.state.commit(txn).await?;
-    if !votes {
-        if member.voter {
-            node.raft.demote(member.incarnation).await?;
-            tracing::info!(node = label, "a voter was demoted");
-        }
-        return Ok(Response::empty());
-    }
-    // A background job promotes the node, and other jobs of its round need the lock.
-    drop(one_at_a_time);
-    node.work_signal.notify_one();
-    let is_voter = || node.raft.members().iter().any(|member| member.label == label && member.voter);
-    let promoted = async {
-        while !is_voter() {
-            tokio::time::sleep(holdfast_base::limits::ACTIVE_POLL).await;
-        }
-    };
-    Ok(match tokio::time::timeout(PROMOTE_WAIT, promoted).await {
-        Ok(()) => Response::empty(),
-        Err(_) => Response::empty().warn(format!("{label} will vote when it has caught up")),
-    })
 }
 
 #[cfg(test)]

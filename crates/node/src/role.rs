@@ -18,7 +18,6 @@ use holdfast_base::runtime::failpoint::{mark, mark_if};
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::types::Incarnation;
-use holdfast_raft::version::load_cluster_version;
 
 /// Time limit for becoming active. After it, the node starts again.
 const ACTIVATION_DEADLINE: Duration = Duration::from_secs(10);
@@ -131,7 +130,7 @@ impl Node {
     async fn activate(&self, term: u64) {
         let steps = async {
             self.state.linearize().await?;
-            load_cluster_version(&self.raft).await?;
+            self.raft.load_cluster_version().await?;
             match self.raft.raise_old_version().await.map_err(Error::from) {
                 Err(error @ (Error::Unknown(_) | Error::Standby)) => return Err(error),
                 // A cluster with full disks must still serve reads.

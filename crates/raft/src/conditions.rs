@@ -175,45 +175,51 @@ impl Conditions {
     }
 }
 
-/// Sets whether this node has a condition that Raft does not detect itself.
-pub fn report(raft: &Raft, condition: NodeCondition, holds: bool) {
-    let reported = &raft.inner().reported_conditions;
-    match holds {
-        true => reported.fetch_or(condition.bit(), Ordering::Relaxed),
-        false => reported.fetch_and(!condition.bit(), Ordering::Relaxed),
-    };
-}
+impl Raft {
+    /// Sets whether this node has a condition that Raft does not detect itself.
+    pub fn report_condition(&self, condition: NodeCondition, holds: bool) {
+        let reported = &self.inner().reported_conditions;
+        match holds {
+            true => reported.fetch_or(condition.bit(), Ordering::Relaxed),
+            false => reported.fetch_and(!condition.bit(), Ordering::Relaxed),
+        };
+    }
 
-/// Returns whether [`report`] has set a condition. It is cheap enough for each request.
-pub fn is_reported(raft: &Raft, condition: NodeCondition) -> bool {
-    Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed)).contains(condition)
-}
+    /// Returns whether [`Raft::report_condition`] has set a condition. It is cheap enough for each request.
+    pub fn is_condition_reported(&self, condition: NodeCondition) -> bool {
+        Conditions(self.inner().reported_conditions.load(Ordering::Relaxed)).contains(condition)
+    }
 
-/// Returns whether a standby may answer reads itself. A request needs the keys and an audit device anyway, so this call
-/// saves their locks.
-pub fn allow_reads(raft: &Raft) -> bool {
-    let reported = Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed));
-    reported.with(NodeCondition::Faulted, raft.fault().is_some()).iter().all(|condition| condition.verdict().reads)
-}
+    /// Returns whether a standby may answer reads itself. A request needs the keys and an audit device anyway, so this call
+    /// saves their locks.
+    pub fn conditions_allow_reads(&self) -> bool {
+        let reported = Conditions(self.inner().reported_conditions.load(Ordering::Relaxed));
+        reported.with(NodeCondition::Faulted, self.fault().is_some()).iter().all(|condition| condition.verdict().reads)
+    }
 
-/// Returns the voter that is a quorum by itself, if there is one.
-pub fn sole_voter(raft: &Raft) -> Option<Incarnation> {
-    let metrics = raft.inner().openraft.metrics();
-    let metrics = metrics.borrow_watched();
-    let mut voters = metrics.membership_config.membership().get_joint_config().iter().flatten();
-    voters.next().copied().filter(|first| voters.all(|voter| voter == first))
-}
+    /// Returns the voter that is a quorum by itself, if there is one.
+    pub fn sole_voter(&self) -> Option<Incarnation> {
+        let metrics = self.inner().openraft.metrics();
+        let metrics = metrics.borrow_watched();
+        let mut voters = metrics.membership_config.membership().get_joint_config().iter().flatten();
+        voters.next().copied().filter(|first| voters.all(|voter| voter == first))
+    }
 
-pub fn of_this_node(raft: &Raft) -> Conditions {
-    let reported = raft.transport().conditions();
-    let (is_sealed, has_no_audit) =
-        (reported.contains(NodeCondition::Sealed), reported.contains(NodeCondition::NoAudit));
-    further(raft).union(unfit(raft, is_sealed, has_no_audit))
-}
+    pub fn own_conditions(&self) -> Conditions {
+        let reported = self.transport().conditions();
+        let (is_sealed, has_no_audit) =
+            (reported.contains(NodeCondition::Sealed), reported.contains(NodeCondition::NoAudit));
+        further(self).union(unfit(self, is_sealed, has_no_audit))
+    }
 
-/// Returns the last known conditions of any member.
-pub fn of_member(raft: &Raft, member: Incarnation) -> Conditions {
-    if member == raft.identity().incarnation() { of_this_node(raft) } else { raft.transport().conditions_of(member) }
+    /// Returns the last known conditions of any member.
+    pub fn member_conditions(&self, member: Incarnation) -> Conditions {
+        if member == self.identity().incarnation() {
+            self.own_conditions()
+        } else {
+            self.transport().conditions_of(member)
+        }
+    }
 }
 
 /// Returns this node's conditions among [`Conditions::UNFIT`]. Only the caller knows of the seal and the audit devices.
@@ -231,7 +237,7 @@ pub(crate) fn further(raft: &Raft) -> Conditions {
     // A state that waits for a faulted log only repeats the log's error.
     let has_disk_error = if log.fault().is_some() { !log.has_lost_entries() } else { raft.state().has_disk_error() };
     Conditions(raft.inner().reported_conditions.load(Ordering::Relaxed))
-        .with(NodeCondition::DiskError, has_disk_error && crate::divergence::reason(raft).is_none())
+        .with(NodeCondition::DiskError, has_disk_error && raft.divergence_reason().is_none())
         .with(NodeCondition::LogDeleted, log.is_deleted())
         .with(NodeCondition::DamagedSnapshot, raft.transport().has_damaged_snapshot())
 }
@@ -268,11 +274,12 @@ mod tests {
             let leader = nodes.iter().position(|node| node.raft.is_leader()).unwrap();
             let [first, second, third] = [0, 1, 2].map(|step| &nodes[(leader + step) % 3].raft);
             let term = first.leader_term().unwrap();
-            report(second, theirs, true);
-            report(third, theirs, !has_sound_voter);
-            let is_known = |raft: &Raft| of_member(first, raft.identity().incarnation()) == of_this_node(raft);
+            second.report_condition(theirs, true);
+            third.report_condition(theirs, !has_sound_voter);
+            let is_known =
+                |raft: &Raft| first.member_conditions(raft.identity().incarnation()) == raft.own_conditions();
             wait_until("the leader knows the conditions", || is_known(second) && is_known(third)).await;
-            report(first, own, true);
+            first.report_condition(own, true);
             tokio::time::sleep(Duration::from_secs(3)).await;
             let moves = has_sound_voter || theirs.verdict().rank < own.verdict().rank;
             let terms = [first, second, third].map(Raft::leader_term);

@@ -6,9 +6,9 @@
 //! |---|---|
 //! | a leader has another term at a committed index | in each of its messages, by `transport/raft_server.rs` |
 //! | the states differ after the same index | with each read index, by [`ReadPoint::reach`] |
-//! | this node has applied more than the leader's log holds | with each read index, by [`answer`] |
+//! | this node has applied more than the leader's log holds | with each read index, by [`Raft::divergence_answer`] |
 //!
-//! No evidence depends on time or lag. A [`question`] follows the request for a read index, and its [`answer`] follows
+//! No evidence depends on time or lag. A [`Raft::divergence_question`] follows the request for a read index, and its [`Raft::divergence_answer`] follows
 //! the reply.
 
 use std::time::Duration;
@@ -31,7 +31,7 @@ const RETRY: Duration = Duration::from_secs(1);
 struct Question {
     /// The last index that the node had applied before it asked.
     applied: u64,
-    /// The node, and its [`compared_index`]. They are only for the leader's status.
+    /// The node, and its [`Raft::compared_index`]. They are only for the leader's status.
     node: Incarnation,
     compared: u64,
 }
@@ -52,61 +52,63 @@ pub struct ReadPoint {
     answer: Option<(Incarnation, Answer)>,
 }
 
-/// Returns why this node has stopped as diverged and what the operator can do, or `None` if it has not diverged.
-pub fn reason(raft: &Raft) -> Option<String> {
-    raft.transport().divergence().map(|evidence| {
-        format!(
-            "this node has diverged from its cluster: {evidence}. The usual cause is a rolled-back disk, here or on \
-             another node. This node neither serves nor votes, also after a restart. It keeps its data, which may have \
-             writes that the others lack. To continue with the leader's data, move this data directory aside and join \
-             again. To continue with this node's data, stop all nodes, move the data directories of ALL other nodes aside, \
-             and run `operator raft recover` on this node only: other nodes that keep their data form a second cluster"
-        )
-    })
-}
-
-/// Waits until this node has diverged.
-pub async fn wait(raft: &Raft) {
-    raft.transport().wait_for_divergence().await;
-}
-
-/// Returns the highest index at which this process has found its state equal to a leader's, or 0.
-pub fn compared_index(raft: &Raft) -> u64 {
-    raft.inner().reads.compared_index()
-}
-
-/// Returns the [`compared_index`] that a member has last reported to this node as its leader.
-pub fn compared_index_of(raft: &Raft, member: Incarnation) -> Option<u64> {
-    raft.inner().reads.members_compared.lock().get(&member).copied().filter(|index| *index > 0)
-}
-
-/// Returns the bytes to append to a request for a read index.
-pub fn question(raft: &Raft) -> Vec<u8> {
-    let (node, compared) = (raft.identity().incarnation(), compared_index(raft));
-    encode(&Question { applied: raft.state().observed_index(), node, compared }).into()
-}
-
-/// Returns the bytes to append to the reply. A quorum must have confirmed `read_index` after `question` arrived: only
-/// then must this log have all entries that the other node had applied.
-///
-/// # Errors
-/// If the question is malformed, or the state is faulted.
-pub async fn answer(raft: &Raft, question: &[u8], read_index: u64) -> Result<Vec<u8>, ReadIndexError> {
-    if question.is_empty() {
-        return Ok(Vec::new());
+impl Raft {
+    /// Returns why this node has stopped as diverged and what the operator can do, or `None` if it has not diverged.
+    pub fn divergence_reason(&self) -> Option<String> {
+        self.transport().divergence().map(|evidence| {
+            format!(
+                "this node has diverged from its cluster: {evidence}. The usual cause is a rolled-back disk, here or on \
+                 another node. This node neither serves nor votes, also after a restart. It keeps its data, which may have \
+                 writes that the others lack. To continue with the leader's data, move this data directory aside and join \
+                 again. To continue with this node's data, stop all nodes, move the data directories of ALL other nodes aside, \
+                 and run `operator raft recover` on this node only: other nodes that keep their data form a second cluster"
+            )
+        })
     }
-    let Question { applied, node, compared } =
-        postcard::from_bytes(question).map_err(|_| ReadIndexError("a malformed question".into()))?;
-    raft.inner().reads.members_compared.lock().insert(node, compared);
-    let end = raft.log_end().map_or(0, |end| end.index).max(read_index);
-    if applied > end {
-        return Ok(encode(&Answer::ShortLog { end }).into());
+
+    /// Waits until this node has diverged.
+    pub async fn wait_for_divergence(&self) {
+        self.transport().wait_for_divergence().await;
     }
-    let wanted = read_index.max(applied);
-    raft.state().wait_applied(wanted).await.map_err(|error| ReadIndexError(error.to_string()))?;
-    let found = raft.state().first_hash_from(wanted);
-    let (index, hash) = found.ok_or_else(|| ReadIndexError(format!("no hash of index {wanted}")))?;
-    Ok(encode(&Answer::Hash { index, hash }).into())
+
+    /// Returns the highest index at which this process has found its state equal to a leader's, or 0.
+    pub fn compared_index(&self) -> u64 {
+        self.inner().reads.compared_index()
+    }
+
+    /// Returns the [`Raft::compared_index`] that a member has last reported to this node as its leader.
+    pub fn compared_index_of(&self, member: Incarnation) -> Option<u64> {
+        self.inner().reads.members_compared.lock().get(&member).copied().filter(|index| *index > 0)
+    }
+
+    /// Returns the bytes to append to a request for a read index.
+    pub fn divergence_question(&self) -> Vec<u8> {
+        let (node, compared) = (self.identity().incarnation(), self.compared_index());
+        encode(&Question { applied: self.state().observed_index(), node, compared }).into()
+    }
+
+    /// Returns the bytes to append to the reply. A quorum must have confirmed `read_index` after `question` arrived: only
+    /// then must this log have all entries that the other node had applied.
+    ///
+    /// # Errors
+    /// If the question is malformed, or the state is faulted.
+    pub async fn divergence_answer(&self, question: &[u8], read_index: u64) -> Result<Vec<u8>, ReadIndexError> {
+        if question.is_empty() {
+            return Ok(Vec::new());
+        }
+        let Question { applied, node, compared } =
+            postcard::from_bytes(question).map_err(|_| ReadIndexError("a malformed question".into()))?;
+        self.inner().reads.members_compared.lock().insert(node, compared);
+        let end = self.log_end().map_or(0, |end| end.index).max(read_index);
+        if applied > end {
+            return Ok(encode(&Answer::ShortLog { end }).into());
+        }
+        let wanted = read_index.max(applied);
+        self.state().wait_applied(wanted).await.map_err(|error| ReadIndexError(error.to_string()))?;
+        let found = self.state().first_hash_from(wanted);
+        let (index, hash) = found.ok_or_else(|| ReadIndexError(format!("no hash of index {wanted}")))?;
+        Ok(encode(&Answer::Hash { index, hash }).into())
+    }
 }
 
 impl ReadPoint {
@@ -115,7 +117,7 @@ impl ReadPoint {
         ReadPoint { index, answer: None }
     }
 
-    /// Reads the [`answer`] that came with a read index. Returns `None` if it is malformed.
+    /// Reads the [`Raft::divergence_answer`] that came with a read index. Returns `None` if it is malformed.
     pub fn from_leader(leader: Incarnation, index: u64, answer: &[u8]) -> Option<ReadPoint> {
         let answer = if answer.is_empty() { None } else { Some((leader, postcard::from_bytes(answer).ok()?)) };
         Some(ReadPoint { index, answer })
@@ -177,10 +179,10 @@ pub(crate) async fn watch_for_divergence(raft: Raft) {
     let was_stored = raft.transport().divergence().is_some();
     tokio::select! {
         biased;
-        () = wait(&raft) => {}
+        () = raft.wait_for_divergence() => {}
         () = compare_regularly(&raft) => {}
     }
-    tracing::error!("{}", reason(&raft).unwrap_or_default());
+    tracing::error!("{}", raft.divergence_reason().unwrap_or_default());
     raft.inner().runtime.trace.event("raft", format_args!("diverged"));
     // This is a task of its own: `Raft::stop` aborts the present task, and then waits for the same shutdown.
     let openraft = raft.inner().openraft.clone();

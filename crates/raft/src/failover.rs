@@ -15,7 +15,7 @@ use openraft::raft::TransferLeaderRequest;
 use serde::{Deserialize, Serialize};
 
 use crate::Raft;
-use crate::conditions::{self, Rank};
+use crate::conditions::Rank;
 use crate::transport::messages::{decode, decode_request, encode};
 use crate::transport::{MessageKind, is_majority};
 use crate::types::{Incarnation, LogId, Vote};
@@ -182,7 +182,7 @@ impl Raft {
         let can_write = self.transport().conditions().can_write();
         if !state.is_voter(self.identity().incarnation()) || self.transport().is_removed() || !can_write {
             Candidacy::Ineligible
-        } else if conditions::of_this_node(self).rank() == Rank::Sound {
+        } else if self.own_conditions().rank() == Rank::Sound {
             Candidacy::Fit
         } else {
             Candidacy::Caretaker

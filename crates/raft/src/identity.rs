@@ -59,11 +59,6 @@ pub struct Cluster {
     pub grant: Grant,
 }
 
-/// Returns whether a member has told this process that its data directory is an old copy.
-pub fn is_known_outdated(identity: &Identity) -> bool {
-    identity.0.is_known_outdated.load(Ordering::Relaxed)
-}
-
 impl Identity {
     /// Loads the identity of `directory` and raises the start counter durably. Creates an identity if the directory
     /// has none. `key_path` is the path of the private key (`node_key_path`), by default `node-key` in the directory.
@@ -235,6 +230,11 @@ impl Identity {
         let path = self.0.directory.join(IDENTITY_FILE);
         let bytes = node_file::encode_as(format, IDENTITY_MAGIC, stored);
         self.0.runtime.disk.replace(&path, bytes).await.map_err(|error| io_error(&path, error))
+    }
+
+    /// Returns whether a member has told this process that its data directory is an old copy.
+    pub fn is_known_outdated(&self) -> bool {
+        self.0.is_known_outdated.load(Ordering::Relaxed)
     }
 }
 

@@ -56,7 +56,7 @@ impl Raft {
         let own = self.inner().identity.incarnation();
         let peers = self.inner().transport.peers();
         let voters = self.members().into_iter().filter(|member| member.voter && member.incarnation != own);
-        let rank = |peer: &PeerStatus| conditions::of_member(self, peer.incarnation).rank();
+        let rank = |peer: &PeerStatus| self.member_conditions(peer.incarnation).rank();
         let may_lead = |peer: &&PeerStatus| {
             (peer.fit && rank(peer) < own_rank || cannot_serve && peer.conditions.is_some() && peer.can_write())
                 && peer.is_recent(recent)
@@ -99,7 +99,7 @@ impl Raft {
             .filter(|(voter, id)| *voter && *id != own && *id != lost && self.lag(*id) == Some(0))
             .filter_map(|(_, id)| {
                 peers.iter().find(|peer| peer.incarnation == id && peer.connected && peer.can_write())?;
-                Some((conditions::of_member(self, id).rank(), id))
+                Some((self.member_conditions(id).rank(), id))
             })
             .collect();
         others.sort_unstable();
@@ -205,7 +205,7 @@ impl Raft {
 
     /// Returns whether this node starts elections without waiting for other voters.
     pub(crate) fn stands_at_once(&self) -> bool {
-        self.inner().fit.load(Ordering::SeqCst) && !conditions::is_reported(self, NodeCondition::WrongClock)
+        self.inner().fit.load(Ordering::SeqCst) && !self.is_condition_reported(NodeCondition::WrongClock)
     }
 
     fn is_log_stuck(&self) -> bool {
@@ -226,13 +226,13 @@ impl Raft {
                 if self.is_leader() && self.is_leader_stalled() { stalled + timing.heartbeat } else { Duration::ZERO };
             let is_state_stuck =
                 stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
-            conditions::report(&self, NodeCondition::DiskStuck, is_state_stuck || self.is_log_stuck());
+            self.report_condition(NodeCondition::DiskStuck, is_state_stuck || self.is_log_stuck());
             self.transport().set_further_conditions(conditions::further(&self));
             self.transport().set_leader(self.leader().filter(|_| self.has_leader()));
             if self.is_leader() {
                 leaderless = Duration::ZERO;
                 // openraft lets a leader continue after its demotion.
-                let rank = if self.is_voter() { conditions::of_this_node(&self).rank() } else { Rank::Never };
+                let rank = if self.is_voter() { self.own_conditions().rank() } else { Rank::Never };
                 plant!("keep-leadership", continue);
                 if rank > Rank::Sound {
                     self.hand_over_if_possible(rank).await;
@@ -275,7 +275,7 @@ impl Raft {
 
     async fn hand_over_if_possible(&self, rank: Rank) {
         let Some(target) = self.choose_successor(rank).await else { return };
-        let condition = conditions::of_this_node(self).iter().next().map(|condition| condition.verdict().name);
+        let condition = self.own_conditions().iter().next().map(|condition| condition.verdict().name);
         tracing::info!(target, condition, "handing leadership over");
         if let Err(error) = self.hand_over_leadership(target).await {
             tracing::warn!(error, "handing leadership over failed, will retry");

@@ -486,7 +486,7 @@ impl Raft {
     /// `None` while they work.
     pub fn fault(&self) -> Option<String> {
         let storage = || self.0.log.fault().or_else(|| self.0.state.fault());
-        crate::divergence::reason(self).or_else(storage).or_else(|| self.fatal_error())
+        self.divergence_reason().or_else(storage).or_else(|| self.fatal_error())
     }
 
     /// Returns the error that has stopped openraft, such as an unreadable entry or snapshot, or `None` if the node

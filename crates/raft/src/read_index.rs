@@ -86,7 +86,7 @@ impl Raft {
     }
 
     pub(crate) async fn ask_for_read_point(&self, leader: Incarnation) -> Result<ReadPoint, ReadIndexError> {
-        let (question, deadline) = (divergence::question(self), self.timing().max_leaderless_time());
+        let (question, deadline) = (self.divergence_question(), self.timing().max_leaderless_time());
         let reply = self.transport().call(leader, MessageKind::ReadIndex, question.into(), deadline).await;
         let reply = reply.map_err(|error| ReadIndexError(error.to_string()))?;
         let point = reply
@@ -105,7 +105,7 @@ impl Raft {
                 Box::pin(async move {
                     let reply = async {
                         let index = raft.read_index_for_peer().await?;
-                        let answer = divergence::answer(&raft, &question, index).await?;
+                        let answer = raft.divergence_answer(&question, index).await?;
                         Ok::<_, ReadIndexError>([&index.to_be_bytes()[..], &answer].concat().into())
                     };
                     // The asking node waits no longer than this.

@@ -70,7 +70,7 @@ enum OrderReply {
     Unknown(String),
 }
 
-/// Carries out an order on the leader, by [`restore_prepared`].
+/// Carries out an order on the leader, by [`Raft::restore_prepared`].
 pub type OrderHandler = Box<dyn Fn(RestoreOrder) -> BoxFuture<'static, Result<Bytes, ProposeError>> + Send + Sync>;
 
 /// Fetches a file; a restore waits for it. The returned file stays readable even if its name is removed meanwhile.
@@ -405,7 +405,7 @@ impl Raft {
     /// See [`ProposeError`].
     pub async fn restore(&self, file: StagedFile, foreign: bool) -> Result<(), ProposeError> {
         self.inner().pinned_files.pin(&file).await;
-        let restored = restore_prepared(self, file, foreign, async { Ok(()) }).await;
+        let restored = self.restore_prepared(file, foreign, async { Ok(()) }).await;
         self.release_file(file, &restored).await;
         restored
     }
@@ -480,82 +480,84 @@ impl Raft {
         }
         Ok(())
     }
-}
 
-/// Sets the function that carries out orders on the leader. Only the first call has an effect.
-pub fn set_order_handler(raft: &Raft, handler: OrderHandler) {
-    let _ = raft.inner().order_handler.set(handler);
-}
-
-/// Lets the leader carry out an order whose file this node has. Returns the result of the handler.
-///
-/// # Errors
-/// See [`ProposeError`].
-pub async fn send_order(raft: &Raft, file: StagedFile, argument: Bytes) -> Result<Bytes, ProposeError> {
-    let order = RestoreOrder { file, is_final: true, argument };
-    raft.inner().pinned_files.pin(&file).await;
-    let result = match raft.leader_term() {
-        Some(_) => raft.handle_order(order).await,
-        None => {
-            raft.call_leader(&RestoreRequest::Order(order)).await.and_then(|reply| match postcard::from_bytes(&reply) {
-                Ok(OrderReply::Done(report)) => Ok(report),
-                Ok(OrderReply::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
-                Err(error) => Err(ProposeError::Unknown(format!("a malformed answer of the leader: {error}"))),
-            })
-        }
-    };
-    raft.release_file(file, &result).await;
-    result
-}
-
-/// On the leader: replaces the state by a pinned file. The members fetch it first. Then writes wait from before `prepare`
-/// until the restore is applied.
-///
-/// # Errors
-/// See [`ProposeError`], and the errors of `prepare`.
-pub async fn restore_prepared<T, E: From<ProposeError>>(
-    raft: &Raft,
-    file: StagedFile,
-    foreign: bool,
-    prepare: impl Future<Output = Result<T, E>>,
-) -> Result<T, E> {
-    raft.can_write()?;
-    // Prevents the removal of files meanwhile.
-    let _one_at_a_time = raft.inner().locks.restoring.lock().await;
-    raft.distribute(file).await?;
-    let epoch = raft.state().epoch();
-    hold_point("restore").await;
-    let (_paused, prepared) = undo::pause_writes_for(raft, prepare).await?;
-    let result = prepared?;
-    match raft.propose_within(CommandBody::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
-        Outcome::Done { .. } => Ok(result),
-        Outcome::Conflict { .. } => {
-            mark("restored-twice");
-            Err(ProposeError::Refused("another restore finished first".into()).into())
-        }
-        Outcome::Refused { reason } => Err(ProposeError::Refused(reason).into()),
+    /// Sets the function that carries out orders on the leader. Only the first call has an effect.
+    pub fn set_restore_order_handler(&self, handler: OrderHandler) {
+        let _ = self.inner().order_handler.set(handler);
     }
-}
 
-/// Returns the content of an undo file in pieces, from the first member that has the file.
-///
-/// # Errors
-/// If no member that answers has it.
-pub async fn read_undo_file(raft: &Raft, name: &str) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
-    let own = raft.identity().incarnation();
-    let others = raft.member_map().into_keys().filter(|member| *member != own);
-    for member in std::iter::once(own).chain(others) {
-        if read_undo_piece(raft, member, name, 0).await.is_err() {
-            continue;
-        }
-        let pieces = stream::try_unfold((raft.clone(), name.to_string(), 0), move |(raft, name, offset)| async move {
-            let piece = read_undo_piece(&raft, member, &name, offset).await?;
-            let next = offset + piece.len() as u64;
-            io::Result::Ok((next > offset).then_some((piece, (raft, name, next))))
-        });
-        return Ok(pieces.boxed());
+    /// Lets the leader carry out an order whose file this node has. Returns the result of the handler.
+    ///
+    /// # Errors
+    /// See [`ProposeError`].
+    pub async fn send_restore_order(&self, file: StagedFile, argument: Bytes) -> Result<Bytes, ProposeError> {
+        let order = RestoreOrder { file, is_final: true, argument };
+        self.inner().pinned_files.pin(&file).await;
+        let result =
+            match self.leader_term() {
+                Some(_) => self.handle_order(order).await,
+                None => self.call_leader(&RestoreRequest::Order(order)).await.and_then(|reply| {
+                    match postcard::from_bytes(&reply) {
+                        Ok(OrderReply::Done(report)) => Ok(report),
+                        Ok(OrderReply::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
+                        Err(error) => Err(ProposeError::Unknown(format!("a malformed answer of the leader: {error}"))),
+                    }
+                }),
+            };
+        self.release_file(file, &result).await;
+        result
     }
-    Err(io::Error::new(io::ErrorKind::NotFound, format!("no running node has the undo file {name:?}")))
+
+    /// On the leader: replaces the state by a pinned file. The members fetch it first. Then writes wait from before `prepare`
+    /// until the restore is applied.
+    ///
+    /// # Errors
+    /// See [`ProposeError`], and the errors of `prepare`.
+    pub async fn restore_prepared<T, E: From<ProposeError>>(
+        &self,
+        file: StagedFile,
+        foreign: bool,
+        prepare: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        self.can_write()?;
+        // Prevents the removal of files meanwhile.
+        let _one_at_a_time = self.inner().locks.restoring.lock().await;
+        self.distribute(file).await?;
+        let epoch = self.state().epoch();
+        hold_point("restore").await;
+        let (_paused, prepared) = undo::pause_writes_for(self, prepare).await?;
+        let result = prepared?;
+        match self.propose_within(CommandBody::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
+            Outcome::Done { .. } => Ok(result),
+            Outcome::Conflict { .. } => {
+                mark("restored-twice");
+                Err(ProposeError::Refused("another restore finished first".into()).into())
+            }
+            Outcome::Refused { reason } => Err(ProposeError::Refused(reason).into()),
+        }
+    }
+
+    /// Returns the content of an undo file in pieces, from the first member that has the file.
+    ///
+    /// # Errors
+    /// If no member that answers has it.
+    pub async fn read_undo_file(&self, name: &str) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
+        let own = self.identity().incarnation();
+        let others = self.member_map().into_keys().filter(|member| *member != own);
+        for member in std::iter::once(own).chain(others) {
+            if read_undo_piece(self, member, name, 0).await.is_err() {
+                continue;
+            }
+            let pieces =
+                stream::try_unfold((self.clone(), name.to_string(), 0), move |(self, name, offset)| async move {
+                    let piece = read_undo_piece(&self, member, &name, offset).await?;
+                    let next = offset + piece.len() as u64;
+                    io::Result::Ok((next > offset).then_some((piece, (self, name, next))))
+                });
+            return Ok(pieces.boxed());
+        }
+        Err(io::Error::new(io::ErrorKind::NotFound, format!("no running node has the undo file {name:?}")))
+    }
 }
 
 async fn read_undo_piece(raft: &Raft, member: Incarnation, name: &str, offset: u64) -> io::Result<Bytes> {
@@ -669,7 +671,7 @@ mod tests {
         incoming.write(b"a state").await.unwrap();
         let file = incoming.finish().await.unwrap();
         b.memory.flip_bits(&file.path(b.raft.data_dir()), 0, 1).unwrap();
-        let refused = send_order(&b.raft, file, Bytes::new()).await.unwrap_err();
+        let refused = b.raft.send_restore_order(file, Bytes::new()).await.unwrap_err();
         assert!(matches!(&refused, ProposeError::Refused(reason) if reason.contains("is damaged")), "{refused:?}");
         assert_eq!(a.raft.state().epoch(), 0);
     }

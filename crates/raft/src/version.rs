@@ -85,7 +85,7 @@ impl Raft {
         let mut obstacle = String::new();
         loop {
             // The next round reads it again.
-            let _ = load_cluster_version(&self).await;
+            let _ = self.load_cluster_version().await;
             let version = self.cluster_version();
             if last_logged != Some(version) {
                 self.transport().set_cluster_version(version);
@@ -194,6 +194,15 @@ impl Raft {
             }
         }
     }
+
+    /// Reads the version from the disk. Otherwise [`Raft::cluster_version`] may lag while the record is not in memory.
+    ///
+    /// # Errors
+    /// If the record cannot be read.
+    pub async fn load_cluster_version(&self) -> io::Result<()> {
+        self.inner().version.fetch_max(read_cluster_version(self.state()).await?, Ordering::SeqCst);
+        Ok(())
+    }
 }
 
 /// Returns the oldest version that a program works with if it supports versions up to `knows`. That is [`OLDEST`], unless
@@ -223,15 +232,6 @@ pub(crate) async fn read_cluster_version(state: &State) -> io::Result<u32> {
     let ClusterVersion(version) = codec::decode(&key(), &found.value)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
     Ok(version)
-}
-
-/// Reads the version from the disk. Otherwise [`Raft::cluster_version`] may lag while the record is not in memory.
-///
-/// # Errors
-/// If the record cannot be read.
-pub async fn load_cluster_version(raft: &Raft) -> io::Result<()> {
-    raft.inner().version.fetch_max(read_cluster_version(raft.state()).await?, Ordering::SeqCst);
-    Ok(())
 }
 
 fn key() -> bytes::Bytes {

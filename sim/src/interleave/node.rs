@@ -9,8 +9,7 @@ use holdfast_base::telemetry::Metrics;
 use holdfast_core::Core;
 use holdfast_core::Settings;
 use holdfast_node::Node;
-use holdfast_node::admit::{JoinReply, serve_cluster_port};
-use holdfast_node::unseal::driver::run_seal_driver;
+use holdfast_node::admit::JoinReply;
 use holdfast_raft::barrier::Barrier;
 use holdfast_raft::node::Options;
 use holdfast_raft::settings::Timing;
@@ -82,9 +81,9 @@ pub async fn start(spec: ProcessSpec, runtime: Runtime) -> Result<Core, String> 
     let metrics = Metrics::new(runtime.clock.clone());
     let core = Core::new(&holdfast::catalog::ALL, runtime, settings, raft, Barrier::new(), metrics);
     core.node.load_cluster_state().await.map_err(|error| error.to_string())?;
-    serve_cluster_port(&core.node);
+    core.node.serve_cluster_port();
     tokio::spawn(core.node.clone().follow_role());
-    tokio::spawn(run_seal_driver(core.node.clone()));
+    tokio::spawn(core.node.clone().run_seal_driver());
     tokio::spawn(keep_joining(core.node.clone(), spec.others));
     Ok(core)
 }

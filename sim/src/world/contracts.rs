@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::{Disk, Network, Runtime, Trace};
-use holdfast_node::object_store::{Options, S3Access, S3Options, Store, is_held, is_missing};
+use holdfast_node::object_store::{Options, S3Access, S3Options, Store};
 use holdfast_outbound::aws::Keys;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -166,7 +166,7 @@ async fn check_bucket(runtime: Runtime, endpoint: String) {
     let options =
         S3Options { bucket: bucket::NAME.into(), endpoint: Some(endpoint), path_style: true, access, encryption: None };
     let store = Store::new(&runtime, Options::S3(options), &Arc::default()).await.unwrap();
-    assert!(is_missing(&store.get("a/00", 0..1).await.unwrap_err()));
+    assert!(store.get("a/00", 0..1).await.unwrap_err().is_missing());
     let mut objects: Vec<(String, u64)> = (0..25).map(|number| (format!("a/{number:02}"), 3)).collect();
     for name in objects.iter().rev().map(|(name, _)| name.as_str()).chain(["b"]) {
         store.put_bytes(name, Bytes::from("old")).await.unwrap();
@@ -178,12 +178,12 @@ async fn check_bucket(runtime: Runtime, endpoint: String) {
     }
     assert!(parts.contains(&Bytes::from("ewe")), "{parts:?}");
     for range in [3..9, 5..9] {
-        assert!(is_missing(&store.get("b", range).await.unwrap_err()));
+        assert!(store.get("b", range).await.unwrap_err().is_missing());
     }
     let (deleted, _) = objects.remove(7);
     for name in [deleted.as_str(), "never"] {
         while let Err(error) = store.delete(name).await {
-            assert!(is_held(&error), "{error}");
+            assert!(error.is_held(), "{error}");
         }
     }
     assert_eq!(store.list("a/").await.unwrap(), objects);

@@ -6,7 +6,6 @@ use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Outcome, table};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::clock::format_with_age;
 
 /// Number of names that are printed for each kind of object and change.
 const NAMES_MAX: usize = 10;
@@ -45,7 +44,7 @@ fn describe_report(context: &Context, report: &Value) -> Option<String> {
 }
 
 pub(super) fn describe_origin(context: &Context, cluster_id: &str, time: UnixTime) -> String {
-    format!("the data of the cluster {cluster_id:?} at {}", format_with_age(time, context.runtime.clock.now()))
+    format!("the data of the cluster {cluster_id:?} at {}", time.format_with_age(context.runtime.clock.now()))
 }
 
 pub(super) fn show_changes(context: &Context, report: &Value) -> Outcome {

@@ -18,7 +18,7 @@ use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_base::telemetry::Metrics;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::text;
 use holdfast_config::HostPort;
 use holdfast_config::consul::{ConsulRegistration, ConsulToken};
@@ -199,7 +199,7 @@ impl Service {
                 _ => {}
             }
             if let Err(problem) = &sent {
-                dependencies::report(&metrics, Part::Consul, agent, problem);
+                metrics.report_dependency_failure(Part::Consul, agent, problem);
             }
             // After any failure the service is registered again: a restarted agent may have forgotten it.
             (has_failed, published) = (sent.is_err(), sent.ok());

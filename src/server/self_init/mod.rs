@@ -25,9 +25,8 @@ use holdfast_config::initialize::{InitPlan, Initialize};
 use holdfast_config::{Config, RetryJoin, SealKind, Storage};
 use holdfast_core::Core;
 use holdfast_node::discovery::JoinTargets;
-use holdfast_node::self_init::claimants::{self, Claim};
-use holdfast_node::self_init::founding::{self, FoundingStatus, Survey};
-use holdfast_node::self_init::progress;
+use holdfast_node::self_init::claimants::Claim;
+use holdfast_node::self_init::founding::{FoundingStatus, Survey};
 
 /// Least pause between two rounds of questions. A random time up to the same length is added, so that two nodes whose
 /// claims have met do not meet again.
@@ -116,7 +115,7 @@ impl SelfInit {
     /// Asks all targets for their names when an unknown node claims the founding.
     async fn search_claimants(&self) {
         loop {
-            claimants::wait_for_unknown_claimant(&self.core.node).await;
+            self.core.node.wait_for_unknown_claimant().await;
             let targets = self.targets.current().targets;
             join_all(targets.iter().map(|target| self.ask_node(target, None))).await;
             // A claim needs no token, so the rate of searches has a limit.
@@ -163,7 +162,7 @@ impl SelfInit {
             if node.is_active() {
                 self.finish_cluster(stanzas).await?;
             }
-            progress::refresh(node).await?;
+            node.refresh_self_init().await?;
             return Ok(Some(POLL_PAUSE));
         }
         if node.raft.identity().cluster().is_some() {
@@ -181,12 +180,12 @@ impl SelfInit {
     /// Only the founder carries out requests. Any node that it has admitted may be the active one afterwards.
     async fn finish_cluster(&self, stanzas: &Initialize) -> Result<(), Setback> {
         let node = &self.core.node;
-        if let Some(root_token) = progress::root_token(node).await? {
+        if let Some(root_token) = node.self_init_root_token().await? {
             // Without stanzas, an operator has given up the remaining requests.
             let requests = usable_plan(stanzas)?.map_or(&[][..], |plan| plan.requests.as_slice());
             requests::run_all(&self.core, requests, &self.environment, &root_token).await?;
         }
-        match progress::finish_if_quorum(node).await? {
+        match node.finish_self_init_if_quorum().await? {
             0 => Ok(()),
             missing => {
                 let summary = format!("the new cluster serves when more nodes have joined: {missing} missing");
@@ -197,24 +196,24 @@ impl SelfInit {
 
     async fn found_cluster(&self, plan: &InitPlan) -> Result<(), Setback> {
         let node = &self.core.node;
-        if mark_if("founding-resumed", founding::is_interrupted(node).await?) {
-            return Ok(founding::found_cluster(node, &founding::create_keys(node).await?).await?);
+        if mark_if("founding-resumed", node.is_founding_interrupted().await?) {
+            return Ok(node.found_cluster(&node.create_founding_keys().await?).await?);
         }
         // This node has founded a cluster or joins one, and waits for its seal.
-        if founding::founding_status(node, None).await? == FoundingStatus::HasCluster {
+        if node.founding_status(None).await? == FoundingStatus::HasCluster {
             return Ok(());
         }
         // The first round claims nothing, so that a node that is lost while it waits for others holds nobody up.
         #[allow(unused_variables, reason = "only the planted bug needs this count")]
         let node_count = self.ask_nodes(plan, None).await?;
         // For the same reason, the KMS is asked before the claim.
-        let (keys, claim) = founding::create_keys_and_claim(node).await?;
+        let (keys, claim) = node.create_keys_and_claim().await?;
         hold_point("claim").await;
         node.self_init.set_claiming(true);
         let claimed = async {
-            plant!("founds-without-claim", return Ok(founding::store_node_count(node, node_count).await?));
+            plant!("founds-without-claim", return Ok(node.store_founding_node_count(node_count).await?));
             let node_count = self.ask_nodes(plan, Some(&claim)).await?;
-            Ok::<_, Setback>(founding::store_node_count(node, node_count).await?)
+            Ok::<_, Setback>(node.store_founding_node_count(node_count).await?)
         };
         if let Err(setback) = claimed.await {
             mark("claim-withdrawn");
@@ -222,7 +221,7 @@ impl SelfInit {
             return Err(setback);
         }
         // The claim is never withdrawn from here on: even after an error, the cluster may be on disk.
-        Ok(founding::found_cluster(node, &keys).await?)
+        Ok(node.found_cluster(&keys).await?)
     }
 
     /// Asks all addresses at once. Returns the number of nodes if their answers allow this node to found the cluster.
@@ -251,7 +250,7 @@ impl SelfInit {
                 }
             }
         }
-        let survey = Survey { own: founding::founding_status(node, None).await?, answers, silent };
+        let survey = Survey { own: node.founding_status(None).await?, answers, silent };
         let found = survey.judge(plan.expected_nodes).map_err(|obstacle| Setback::waiting(obstacle, &survey.silent))?;
         // The address may be a load balancer, which has chosen this node among several.
         let is_foreign = |target: &RetryJoin| target.leader_api_addr.to_string() != node.api_addr();
@@ -271,7 +270,7 @@ impl SelfInit {
                 _ => AskError::Silent(failure_reason(&error)),
             })?;
         if let FoundingStatus::NoCluster { node, .. } = &status {
-            claimants::record_peer(&self.core.node, node);
+            self.core.node.record_founding_peer(node);
         }
         Ok(status)
     }

@@ -16,7 +16,7 @@ use holdfast_base::secret::Secret;
 use holdfast_config::initialize::{Expression, InitRequest};
 use holdfast_core::Core;
 use holdfast_core::request::{init_exchange, pipeline};
-use holdfast_node::self_init::progress::{self, Exchange};
+use holdfast_node::self_init::progress::Exchange;
 
 /// Carries out the requests that are not stored yet, in order, and then revokes the root token.
 pub(super) async fn run_all(
@@ -27,7 +27,7 @@ pub(super) async fn run_all(
 ) -> Result<(), Setback> {
     let mut values = Evaluator { runtime: &core.runtime, environment: &environment.0, history: BTreeMap::new() };
     for request in requests {
-        let exchange = match progress::find_exchange(&core.node, &request.name).await? {
+        let exchange = match core.node.find_self_init_exchange(&request.name).await? {
             Some(exchange) => {
                 mark("init-request-done-before");
                 Some(exchange)
@@ -50,7 +50,7 @@ pub(super) async fn run_all(
     for warning in lint_requests(&values, requests).await {
         tracing::warn!("{warning}; if no administrator can log in, run `operator generate-root -config=FILE` here");
     }
-    progress::finish_requests(&core.node, root_token).await?;
+    core.node.finish_self_init_requests(root_token).await?;
     tracing::info!("initialize: the requests are done, and the root token is revoked");
     Ok(())
 }
@@ -74,7 +74,7 @@ async fn run_one(
     let outcome = pipeline::process_init_request(core, &request, name).await;
     hold_point("init-request").await;
     // A request may be stored although it returned an error, such as that of an audit device.
-    if let Some(stored) = progress::find_exchange(node, name).await.map_err(|error| error.to_string())? {
+    if let Some(stored) = node.find_self_init_exchange(name).await.map_err(|error| error.to_string())? {
         return Ok(Some(stored));
     }
     let exchange = match outcome {
@@ -88,7 +88,7 @@ async fn run_one(
         }
         Err(error) => return Err(format!("{}: {error}", request.path)),
     };
-    progress::commit_exchange(node, name, &exchange).await.map_err(|error| error.to_string())?;
+    node.commit_self_init_exchange(name, &exchange).await.map_err(|error| error.to_string())?;
     Ok(Some(exchange))
 }
 

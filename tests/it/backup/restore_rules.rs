@@ -10,7 +10,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::{Runtime, UnixTime};
 use holdfast_node::history::{self, Cause, Entry};
 use holdfast_node::state::SharedState;
-use holdfast_raft::conditions::{self, NodeCondition};
+use holdfast_raft::conditions::NodeCondition;
 use serde_json::{Value, json};
 
 use super::recovery_rules::{live, upload};
@@ -156,7 +156,7 @@ async fn no_restore_of_older_data_returns_a_batch_token_that_a_rollback_has_ende
     let (data_time, ended) = (Some(core.runtime.clock.now()), create().await);
 
     // The entry that release 0.5.0 writes.
-    let before = history::load(&core.node).await.expect("a history");
+    let before = core.node.history().await.expect("a history");
     let (cluster_id, time) = (before.last().cluster_id, core.runtime.clock.now());
     let entry = Entry { id: "r".into(), cluster_id, cause: Cause::Rollback, time, data_time, ..Entry::default() };
     let state = SharedState::new(core.runtime.clone(), core.raft.clone(), core.metrics.clone());
@@ -183,7 +183,7 @@ async fn a_standby_whose_clock_is_ahead_dates_its_backup_by_the_others() {
     let node = LocalNode::start_on(Runtime::real(), Some(data[0].path()), &[], |_, _| {}).await;
     let _second = node.start_non_voter_on(Runtime::real(), "second", data[1].path()).await;
     let standby = node.start_non_voter_on(wrong, "third", data[2].path()).await;
-    let has_noticed = async || conditions::is_reported(&standby.core().raft, NodeCondition::WrongClock);
+    let has_noticed = async || standby.core().raft.is_condition_reported(NodeCondition::WrongClock);
     wait_until("the standby knows that its clock is wrong", has_noticed).await;
     let snapshot = standby.save_snapshot(&node.root).await.expect("a snapshot");
     let status = upload(&node, &node.root, snapshot).await.expect("a load");

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use reader::{ArchivePart, Reader, data_time};
+pub use reader::{ArchivePart, Reader};
 pub use writer::Writer;
 
 /// Names of the files in an archive, in their order.

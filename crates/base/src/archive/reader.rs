@@ -200,12 +200,12 @@ impl Reader {
         }
         Ok(None)
     }
-}
 
-/// Returns the time of the archive's data, once the reader has returned [`ArchivePart::Meta`]. It is the modification
-/// time of `meta.json`, which all releases and Vault set.
-pub fn data_time(reader: &Reader) -> Option<UnixTime> {
-    reader.time
+    /// Returns the time of the archive's data, once the reader has returned [`ArchivePart::Meta`]. It is the modification
+    /// time of `meta.json`, which all releases and Vault set.
+    pub fn data_time(&self) -> Option<UnixTime> {
+        self.time
+    }
 }
 
 /// Marks an extension header, which precedes a file that is too large for a plain header.

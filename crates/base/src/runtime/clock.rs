@@ -70,13 +70,13 @@ impl UnixTime {
             Err(_) => "Thu, 01 Jan 1970 00:00:00 GMT".to_string(),
         }
     }
-}
 
-/// Formats a time with its age, in whole seconds: `2026-03-01T10:15:00Z (26h3m0s ago)`.
-pub fn format_with_age(time: UnixTime, now: UnixTime) -> String {
-    let second = UnixTime(time.0 - time.0 % 1_000_000_000);
-    let side = if time <= now { "ago" } else { "ahead of this clock" };
-    format!("{} ({} {side})", second.rfc3339(), crate::duration::format_like_go(now.abs_diff(time)))
+    /// Formats a time with its age, in whole seconds: `2026-03-01T10:15:00Z (26h3m0s ago)`.
+    pub fn format_with_age(self, now: UnixTime) -> String {
+        let second = UnixTime(self.0 - self.0 % 1_000_000_000);
+        let side = if self <= now { "ago" } else { "ahead of this clock" };
+        format!("{} ({} {side})", second.rfc3339(), crate::duration::format_like_go(now.abs_diff(self)))
+    }
 }
 
 /// The clocks that a runtime must provide.

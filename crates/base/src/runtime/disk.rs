@@ -126,11 +126,6 @@ pub trait DiskSource: Send + Sync + 'static {
     fn free_space(&self, path: PathBuf) -> BoxFuture<'static, io::Result<u64>>;
 }
 
-/// Returns the disk for `path`. Outside the data directory, a folder that hangs then takes no thread from Raft.
-pub fn for_backup_path(disk: &Disk, data_dir: &Path, path: &Path) -> Disk {
-    disk.0.for_backups().filter(|_| !path.starts_with(data_dir)).unwrap_or_else(|| disk.clone())
-}
-
 /// A lock on a file, released when dropped.
 pub struct FileLock {
     _guard: Box<dyn Send + Sync>,
@@ -402,6 +397,11 @@ impl Disk {
     /// Returns the number of bytes that this process can still write to the file system of `path`.
     pub async fn free_space(&self, path: &Path) -> io::Result<u64> {
         self.0.free_space(path.to_path_buf()).await
+    }
+
+    /// Returns the disk for `path`. Outside the data directory, a folder that hangs then takes no thread from Raft.
+    pub fn for_backup_path(&self, data_dir: &Path, path: &Path) -> Disk {
+        self.0.for_backups().filter(|_| !path.starts_with(data_dir)).unwrap_or_else(|| self.clone())
     }
 }
 

@@ -82,15 +82,17 @@ pub fn reason_of(error: &dyn Display) -> &'static str {
 /// The first subject of each part and reason.
 pub type Failures = BTreeMap<(Part, &'static str), String>;
 
-/// Reports a failure. `subject` says which one of its kind has failed, such as a mount. Only the log gets it.
-pub fn report(metrics: &Metrics, part: Part, subject: &str, error: &dyn Display) {
-    let reason = reason_of(error);
-    metrics.dependency_failures().lock().entry((part, reason)).or_insert_with(|| subject.to_string());
-}
+impl Metrics {
+    /// Reports a failure. `subject` says which one of its kind has failed, such as a mount. Only the log gets it.
+    pub fn report_dependency_failure(&self, part: Part, subject: &str, error: &dyn Display) {
+        let reason = reason_of(error);
+        self.dependency_failures().lock().entry((part, reason)).or_insert_with(|| subject.to_string());
+    }
 
-/// Returns the failures since the last call.
-pub fn take(metrics: &Metrics) -> Failures {
-    std::mem::take(&mut metrics.dependency_failures().lock())
+    /// Returns the failures since the last call.
+    pub fn take_dependency_failures(&self) -> Failures {
+        std::mem::take(&mut self.dependency_failures().lock())
+    }
 }
 
 #[cfg(test)]

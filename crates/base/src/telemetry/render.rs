@@ -53,7 +53,7 @@ impl Metrics {
 
     /// Prints some gauges for Prometheus, without their labels: these have the name of the cluster.
     pub fn render_unlabelled(&self, gauges: &[Metric]) -> String {
-        gauges.iter().map(|gauge| unlabelled_gauge(self, (*gauge).into())).collect()
+        gauges.iter().map(|gauge| self.render_unlabelled_gauge((*gauge).into())).collect()
     }
 
     fn render_text(&self, head: HeaderFormatter) -> String {
@@ -125,17 +125,17 @@ impl Metrics {
             Err(_) => String::new(),
         }
     }
-}
 
-/// Prints one gauge like [`Metrics::render_unlabelled`].
-pub fn unlabelled_gauge(metrics: &Metrics, gauge: Metric) -> String {
-    let mut out = String::new();
-    metrics.for_each_series(gauge, |(name, _), shown| {
-        let name = table::prometheus_name(name);
-        out.push_str(&format_prometheus_header(&name, gauge));
-        write_series(&mut out, &name, &[], &shown);
-    });
-    out
+    /// Prints one gauge like [`Metrics::render_unlabelled`].
+    pub fn render_unlabelled_gauge(&self, gauge: Metric) -> String {
+        let mut out = String::new();
+        self.for_each_series(gauge, |(name, _), shown| {
+            let name = table::prometheus_name(name);
+            out.push_str(&format_prometheus_header(&name, gauge));
+            write_series(&mut out, &name, &[], &shown);
+        });
+        out
+    }
 }
 
 fn format_prometheus_header(name: &str, figure: Metric) -> String {

@@ -9,7 +9,6 @@ use holdfast_backend::token;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::records::schema;
 use holdfast_base::runtime::UnixTime;
-use holdfast_node::history;
 use holdfast_node::lease::keys::DueTime;
 use holdfast_node::lease::{self, MountId};
 use holdfast_node::token_store::queues;
@@ -48,7 +47,7 @@ impl ExpiryIndex<'_> {
         limit: usize,
     ) -> Result<Vec<Bytes>> {
         let all = list_keys(txn, from, to, limit).await?;
-        let hold = if all.is_empty() { None } else { history::hold(&core.node, core.lease_time()).await? };
+        let hold = if all.is_empty() { None } else { core.node.restore_hold(core.lease_time()).await? };
         let Some(hold) = hold else { return Ok(all) };
         let first_held = self.key_at(FIRST_EXPIRY);
         let mut keys: Vec<Bytes> = all.into_iter().take_while(|key| *key < first_held).collect();
@@ -69,7 +68,7 @@ impl ExpiryIndex<'_> {
     pub(super) async fn next(self, core: &Core, prefix: &[u8]) -> Result<NextExpiry> {
         let (txn, end) = (&mut Txn::new(core.raft.state().clone()), schema::prefix_end(prefix));
         let key = list_keys(txn, prefix, &end, 1).await?.pop();
-        let hold = if key.is_none() { None } else { history::hold(&core.node, core.lease_time()).await? };
+        let hold = if key.is_none() { None } else { core.node.restore_hold(core.lease_time()).await? };
         let Some(hold) = hold else { return Ok(NextExpiry { key, hold_end: None }) };
         let now = self.key_at(core.deletion_time());
         let key = match self.list(core, txn, (prefix, &now), 1).await?.pop() {

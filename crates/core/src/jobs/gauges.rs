@@ -2,9 +2,7 @@
 
 use crate::Core;
 use holdfast_base::telemetry::Metric;
-use holdfast_node::health::not_ready_reason;
-use holdfast_raft::conditions::{self, NodeCondition};
-use holdfast_raft::divergence;
+use holdfast_raft::conditions::NodeCondition;
 
 pub fn update_gauges(core: &Core) {
     let (term, last, applied) = core.raft.term_and_indexes();
@@ -34,16 +32,16 @@ pub fn update_gauges(core: &Core) {
     for never in [Metric::PerformanceStandby, Metric::PerformancePrimary, Metric::PerformanceSecondary] {
         metrics.set(never, 0.0);
     }
-    metrics.set_flag(Metric::Ready, not_ready_reason(&core.node.health()).is_none());
-    let own = conditions::of_this_node(&core.raft);
+    metrics.set_flag(Metric::Ready, core.node.health().not_ready_reason().is_none());
+    let own = core.raft.own_conditions();
     for condition in NodeCondition::ALL {
         metrics.set_with_labels(Metric::Condition, &[condition.verdict().name], f64::from(own.contains(*condition)));
     }
     metrics.set_flag(Metric::Initialized, core.node.is_initialized_now());
     metrics.set_flag(Metric::RaftIsLeader, core.raft.leader_term().is_some());
     metrics.set_flag(Metric::RaftFaulted, core.raft.fault().is_some());
-    metrics.set_flag(Metric::RaftDiverged, divergence::reason(&core.raft).is_some());
-    metrics.set(Metric::RaftComparedIndex, divergence::compared_index(&core.raft) as f64);
+    metrics.set_flag(Metric::RaftDiverged, core.raft.divergence_reason().is_some());
+    metrics.set(Metric::RaftComparedIndex, core.raft.compared_index() as f64);
     metrics.set(Metric::RaftTerm, term as f64);
     metrics.set(Metric::RaftLastIndex, last as f64);
     metrics.set(Metric::RaftAppliedIndex, applied as f64);

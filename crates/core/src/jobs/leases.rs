@@ -29,7 +29,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark_if, plant};
 use holdfast_base::sync::Mutex;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_node::lease::keys::{self, DueTime};
 use holdfast_node::lease::{self, Lease, MountId, store};
 use holdfast_node::mounts::engine_memory::run_with_timeout;
@@ -460,7 +460,7 @@ async fn revoke_lease(core: &Core, unsealed: &UnsealedKeys, mount: Option<&Mount
         let outside = core.mounts.external_context(mount, &mut view, &kept);
         let revoke = backend.revoke_issued_at(&secret, ending.lease.issued, outside);
         let revoked = run_with_timeout(mount, kept.answer_memory().scope(revoke)).await;
-        revoked.inspect_err(|error| dependencies::report(&core.metrics, Part::AccountService, &mount.path, error))
+        revoked.inspect_err(|error| core.metrics.report_dependency_failure(Part::AccountService, &mount.path, error))
     };
     let failure = ended.await.err().map(|error| error.to_string());
     DueLease { failure, ..ending }

@@ -49,10 +49,6 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::runtime::meter::Meter;
 use holdfast_base::telemetry::LogThrottle;
-use holdfast_node::admit::promote_learners;
-use holdfast_node::autopilot::remove_dead_member;
-use holdfast_node::history;
-use holdfast_node::non_voters::restore_non_voters;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::unseal::record_finished_seals;
 
@@ -123,7 +119,7 @@ async fn run_all_jobs(core: &Core, term: u64) {
     crate::journal::peers::confirm_clock(core).await;
     // The first backups after a promotion or a recovery must name it. Each round tries again.
     if let Ok(unsealed) = core.node.require_unsealed().await {
-        let _ = history::record(&core.node, &unsealed, term).await;
+        let _ = core.node.record_history(&unsealed, term).await;
     }
     // The futures are boxed: the compiler cannot prove that all of them in one future are `Send`.
     let through: BoxFuture<'_, ()> = Box::pin(run_rounds(core, term, JobScope::All));
@@ -256,7 +252,7 @@ async fn run_round(
         run_membership_jobs(core, unsealed, term, round).await;
         return Ok(());
     }
-    round.add(history::record(&core.node, unsealed, term).await.map(|()| false));
+    round.add(core.node.record_history(unsealed, term).await.map(|()| false));
     round.add(core.limits.sync_lockouts(unsealed, term).await.map(|()| false));
     if scope == JobScope::Rehearsal {
         round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
@@ -323,9 +319,9 @@ async fn run_membership_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, ro
     round.add(core.node.sign_old_cluster_grants(unsealed).await);
     round.add(core.node.record_copies(unsealed).await.map(|()| false));
     round.add(record_finished_seals(&core.node, unsealed).await.map(|()| false));
-    round.add(remove_dead_member(&core.node, unsealed, term).await);
-    round.add(promote_learners(&core.node, unsealed).await);
-    round.add(restore_non_voters(&core.node, unsealed).await);
+    round.add(core.node.remove_dead_member(unsealed, term).await);
+    round.add(core.node.promote_learners(unsealed).await);
+    round.add(core.node.restore_non_voters(unsealed).await);
     // A node takes a new name only while it is alone: other members may know it by the old name, and names must be
     // unique.
     if core.raft.is_alone() && core.raft.outdated_label().is_some() {

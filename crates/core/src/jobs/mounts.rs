@@ -143,7 +143,7 @@ async fn tick(
     mount: &Mount,
     backend: &'static dyn Backend,
 ) -> Result<bool> {
-    if backend.rotates_by_schedule() && holdfast_node::history::hold(&core.node, core.lease_time()).await?.is_some() {
+    if backend.rotates_by_schedule() && core.node.restore_hold(core.lease_time()).await?.is_some() {
         return Ok(false);
     }
     let kept = core.mounts.open_cache(unsealed, mount).await?;

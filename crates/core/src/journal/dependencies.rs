@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::event::{DEPENDENCY_MS, Event};
 use crate::Core;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{LogThrottle, Metric};
-use holdfast_raft::conditions::{self, NodeCondition};
+use holdfast_raft::MemberStatus;
+use holdfast_raft::conditions::NodeCondition;
 use holdfast_raft::transport::last_dial_error;
-use holdfast_raft::{MemberStatus, divergence};
 
 /// Time after which a standby that applies no entry blames its disk. A compaction can delay it for seconds.
 const STALL_MS: u64 = 30_000;
@@ -31,7 +31,11 @@ impl DependencyRecorder {
         if applied != self.progress.0 || applied >= last || !is_committing() {
             self.progress = (applied, now);
         } else if now > self.progress.1 + STALL_MS {
-            dependencies::report(&core.metrics, Part::DataDisk, "state", &NodeCondition::DiskStuck.verdict().summary);
+            core.metrics.report_dependency_failure(
+                Part::DataDisk,
+                "state",
+                &NodeCondition::DiskStuck.verdict().summary,
+            );
         }
     }
 
@@ -40,12 +44,12 @@ impl DependencyRecorder {
         self.report_stalled_state(core);
         for member in members {
             if let Some(error) = last_dial_error(core.raft.transport(), member.incarnation) {
-                dependencies::report(&core.metrics, Part::Member, &format!("{} at {error}", member.label), &error);
+                core.metrics.report_dependency_failure(Part::Member, &format!("{} at {error}", member.label), &error);
             }
         }
         let now = core.journal.uptime_ms();
         self.recorded_ms.retain(|_, at| now < *at + DEPENDENCY_MS);
-        for ((part, reason), subject) in dependencies::take(&core.metrics) {
+        for ((part, reason), subject) in core.metrics.take_dependency_failures() {
             if *self.recorded_ms.entry((part, reason)).or_insert(now) == now {
                 core.metrics.add_with_labels(Metric::DependencyFailures, &[part.label(), reason], 1);
                 core.journal.record(Event::DependencyFailed { part: part.label().into(), reason: reason.into() });
@@ -63,9 +67,9 @@ impl DependencyRecorder {
 }
 
 fn report_conditions(core: &Core) {
-    for condition in conditions::of_this_node(&core.raft).iter() {
+    for condition in core.raft.own_conditions().iter() {
         let (part, error) = match condition {
-            NodeCondition::Faulted if divergence::reason(&core.raft).is_none() => (Part::DataDisk, core.raft.fault()),
+            NodeCondition::Faulted if core.raft.divergence_reason().is_none() => (Part::DataDisk, core.raft.fault()),
             NodeCondition::LogDeleted
             | NodeCondition::DiskFull
             | NodeCondition::DiskStuck
@@ -75,6 +79,6 @@ fn report_conditions(core: &Core) {
             _ => continue,
         };
         let verdict = condition.verdict();
-        dependencies::report(&core.metrics, part, verdict.name, &error.as_deref().unwrap_or(verdict.summary));
+        core.metrics.report_dependency_failure(part, verdict.name, &error.as_deref().unwrap_or(verdict.summary));
     }
 }

@@ -11,7 +11,7 @@ use super::recorder::{READ_DEADLINE, millis};
 use crate::Core;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::telemetry::LogThrottle;
-use holdfast_raft::conditions::{self, NodeCondition};
+use holdfast_raft::conditions::NodeCondition;
 use holdfast_raft::transport::MessageKind;
 use holdfast_raft::types::Incarnation;
 
@@ -77,7 +77,7 @@ pub(super) async fn probe_members(core: Core) {
         if wrong_rounds >= WRONG_ROUNDS && throttle.allows(&core.runtime.clock, "") {
             tracing::error!(seconds, "most members have another time: correct this node's clock; it avoids leading");
         }
-        conditions::report(&core.raft, NodeCondition::WrongClock, wrong_rounds >= WRONG_ROUNDS);
+        core.raft.report_condition(NodeCondition::WrongClock, wrong_rounds >= WRONG_ROUNDS);
         start_probes(&core);
     }
 }

@@ -12,9 +12,8 @@ use crate::Core;
 use holdfast_base::runtime::delay::wait_while_suspended;
 use holdfast_node::replication::has_lost_other_site;
 use holdfast_node::seal::kms::RetryClass;
+use holdfast_raft::MemberStatus;
 use holdfast_raft::conditions::NodeCondition;
-use holdfast_raft::identity::is_known_outdated;
-use holdfast_raft::{MemberStatus, divergence};
 
 /// Time after which the states are recorded again, because the ring drops old records.
 const REPEAT_MS: u64 = 3_600_000;
@@ -157,13 +156,13 @@ impl Sampler {
         }
         if !self.has_storage_failed && core.raft.fault().is_some() {
             self.has_storage_failed = true;
-            core.journal.record(if divergence::reason(&core.raft).is_some() {
+            core.journal.record(if core.raft.divergence_reason().is_some() {
                 Event::Diverged
             } else {
                 Event::StorageFailed
             });
         }
-        if update(&mut self.is_outdated, is_known_outdated(core.raft.identity())) {
+        if update(&mut self.is_outdated, core.raft.identity().is_known_outdated()) {
             core.journal.record(Event::OutdatedDirectory);
         }
     }

@@ -24,7 +24,7 @@ use holdfast_base::runtime::shares::TenantId;
 use holdfast_base::sync::Mutex;
 use holdfast_base::telemetry::{LogThrottle, Metrics};
 use holdfast_kv::kv2::Kv2;
-use holdfast_node::audit::broker::{DeviceSpec, REMEDY, are_devices_late, is_share_full, log_response_with_details};
+use holdfast_node::audit::broker::{DeviceSpec, REMEDY};
 use holdfast_node::audit::entry::{IssuedToken, ResponseDetails};
 use holdfast_node::audit::{
     Broker, Definition, DefinitionSource, DeviceLimits, EmergencyDevice, Event, LoggedRequest, MountInfo, Options,
@@ -405,7 +405,7 @@ impl Core {
         };
         let _ = self.sync_audit_devices(unsealed.as_ref()).await;
         let (now, able) = (self.runtime.clock.boot(), self.auditing.broker.can_audit());
-        let is_proven = !able && are_devices_late(&self.auditing.broker);
+        let is_proven = !able && self.auditing.broker.are_devices_late();
         let mut own = self.auditing.lock_state();
         if able == own.can_audit {
             own.contradicted_since = None;
@@ -528,7 +528,7 @@ impl Core {
                     "{path}: audit entry of the request not written yet: {refused}"
                 );
             }
-            Err(refused) if is_share_full(&refused) => {
+            Err(refused) if refused.is_share_full() => {
                 return Err(Error::TooMany { message: SHARE_FULL.into(), headers: vec![("Retry-After", "1".into())] });
             }
             Err(refused) => return Err(Error::Unavailable(refused.to_string())),
@@ -570,7 +570,7 @@ impl Core {
         let shown: Outcome<'_> = outcome.as_ref();
         let has_wrong_credentials = audited.has_wrong_credentials.load(Ordering::Relaxed);
         let facts = ResponseDetails { issued: audited.issued.as_deref(), has_wrong_credentials };
-        let written = log_response_with_details(&self.auditing.broker, &event, &audited.logged, shown, facts).await;
+        let written = self.auditing.broker.log_response_with_details(&event, &audited.logged, shown, facts).await;
         match written {
             // The active node answers the request and writes its own entries.
             Err(_) if matches!(outcome, Err(Error::Standby)) => outcome,

@@ -26,7 +26,7 @@ use holdfast_base::records::codec;
 use holdfast_base::runtime::answer_memory::AnswerMemory;
 use holdfast_base::runtime::delay::{DelayPoint, delay, hold_point};
 use holdfast_base::runtime::failpoint::{mark, mark_if};
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_node::mounts::engine_memory::run_with_timeout;
 use holdfast_node::mounts::intents::{IntentGuard, StoredIntent, apply_writes, encode, retain_conditions};
 use holdfast_node::mounts::table::{Mount, MountClass};
@@ -62,7 +62,7 @@ impl Core {
         self.journal.answers.count_service_call(result);
         if let Err(error @ (Error::Unavailable(_) | Error::Unknown(_) | Error::Internal(_))) = result {
             let part = if mount.class == MountClass::Auth { Part::IdentityProvider } else { Part::AccountService };
-            dependencies::report(&self.metrics, part, &mount.path, error);
+            self.metrics.report_dependency_failure(part, &mount.path, error);
         }
     }
 

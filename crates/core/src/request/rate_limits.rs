@@ -508,11 +508,7 @@ impl ClientLimits {
         let trial = if rules.len() > 1 { strictest(CountMode::OnlyIfRefused) } else { None };
         let (allowance, rule) = trial.filter(|(allowance, _)| !allowance.allowed).or_else(|| strictest(counting))?;
         if !allowance.allowed {
-            holdfast_node::state::metrics(&self.state).add_with_labels(
-                Metric::RateLimitViolations,
-                &[rule.name.as_str()],
-                1,
-            );
+            self.state.metrics().add_with_labels(Metric::RateLimitViolations, &[rule.name.as_str()], 1);
         }
         Some(allowance)
     }

@@ -13,7 +13,6 @@ use holdfast_backend::logical::Result;
 use holdfast_backend::token::Entry;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_node::identity::resolve::enabled_entity;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -82,7 +81,7 @@ impl AccessControl {
         plant!("source-entity-not-checked", return Ok(true));
         for (namespace, id) in &sources.0 {
             let mut txn = txn.enter(*namespace);
-            if Box::pin(enabled_entity(&self.entities, unsealed, &mut txn, id)).await?.is_none() {
+            if Box::pin(self.entities.enabled_entity(unsealed, &mut txn, id)).await?.is_none() {
                 return Ok(false);
             }
         }

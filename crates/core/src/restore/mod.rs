@@ -21,10 +21,10 @@ use crate::snapshots::log_archive::flush::flush_before_restore;
 use crate::snapshots::restore::{ReceivedSnapshot, describe_origin};
 use crate::snapshots::undo;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_node::history::{self, BackupOrigin, Cause, Entry, History};
+use holdfast_node::history::{BackupOrigin, Cause, Entry, History};
 use holdfast_raft::ProposeError;
 use holdfast_raft::join::{decode, encode};
-use holdfast_raft::restore::{RestoreOrder, StagedFile, restore_prepared, send_order};
+use holdfast_raft::restore::{RestoreOrder, StagedFile};
 use holdfast_raft::undo::UndoReport;
 
 pub(crate) struct RestoreResult {
@@ -92,7 +92,7 @@ pub(crate) async fn replace(core: &Core, received: ReceivedSnapshot, options: Re
         (undo_file, changes) = choose_undo_file(core, &file, options.foreign, undo_file).await;
     }
     flush_before_restore(core).await;
-    let answer = send_order(&core.raft, file, encode(&Order::Replace { options, undo_file })).await?;
+    let answer = core.raft.send_restore_order(file, encode(&Order::Replace { options, undo_file })).await?;
     let OrderResult { undo, .. } =
         decode(&answer).map_err(|error| Error::Unknown(format!("a malformed answer of the leader: {error}")))?;
     // If the snapshot has other unseal keys, this node must be sealed before the client gets the response.
@@ -109,7 +109,7 @@ pub(crate) async fn handle_order(
 ) -> Result<Bytes, ProposeError> {
     let Order::Replace { options, undo_file } = decode(&argument).map_err(ProposeError::Refused)?;
     let prepare: BoxFuture<'_, _> = Box::pin(save_undo_file(core, &file, options, undo_file));
-    match restore_prepared(&core.raft, file, options.foreign, prepare).await {
+    match core.raft.restore_prepared(file, options.foreign, prepare).await {
         Ok(undo) => Ok(encode(&OrderResult { undo: Some(undo), merge: None })),
         Err(Error::Unknown(reason)) => Err(ProposeError::Unknown(reason)),
         Err(Error::Unavailable(reason)) => Err(ProposeError::Refused(reason)),
@@ -120,7 +120,7 @@ pub(crate) async fn handle_order(
 
 async fn history_after(core: &Core, origin: &BackupOrigin, entry: Entry) -> History {
     // The restore may be the remedy for a state that cannot be read.
-    let stored = history::stored(&core.node).await.unwrap_or_else(|error| {
+    let stored = core.node.stored_history().await.unwrap_or_else(|error| {
         tracing::warn!(%error, "could not read the present history; restoring with that of the snapshot alone");
         None
     });

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::Core;
 use crate::snapshots::log_archive::folder::BackupFolder;
-use holdfast_base::runtime::disk::{DirEntry, Disk, File, FileOptions, for_backup_path};
+use holdfast_base::runtime::disk::{DirEntry, Disk, File, FileOptions};
 use holdfast_base::runtime::path_advice;
 
 pub(super) struct BackupPath {
@@ -17,7 +17,7 @@ pub(super) struct BackupPath {
 impl BackupPath {
     pub fn new(core: &Core, path: impl Into<PathBuf>) -> BackupPath {
         let path = path.into();
-        BackupPath { disk: for_backup_path(core.raft.disk(), core.raft.data_dir(), &path), path }
+        BackupPath { disk: core.raft.disk().for_backup_path(core.raft.data_dir(), &path), path }
     }
 
     pub fn join(&self, name: &str) -> BackupPath {

@@ -18,7 +18,6 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::mark;
 use holdfast_base::sync::Mutex;
-use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::{BarrierTxn, Txn};
 use holdfast_raft::scratch::ScratchFolder;
@@ -203,7 +202,7 @@ impl LoadedSnapshot {
         let mut contents = filled.map_err(|_| Error::Internal("the load ended with a panic".into()))??;
         contents.require_own(&core.node.require_unsealed().await?)?;
         let origin = contents.origin().await?;
-        if !self.source.force && !history::is_related(&core.node, &origin).await? {
+        if !self.source.force && !core.node.is_related_to(&origin).await? {
             return Err(unrelated_error(core, &origin));
         }
         contents.state.flush().await.map_err(disk_error)?;

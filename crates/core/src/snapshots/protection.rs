@@ -9,7 +9,7 @@ use crate::snapshots::records::{Schedule, load_schedules};
 use holdfast_backend::logical::Result;
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{Entropy, UnixTime};
-use holdfast_node::history::{self, History, UNDO_TIME};
+use holdfast_node::history::{History, UNDO_TIME};
 use holdfast_node::state::UnsealedKeys;
 
 /// A tag replaces the digits of a snapshot's time below a millisecond, so the names keep their form.
@@ -31,7 +31,7 @@ pub(crate) fn new_tag(entropy: &Entropy) -> i64 {
 
 impl Schedule {
     pub(crate) async fn protection(&self, core: &Core, unsealed: &UnsealedKeys) -> Result<Protection> {
-        let (history, now) = (history::load(&core.node).await?, core.runtime.clock.now());
+        let (history, now) = (core.node.history().await?, core.runtime.clock.now());
         let adopted = self.adopted.unwrap_or_default();
         let until = history.last_break().max(self.began).filter(|at| *at > adopted && now.since(*at) < UNDO_TIME);
         plant!("deletes-foreign-snapshots", let (until, adopted) = (None, now));

@@ -10,7 +10,6 @@ use holdfast_base::archive::pairs::{self, PairReader};
 use holdfast_base::archive::{ArchiveError, ArchivePart, FORMAT, Meta, Reader, WITH_TEXT_KEYS, data_time};
 use holdfast_base::records::{codec, key_text, schema};
 use holdfast_base::runtime::UnixTime;
-use holdfast_base::runtime::clock::format_with_age;
 use holdfast_node::history::{self, BackupOrigin, History};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::restore::{IncomingFile, StagedFile};
@@ -64,7 +63,7 @@ pub(crate) fn check_version(core: &Core, meta: &Meta) -> Result<()> {
 
 /// Returns the cluster and the age of a backup, for a message.
 pub(crate) fn describe_origin(origin: &BackupOrigin, now: UnixTime) -> String {
-    let time = origin.time.map_or("an unknown time".into(), |time| format_with_age(time, now));
+    let time = origin.time.map_or("an unknown time".into(), |time| time.format_with_age(now));
     format!("the data of the cluster {:?} at {time}", origin.cluster_id)
 }
 

@@ -16,7 +16,7 @@ use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_node::object_store::{Store, StoreError, StoredObject, find_object};
+use holdfast_node::object_store::{Store, StoreError, StoredObject};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
@@ -326,7 +326,7 @@ impl<'a> Destination<'a> {
     }
 
     async fn find_latest(&self, store: &Store) -> Result<Option<StoredObject>> {
-        find_object(store, &format!("{}{LATEST}", self.schedule.folder())).await.map_err(object_store_error)
+        store.find_object(&format!("{}{LATEST}", self.schedule.folder())).await.map_err(object_store_error)
     }
 
     async fn list(&self) -> Result<SnapshotInventory> {

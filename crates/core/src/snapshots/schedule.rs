@@ -24,9 +24,8 @@ use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::path_advice;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 use holdfast_base::sync::Mutex;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{LogThrottle, Metric};
-use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
 
 /// Time between two checks for due snapshots.
@@ -162,7 +161,7 @@ impl ScheduleJob<'_> {
         }
         let (seal, now) = (SealDigest::of(core.raft.state()).await?, core.runtime.clock.now());
         let has_retired_keys = status.as_ref().is_some_and(|status| status.has_retired_keys(&seal));
-        let history = history::load(&core.node).await?.last().id;
+        let history = core.node.history().await?.last().id;
         let is_outdated =
             has_retired_keys || status.as_ref().is_some_and(|status| status.is_from_earlier_history(&history));
         let mut status = match status {
@@ -247,7 +246,7 @@ impl ScheduleJob<'_> {
     /// Returns the status after a failure.
     fn note_failure(&self, name: &str, start: UnixTime, error: String, before: Status) -> Status {
         self.core.metrics.add_with_labels(Metric::SnapshotErrors, &[name], 1);
-        dependencies::report(&self.core.metrics, Part::BackupStore, name, &error);
+        self.core.metrics.report_dependency_failure(Part::BackupStore, name, &error);
         if self.throttle.allows(&self.core.runtime.clock, name) {
             tracing::error!(schedule = name, %error, "automated snapshot failed");
         }
@@ -317,7 +316,7 @@ async fn store_snapshot(
     let writer = blake3::hash(format!("{}/{name}", unsealed.secrets.cluster.cluster_id).as_bytes());
     let unfinished = directory.join(format!("{}.unfinished", writer.to_hex()));
     let taken = async {
-        let history = Some(history::load(&core.node).await?.last().id);
+        let history = Some(core.node.history().await?.last().id);
         let file = write_snapshot(core, unsealed, &unfinished, 0).await?;
         if schedule.verify {
             verify_snapshot(core, unsealed, &unfinished).await?;

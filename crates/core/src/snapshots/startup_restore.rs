@@ -13,10 +13,9 @@ use crate::snapshots::restore::describe_origin;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::records::{codec, plain};
-use holdfast_node::history::{self, Cause, Entry, History};
+use holdfast_node::history::{Cause, Entry, History};
 use holdfast_node::relatives::founder::{FoundingGuard, FoundingState, RunningCluster, Target};
 use holdfast_node::seal::ClusterKey;
-use holdfast_node::unseal::init::wait_for_leadership;
 use holdfast_raft::command::{Batch, CommandBody, Write};
 
 /// File in the data directory while this node founds a cluster. It tells such a node from one that has joined a cluster,
@@ -91,7 +90,7 @@ async fn find_backups(core: &Core, argument: &Path) -> Result<BackupChoices> {
 /// Refuses a corrected argument on a node that has restored another backup: it would go on serving the wrong data.
 async fn require_same_source(core: &Core, argument: &Path) -> Result<()> {
     let own = core.raft.identity().cluster().map(|cluster| cluster.id).unwrap_or_default();
-    let entries = history::stored(&core.node).await?.map(|(history, _)| history.entries).unwrap_or_default();
+    let entries = core.node.stored_history().await?.map(|(history, _)| history.entries).unwrap_or_default();
     let source = entries
         .into_iter()
         .rfind(|entry| entry.cluster_id == own && entry.source.is_some())
@@ -148,7 +147,7 @@ async fn restore_if_founder(
     let identifier = backup.identifier(&received.origin);
     core.raft.disk().replace(marker, Bytes::new()).await?;
     core.raft.initialize(&core.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
-    wait_for_leadership(&core.node).await?;
+    core.node.wait_for_leadership().await?;
     apply_log(core).await?;
     if core.node.seal_config().await?.is_some() {
         received.discard().await;
@@ -200,7 +199,7 @@ async fn apply_log(core: &Core) -> Result<()> {
             return Err(Error::Unavailable("the storage failed while the node applied its log".into()));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        wait_for_leadership(&core.node).await?;
+        core.node.wait_for_leadership().await?;
     }
     Ok(())
 }

@@ -37,7 +37,7 @@ pub(crate) async fn empty_core() -> Core {
 pub(crate) async fn initialized_core() -> (Core, UnsealedKeys) {
     let core = empty_core().await;
     let request = holdfast_node::testing::request(&json!({ "secret_shares": 1, "secret_threshold": 1 }));
-    holdfast_node::unseal::init::init(&core.node, &request).await.expect("a new cluster");
+    core.node.init(&request).await.expect("a new cluster");
     let unsealed = testing::new_unsealed_keys(&core.runtime);
     (core, unsealed)
 }

@@ -48,9 +48,11 @@ pub struct AuditError {
     is_share_full: bool,
 }
 
-/// Returns whether a working device refused the entry because its tenant has filled its share of the queue.
-pub fn is_share_full(error: &AuditError) -> bool {
-    error.is_share_full
+impl AuditError {
+    /// Returns whether a working device refused the entry because its tenant has filled its share of the queue.
+    pub fn is_share_full(&self) -> bool {
+        self.is_share_full
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,12 +78,6 @@ pub struct DeviceSpec {
     /// Whether to sign checkpoints. Only with the cluster's salt, because other salts are lost and could
     /// not verify them later.
     pub signs: bool,
-}
-
-/// Returns whether each unfiltered device has missed two deadlines in a row. Requests have then failed for seconds, although
-/// the end of the first write has counted as a recovery.
-pub fn are_devices_late(broker: &Broker) -> bool {
-    broker.devices().iter().all(|device| !device.options.choice.covers_all_entries() || device.is_late_again())
 }
 
 impl Broker {
@@ -394,17 +390,23 @@ impl Broker {
     fn devices(&self) -> Devices {
         Arc::clone(&self.devices.read())
     }
-}
 
-/// Does the same as [`Broker::log_response`], with the facts that an [`Outcome`] lacks.
-pub fn log_response_with_details<'a>(
-    broker: &'a Broker,
-    event: &'a Event<'a>,
-    logged: &'a LoggedRequest,
-    outcome: Outcome<'a>,
-    facts: ResponseDetails<'a>,
-) -> impl Future<Output = Result<(), AuditError>> {
-    broker.write_response(event, logged, outcome, facts)
+    /// Returns whether each unfiltered device has missed two deadlines in a row. Requests have then failed for seconds, although
+    /// the end of the first write has counted as a recovery.
+    pub fn are_devices_late(&self) -> bool {
+        self.devices().iter().all(|device| !device.options.choice.covers_all_entries() || device.is_late_again())
+    }
+
+    /// Does the same as [`Broker::log_response`], with the facts that an [`Outcome`] lacks.
+    pub fn log_response_with_details<'a>(
+        &'a self,
+        event: &'a Event<'a>,
+        logged: &'a LoggedRequest,
+        outcome: Outcome<'a>,
+        facts: ResponseDetails<'a>,
+    ) -> impl Future<Output = Result<(), AuditError>> {
+        self.write_response(event, logged, outcome, facts)
+    }
 }
 
 /// Returns the devices for an entry: those that want it and have room in their queue. Includes the fallback device if

@@ -11,7 +11,6 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, DuplexStream};
 
-use super::broker::is_share_full;
 use super::redact::Redactor;
 use super::shorten::shorten;
 use super::tests::{caller, device_spec, request};
@@ -231,7 +230,7 @@ async fn a_tenant_that_fills_the_queue_leaves_the_others_their_shares() {
     let tenants = [1; 9].into_iter().chain([2, 2, 2, 3, 3, 4, 4, 5]).map(Some).chain([None]);
     let done = join_all(tenants.map(|tenant| log_padded(&broker, tenant, MIB - 10_000))).await;
     let refusals: Vec<_> =
-        done.iter().enumerate().filter_map(|(at, done)| Some((at, is_share_full(done.as_ref().err()?)))).collect();
+        done.iter().enumerate().filter_map(|(at, done)| Some((at, done.as_ref().err()?.is_share_full()))).collect();
     assert_eq!(refusals, [(8, true), (11, true), (16, false)]);
     log_padded(&broker, Some(1), MIB - 10_000).await.unwrap();
 }

@@ -12,36 +12,37 @@ pub(crate) mod reachability;
 
 use crate::Node;
 use crate::node_info::HealthStatus;
-use holdfast_raft::conditions::{self, NodeCondition};
+use holdfast_raft::conditions::NodeCondition;
 use holdfast_raft::transport::PeerStatus;
 use probe::ProbeError;
 
 const NO_AUDIT: &str = "no unfiltered audit device of the active node accepts entries";
 
-/// Returns the reason why a node cannot serve requests, or `None` if it serves or forwards them.
-pub fn not_ready_reason(facts: &HealthStatus) -> Option<String> {
-    let why = match facts {
-        _ if !facts.reason.is_empty() => facts.reason.as_str(),
-        HealthStatus { initialized: false, .. } => "there is no cluster yet",
-        HealthStatus { removed: true, .. } => "this node was removed from its cluster",
-        HealthStatus { sealed: true, .. } => "this node is sealed",
-        HealthStatus { dr_secondary: true, .. } => "this cluster is a DR secondary",
-        HealthStatus { standby: true, ha_unhealthy: true, .. } => "there is no active node",
-        _ => return None,
-    };
-    Some(why.to_string())
+impl HealthStatus {
+    /// Returns the reason why a node cannot serve requests, or `None` if it serves or forwards them.
+    pub fn not_ready_reason(&self) -> Option<String> {
+        let why = match self {
+            _ if !self.reason.is_empty() => self.reason.as_str(),
+            HealthStatus { initialized: false, .. } => "there is no cluster yet",
+            HealthStatus { removed: true, .. } => "this node was removed from its cluster",
+            HealthStatus { sealed: true, .. } => "this node is sealed",
+            HealthStatus { dr_secondary: true, .. } => "this cluster is a DR secondary",
+            HealthStatus { standby: true, ha_unhealthy: true, .. } => "there is no active node",
+            _ => return None,
+        };
+        Some(why.to_string())
+    }
 }
 
 impl Node {
     /// Returns the data for `sys/health`.
     pub fn health(&self) -> HealthStatus {
         let secrets = self.cached_secrets();
-        let fault = self.raft.fault().map(|fault| {
-            match conditions::of_this_node(&self.raft).contains(NodeCondition::DiskError) {
+        let fault =
+            self.raft.fault().map(|fault| match self.raft.own_conditions().contains(NodeCondition::DiskError) {
                 true => format!("{fault}: {}", NodeCondition::DiskError.verdict().remedy),
                 false => fault,
-            }
-        });
+            });
         let (active, site) = (self.is_active(), self.raft.state().site());
         let proof = secrets.as_ref().map(|_| probe::require_proof(self));
         let is_proven = proof == Some(Ok(()));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::probe;
 use crate::Node;
 use holdfast_base::sync::Mutex;
-use holdfast_raft::conditions::{self, NodeCondition};
+use holdfast_raft::conditions::NodeCondition;
 use holdfast_raft::transport::{PeerStatus, has_outgoing_connection};
 use holdfast_raft::types::Incarnation;
 
@@ -85,12 +85,12 @@ pub(crate) async fn watch_members(node: &Node) {
             handed_over_at = Some(now);
             let address = node.raft.transport().advertised_address();
             tracing::warn!(address, "no voter reaches the cluster port of this node: handing leadership over");
-            conditions::report(&node.raft, NodeCondition::Unreachable, true);
+            node.raft.report_condition(NodeCondition::Unreachable, true);
             let patience = node.raft.timing().max_leaderless_time() * HANDOVER_TIMEOUTS;
             if tokio::time::timeout(patience, discard_proof_when_deposed(node)).await.is_err() {
                 tracing::warn!("no node took over: the next hand-over is in ten minutes at the earliest");
             }
-            conditions::report(&node.raft, NodeCondition::Unreachable, false);
+            node.raft.report_condition(NodeCondition::Unreachable, false);
         }
     }
 }

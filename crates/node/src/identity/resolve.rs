@@ -41,28 +41,6 @@ pub async fn unique_entity_name(txn: &mut BarrierTxn, id: &str) -> Result<String
     Ok(if taken { format!("entity_{id}") } else { short })
 }
 
-/// Returns an entity of the transaction's namespace; `None` if it is disabled or deleted. The record joins the read set.
-pub async fn enabled_entity(
-    cache: &EntityCache,
-    unsealed: &UnsealedKeys,
-    txn: &mut BarrierTxn,
-    id: &str,
-) -> Result<Option<VersionedRecord<Entity>>> {
-    let (state, keyring) = (cache.state.replicated(), &unsealed.keyring);
-    let mut key = store::entity_key(id);
-    let mut found = cache.entities.get_in(state, keyring, txn.namespace(), &key).await?;
-    // After a merge of entities, tokens of the old entity belong to the new one.
-    if found.is_none()
-        && let Some(other) = store::merged_into(txn, id).await?
-    {
-        key = store::entity_key(&other);
-        found = cache.entities.get_in(state, keyring, txn.namespace(), &key).await?;
-    }
-    let Some(found) = found else { return Ok(None) };
-    txn.expect_revision(&key, found.revision);
-    Ok((!found.record.disabled).then_some(found))
-}
-
 /// Returns the error for a caller with too many groups. Leaving some out could lift a `deny` or a second factor.
 fn too_many_groups(limit: usize) -> Error {
     Error::Forbidden(format!("permission denied: the entity is in more than {limit} groups"))
@@ -203,7 +181,7 @@ impl EntityCache {
         txn: &mut BarrierTxn,
         entity: &str,
     ) -> Result<Option<Identity>> {
-        let Some(found) = enabled_entity(self, unsealed, txn, entity).await? else { return Ok(None) };
+        let Some(found) = self.enabled_entity(unsealed, txn, entity).await? else { return Ok(None) };
         let groups =
             self.load_groups(unsealed, txn, found.record.groups.clone(), Some(&found.record), &mut None).await?;
         let of_groups = groups.iter().flat_map(|group| &group.record.policies);
@@ -247,6 +225,28 @@ impl EntityCache {
             seen.insert(id);
         }
         Ok(groups)
+    }
+
+    /// Returns an entity of the transaction's namespace; `None` if it is disabled or deleted. The record joins the read set.
+    pub async fn enabled_entity(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        id: &str,
+    ) -> Result<Option<VersionedRecord<Entity>>> {
+        let (state, keyring) = (self.state.replicated(), &unsealed.keyring);
+        let mut key = store::entity_key(id);
+        let mut found = self.entities.get_in(state, keyring, txn.namespace(), &key).await?;
+        // After a merge of entities, tokens of the old entity belong to the new one.
+        if found.is_none()
+            && let Some(other) = store::merged_into(txn, id).await?
+        {
+            key = store::entity_key(&other);
+            found = self.entities.get_in(state, keyring, txn.namespace(), &key).await?;
+        }
+        let Some(found) = found else { return Ok(None) };
+        txn.expect_revision(&key, found.revision);
+        Ok((!found.record.disabled).then_some(found))
     }
 }
 

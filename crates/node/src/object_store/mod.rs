@@ -145,7 +145,7 @@ impl Store {
         } else {
             self.put_in_parts(name, file, len, part).await?;
         }
-        match find_object(self, name).await?.map(|object| object.size) {
+        match self.find_object(name).await?.map(|object| object.size) {
             Some(size) if size == len => Ok(()),
             Some(size) => {
                 Err(StoreError::permanent(format!("{}: the store has only {size} of {len} bytes", self.url(name))))
@@ -307,24 +307,14 @@ impl Store {
         let late = |_| StoreError::transient(format!("{}: no answer within {deadline:?}", self.url("")));
         tokio::time::timeout(deadline, request).await.map_err(late)?
     }
-}
 
-/// Returns whether the store refuses to delete or replace an object because a retention policy or a hold protects it.
-pub fn is_held(error: &StoreError) -> bool {
-    error.code.as_deref().is_some_and(|code| HELD_CODES.contains(&code))
-}
-
-/// Returns whether a download has failed because the object is missing or too short.
-pub fn is_missing(error: &StoreError) -> bool {
-    error.is_missing
-}
-
-/// Looks up one object in the store's list.
-///
-/// # Errors
-/// If the store returns an error.
-pub async fn find_object(store: &Store, name: &str) -> Result<Option<StoredObject>, StoreError> {
-    Ok(store.list_objects(name).await?.into_iter().find(|object| object.name == name))
+    /// Looks up one object in the store's list.
+    ///
+    /// # Errors
+    /// If the store returns an error.
+    pub async fn find_object(&self, name: &str) -> Result<Option<StoredObject>, StoreError> {
+        Ok(self.list_objects(name).await?.into_iter().find(|object| object.name == name))
+    }
 }
 
 /// Reads exactly `len` bytes.
@@ -375,6 +365,16 @@ impl StoreError {
         let status = answer.status.as_u16();
         let is_transient = is_late || matches!(status, 408 | 429 | 500..);
         StoreError { text, is_transient, code, is_missing: matches!(status, 404 | 416) }
+    }
+
+    /// Returns whether the store refuses to delete or replace an object because a retention policy or a hold protects it.
+    pub fn is_held(&self) -> bool {
+        self.code.as_deref().is_some_and(|code| HELD_CODES.contains(&code))
+    }
+
+    /// Returns whether a download has failed because the object is missing or too short.
+    pub fn is_missing(&self) -> bool {
+        self.is_missing
     }
 }
 

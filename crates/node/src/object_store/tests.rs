@@ -310,7 +310,7 @@ async fn a_deletion_distinguishes_missing_held_and_refused_objects() {
         (&google, "NoSuchBucket", false),
         (&azure, "AuthorizationFailure", false),
     ] {
-        assert_eq!(is_held(&store.delete(code).await.unwrap_err()), held, "{code}");
+        assert_eq!(store.delete(code).await.unwrap_err().is_held(), held, "{code}");
     }
 }
 

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{Answer, MemberAnswer, ask, serve_questions};
+use super::{Answer, MemberAnswer, ask};
 use crate::Node;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::grant::PublicKey;
@@ -63,7 +63,7 @@ impl<'a> FoundingGuard<'a> {
     pub fn new(node: &'a Node) -> FoundingGuard<'a> {
         let guard = FoundingGuard(node);
         guard.set(FoundingState::Waiting);
-        serve_questions(node);
+        node.serve_relative_questions();
         guard
     }
 

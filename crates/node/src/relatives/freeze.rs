@@ -7,19 +7,29 @@ use std::time::Duration;
 use super::{BREAK, RELATIVES_MAX, RelativesState};
 use crate::Node;
 use crate::health::probe::require_proof;
-use holdfast_raft::conditions::sole_voter;
 
 /// The second of the boot clock until which a sole voter with targets may serve; 0 on other nodes, which lose their quorum
 /// during a freeze. The requests that have waited in the kernel arrive before any timer, so each of them reads this value.
 #[derive(Default)]
 pub(super) struct Awake(AtomicU64);
 
-/// Remembers the cluster address of a `retry_join` target, at which a successor may appear.
-pub fn add_target(node: &Node, address: &str) {
-    let is_own = address == node.raft.transport().advertised_address();
-    let targets = &mut node.relatives.0.lock().targets;
-    if !is_own && targets.len() < RELATIVES_MAX {
-        targets.insert(address.to_string());
+impl Node {
+    /// Remembers the cluster address of a `retry_join` target, at which a successor may appear.
+    pub fn add_successor_target(&self, address: &str) {
+        let is_own = address == self.raft.transport().advertised_address();
+        let targets = &mut self.relatives.0.lock().targets;
+        if !is_own && targets.len() < RELATIVES_MAX {
+            targets.insert(address.to_string());
+        }
+    }
+
+    /// Returns whether a node that is not active may answer reads. A sole voter gives read indexes as soon as it wakes, but it has
+    /// not asked for a successor until it is active. Its non-voters learn that from their probes.
+    pub fn allows_standby_reads(&self) -> bool {
+        self.raft
+            .sole_voter()
+            .is_none_or(|voter| voter != self.raft.identity().incarnation() && require_proof(self).is_ok())
+            && !super::recoveries::may_be_waiting(self)
     }
 }
 
@@ -29,17 +39,9 @@ pub(crate) fn has_just_woken(node: &Node) -> bool {
     until != 0 && node.runtime.clock.boot().as_secs() > until
 }
 
-/// Returns whether a node that is not active may answer reads. A sole voter gives read indexes as soon as it wakes, but it has
-/// not asked for a successor until it is active. Its non-voters learn that from their probes.
-pub fn allows_standby_reads(node: &Node) -> bool {
-    sole_voter(&node.raft)
-        .is_none_or(|voter| voter != node.raft.identity().incarnation() && require_proof(node).is_ok())
-        && !super::recoveries::may_be_waiting(node)
-}
-
 /// Counts a long time since the last call as a break. A sole voter then asks its targets before it serves again.
 pub(crate) fn detect_freeze(node: &Node) {
-    let is_sole_voter = sole_voter(&node.raft) == Some(node.raft.identity().incarnation());
+    let is_sole_voter = node.raft.sole_voter() == Some(node.raft.identity().incarnation());
     let (mut state, now) = (node.relatives.0.lock(), node.runtime.clock.boot());
     let needs_guard = is_sole_voter && !state.targets.is_empty();
     if state.record_awake(now, is_sole_voter) {

@@ -136,22 +136,24 @@ pub(crate) async fn service_record(node: &Node) -> Result<Option<ServiceRecord>>
     Ok(node.raft.state().get(&key).await?.map(|found| codec::decode(&key, &found.value)).transpose()?)
 }
 
-/// Answers the questions of other clusters, and of nodes that run `-restore`.
-pub fn serve_questions(node: &Node) {
-    let this = node.clone();
-    node.raft.transport().register(
-        MessageKind::Relatives,
-        Arc::new(move |_, body| {
-            let node = this.clone();
-            Box::pin(async move {
-                let nonce: Nonce = decode(&body).map_err(|error| error.to_string())?;
-                // In this order, a node that becomes active meanwhile shows either its start or its claim.
-                let report = recoveries::own_report(&node, &nonce).await.unwrap_or_default();
-                let answer = answer(&node, &nonce).await.map_err(|error| error.to_string())?;
-                Ok(report.map_or_else(|| encode(&answer), |report| encode(&(&answer, report))))
-            })
-        }),
-    );
+impl Node {
+    /// Answers the questions of other clusters, and of nodes that run `-restore`.
+    pub fn serve_relative_questions(&self) {
+        let this = self.clone();
+        self.raft.transport().register(
+            MessageKind::Relatives,
+            Arc::new(move |_, body| {
+                let self = this.clone();
+                Box::pin(async move {
+                    let nonce: Nonce = decode(&body).map_err(|error| error.to_string())?;
+                    // In this order, a node that becomes active meanwhile shows either its start or its claim.
+                    let report = recoveries::own_report(&self, &nonce).await.unwrap_or_default();
+                    let answer = answer(&self, &nonce).await.map_err(|error| error.to_string())?;
+                    Ok(report.map_or_else(|| encode(&answer), |report| encode(&(&answer, report))))
+                })
+            }),
+        );
+    }
 }
 
 async fn answer(node: &Node, nonce: &Nonce) -> Result<Answer> {

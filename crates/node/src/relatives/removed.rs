@@ -8,7 +8,6 @@ use super::{RELATIVES_MAX, service_record};
 use crate::Node;
 use holdfast_backend::logical::Result;
 use holdfast_raft::lineage::ServiceRecord;
-use holdfast_raft::transport::postpone_removals;
 use holdfast_raft::types::Incarnation;
 
 #[derive(Default)]
@@ -41,7 +40,7 @@ pub(crate) fn load_record(node: &Node, record: Option<&ServiceRecord>) {
 
 pub(crate) fn postpone_notices(node: &Node) {
     let this = node.clone();
-    postpone_removals(node.raft.transport(), Arc::new(move |id, address| postpones(&this, id, address)));
+    node.raft.transport().postpone_removals(Arc::new(move |id, address| postpones(&this, id, address)));
 }
 
 /// A cluster without an active node asks nobody. The members that no recovery has removed still get their notices, because

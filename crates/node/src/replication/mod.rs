@@ -39,8 +39,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join4};
 
-pub use status::has_lost_other_site;
-
 use crate::Node;
 use crate::state::SharedState;
 use holdfast_backend::logical::Error;

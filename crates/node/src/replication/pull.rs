@@ -16,7 +16,7 @@ use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::delay::hold_point;
 use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::telemetry::LogThrottle;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_raft::command::{Batch, CommandBody, KeyCheck, Write};
 use holdfast_raft::sites::{FollowSteps, Mode, StepBatch};
 use holdfast_raft::state::Site;
@@ -88,7 +88,7 @@ impl Replication {
                     if throttle.allows(&self.runtime.clock, &error.to_string()) {
                         tracing::warn!(%error, "replication: could not follow the primary, will retry");
                     }
-                    dependencies::report(&self.metrics, Part::OtherSite, "primary", &error);
+                    self.metrics.report_dependency_failure(Part::OtherSite, "primary", &error);
                     lock(&self.progress).record_failure(&error);
                 }
             }

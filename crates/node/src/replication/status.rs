@@ -190,16 +190,6 @@ impl DemotionResult {
     }
 }
 
-/// Returns whether this node leads its site, and has no contact with its primary or with one of its secondaries.
-pub fn has_lost_other_site(replication: &Replication) -> bool {
-    let is_lost = match replication.site().standing.mode {
-        Mode::Primary => replication.has_silent_secondary.load(Ordering::Relaxed),
-        Mode::Secondary => !lock(&replication.progress).is_connected(),
-        Mode::Disabled => false,
-    };
-    is_lost && replication.raft.leader_term().is_some()
-}
-
 impl Replication {
     pub(super) fn own_view(&self) -> MemberView {
         let (now, progress) = (self.runtime.clock.boot(), lock(&self.progress).clone());
@@ -435,6 +425,16 @@ impl Replication {
                 None => self.metrics.clear(metric),
             }
         }
+    }
+
+    /// Returns whether this node leads its site, and has no contact with its primary or with one of its secondaries.
+    pub fn has_lost_other_site(&self) -> bool {
+        let is_lost = match self.site().standing.mode {
+            Mode::Primary => self.has_silent_secondary.load(Ordering::Relaxed),
+            Mode::Secondary => !lock(&self.progress).is_connected(),
+            Mode::Disabled => false,
+        };
+        is_lost && self.raft.leader_term().is_some()
     }
 }
 

@@ -65,21 +65,23 @@ pub(super) struct KnownPeers {
     proof_check: TaskLock,
 }
 
-/// Records a node that has answered at a `retry_join` target.
-pub fn record_peer(node: &Node, name: &NodeName) {
-    let peers = &node.self_init.peers;
-    let mut names = peers.names.lock();
-    names.retain(|known| known != name);
-    if names.len() == CLAIMANTS_MAX {
-        names.pop_front();
+impl Node {
+    /// Records a node that has answered at a `retry_join` target.
+    pub fn record_founding_peer(&self, name: &NodeName) {
+        let peers = &self.self_init.peers;
+        let mut names = peers.names.lock();
+        names.retain(|known| known != name);
+        if names.len() == CLAIMANTS_MAX {
+            names.pop_front();
+        }
+        names.push_back(name.clone());
+        peers.peer_found.notify_waiters();
     }
-    names.push_back(name.clone());
-    peers.peer_found.notify_waiters();
-}
 
-/// Waits for the claim of an unknown node. The caller then asks all targets.
-pub async fn wait_for_unknown_claimant(node: &Node) {
-    node.self_init.peers.search_wanted.notified().await;
+    /// Waits for the claim of an unknown node. The caller then asks all targets.
+    pub async fn wait_for_unknown_claimant(&self) {
+        self.self_init.peers.search_wanted.notified().await;
+    }
 }
 
 async fn is_proven(node: &Node, claimant: &NodeName, proof: Option<SealProof>) -> bool {

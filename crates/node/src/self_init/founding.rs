@@ -14,7 +14,7 @@ use super::{claimants, progress};
 use crate::Node;
 use crate::seal::InitResult;
 use crate::seal::init::{AutoInitParams, init_auto};
-use crate::unseal::init::{commit_first_records, first_records, initial_key_copies, wait_for_leadership};
+use crate::unseal::init::{commit_first_records, first_records, initial_key_copies};
 use crate::unseal::response_without_envelope;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::records::codec::{self, Record};
@@ -160,138 +160,140 @@ impl Survey {
     }
 }
 
-/// Serves `POST sys/storage/raft/bootstrap/claim`. Without a name in the request, it only returns the status.
-pub async fn serve_claim(node: &Node, request: &Request) -> Result<Response> {
-    let part = |field: &str| match request.text(field)?.unwrap_or_default() {
-        text if text.len() > NAME_BYTES_MAX => {
-            Err(Error::field(field, &format!("is longer than {NAME_BYTES_MAX} bytes")))
+impl Node {
+    /// Serves `POST sys/storage/raft/bootstrap/claim`. Without a name in the request, it only returns the status.
+    pub async fn serve_claim(&self, request: &Request) -> Result<Response> {
+        let part = |field: &str| match request.text(field)?.unwrap_or_default() {
+            text if text.len() > NAME_BYTES_MAX => {
+                Err(Error::field(field, &format!("is longer than {NAME_BYTES_MAX} bytes")))
+            }
+            text => Ok(text),
+        };
+        let claimant = NodeName { incarnation: part("incarnation")?, node_id: part("node_id")? };
+        let claimant = match (claimant.incarnation.is_empty(), claimant.node_id.is_empty()) {
+            (true, true) => None,
+            (false, false) => Some(claimant),
+            _ => return Err(Error::invalid("a claim needs both incarnation and node_id")),
+        };
+        // A node without stanzas may have no targets, and any caller could initialize it anyway.
+        if let Some(claimant) = &claimant
+            && self.self_init.has_stanzas()
+            && !has_cluster(self)
+        {
+            let proof = request.data.get("seal_proof").cloned().unwrap_or_default();
+            let proof = serde_json::from_value(proof).map_err(|_| Error::field("seal_proof", "is malformed"))?;
+            claimants::require_known(self, claimant, proof).await?;
         }
-        text => Ok(text),
-    };
-    let claimant = NodeName { incarnation: part("incarnation")?, node_id: part("node_id")? };
-    let claimant = match (claimant.incarnation.is_empty(), claimant.node_id.is_empty()) {
-        (true, true) => None,
-        (false, false) => Some(claimant),
-        _ => return Err(Error::invalid("a claim needs both incarnation and node_id")),
-    };
-    // A node without stanzas may have no targets, and any caller could initialize it anyway.
-    if let Some(claimant) = &claimant
-        && node.self_init.has_stanzas()
-        && !has_cluster(node)
-    {
-        let proof = request.data.get("seal_proof").cloned().unwrap_or_default();
-        let proof = serde_json::from_value(proof).map_err(|_| Error::field("seal_proof", "is malformed"))?;
-        claimants::require_known(node, claimant, proof).await?;
+        let status = serde_json::to_value(self.founding_status(claimant).await?);
+        Ok(response_without_envelope(status.map_err(|error| Error::Internal(error.to_string()))?))
     }
-    let status = serde_json::to_value(founding_status(node, claimant).await?);
-    Ok(response_without_envelope(status.map_err(|error| Error::Internal(error.to_string()))?))
-}
 
-pub fn own_name(node: &Node) -> NodeName {
-    let identity = node.raft.identity();
-    NodeName { incarnation: format!("{:016x}", identity.incarnation()), node_id: identity.label() }
-}
+    pub fn own_name(&self) -> NodeName {
+        let identity = self.raft.identity();
+        NodeName { incarnation: format!("{:016x}", identity.incarnation()), node_id: identity.label() }
+    }
 
-/// Stores the claimant durably, and then returns the status of this node.
-///
-/// # Errors
-/// If the disk fails, or there are too many claimants.
-pub async fn founding_status(node: &Node, claimant: Option<NodeName>) -> Result<FoundingStatus> {
-    if has_cluster(node) {
-        return Ok(FoundingStatus::HasCluster);
-    }
-    let _one_at_a_time = node.self_init.founding_file.lock().await;
-    let (own, mut record) = (own_name(node), FoundingRecord::load(node).await?);
-    if let Some(claimant) = claimant.filter(|claimant| claimant.incarnation != own.incarnation) {
-        let is_new = record.claimants.insert(claimant.node_id.clone(), claimant.incarnation).is_none();
-        if record.claimants.len() > CLAIMANTS_MAX {
-            return Err(Error::invalid(format!("{CLAIMANTS_MAX} nodes have claimed the founding already")));
+    /// Stores the claimant durably, and then returns the status of this node.
+    ///
+    /// # Errors
+    /// If the disk fails, or there are too many claimants.
+    pub async fn founding_status(&self, claimant: Option<NodeName>) -> Result<FoundingStatus> {
+        if has_cluster(self) {
+            return Ok(FoundingStatus::HasCluster);
         }
-        // Also if the file has the name already: an earlier process may have ended before the file was durable.
-        record.store(node).await?;
-        if is_new {
-            tracing::info!(node_id = ?claimant.node_id, "initialize: another node claims the founding of the cluster");
+        let _one_at_a_time = self.self_init.founding_file.lock().await;
+        let (own, mut record) = (self.own_name(), FoundingRecord::load(self).await?);
+        if let Some(claimant) = claimant.filter(|claimant| claimant.incarnation != own.incarnation) {
+            let is_new = record.claimants.insert(claimant.node_id.clone(), claimant.incarnation).is_none();
+            if record.claimants.len() > CLAIMANTS_MAX {
+                return Err(Error::invalid(format!("{CLAIMANTS_MAX} nodes have claimed the founding already")));
+            }
+            // Also if the file has the name already: an earlier process may have ended before the file was durable.
+            record.store(self).await?;
+            if is_new {
+                tracing::info!(node_id = ?claimant.node_id, "initialize: another node claims the founding of the cluster");
+            }
         }
+        let claimants =
+            record.claimants.into_iter().map(|(node_id, incarnation)| NodeName { incarnation, node_id }).collect();
+        let is_claiming = self.self_init.is_claiming.load(Ordering::SeqCst);
+        Ok(match has_cluster(self) {
+            true => FoundingStatus::HasCluster,
+            false => FoundingStatus::NoCluster { node: own, is_claiming, claimants },
+        })
     }
-    let claimants =
-        record.claimants.into_iter().map(|(node_id, incarnation)| NodeName { incarnation, node_id }).collect();
-    let is_claiming = node.self_init.is_claiming.load(Ordering::SeqCst);
-    Ok(match has_cluster(node) {
-        true => FoundingStatus::HasCluster,
-        false => FoundingStatus::NoCluster { node: own, is_claiming, claimants },
-    })
+
+    /// Returns whether this node has begun a cluster whose first records are missing.
+    ///
+    /// # Errors
+    /// If the state cannot be read.
+    pub async fn is_founding_interrupted(&self) -> Result<bool> {
+        let has_begun = self.raft.identity().cluster().is_none() && self.raft.has_members();
+        Ok(has_begun && self.seal_config().await?.is_none())
+    }
+
+    /// Creates the keys of a new cluster without recovery shares. It stores nothing.
+    ///
+    /// # Errors
+    /// If a seal does not work, or this node cannot write.
+    pub async fn create_founding_keys(&self) -> Result<InitResult> {
+        Ok(self.create_keys_and_claim().await?.0)
+    }
+
+    /// Like [`Node::create_founding_keys`], and signs the claim of this node with the new seal key.
+    pub async fn create_keys_and_claim(&self) -> Result<(InitResult, claimants::Claim)> {
+        self.raft.can_write()?;
+        let copies = initial_key_copies(self, &self.seals.enabled()).await?;
+        let (cluster_id, key, copies) = copies.ok_or_else(|| Error::invalid("the configuration has no auto-unseal"))?;
+        let claim = claimants::Claim::sign(self.own_name(), &key, copies.clone());
+        let auto = AutoInitParams { cluster_id, key, copies, recovery: None, shares_open: self.seals.has_shares() };
+        Ok((init_auto(auto, &self.settings.cluster_name, self.runtime.clock.now(), &self.runtime.entropy), claim))
+    }
+
+    /// Stores the number of nodes that have accepted the claim of this node. The cluster will wait for a quorum of them.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub async fn store_founding_node_count(&self, node_count: usize) -> Result<()> {
+        let _one_at_a_time = self.self_init.founding_file.lock().await;
+        FoundingRecord { node_count, ..FoundingRecord::load(self).await? }.store(self).await
+    }
+
+    /// Creates an unfinished cluster with this node, which has won the claim or was interrupted.
+    ///
+    /// # Errors
+    /// If the disk fails. The call can be repeated.
+    pub async fn found_cluster(&self, keys: &InitResult) -> Result<()> {
+        hold_point("founding").await;
+        self.unsealing.drop_shares();
+        self.raft.initialize(&self.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
+        self.wait_for_leadership().await?;
+        // After a restart, the records may be in the log but not yet in the state.
+        self.state.linearize().await?;
+        if self.seal_config().await?.is_some() {
+            return Ok(());
+        }
+        hold_point("init").await;
+        let quorum = quorum_of(FoundingRecord::load(self).await?.node_count);
+        let (mut txn, root_token) = first_records(self, keys);
+        progress::begin(&mut txn, root_token, quorum);
+        commit_first_records(self, txn).await?;
+        self.runtime.trace.event("founding", format_args!("founded a cluster"));
+        tracing::warn!(
+            cluster = keys.record.cluster_name,
+            cluster_id = keys.record.cluster_id,
+            "initialize: this node has founded the cluster, which is new and empty; if these nodes had data before, \
+             restore a snapshot"
+        );
+        // The unseal makes this node a member.
+        self.seals.wake();
+        Ok(())
+    }
 }
 
 /// The log counts too, because Raft reports its membership only a moment after a start.
 fn has_cluster(node: &Node) -> bool {
     node.is_in_cluster() || node.raft.log_end().is_some() || node.joining_seal_config().is_some()
-}
-
-/// Returns whether this node has begun a cluster whose first records are missing.
-///
-/// # Errors
-/// If the state cannot be read.
-pub async fn is_interrupted(node: &Node) -> Result<bool> {
-    let has_begun = node.raft.identity().cluster().is_none() && node.raft.has_members();
-    Ok(has_begun && node.seal_config().await?.is_none())
-}
-
-/// Creates the keys of a new cluster without recovery shares. It stores nothing.
-///
-/// # Errors
-/// If a seal does not work, or this node cannot write.
-pub async fn create_keys(node: &Node) -> Result<InitResult> {
-    Ok(create_keys_and_claim(node).await?.0)
-}
-
-/// Like [`create_keys`], and signs the claim of this node with the new seal key.
-pub async fn create_keys_and_claim(node: &Node) -> Result<(InitResult, claimants::Claim)> {
-    node.raft.can_write()?;
-    let copies = initial_key_copies(node, &node.seals.enabled()).await?;
-    let (cluster_id, key, copies) = copies.ok_or_else(|| Error::invalid("the configuration has no auto-unseal"))?;
-    let claim = claimants::Claim::sign(own_name(node), &key, copies.clone());
-    let auto = AutoInitParams { cluster_id, key, copies, recovery: None, shares_open: node.seals.has_shares() };
-    Ok((init_auto(auto, &node.settings.cluster_name, node.runtime.clock.now(), &node.runtime.entropy), claim))
-}
-
-/// Stores the number of nodes that have accepted the claim of this node. The cluster will wait for a quorum of them.
-///
-/// # Errors
-/// If the disk fails.
-pub async fn store_node_count(node: &Node, node_count: usize) -> Result<()> {
-    let _one_at_a_time = node.self_init.founding_file.lock().await;
-    FoundingRecord { node_count, ..FoundingRecord::load(node).await? }.store(node).await
-}
-
-/// Creates an unfinished cluster with this node, which has won the claim or was interrupted.
-///
-/// # Errors
-/// If the disk fails. The call can be repeated.
-pub async fn found_cluster(node: &Node, keys: &InitResult) -> Result<()> {
-    hold_point("founding").await;
-    node.unsealing.drop_shares();
-    node.raft.initialize(&node.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
-    wait_for_leadership(node).await?;
-    // After a restart, the records may be in the log but not yet in the state.
-    node.state.linearize().await?;
-    if node.seal_config().await?.is_some() {
-        return Ok(());
-    }
-    hold_point("init").await;
-    let quorum = quorum_of(FoundingRecord::load(node).await?.node_count);
-    let (mut txn, root_token) = first_records(node, keys);
-    progress::begin(&mut txn, root_token, quorum);
-    commit_first_records(node, txn).await?;
-    node.runtime.trace.event("founding", format_args!("founded a cluster"));
-    tracing::warn!(
-        cluster = keys.record.cluster_name,
-        cluster_id = keys.record.cluster_id,
-        "initialize: this node has founded the cluster, which is new and empty; if these nodes had data before, \
-         restore a snapshot"
-    );
-    // The unseal makes this node a member.
-    node.seals.wake();
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The records of an unfinished cluster. They are secrets of the cluster, so no other site copies them.
 //!
 //! 1. The first commit stores the root token and the quorum. Each request that is carried out adds its response.
-//! 2. [`finish_requests`] revokes the token and deletes it with the responses. The cluster now admits nodes.
-//! 3. [`finish_if_quorum`] deletes the quorum when so many nodes have joined. The cluster now serves clients.
+//! 2. [`Node::finish_self_init_requests`] revokes the token and deletes it with the responses. The cluster now admits nodes.
+//! 3. [`Node::finish_self_init_if_quorum`] deletes the quorum when so many nodes have joined. The cluster now serves clients.
 
 use std::sync::atomic::Ordering;
 
@@ -79,16 +79,94 @@ pub(super) fn begin(txn: &mut BarrierTxn, root_token: String, quorum: usize) {
     txn.put(quorum_key(), &codec::encode(&Quorum(quorum)));
 }
 
-/// Reads whether the cluster is unfinished. A node must call this before it serves with new keys.
-///
-/// # Errors
-/// If the state cannot be read.
-pub async fn refresh(node: &Node) -> Result<()> {
-    let is_unfinished = node.raft.state().get(&quorum_key()).await?.is_some();
-    if !node.self_init.is_unfinished.swap(is_unfinished, Ordering::SeqCst) && is_unfinished {
-        node.self_init.changed.notify_one();
+impl Node {
+    /// Reads whether the cluster is unfinished. A node must call this before it serves with new keys.
+    ///
+    /// # Errors
+    /// If the state cannot be read.
+    pub async fn refresh_self_init(&self) -> Result<()> {
+        let is_unfinished = self.raft.state().get(&quorum_key()).await?.is_some();
+        if !self.self_init.is_unfinished.swap(is_unfinished, Ordering::SeqCst) && is_unfinished {
+            self.self_init.changed.notify_one();
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Returns the root token; `None` if all requests are done.
+    ///
+    /// # Errors
+    /// If this node is not the active one.
+    pub async fn self_init_root_token(&self) -> Result<Option<Secret>> {
+        let key = root_token_key();
+        let Some(bytes) = begin_txn(self).await?.get(&key).await? else { return Ok(None) };
+        Ok(Some(Secret::new(codec::decode::<RootToken>(&key, &bytes)?.0.into_bytes())))
+    }
+
+    /// Returns a request if it was carried out.
+    ///
+    /// # Errors
+    /// If this node is not the active one.
+    pub async fn find_self_init_exchange(&self, name: &RequestName) -> Result<Option<Exchange>> {
+        let key = exchange_key(name);
+        let Some(bytes) = begin_txn(self).await?.get(&key).await? else { return Ok(None) };
+        let StoredExchange(text) = codec::decode(&key, &bytes)?;
+        serde_json::from_str(&text).map(Some).map_err(|error| Error::Internal(format!("{name}: {error}")))
+    }
+
+    /// Stores a request whose own transaction wrote nothing.
+    ///
+    /// # Errors
+    /// If the commit fails.
+    pub async fn commit_self_init_exchange(&self, name: &RequestName, exchange: &Exchange) -> Result<()> {
+        let mut txn = begin_txn(self).await?;
+        put_exchange(&mut txn, name, exchange).await?;
+        self.state.commit(txn).await
+    }
+
+    /// Revokes the root token and deletes the records of the requests.
+    ///
+    /// # Errors
+    /// If the commit fails.
+    pub async fn finish_self_init_requests(&self, root_token: &Secret) -> Result<()> {
+        let unsealed = self.require_unsealed_active().await?;
+        let (mut txn, salt) = (self.state.begin_in(&unsealed, NamespaceId::ROOT), &unsealed.secrets.salt);
+        let hash = salt.hash(root_token.danger_expose_text());
+        // A request may have revoked the token already.
+        if let Some(entry) = token_store::get(&mut txn, &hash).await? {
+            token_store::revoke(&mut txn, salt, &hash, &entry);
+        }
+        let from = root_token_key();
+        for key in txn.scan_keys(&from, &schema::prefix_end(&from), DELETE_PAGE).await? {
+            txn.delete(key);
+        }
+        self.state.commit(txn).await?;
+        self.work_signal.notify_one();
+        Ok(())
+    }
+
+    /// Lets the cluster serve if it has a quorum of the founding's nodes. Returns the number of members that it still lacks.
+    /// The requests must be done.
+    ///
+    /// # Errors
+    /// If this node is not the active one, or the commit fails.
+    pub async fn finish_self_init_if_quorum(&self) -> Result<usize> {
+        let (mut txn, key) = (begin_txn(self).await?, quorum_key());
+        let Some(bytes) = txn.get(&key).await? else { return Ok(0) };
+        let Quorum(mut missing) = codec::decode(&key, &bytes)?;
+        for member in self.raft.settled_members().await {
+            if member.voter || is_non_voter(&mut txn, &member).await? {
+                missing = missing.saturating_sub(1);
+            }
+        }
+        if missing > 0 {
+            return Ok(missing);
+        }
+        txn.delete(key);
+        self.state.commit(txn).await?;
+        self.runtime.trace.event("founding", format_args!("serves"));
+        tracing::info!("initialize: the cluster is ready");
+        Ok(0)
+    }
 }
 
 /// # Errors
@@ -105,27 +183,6 @@ async fn begin_txn(node: &Node) -> Result<BarrierTxn> {
     Ok(node.state.begin_in(&node.require_unsealed_active().await?, NamespaceId::ROOT))
 }
 
-/// Returns the root token; `None` if all requests are done.
-///
-/// # Errors
-/// If this node is not the active one.
-pub async fn root_token(node: &Node) -> Result<Option<Secret>> {
-    let key = root_token_key();
-    let Some(bytes) = begin_txn(node).await?.get(&key).await? else { return Ok(None) };
-    Ok(Some(Secret::new(codec::decode::<RootToken>(&key, &bytes)?.0.into_bytes())))
-}
-
-/// Returns a request if it was carried out.
-///
-/// # Errors
-/// If this node is not the active one.
-pub async fn find_exchange(node: &Node, name: &RequestName) -> Result<Option<Exchange>> {
-    let key = exchange_key(name);
-    let Some(bytes) = begin_txn(node).await?.get(&key).await? else { return Ok(None) };
-    let StoredExchange(text) = codec::decode(&key, &bytes)?;
-    serde_json::from_str(&text).map(Some).map_err(|error| Error::Internal(format!("{name}: {error}")))
-}
-
 /// Adds a request to the transaction that carries it out, so that a crash leaves both or neither.
 ///
 /// # Errors
@@ -138,61 +195,6 @@ pub async fn put_exchange(txn: &mut BarrierTxn, name: &RequestName, exchange: &E
     let text = serde_json::to_string(exchange).map_err(|error| Error::Internal(error.to_string()))?;
     txn.put_record(key, &StoredExchange(text));
     Ok(())
-}
-
-/// Stores a request whose own transaction wrote nothing.
-///
-/// # Errors
-/// If the commit fails.
-pub async fn commit_exchange(node: &Node, name: &RequestName, exchange: &Exchange) -> Result<()> {
-    let mut txn = begin_txn(node).await?;
-    put_exchange(&mut txn, name, exchange).await?;
-    node.state.commit(txn).await
-}
-
-/// Revokes the root token and deletes the records of the requests.
-///
-/// # Errors
-/// If the commit fails.
-pub async fn finish_requests(node: &Node, root_token: &Secret) -> Result<()> {
-    let unsealed = node.require_unsealed_active().await?;
-    let (mut txn, salt) = (node.state.begin_in(&unsealed, NamespaceId::ROOT), &unsealed.secrets.salt);
-    let hash = salt.hash(root_token.danger_expose_text());
-    // A request may have revoked the token already.
-    if let Some(entry) = token_store::get(&mut txn, &hash).await? {
-        token_store::revoke(&mut txn, salt, &hash, &entry);
-    }
-    let from = root_token_key();
-    for key in txn.scan_keys(&from, &schema::prefix_end(&from), DELETE_PAGE).await? {
-        txn.delete(key);
-    }
-    node.state.commit(txn).await?;
-    node.work_signal.notify_one();
-    Ok(())
-}
-
-/// Lets the cluster serve if it has a quorum of the founding's nodes. Returns the number of members that it still lacks.
-/// The requests must be done.
-///
-/// # Errors
-/// If this node is not the active one, or the commit fails.
-pub async fn finish_if_quorum(node: &Node) -> Result<usize> {
-    let (mut txn, key) = (begin_txn(node).await?, quorum_key());
-    let Some(bytes) = txn.get(&key).await? else { return Ok(0) };
-    let Quorum(mut missing) = codec::decode(&key, &bytes)?;
-    for member in node.raft.settled_members().await {
-        if member.voter || is_non_voter(&mut txn, &member).await? {
-            missing = missing.saturating_sub(1);
-        }
-    }
-    if missing > 0 {
-        return Ok(missing);
-    }
-    txn.delete(key);
-    node.state.commit(txn).await?;
-    node.runtime.trace.event("founding", format_args!("serves"));
-    tracing::info!("initialize: the cluster is ready");
-    Ok(0)
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{box_in_place, meter};
 use holdfast_base::telemetry::Metric;
 use holdfast_raft::barrier::Txn;
-use holdfast_raft::barrier::txn::keyring_of;
 use holdfast_raft::barrier::{BarrierTxn, NameHashing};
 use holdfast_raft::command::{CommandBody, Outcome};
 use holdfast_raft::node::DiskAllowance;
@@ -43,7 +42,7 @@ impl SharedState {
         hold_point("commit").await;
         // The transaction may have got its keys before a restore, and its epoch after it.
         let epoch = txn.raw_txn().epoch();
-        if epoch > 0 && !Box::pin(self.stores_keys_of(&keyring_of(&txn), epoch)).await? {
+        if epoch > 0 && !Box::pin(self.stores_keys_of(&txn.keyring(), epoch)).await? {
             return Err(Error::Conflict);
         }
         let (needed, version) = (txn.raw_txn().required_cluster_version(), self.raft.cluster_version());

@@ -35,10 +35,6 @@ pub struct SharedState {
     checked_keyring: Arc<Mutex<(u64, u64)>>,
 }
 
-pub fn metrics(state: &SharedState) -> &Metrics {
-    &state.metrics
-}
-
 impl SharedState {
     pub fn new(runtime: Runtime, raft: Raft, metrics: Metrics) -> SharedState {
         SharedState { runtime, raft, metrics, checked_keyring: Arc::default() }
@@ -47,5 +43,9 @@ impl SharedState {
     /// Returns the state that is applied on this node.
     pub fn replicated(&self) -> &State {
         self.raft.state()
+    }
+
+    pub fn metrics(&self) -> &Metrics {
+        &self.metrics
     }
 }

@@ -156,10 +156,7 @@ mod tests {
 
     use super::*;
     use crate::testing::{self, request};
-    use crate::unseal::driver::run_seal_driver;
-    use crate::unseal::init::init;
     use crate::unseal::propose_seal;
-    use crate::unseal::shares::unseal;
     use holdfast_base::runtime::Runtime;
     use holdfast_base::runtime::mem_disk::MemDisk;
     use holdfast_raft::testing::{PATIENCE, paused_runtime, setup_at, wait_until};
@@ -169,8 +166,8 @@ mod tests {
     async fn late_messages_do_not_repeat_a_lifted_seal() {
         let runtime = Runtime { disk: MemDisk::new().disk(), ..paused_runtime(&TestNet::default()) };
         let node = testing::start(runtime, setup_at("a", "a")).await;
-        tokio::spawn(run_seal_driver(node.clone()));
-        let made = init(&node, &request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.unwrap();
+        tokio::spawn(node.clone().run_seal_driver());
+        let made = node.init(&request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.unwrap();
         let made: Value = serde_json::from_slice(&made.raw.unwrap().body).unwrap();
         let (first, second) = ([1; 16], [2; 16]);
         propose_seal(&node, first).await.unwrap();
@@ -178,7 +175,7 @@ mod tests {
         // The second seal meets the record of the first, so the unseal does not list its id as lifted.
         assert_eq!(receive(&node, SealMessage::Pending(second)).await, SealReply::Sealed { is_durable: true });
         assert!(node.pending_seals.wait_until_committed(PATIENCE).await);
-        unseal(&node, &request(&json!({ "key": made["keys"][0] }))).await.unwrap();
+        node.unseal(&request(&json!({ "key": made["keys"][0] }))).await.unwrap();
         wait_until("the node is unsealed", || node.cached_secrets().is_some()).await;
 
         for late in [SealMessage::Pending(first), SealMessage::Pending(second), SealMessage::Committed(index)] {

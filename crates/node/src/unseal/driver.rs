@@ -17,7 +17,6 @@ use crate::unseal::state::{KeySource, SealAction, SealConditions, SealEvent, Sea
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::plain;
 use holdfast_base::records::schema::Kind;
-use holdfast_raft::divergence;
 
 /// Pause between two attempts, if only an attempt can show whether the cluster has a leader again.
 const RETRY: Duration = Duration::from_millis(100);
@@ -25,10 +24,12 @@ const RETRY: Duration = Duration::from_millis(100);
 /// Time between two checks whether this node was removed, because there is no notification for it.
 const REMOVED_CHECK: Duration = Duration::from_millis(200);
 
-/// Runs until the node stops: applies seal records, asks the KMS for the key, and unseals the node as soon as possible.
-/// It also stores the pending seals, and sends them to the other members.
-pub async fn run_seal_driver(node: Node) {
-    start_loops(node).await;
+impl Node {
+    /// Runs until the node stops: applies seal records, asks the KMS for the key, and unseals the node as soon as possible.
+    /// It also stores the pending seals, and sends them to the other members.
+    pub async fn run_seal_driver(self) {
+        start_loops(self).await;
+    }
 }
 
 // The future is boxed so that this crate compiles it, and not the crate that awaits it.
@@ -48,7 +49,7 @@ async fn follow_seal_state(node: Node) {
             tokio::time::sleep(REMOVED_CHECK).await;
             continue;
         }
-        if divergence::reason(&node.raft).is_some() {
+        if node.raft.divergence_reason().is_some() {
             // Even `sys/seal` must not accept a token from this state. Only this task could unseal the node again.
             node.unsealing.drop_shares();
             node.unsealing.drop_key();
@@ -76,7 +77,7 @@ async fn follow_seal_state(node: Node) {
             () = tokio::time::sleep_until(pause.unwrap_or_else(Instant::now)), if pause.is_some() => asking.end_pause(),
             () = tokio::time::sleep(RETRY), if must_retry => {}
             () = wait_until_removed(&node) => {}
-            () = divergence::wait(&node.raft) => {}
+            () = node.raft.wait_for_divergence() => {}
         }
     }
 }

@@ -50,69 +50,98 @@ pub fn root_token_entry(accessor: String, now: UnixTime) -> token::Entry {
     }
 }
 
-/// Serves `PUT sys/init`.
-pub async fn init(node: &Node, request: &Request) -> Result<Response> {
-    let seals = node.seals.enabled();
-    // `None`: a KMS unseals the cluster, and there are no recovery shares.
-    let params = match seals.first() {
-        Some(seal) => ShareParams::parse_recovery(&request.data, seal.kind.name())?,
-        None => Some(ShareParams::parse(&request.data)?),
-    };
-    if node.seal_config().await?.is_some() || node.raft.identity().cluster().is_some() {
-        return Err(Error::invalid("Vault is already initialized"));
-    }
-    node.self_init.allow_manual_init()?;
-    // This check comes first, so that a failed init leaves nothing behind.
-    node.raft.can_write()?;
-    let pgp_keys = request.list(if seals.is_empty() { "pgp_keys" } else { "recovery_pgp_keys" })?;
-    let holders = match params {
-        Some(params) => pgp_recipients(node, pgp_keys, params).await,
-        None => Ok(Recipients::default()),
-    };
-    let holders = holders.map_err(|error| Error::invalid(format!("invalid seal configuration: {error}")))?;
-    let root_holder = pgp_recipient(node, request.text("root_token_pgp_key")?).await?;
-    // The KMS is asked before the cluster is created. If the KMS refuses, there is no incomplete cluster.
-    let copies = initial_key_copies(node, &seals).await?;
-    // Shares that were entered to join another cluster do not belong to this one.
-    node.unsealing.drop_shares();
-    node.raft.initialize(&node.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
-    wait_for_leadership(node).await?;
-    let (name, now, entropy) = (&node.settings.cluster_name, node.runtime.clock.now(), &node.runtime.entropy);
-    let made = match (copies, params) {
-        (Some((cluster_id, key, copies)), recovery) => {
-            let shares_open = node.seals.has_shares();
-            let auto = AutoInitParams { cluster_id, key, copies, recovery, shares_open };
-            seal::init::init_auto(auto, name, now, entropy)
+impl Node {
+    /// Serves `PUT sys/init`.
+    pub async fn init(&self, request: &Request) -> Result<Response> {
+        let seals = self.seals.enabled();
+        // `None`: a KMS unseals the cluster, and there are no recovery shares.
+        let params = match seals.first() {
+            Some(seal) => ShareParams::parse_recovery(&request.data, seal.kind.name())?,
+            None => Some(ShareParams::parse(&request.data)?),
+        };
+        if self.seal_config().await?.is_some() || self.raft.identity().cluster().is_some() {
+            return Err(Error::invalid("Vault is already initialized"));
         }
-        (None, Some(params)) => seal::init(params, name, now, entropy),
-        (None, None) => return Err(Error::Internal("a cluster without shares and without a KMS".into())),
-    };
-    let (keys, keys_base64) = encode_shares(&holders.encrypt_shares(&made.shares, &node.runtime.entropy)?);
-    holdfast_base::runtime::delay::hold_point("init").await;
-    let root_token = commit_init(node, &made, root_holder.as_ref()).await?;
-    // The shares exist only in this response, so they are returned even if the disk fails. The unseal writes the
-    // identity again.
-    if let Err(error) = node.join_own_cluster(&made.record, &made.cluster_key).await {
-        tracing::warn!(%error, "could not write the identity of this node, will retry at the unseal");
+        self.self_init.allow_manual_init()?;
+        // This check comes first, so that a failed init leaves nothing behind.
+        self.raft.can_write()?;
+        let pgp_keys = request.list(if seals.is_empty() { "pgp_keys" } else { "recovery_pgp_keys" })?;
+        let holders = match params {
+            Some(params) => self.pgp_recipients(pgp_keys, params).await,
+            None => Ok(Recipients::default()),
+        };
+        let holders = holders.map_err(|error| Error::invalid(format!("invalid seal configuration: {error}")))?;
+        let root_holder = self.pgp_recipient(request.text("root_token_pgp_key")?).await?;
+        // The KMS is asked before the cluster is created. If the KMS refuses, there is no incomplete cluster.
+        let copies = initial_key_copies(self, &seals).await?;
+        // Shares that were entered to join another cluster do not belong to this one.
+        self.unsealing.drop_shares();
+        self.raft.initialize(&self.raft.transport().advertised_address()).await.map_err(Error::Unavailable)?;
+        self.wait_for_leadership().await?;
+        let (name, now, entropy) = (&self.settings.cluster_name, self.runtime.clock.now(), &self.runtime.entropy);
+        let made = match (copies, params) {
+            (Some((cluster_id, key, copies)), recovery) => {
+                let shares_open = self.seals.has_shares();
+                let auto = AutoInitParams { cluster_id, key, copies, recovery, shares_open };
+                seal::init::init_auto(auto, name, now, entropy)
+            }
+            (None, Some(params)) => seal::init(params, name, now, entropy),
+            (None, None) => return Err(Error::Internal("a cluster without shares and without a KMS".into())),
+        };
+        let (keys, keys_base64) = encode_shares(&holders.encrypt_shares(&made.shares, &self.runtime.entropy)?);
+        holdfast_base::runtime::delay::hold_point("init").await;
+        let root_token = commit_init(self, &made, root_holder.as_ref()).await?;
+        // The shares exist only in this response, so they are returned even if the disk fails. The unseal writes the
+        // identity again.
+        if let Err(error) = self.join_own_cluster(&made.record, &made.cluster_key).await {
+            tracing::warn!(%error, "could not write the identity of this node, will retry at the unseal");
+        }
+        tracing::warn!(
+            cluster_id = made.record.cluster_id,
+            "founded a new, empty cluster; if these nodes had data before, restore a snapshot"
+        );
+        tracing::info!("security barrier initialized, vault is sealed");
+        if seals.is_empty() {
+            return Ok(response_without_envelope(
+                json!({ "keys": keys, "keys_base64": keys_base64, "root_token": root_token }),
+            ));
+        }
+        self.seals.wake();
+        let none: [&str; 0] = [];
+        let mut answer = json!({ "keys": none, "keys_base64": none, "root_token": root_token });
+        if !keys.is_empty() {
+            answer["recovery_keys"] = json!(keys);
+            answer["recovery_keys_base64"] = json!(keys_base64);
+        }
+        Ok(response_without_envelope(answer))
     }
-    tracing::warn!(
-        cluster_id = made.record.cluster_id,
-        "founded a new, empty cluster; if these nodes had data before, restore a snapshot"
-    );
-    tracing::info!("security barrier initialized, vault is sealed");
-    if seals.is_empty() {
-        return Ok(response_without_envelope(
-            json!({ "keys": keys, "keys_base64": keys_base64, "root_token": root_token }),
-        ));
+
+    pub async fn wait_for_leadership(&self) -> Result<()> {
+        let mut changes = self.raft.watch_leadership();
+        let lead = async {
+            while self.raft.leader_term().is_none() {
+                changes.changed().await;
+            }
+        };
+        let waited = tokio::time::timeout(INIT_WAIT, lead).await;
+        waited.map_err(|_| Error::Unavailable("this node did not become leader of its own cluster in time".into()))
     }
-    node.seals.wake();
-    let none: [&str; 0] = [];
-    let mut answer = json!({ "keys": none, "keys_base64": none, "root_token": root_token });
-    if !keys.is_empty() {
-        answer["recovery_keys"] = json!(keys);
-        answer["recovery_keys_base64"] = json!(keys_base64);
+
+    /// Reads and checks the PGP keys for the shares, one request at a time.
+    pub async fn pgp_recipients(&self, keys: Option<Vec<String>>, params: ShareParams) -> Result<Recipients, PgpError> {
+        let Some(keys) = keys.filter(|keys| !keys.is_empty()) else { return Ok(Recipients::default()) };
+        let _one_at_a_time = self.pgp_checks.0.lock().await;
+        let (now, entropy) = (self.runtime.clock.now(), self.runtime.entropy.clone());
+        self.runtime.offload.run(Pool::Compute, move || Recipients::read(&keys, params.shares, now, &entropy)).await
     }
-    Ok(response_without_envelope(answer))
+
+    /// Reads a PGP key, if there is one.
+    pub async fn pgp_recipient(&self, key: Option<String>) -> Result<Option<Recipient>, PgpError> {
+        let Some(key) = key.filter(|key| !key.is_empty()) else { return Ok(None) };
+        let _one_at_a_time = self.pgp_checks.0.lock().await;
+        let (now, entropy) = (self.runtime.clock.now(), self.runtime.entropy.clone());
+        self.runtime.offload.run(Pool::Compute, move || Recipient::read(&key, now, &entropy)).await.map(Some)
+    }
 }
 
 /// Creates the id of the new cluster and its seal key, with a copy encrypted by each seal in the configuration.
@@ -137,37 +166,6 @@ pub(crate) async fn initial_key_copies(
         })?);
     }
     Ok(Some((cluster_id, key, copies)))
-}
-
-pub async fn wait_for_leadership(node: &Node) -> Result<()> {
-    let mut changes = node.raft.watch_leadership();
-    let lead = async {
-        while node.raft.leader_term().is_none() {
-            changes.changed().await;
-        }
-    };
-    let waited = tokio::time::timeout(INIT_WAIT, lead).await;
-    waited.map_err(|_| Error::Unavailable("this node did not become leader of its own cluster in time".into()))
-}
-
-/// Reads and checks the PGP keys for the shares, one request at a time.
-pub async fn pgp_recipients(
-    node: &Node,
-    keys: Option<Vec<String>>,
-    params: ShareParams,
-) -> Result<Recipients, PgpError> {
-    let Some(keys) = keys.filter(|keys| !keys.is_empty()) else { return Ok(Recipients::default()) };
-    let _one_at_a_time = node.pgp_checks.0.lock().await;
-    let (now, entropy) = (node.runtime.clock.now(), node.runtime.entropy.clone());
-    node.runtime.offload.run(Pool::Compute, move || Recipients::read(&keys, params.shares, now, &entropy)).await
-}
-
-/// Reads a PGP key, if there is one.
-pub async fn pgp_recipient(node: &Node, key: Option<String>) -> Result<Option<Recipient>, PgpError> {
-    let Some(key) = key.filter(|key| !key.is_empty()) else { return Ok(None) };
-    let _one_at_a_time = node.pgp_checks.0.lock().await;
-    let (now, entropy) = (node.runtime.clock.now(), node.runtime.entropy.clone());
-    node.runtime.offload.run(Pool::Compute, move || Recipient::read(&key, now, &entropy)).await.map(Some)
 }
 
 /// Commits all first records of the cluster at once. Returns the root token, encrypted if it has a holder.

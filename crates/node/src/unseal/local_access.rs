@@ -64,43 +64,50 @@ fn require_no_keys(config: &SealConfig) -> Result<()> {
     }
 }
 
-/// All callers get the same nonce until one of them has used it. So a stranger cannot disturb an operator.
-///
-/// # Errors
-/// 400 if the cluster has unseal or recovery keys.
-pub fn create_challenge(node: &Node, config: &SealConfig) -> Result<AccessChallenge> {
-    require_no_keys(config)?;
-    let nonce = node.seals.access_nonce.lock().get_or_insert_with(|| node.runtime.entropy.uuid()).clone();
-    Ok(AccessChallenge { nonce, seal_config: without_root_key(config)? })
-}
-
-/// Checks a proof and uses up the nonce. Returns the `node_id` of the member whose key has signed.
-///
-/// # Errors
-/// 400 if the cluster has unseal or recovery keys, or a signature is wrong.
-pub fn redeem_proof(node: &Node, unsealed: &UnsealedKeys, config: &SealConfig, proof: &AccessProof) -> Result<String> {
-    require_no_keys(config)?;
-    let (check_key, members) = (seal_check_key(config)?, node.raft.members());
-    if check_key != unsealed.secrets.check_key {
-        return Err(Error::Unavailable("the seal key is being replaced: repeat the command".into()));
+impl Node {
+    /// All callers get the same nonce until one of them has used it. So a stranger cannot disturb an operator.
+    ///
+    /// # Errors
+    /// 400 if the cluster has unseal or recovery keys.
+    pub fn create_local_challenge(&self, config: &SealConfig) -> Result<AccessChallenge> {
+        require_no_keys(config)?;
+        let nonce = self.seals.access_nonce.lock().get_or_insert_with(|| self.runtime.entropy.uuid()).clone();
+        Ok(AccessChallenge { nonce, seal_config: without_root_key(config)? })
     }
-    let mut nonce = node.seals.access_nonce.lock();
-    let message = nonce.as_ref().map(|nonce| signed_message(nonce, &proof.user, &check_key));
-    let Some(message) = message.filter(|message| proof.seal_signature.verify(&check_key, message)) else {
-        return Err(Error::invalid("the seal key has not signed the current nonce: repeat the command"));
-    };
-    let member = members.into_iter().find(|member| proof.node_signature.verify(&member.public_key, &message));
-    let member = member.ok_or_else(|| Error::invalid("the data directory belongs to no member of this cluster"))?;
-    *nonce = None;
-    Ok(member.label)
+
+    /// Checks a proof and uses up the nonce. Returns the `node_id` of the member whose key has signed.
+    ///
+    /// # Errors
+    /// 400 if the cluster has unseal or recovery keys, or a signature is wrong.
+    pub fn redeem_local_proof(
+        &self,
+        unsealed: &UnsealedKeys,
+        config: &SealConfig,
+        proof: &AccessProof,
+    ) -> Result<String> {
+        require_no_keys(config)?;
+        let (check_key, members) = (seal_check_key(config)?, self.raft.members());
+        if check_key != unsealed.secrets.check_key {
+            return Err(Error::Unavailable("the seal key is being replaced: repeat the command".into()));
+        }
+        let mut nonce = self.seals.access_nonce.lock();
+        let message = nonce.as_ref().map(|nonce| signed_message(nonce, &proof.user, &check_key));
+        let Some(message) = message.filter(|message| proof.seal_signature.verify(&check_key, message)) else {
+            return Err(Error::invalid("the seal key has not signed the current nonce: repeat the command"));
+        };
+        let member = members.into_iter().find(|member| proof.node_signature.verify(&member.public_key, &message));
+        let member = member.ok_or_else(|| Error::invalid("the data directory belongs to no member of this cluster"))?;
+        *nonce = None;
+        Ok(member.label)
+    }
+
+    /// Returns the token in hex, encrypted for the holder of the seal key.
+    pub fn encrypt_local_token(&self, unsealed: &UnsealedKeys, token: &str) -> String {
+        hex::encode(unsealed.secrets.challenge_key.encrypt_token(token, &self.runtime.entropy))
+    }
 }
 
-/// Returns the token in hex, encrypted for the holder of the seal key.
-pub fn encrypt_token(node: &Node, unsealed: &UnsealedKeys, token: &str) -> String {
-    hex::encode(unsealed.secrets.challenge_key.encrypt_token(token, &node.runtime.entropy))
-}
-
-/// Reverses [`encrypt_token`]. Returns `None` if the token was encrypted for another key.
+/// Reverses [`Node::encrypt_local_token`]. Returns `None` if the token was encrypted for another key.
 pub fn decrypt_token(seal_key: &SealKey, encrypted: &str) -> Option<Secret> {
     Some(Secret::new(seal_key.challenge_key().decrypt_token(&hex::decode(encrypted).ok()?)?.to_vec()))
 }

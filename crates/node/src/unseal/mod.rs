@@ -21,7 +21,6 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use self::broadcast::{SealReply, send_pending_seal};
-pub use self::pending::record_finished_seals;
 use self::pending::{SealId, accept_seal, pending_seal};
 use crate::Node;
 use crate::admit::propose_at_leader;
@@ -36,26 +35,63 @@ const SEAL_WAIT: Duration = Duration::from_secs(1);
 /// Time between two checks during these waits.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Serves `PUT sys/seal`: seals the whole cluster, or with `scope=node` only this node.
-pub async fn seal_cluster(node: &Node, request: &Request) -> Result<Response> {
-    match request.text("scope")?.unwrap_or_default().as_str() {
-        "" | "cluster" => {}
-        "node" => {
-            node.seals.suspend_auto_unseal();
-            node.seal_locally("an operator sealed this node");
-            return Ok(Response::empty());
+impl Node {
+    /// Serves `PUT sys/seal`: seals the whole cluster, or with `scope=node` only this node.
+    pub async fn seal_cluster(&self, request: &Request) -> Result<Response> {
+        match request.text("scope")?.unwrap_or_default().as_str() {
+            "" | "cluster" => {}
+            "node" => {
+                self.seals.suspend_auto_unseal();
+                self.seal_locally("an operator sealed this node");
+                return Ok(Response::empty());
+            }
+            // A mistyped `node` must not stop the whole cluster.
+            _ => return Err(Error::field("scope", "expected node or cluster; nothing was sealed")),
         }
-        // A mistyped `node` must not stop the whole cluster.
-        _ => return Err(Error::field("scope", "expected node or cluster; nothing was sealed")),
+        let id = self.runtime.entropy.bytes();
+        match tokio::time::timeout(SEAL_WAIT, propose_seal(self, id)).await {
+            Ok(Ok(())) => {
+                self.runtime.trace.event("seal", format_args!("committed"));
+                self.seal_locally("an operator sealed the cluster");
+                Ok(unconfirmed_response(wait_for_confirmations(self).await))
+            }
+            Ok(Err(_)) | Err(_) => seal_without_log(self, id).await,
+        }
     }
-    let id = node.runtime.entropy.bytes();
-    match tokio::time::timeout(SEAL_WAIT, propose_seal(node, id)).await {
-        Ok(Ok(())) => {
-            node.runtime.trace.event("seal", format_args!("committed"));
-            node.seal_locally("an operator sealed the cluster");
-            Ok(unconfirmed_response(wait_for_confirmations(node).await))
+
+    /// Serves `GET sys/seal-status`.
+    pub async fn seal_status(&self, pending: Vec<String>) -> Result<Response> {
+        let config = self.seal_config().await?;
+        let unsealed = self.cached_secrets();
+        let (progress, nonce) = self.unsealing.progress();
+        let (kind, migrates) = self.seal_status_fields(config.as_ref())?;
+        let mut status = stored_seal_status(config.as_ref(), &kind, &self.settings.storage_type);
+        status["progress"] = json!(progress);
+        status["nonce"] = json!(nonce);
+        status["migration"] = json!(migrates);
+        if let Some(secrets) = unsealed {
+            status["sealed"] = json!(false);
+            status["cluster_name"] = Value::String(secrets.cluster.cluster_name.clone());
+            status["cluster_id"] = Value::String(secrets.cluster.cluster_id.clone());
         }
-        Ok(Err(_)) | Err(_) => seal_without_log(node, id).await,
+        self.add_sealed_reason(&mut status);
+        if self.is_self_removed() {
+            status["removed_from_cluster"] = json!(true);
+            status["warnings"] = json!([self.removal_message()]);
+        } else if let Some(reason) = self.raft.divergence_reason() {
+            status["diverged"] = json!(true);
+            status["warnings"] = json!([reason]);
+        } else if !pending.is_empty() {
+            status["warnings"] = json!(pending);
+            status["pending"] = json!(true);
+        }
+        if self.runtime.is_rehearsal() {
+            status["rehearsal"] = json!(true);
+            add_warning(&mut status, crate::REHEARSAL);
+        } else if status["sealed"] == false && config.as_ref().is_some_and(local_access::lacks_recovery_keys) {
+            add_warning(&mut status, local_access::NO_RECOVERY_KEYS);
+        }
+        Ok(response_without_envelope(status))
     }
 }
 
@@ -135,41 +171,6 @@ fn unconfirmed_response(unconfirmed: Vec<String>) -> Response {
         true => Response::empty(),
         false => Response::empty().warn(format!("not confirmed sealed yet: {}", unconfirmed.join(", "))),
     }
-}
-
-/// Serves `GET sys/seal-status`.
-pub async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Response> {
-    let config = node.seal_config().await?;
-    let unsealed = node.cached_secrets();
-    let (progress, nonce) = node.unsealing.progress();
-    let (kind, migrates) = node.seal_status_fields(config.as_ref())?;
-    let mut status = stored_seal_status(config.as_ref(), &kind, &node.settings.storage_type);
-    status["progress"] = json!(progress);
-    status["nonce"] = json!(nonce);
-    status["migration"] = json!(migrates);
-    if let Some(secrets) = unsealed {
-        status["sealed"] = json!(false);
-        status["cluster_name"] = Value::String(secrets.cluster.cluster_name.clone());
-        status["cluster_id"] = Value::String(secrets.cluster.cluster_id.clone());
-    }
-    node.add_sealed_reason(&mut status);
-    if node.is_self_removed() {
-        status["removed_from_cluster"] = json!(true);
-        status["warnings"] = json!([node.removal_message()]);
-    } else if let Some(reason) = holdfast_raft::divergence::reason(&node.raft) {
-        status["diverged"] = json!(true);
-        status["warnings"] = json!([reason]);
-    } else if !pending.is_empty() {
-        status["warnings"] = json!(pending);
-        status["pending"] = json!(true);
-    }
-    if node.runtime.is_rehearsal() {
-        status["rehearsal"] = json!(true);
-        add_warning(&mut status, crate::REHEARSAL);
-    } else if status["sealed"] == false && config.as_ref().is_some_and(local_access::lacks_recovery_keys) {
-        add_warning(&mut status, local_access::NO_RECOVERY_KEYS);
-    }
-    Ok(response_without_envelope(status))
 }
 
 /// Returns the status of a sealed node that has no shares yet. `kind` is the type of its seal.

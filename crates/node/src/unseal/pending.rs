@@ -42,7 +42,7 @@ pub(crate) struct PendingSeals(watch::Sender<SealIds>);
 #[derive(Default)]
 struct SealIds {
     pending: Vec<SealId>,
-    /// Seals that were committed, or that met the record of another seal. Until [`record_finished_seals`] has run, only
+    /// Seals that were committed, or that met the record of another seal. Until [`Node::record_finished_seals`] has run, only
     /// this list stops a repeated message of the second kind from sealing the cluster again.
     finished: Vec<SealId>,
     /// The finished seals that the replicated state may lack.
@@ -200,34 +200,36 @@ pub(super) fn finish_seal(node: &Node, id: SealId) {
     node.unsealing.wake();
 }
 
-/// Background job: adds the seals that met the record of another seal to the lifted ones. A stopped member may still
-/// have such a seal in its file, and proposes it when it returns.
-pub async fn record_finished_seals(node: &Node, unsealed: &UnsealedKeys) -> Result<()> {
-    let finished = node.pending_seals.0.borrow().unrecorded.clone();
-    if finished.is_empty() {
-        return Ok(());
+impl Node {
+    /// Background job: adds the seals that met the record of another seal to the lifted ones. A stopped member may still
+    /// have such a seal in its file, and proposes it when it returns.
+    pub async fn record_finished_seals(&self, unsealed: &UnsealedKeys) -> Result<()> {
+        let finished = self.pending_seals.0.borrow().unrecorded.clone();
+        if finished.is_empty() {
+            return Ok(());
+        }
+        let (mut txn, key) =
+            (self.state.begin_in(unsealed, NamespaceId::ROOT), schema::key(Kind::SealRecord, schema::LIFTED));
+        // The commit repeats this check, so a seal that is in force never counts as lifted.
+        if txn.raw_txn().get(&schema::key(Kind::SealRecord, b"")).await?.is_some() {
+            return Ok(());
+        }
+        let stored = txn.raw_txn().get(&key).await?;
+        let mut lifted: plain::LiftedSeals =
+            stored.map(|stored| codec::decode(&key, &stored.value)).transpose()?.unwrap_or_default();
+        let mut has_changed = false;
+        for id in &finished {
+            has_changed |= push_id(&mut lifted.0, *id);
+        }
+        if has_changed {
+            txn.raw_txn().allow_disk_reserve();
+            txn.raw_txn().put_plain(key, codec::encode(&lifted));
+            self.state.commit(txn).await?;
+            tracing::info!("recorded concurrent seals as lifted: a returning node does not repeat them");
+        }
+        self.pending_seals.0.send_modify(|ids| ids.unrecorded.retain(|id| !finished.contains(id)));
+        Ok(())
     }
-    let (mut txn, key) =
-        (node.state.begin_in(unsealed, NamespaceId::ROOT), schema::key(Kind::SealRecord, schema::LIFTED));
-    // The commit repeats this check, so a seal that is in force never counts as lifted.
-    if txn.raw_txn().get(&schema::key(Kind::SealRecord, b"")).await?.is_some() {
-        return Ok(());
-    }
-    let stored = txn.raw_txn().get(&key).await?;
-    let mut lifted: plain::LiftedSeals =
-        stored.map(|stored| codec::decode(&key, &stored.value)).transpose()?.unwrap_or_default();
-    let mut has_changed = false;
-    for id in &finished {
-        has_changed |= push_id(&mut lifted.0, *id);
-    }
-    if has_changed {
-        txn.raw_txn().allow_disk_reserve();
-        txn.raw_txn().put_plain(key, codec::encode(&lifted));
-        node.state.commit(txn).await?;
-        tracing::info!("recorded concurrent seals as lifted: a returning node does not repeat them");
-    }
-    node.pending_seals.0.send_modify(|ids| ids.unrecorded.retain(|id| !finished.contains(id)));
-    Ok(())
 }
 
 /// Returns whether the id is new.

@@ -12,8 +12,8 @@ use crate::seal::auto::AutoSeal;
 use crate::seal::{SealKey, UnsealProgress};
 use crate::unseal::auto_unseal::Migration;
 use crate::unseal::pending::SealId;
+use crate::unseal::pending_seal;
 use crate::unseal::state::SealState;
-use crate::unseal::{pending_seal, seal_status};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::limits;
 use holdfast_base::records::plain;
@@ -191,88 +191,94 @@ const TO_BE_ADMITTED: &str = "the unseal is pending: this node waits to be admit
 const MIGRATING: &str = "the migration of the seal is not stored yet: keep the present seal and its stanza until the status \
                          shows no migration";
 
-/// Serves `PUT sys/unseal`: adds a share, or deletes all with `reset`.
-pub async fn unseal(node: &Node, request: &Request) -> Result<Response> {
-    if node.is_self_removed() {
-        return Err(Error::invalid(node.removal_message()));
-    }
-    if let Some(reason) = holdfast_raft::divergence::reason(&node.raft) {
-        return Err(Error::invalid(reason));
-    }
-    if request.flag("reset")?.unwrap_or(false) {
-        if node.cached_secrets().is_some() {
-            return Err(Error::invalid("vault is unsealed"));
+impl Node {
+    /// Serves `PUT sys/unseal`: adds a share, or deletes all with `reset`.
+    pub async fn unseal(&self, request: &Request) -> Result<Response> {
+        if self.is_self_removed() {
+            return Err(Error::invalid(self.removal_message()));
         }
-        node.unsealing.drop_shares();
-        drop_key_of_shares(node).await;
-        node.unsealing.wake();
-        return seal_status(node, Vec::new()).await;
-    }
-    let migrates = request.flag("migrate")?.unwrap_or(false);
-    let mut migration = node.migration().await?;
-    if migration.is_some() && !migrates && node.cached_secrets().is_none() {
-        // If the node was stopped while the seal was changed, it must first learn of the change.
-        let _ = tokio::time::timeout(HEAR_WAIT, wait_for_catch_up(node)).await;
-        migration = node.migration().await?;
-    }
-    if migrates && migration.is_none() && !node.seals.may_have_migrated() {
-        return Err(Error::invalid("cannot migrate: there is no seal migration under way"));
-    }
-    let share = request.text("key")?.unwrap_or_default();
-    if share.is_empty() {
-        return Err(Error::invalid("'key' must be specified in request body as JSON, or 'reset' set to true"));
-    }
-    let Some(config) = node.seal_config().await? else {
-        return store_early_share(node, &share).await;
-    };
-    if node.cached_secrets().is_some() {
-        return match (migration, migrates) {
-            (Some(Migration::ToShares), true) => take_shares_for_migration(node, &share, &config).await,
-            _ => {
-                UnsealProgress::decode_share(&share)?;
-                seal_status(node, Vec::new()).await
+        if let Some(reason) = self.raft.divergence_reason() {
+            return Err(Error::invalid(reason));
+        }
+        if request.flag("reset")?.unwrap_or(false) {
+            if self.cached_secrets().is_some() {
+                return Err(Error::invalid("vault is unsealed"));
             }
+            self.unsealing.drop_shares();
+            drop_key_of_shares(self).await;
+            self.unsealing.wake();
+            return self.seal_status(Vec::new()).await;
+        }
+        let migrates = request.flag("migrate")?.unwrap_or(false);
+        let mut migration = self.migration().await?;
+        if migration.is_some() && !migrates && self.cached_secrets().is_none() {
+            // If the node was stopped while the seal was changed, it must first learn of the change.
+            let _ = tokio::time::timeout(HEAR_WAIT, wait_for_catch_up(self)).await;
+            migration = self.migration().await?;
+        }
+        if migrates && migration.is_none() && !self.seals.may_have_migrated() {
+            return Err(Error::invalid("cannot migrate: there is no seal migration under way"));
+        }
+        let share = request.text("key")?.unwrap_or_default();
+        if share.is_empty() {
+            return Err(Error::invalid("'key' must be specified in request body as JSON, or 'reset' set to true"));
+        }
+        let Some(config) = self.seal_config().await? else {
+            return store_early_share(self, &share).await;
         };
-    }
-    if migration.is_some() && !migrates {
-        let text = "migrate option not provided and seal migration is pending: the configuration of this node names another \
-                    seal than the cluster has (operator unseal -migrate)";
-        return Err(Error::invalid(text));
-    }
-    if migrates && migration.is_some() {
-        node.seals.expect_migration();
-    }
-    // The nodes learn of the commit one after the other, so the share waits a moment.
-    if pending_seal(node).await?.is_some() && !node.pending_seals.wait_until_committed(UNSEAL_WAIT).await {
-        let text = "this node was sealed and waits for a quorum to seal the others: enter the shares after that";
-        return Err(Error::Unavailable(text.into()));
-    }
-    node.seals.set_refusal(None);
-    let log = node.raft.log_end();
-    if !node.unsealing.add_share_for(&config, &share, log, &node.runtime.entropy)? {
-        return seal_status(node, Vec::new()).await;
-    }
-    record_commit_index(node, log).await;
-    node.unsealing.wake();
-    match tokio::time::timeout(UNSEAL_WAIT, wait_until_unsealed(node)).await {
-        Ok(Ok(())) => {
-            wait_until_active(node).await;
-            match migrates {
-                true => status_after_migration(node).await,
-                false => seal_status(node, Vec::new()).await,
-            }
-        }
-        Ok(Err(error)) => Err(error),
-        Err(_) => {
-            let pending = match (node.state.read_plain::<plain::Init>(Kind::Init).await?, node.seals.sealed_reason()) {
-                (None, _) => TO_BE_ADMITTED.to_string(),
-                (Some(_), Some(why)) => format!("the unseal is pending: this node {why}"),
-                (Some(_), None) if node.raft.has_leader() && node.may_have_successor() => {
-                    "the unseal is pending: this node checks whether a restored cluster has replaced its own".into()
+        if self.cached_secrets().is_some() {
+            return match (migration, migrates) {
+                (Some(Migration::ToShares), true) => take_shares_for_migration(self, &share, &config).await,
+                _ => {
+                    UnsealProgress::decode_share(&share)?;
+                    self.seal_status(Vec::new()).await
                 }
-                (Some(_), None) => "the unseal is pending: this node must first find a leader and catch up".into(),
             };
-            seal_status(node, vec![pending]).await
+        }
+        if migration.is_some() && !migrates {
+            let text = "migrate option not provided and seal migration is pending: the configuration of this node names another \
+                        seal than the cluster has (operator unseal -migrate)";
+            return Err(Error::invalid(text));
+        }
+        if migrates && migration.is_some() {
+            self.seals.expect_migration();
+        }
+        // The nodes learn of the commit one after the other, so the share waits a moment.
+        if pending_seal(self).await?.is_some() && !self.pending_seals.wait_until_committed(UNSEAL_WAIT).await {
+            let text = "this node was sealed and waits for a quorum to seal the others: enter the shares after that";
+            return Err(Error::Unavailable(text.into()));
+        }
+        self.seals.set_refusal(None);
+        let log = self.raft.log_end();
+        if !self.unsealing.add_share_for(&config, &share, log, &self.runtime.entropy)? {
+            return self.seal_status(Vec::new()).await;
+        }
+        record_commit_index(self, log).await;
+        self.unsealing.wake();
+        match tokio::time::timeout(UNSEAL_WAIT, wait_until_unsealed(self)).await {
+            Ok(Ok(())) => {
+                wait_until_active(self).await;
+                match migrates {
+                    true => status_after_migration(self).await,
+                    false => self.seal_status(Vec::new()).await,
+                }
+            }
+            Ok(Err(error)) => Err(error),
+            Err(_) => {
+                let pending =
+                    match (self.state.read_plain::<plain::Init>(Kind::Init).await?, self.seals.sealed_reason()) {
+                        (None, _) => TO_BE_ADMITTED.to_string(),
+                        (Some(_), Some(why)) => format!("the unseal is pending: this node {why}"),
+                        (Some(_), None) if self.raft.has_leader() && self.may_have_successor() => {
+                            "the unseal is pending: this node checks whether a restored cluster has replaced its own"
+                                .into()
+                        }
+                        (Some(_), None) => {
+                            "the unseal is pending: this node must first find a leader and catch up".into()
+                        }
+                    };
+                self.seal_status(vec![pending]).await
+            }
         }
     }
 }
@@ -292,7 +298,7 @@ async fn store_early_share(node: &Node, share: &str) -> Result<Response> {
         }
     })
     .await;
-    seal_status(node, vec![TO_BE_ADMITTED.into()]).await
+    node.seal_status(vec![TO_BE_ADMITTED.into()]).await
 }
 
 /// Adds the commit index of a leader to the position of complete shares.
@@ -427,7 +433,7 @@ async fn take_shares_for_migration(node: &Node, share: &str, config: &plain::Sea
             node.seals.set_migration_key(Arc::new(key));
             status_after_migration(node).await
         }
-        None => seal_status(node, Vec::new()).await,
+        None => node.seal_status(Vec::new()).await,
     }
 }
 
@@ -439,8 +445,8 @@ async fn status_after_migration(node: &Node) -> Result<Response> {
         }
     };
     match tokio::time::timeout(UNSEAL_WAIT, stored).await {
-        Ok(()) => seal_status(node, Vec::new()).await,
-        Err(_) => seal_status(node, vec![MIGRATING.into()]).await,
+        Ok(()) => node.seal_status(Vec::new()).await,
+        Err(_) => node.seal_status(vec![MIGRATING.into()]).await,
     }
 }
 
@@ -498,7 +504,7 @@ async fn unseal_with_root_key(node: &Node, root: &RootKey) -> Result<()> {
     if node.raft.identity().cluster().is_none() {
         node.join_own_cluster(&secrets.cluster, &secrets.cluster_key).await?;
     }
-    crate::self_init::progress::refresh(node).await?;
+    node.refresh_self_init().await?;
     let opening = node.unsealing.opening.lock().await;
     if mark_if("sealed-during-unseal", pending_seal(node).await?.is_some()) {
         return Err(Error::Unavailable("an operator sealed this node while it was being unsealed".into()));

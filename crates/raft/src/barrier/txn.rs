@@ -71,11 +71,6 @@ pub struct Change<'a> {
     pub after: usize,
 }
 
-/// Returns the keyring that encrypts the transaction's values.
-pub fn keyring_of(txn: &BarrierTxn) -> Arc<Keyring> {
-    Arc::clone(&txn.keyring)
-}
-
 fn size_of_pair(key: &[u8], value: Option<&Bytes>) -> usize {
     value.map_or(0, |value| key.len() + value.len())
 }
@@ -380,6 +375,11 @@ impl BarrierTxn {
             }
         }
         self.txn.into_batch()
+    }
+
+    /// Returns the keyring that encrypts the transaction's values.
+    pub fn keyring(&self) -> Arc<Keyring> {
+        Arc::clone(&self.keyring)
     }
 }
 

@@ -47,10 +47,10 @@ fn golden_bytes() {
 async fn an_idle_sealed_node_compares_at_intervals() {
     let [a, b] = cluster().await;
     let index = write(&a.raft, "one").await;
-    wait_until("it has compared the write", || compared_index(&b.raft) >= index).await;
+    wait_until("it has compared the write", || b.raft.compared_index() >= index).await;
     reply_with(&a, index, encode(&Answer::Hash { index, hash: SetHash::default() }));
     let began = tokio::time::Instant::now();
-    wait(&b.raft).await;
+    b.raft.wait_for_divergence().await;
     assert!(began.elapsed() <= INTERVAL + RETRY, "{:?}", began.elapsed());
     assert!(b.raft.fault().unwrap().contains(&format!("the leader a has other data at index {index}")));
 }

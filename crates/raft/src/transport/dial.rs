@@ -52,30 +52,6 @@ pub struct JoinReply {
     pub public_key: PublicKey,
 }
 
-/// Sends [`MessageKind::Relatives`] to any node. Returns its incarnation, and its answer.
-///
-/// # Errors
-/// [`DialError::Retry`] if the node belongs to no cluster.
-pub async fn ask_about_cluster(
-    transport: &Transport,
-    address: &str,
-    body: Bytes,
-    deadline: Duration,
-) -> Result<(Incarnation, Bytes), DialError> {
-    let admitted = transport.send_hello(address, ConnectionPurpose::Join, None).await?;
-    let incarnation = admitted.theirs.incarnation;
-    let mux = transport.start_mux(admitted, "", ConnectionPurpose::Join);
-    let result = mux.call(MessageKind::Relatives, body, deadline).await;
-    mux.close();
-    let unreachable = |error: CallError| DialError::Unreachable { address: address.into(), reason: error.to_string() };
-    Ok((incarnation, result.map_err(unreachable)?))
-}
-
-/// Sets whether this node answers [`ask_about_cluster`] although it belongs to no cluster.
-pub fn set_restoring(transport: &Transport, is_restoring: bool) {
-    transport.peer_table().is_restoring = is_restoring;
-}
-
 pub(super) struct AdmittedStream {
     stream: Stream,
     input: BytesMut,
@@ -357,6 +333,31 @@ impl Transport {
             let (length, digest) = (body.len(), crc32c::crc32c(body));
             self.0.runtime.trace.event("rpc", format_args!("{direction} {peer} {kind} {length} {digest:08x}"));
         }
+    }
+
+    /// Sends [`MessageKind::Relatives`] to any node. Returns its incarnation, and its answer.
+    ///
+    /// # Errors
+    /// [`DialError::Retry`] if the node belongs to no cluster.
+    pub async fn ask_about_cluster(
+        &self,
+        address: &str,
+        body: Bytes,
+        deadline: Duration,
+    ) -> Result<(Incarnation, Bytes), DialError> {
+        let admitted = self.send_hello(address, ConnectionPurpose::Join, None).await?;
+        let incarnation = admitted.theirs.incarnation;
+        let mux = self.start_mux(admitted, "", ConnectionPurpose::Join);
+        let result = mux.call(MessageKind::Relatives, body, deadline).await;
+        mux.close();
+        let unreachable =
+            |error: CallError| DialError::Unreachable { address: address.into(), reason: error.to_string() };
+        Ok((incarnation, result.map_err(unreachable)?))
+    }
+
+    /// Sets whether this node answers [`Transport::ask_about_cluster`] although it belongs to no cluster.
+    pub fn set_restoring(&self, is_restoring: bool) {
+        self.peer_table().is_restoring = is_restoring;
     }
 }
 

@@ -154,19 +154,6 @@ impl PeerLink {
     }
 }
 
-/// Returns whether this node can send requests to a peer. [`PeerStatus::connected`](super::PeerStatus::connected) also
-/// counts the connections that the peer has opened.
-pub fn has_outgoing_connection(transport: &Transport, peer: Incarnation) -> bool {
-    transport.links().get(&peer).is_some_and(|link| link.mux().is_some())
-}
-
-/// Returns why this node cannot connect to a peer, once the attempt after a first failure has failed too.
-pub fn last_dial_error(transport: &Transport, peer: Incarnation) -> Option<String> {
-    let link = transport.links().get(&peer).cloned()?;
-    let state = link.state();
-    (state.failures > 1 && state.mux.is_none() && !state.closed).then(|| state.last_error.clone())
-}
-
 impl Transport {
     /// Returns the connection to a peer. Connects if there is none, and waits for at most `within`.
     pub(super) async fn connection(&self, peer: Incarnation, within: Duration) -> Result<Mux, CallError> {
@@ -230,5 +217,18 @@ impl Transport {
             let result = transport.dial(link.peer, link.failure_count()).await;
             link.record_dial_result(result, &transport.0.config);
         });
+    }
+
+    /// Returns whether this node can send requests to a peer. [`PeerStatus::connected`](super::PeerStatus::connected) also
+    /// counts the connections that the peer has opened.
+    pub fn has_outgoing_connection(&self, peer: Incarnation) -> bool {
+        self.links().get(&peer).is_some_and(|link| link.mux().is_some())
+    }
+
+    /// Returns why this node cannot connect to a peer, once the attempt after a first failure has failed too.
+    pub fn last_dial_error(&self, peer: Incarnation) -> Option<String> {
+        let link = self.links().get(&peer).cloned()?;
+        let state = link.state();
+        (state.failures > 1 && state.mux.is_none() && !state.closed).then(|| state.last_error.clone())
     }
 }

@@ -56,9 +56,8 @@ use tokio::task::AbortHandle;
 pub use admission::{REMOVED, RemovalNotice};
 pub(crate) use confirm_leadership::is_majority;
 pub use copies::CopyHook;
-pub use dial::{DialError, JoinReply, ask_about_cluster, set_restoring};
+pub use dial::{DialError, JoinReply};
 pub use kind::MessageKind;
-pub use link::{has_outgoing_connection, last_dial_error};
 pub use mux::CallError;
 pub use peers::PeerStatus;
 pub use raft_server::RpcActivity;
@@ -225,11 +224,6 @@ pub type RemovedHook = Arc<dyn Fn(Incarnation) -> Option<u64> + Send + Sync>;
 pub type LogLostHook = Arc<dyn Fn(&str) + Send + Sync>;
 /// Returns whether a removed incarnation must not learn of its removal yet. It gets the address of an unsealed one.
 pub type PostponeHook = Arc<dyn Fn(Incarnation, Option<&str>) -> bool + Send + Sync>;
-
-/// Sets the function that postpones removals. Without it, none is postponed.
-pub fn postpone_removals(transport: &Transport, hook: PostponeHook) {
-    transport.0.hooks.write().postpone = Some(hook);
-}
 
 #[derive(Clone, Default)]
 struct Hooks {
@@ -497,6 +491,11 @@ impl Transport {
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
         }
+    }
+
+    /// Sets the function that postpones removals. Without it, none is postponed.
+    pub fn postpone_removals(&self, hook: PostponeHook) {
+        self.0.hooks.write().postpone = Some(hook);
     }
 }
 

@@ -12,9 +12,8 @@ use crate::request::operation_token;
 use holdfast_backend::logical::route::{Field, FieldKind, field_named};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_base::duration::format_like_go;
-use holdfast_node::autopilot::{Config, MemberHealth, NAME, check_members, explain_unfitness, failure_tolerance};
+use holdfast_node::autopilot::{Config, MemberHealth, NAME, failure_tolerance};
 use holdfast_node::state::settings;
-use holdfast_raft::divergence::compared_index_of;
 use holdfast_raft::types::Incarnation;
 
 const FIELDS: &[Field] = &[
@@ -103,7 +102,7 @@ async fn write_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Res
 async fn read_state(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let config = settings::get::<Config>(context.txn, NAME).await?.unwrap_or_default();
     let versions = core.node.fetch_versions().await;
-    let mut servers = check_members(&core.node, &config, core.node.active_term());
+    let mut servers = core.node.check_members(&config, core.node.active_term());
     let has_leader = core.raft.has_leader();
     servers.iter_mut().for_each(|server| server.member.leader &= has_leader);
     let response = Response { data: Some(state_to_json(&servers, &versions, core)), ..Response::default() };
@@ -195,10 +194,10 @@ fn state_to_json(
         if server.sealed {
             entry["sealed"] = true.into();
         }
-        if let Some(index) = compared_index_of(&core.raft, member.incarnation).filter(|_| !member.leader) {
+        if let Some(index) = core.raft.compared_index_of(member.incarnation).filter(|_| !member.leader) {
             entry["compared_index"] = index.into();
         }
-        let unfitness = || explain_unfitness(&core.node, server).filter(|_| node_status != "failed");
+        let unfitness = || core.node.explain_unfitness(server).filter(|_| node_status != "failed");
         if let Some(reason) = core.raft.transport().too_old_member(member.incarnation).or_else(unfitness) {
             entry["reason"] = reason.into();
         }

@@ -9,8 +9,6 @@ use crate::request::operation_token;
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::telemetry::Metric;
-use holdfast_node::non_voters::set_voter_status;
-use holdfast_node::unseal::seal_cluster;
 use holdfast_raft::MemberStatus;
 
 const CONFIGURATION: &[Field] =
@@ -95,7 +93,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 // The functions below do not use the request's transaction.
 
 async fn seal(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    seal_cluster(&core.node, context.request).await
+    core.node.seal_cluster(context.request).await
 }
 
 async fn step_down(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
@@ -107,11 +105,11 @@ async fn step_down(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response>
 }
 
 async fn promote(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    set_voter_status(&core.node, context.unsealed, context.request, true).await
+    core.node.set_voter_status(context.unsealed, context.request, true).await
 }
 
 async fn demote(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    set_voter_status(&core.node, context.unsealed, context.request, false).await
+    core.node.set_voter_status(context.unsealed, context.request, false).await
 }
 
 async fn read_raft_configuration(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {

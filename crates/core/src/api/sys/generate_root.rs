@@ -22,8 +22,8 @@ use holdfast_base::telemetry::Metric;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::token_store;
 use holdfast_node::unseal::attempts::root_token::TokenEncoding;
-use holdfast_node::unseal::attempts::{self, AttemptAuth, AttemptSlot, begin_attempt, with_attempt};
-use holdfast_node::unseal::init::{pgp_recipient, root_token_entry};
+use holdfast_node::unseal::attempts::{self, AttemptAuth, AttemptSlot};
+use holdfast_node::unseal::init::root_token_entry;
 use holdfast_node::unseal::response_without_envelope;
 
 const STATUS: &[Field] = &[
@@ -258,7 +258,7 @@ pub(super) async fn decode_token(core: &Core, request: &Request) -> Result<Respo
 }
 
 fn with_root_attempt<T>(core: &Core, purpose: TokenPurpose, work: impl FnOnce(&mut Option<Attempt>) -> T) -> Result<T> {
-    with_attempt(&core.node, purpose.attempt_slot(core)?, work)
+    core.node.with_attempt(purpose.attempt_slot(core)?, work)
 }
 
 async fn attempt_status(core: &Core, purpose: TokenPurpose) -> Result<Value> {
@@ -286,7 +286,7 @@ async fn start_generation(core: &Core, purpose: TokenPurpose, request: &Request)
     }
     // As in Vault and OpenBao, a password has precedence over a key.
     let key = if given.is_none() { request.text("pgp_key")? } else { None };
-    let holder = pgp_recipient(&core.node, key).await;
+    let holder = core.node.pgp_recipient(key).await;
     let holder = holder.map_err(|error| Error::invalid(format!("error parsing PGP key: {error}")))?;
     let mut made = String::new();
     let cover = match (given, holder) {
@@ -297,7 +297,7 @@ async fn start_generation(core: &Core, purpose: TokenPurpose, request: &Request)
             TokenEncoding::Password(Zeroizing::new(made.clone()))
         }
     };
-    begin_attempt(&core.node, purpose.attempt_slot(core)?, cover, request, UNDER_WAY, |attempt| {
+    core.node.begin_attempt(purpose.attempt_slot(core)?, cover, request, UNDER_WAY, |attempt| {
         let mut answer = attempt_to_json(purpose, Some(attempt), &config);
         answer["otp"] = json!(made);
         tracing::warn!(nonce = answer["nonce"].as_str(), "an attempt to create a {} was started", purpose.token_name());

@@ -21,8 +21,7 @@ use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Response, Result};
 use holdfast_backend::policy::AclRequest;
 use holdfast_base::runtime::UnixTime;
-use holdfast_node::history::{self, Entry};
-use holdfast_raft::restore::read_undo_file;
+use holdfast_node::history::Entry;
 
 /// The path whose permission allows the restore of another cluster's data.
 const FORCED_RESTORE: &str = "sys/storage/raft/snapshot-force";
@@ -78,7 +77,7 @@ async fn read_history(core: &Core, _: &mut EndpointContext<'_>) -> Result<Respon
             "data_time": entry.data_time.map(UnixTime::rfc3339), "undo_file": undo_file, "is_undo": is_undo,
         })
     };
-    let entries: Vec<Value> = history::load(&core.node).await?.entries.iter().map(to_json).collect();
+    let entries: Vec<Value> = core.node.history().await?.entries.iter().map(to_json).collect();
     Ok(Response::data(json!({ "entries": entries, "undo_files": expiring, "kept_undo_files": kept })))
 }
 
@@ -89,8 +88,8 @@ async fn load(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response
         (Some(time), None) => find_backup(core, RestoreTarget::parse(&time)?, &progress).await?,
         (None, Some(name)) => {
             // The history has the name from before the leader decided to keep the file.
-            let pieces = match read_undo_file(&core.raft, &name).await {
-                Err(error) => read_undo_file(&core.raft, &undo::kept_name(&name)).await.or(Err(error)),
+            let pieces = match core.raft.read_undo_file(&name).await {
+                Err(error) => core.raft.read_undo_file(&undo::kept_name(&name)).await.or(Err(error)),
                 found => found,
             };
             let pieces = pieces.map_err(|error| Error::invalid(error.to_string()))?;
@@ -167,10 +166,10 @@ async fn restore_loaded(core: &Core, loaded: &LoadedSnapshot, is_dry_run: bool, 
     check_version(core, &contents.meta)?;
     let origin = contents.origin().await?;
     // Another operator may have forced the load.
-    if !force && !history::is_related(&core.node, &origin).await? {
+    if !force && !core.node.is_related_to(&origin).await? {
         return Err(unrelated_error(core, &origin));
     }
-    let last = history::load(&core.node).await?.last();
+    let last = core.node.history().await?.last();
     let [source, saved] = [&loaded.source.undo_file, &last.undo_file].map(|name| name.as_deref().map(undo::kept_name));
     let options = RestoreOptions {
         is_dry_run,

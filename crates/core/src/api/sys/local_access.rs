@@ -19,7 +19,7 @@ use holdfast_base::records::{codec, schema};
 use holdfast_base::telemetry::Metric;
 use holdfast_node::token_store;
 use holdfast_node::unseal::init::root_token_entry;
-use holdfast_node::unseal::local_access::{self, AccessProof};
+use holdfast_node::unseal::local_access::AccessProof;
 
 /// Maximum length of the field `user` in bytes.
 const USER_BYTES_MAX: usize = 256;
@@ -84,7 +84,7 @@ impl TokenKind {
 
 async fn read_challenge(core: &Core, _: &Request) -> Result<Response> {
     core.node.require_unsealed_active().await?;
-    Ok(Response::data(json!(local_access::create_challenge(&core.node, &current_seal_config(core).await?)?)))
+    Ok(Response::data(json!(core.node.create_local_challenge(&current_seal_config(core).await?)?)))
 }
 
 async fn create_token(core: &Core, request: &Request, kind: TokenKind) -> Result<Response> {
@@ -102,7 +102,7 @@ async fn create_token(core: &Core, request: &Request, kind: TokenKind) -> Result
     let key = schema::key(schema::Kind::SealConfig, b"");
     let config =
         txn.raw_txn().get(&key).await?.ok_or_else(|| Error::Internal("there is no seal configuration".into()))?;
-    let node_id = local_access::redeem_proof(node, &unsealed, &codec::decode(&key, &config.value)?, &proof)?;
+    let node_id = node.redeem_local_proof(&unsealed, &codec::decode(&key, &config.value)?, &proof)?;
 
     let (id, salt) = (Zeroizing::new(token::id::new_service_id(entropy)), &unsealed.secrets.salt);
     let mut entry = root_token_entry(token::id::new_accessor(entropy), core.access.time.for_access());
@@ -123,6 +123,6 @@ async fn create_token(core: &Core, request: &Request, kind: TokenKind) -> Result
     }
     let accessor = &entry.accessor;
     tracing::warn!(?kind, node_id, user = ?proof.user, accessor, "a token was created from a data directory and the seal");
-    let encrypted = local_access::encrypt_token(node, &unsealed, &id);
+    let encrypted = node.encrypt_local_token(&unsealed, &id);
     Ok(Response::data(json!({ "encrypted_token": encrypted, "accessor": accessor, "node_id": node_id })))
 }

@@ -8,10 +8,8 @@ use crate::jobs::gauges::update_gauges;
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, RawBody, Request, Response, Result};
 use holdfast_base::telemetry::Metric;
-use holdfast_base::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE, preferred_format, unlabelled_gauge};
-use holdfast_node::admit::{serve_bootstrap_answer, serve_bootstrap_challenge};
-use holdfast_node::self_init::founding::serve_claim;
-use holdfast_node::unseal::{self, init, response_without_envelope, shares};
+use holdfast_base::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE, preferred_format};
+use holdfast_node::unseal::response_without_envelope;
 
 const PROBED: &[Field] = &[
     Field::new("ok", FieldKind::Flag, "Result of the check; the HTTP status is 200 if it is true, else 503."),
@@ -402,15 +400,15 @@ async fn health_placeholder(_: &Core, _: &Request) -> Result<Response> {
 }
 
 async fn read_seal_status(core: &Core, _: &Request) -> Result<Response> {
-    unseal::seal_status(&core.node, Vec::new()).await
+    core.node.seal_status(Vec::new()).await
 }
 
 async fn init(core: &Core, request: &Request) -> Result<Response> {
-    init::init(&core.node, request).await
+    core.node.init(request).await
 }
 
 async fn unseal(core: &Core, request: &Request) -> Result<Response> {
-    shares::unseal(&core.node, request).await
+    core.node.unseal(request).await
 }
 
 async fn read_seal_backend_status(core: &Core, _: &Request) -> Result<Response> {
@@ -422,15 +420,15 @@ async fn join(core: &Core, request: &Request) -> Result<Response> {
 }
 
 async fn claim_founding(core: &Core, request: &Request) -> Result<Response> {
-    serve_claim(&core.node, request).await
+    core.node.serve_claim(request).await
 }
 
 async fn serve_join_challenge(core: &Core, _: &Request) -> Result<Response> {
-    serve_bootstrap_challenge(&core.node).await
+    core.node.serve_bootstrap_challenge().await
 }
 
 async fn serve_join_answer(core: &Core, request: &Request) -> Result<Response> {
-    serve_bootstrap_answer(&core.node, request).await
+    core.node.serve_bootstrap_answer(request).await
 }
 
 async fn read_metrics(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -449,8 +447,8 @@ async fn metrics_without_token(core: &Core, request: &Request) -> Result<Option<
     }
     update_gauges(core);
     let mut body = core.metrics.render_unlabelled(&[Metric::Unsealed, Metric::Active]);
-    if holdfast_raft::divergence::reason(&core.raft).is_some() {
-        body.push_str(&unlabelled_gauge(&core.metrics, Metric::RaftDiverged));
+    if core.raft.divergence_reason().is_some() {
+        body.push_str(&core.metrics.render_unlabelled_gauge(Metric::RaftDiverged));
     }
     let raw = RawBody { content_type: PROMETHEUS_TYPE, body: body.into(), status: 200 };
     Ok(Some(Response { raw: Some(raw), ..Response::default() }))

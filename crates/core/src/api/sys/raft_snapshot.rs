@@ -12,7 +12,7 @@ use crate::snapshots::undo;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_node::history::{self, BackupOrigin};
+use holdfast_node::history::BackupOrigin;
 use holdfast_raft::undo::UndoReport;
 
 const OPTIONS: &[Field] = &[
@@ -158,7 +158,7 @@ async fn check_origin(
         ));
     }
     core.state.linearize().await?;
-    match history::is_related(&core.node, &received.origin).await? {
+    match core.node.is_related_to(&received.origin).await? {
         true => Ok(false),
         false => Err(unrelated_error(core, &received.origin)),
     }

@@ -25,9 +25,7 @@ use holdfast_node::seal::pgp::{PgpError, Recipients};
 use holdfast_node::seal::{self, ShareParams, UnsealProgress};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_node::unseal::attempts::new_shares::{RekeyParams, SealReplacement, SharesBackup, UnverifiedSeal};
-use holdfast_node::unseal::attempts::{Attempt, AttemptAuth, begin_attempt, with_attempt};
-use holdfast_node::unseal::auto_unseal::key_copies::rotate_seal_key;
-use holdfast_node::unseal::init::pgp_recipients;
+use holdfast_node::unseal::attempts::{Attempt, AttemptAuth};
 use holdfast_node::unseal::response_without_envelope;
 
 const FINGERPRINTS: Field = Field::new(
@@ -454,7 +452,7 @@ async fn rotate_root(core: &Core, _: &mut EndpointContext<'_>) -> Result<Respons
         ));
     }
     let term = core.node.active_term().ok_or(Error::Standby)?;
-    rotate_seal_key(&core.node, term).await?;
+    core.node.rotate_seal_key(term).await?;
     Ok(Response::empty())
 }
 
@@ -519,7 +517,7 @@ fn with_rekey_attempt<T>(
     family: AttemptAuth,
     work: impl FnOnce(&mut Option<RekeyAttempt>) -> T,
 ) -> Result<T> {
-    with_attempt(&core.node, core.node.attempts.shares.slot(family), work)
+    core.node.with_attempt(core.node.attempts.shares.slot(family), work)
 }
 
 /// Calls `work` with the backup of each set of new shares that waits for verification.
@@ -545,17 +543,10 @@ async fn begin_rekey(core: &Core, family: AttemptAuth, keys: ShareKind, request:
         true => key_only_params(),
         false => parse_new_shares(core, family, request).await?,
     };
-    begin_attempt(
-        &core.node,
-        core.node.attempts.shares.slot(family),
-        of,
-        request,
-        messages_for(family).busy,
-        |attempt| {
-            tracing::warn!(nonce = attempt.nonce, "an attempt to replace the unseal shares was started");
-            attempt_to_json(family, Some(attempt), &config)
-        },
-    )
+    core.node.begin_attempt(core.node.attempts.shares.slot(family), of, request, messages_for(family).busy, |attempt| {
+        tracing::warn!(nonce = attempt.nonce, "an attempt to replace the unseal shares was started");
+        attempt_to_json(family, Some(attempt), &config)
+    })
 }
 
 /// Creates the first recovery keys. There are no old ones to ask for, so this needs sudo.
@@ -590,8 +581,8 @@ async fn create_first_recovery_keys(core: &Core, unsealed: &UnsealedKeys, reques
         answer["verification_nonce"] = json!(verification);
         purpose.unverified = Some(UnverifiedSeal { nonce: verification, new });
         let slot = core.node.attempts.shares.slot(AttemptAuth::Token);
-        let begun = begin_attempt(&core.node, slot, purpose, request, TOKEN.busy, |held| held.nonce.clone())?;
-        with_attempt(&core.node, slot, |attempt| {
+        let begun = core.node.begin_attempt(slot, purpose, request, TOKEN.busy, |held| held.nonce.clone())?;
+        core.node.with_attempt(slot, |attempt| {
             if let Some(held) = attempt.as_mut().filter(|held| held.nonce == begun) {
                 held.nonce = nonce;
                 held.mark_proven(core.runtime.clock.boot());
@@ -670,7 +661,7 @@ async fn submit_old_share(
         Err(status) => Ok(status),
         Ok((answer, None)) => {
             if let Some(term) = renewed_in {
-                rotate_seal_key(&core.node, term).await?;
+                core.node.rotate_seal_key(term).await?;
             }
             Ok(answer)
         }
@@ -786,7 +777,7 @@ async fn parse_new_shares(core: &Core, family: AttemptAuth, request: &Request) -
         let text = error.to_string();
         Error::invalid(format!("invalid {} {}", words.kind, text.strip_prefix("invalid ").unwrap_or(&text)))
     })?;
-    let holders = pgp_recipients(&core.node, request.list("pgp_keys")?, params).await.map_err(|error| match error {
+    let holders = core.node.pgp_recipients(request.list("pgp_keys")?, params).await.map_err(|error| match error {
         PgpError::Count if family == AttemptAuth::Open => Error::invalid("incorrect number of PGP keys for rekey"),
         error => Error::invalid(format!("invalid {} seal configuration: {error}", words.kind)),
     })?;

@@ -16,7 +16,6 @@ use crate::request::rate_limits::{Allowance, CountMode, QuotaId, QuotaRules, Rat
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::box_in_place;
 
-use holdfast_raft::divergence;
 use holdfast_raft::transport::MessageKind;
 
 impl Attempt<'_> {
@@ -114,7 +113,7 @@ async fn count_reads(core: &Core, message: &[u8]) -> Result<Bytes> {
         allowances.push(allowance);
     }
     let read_index = core.raft.read_index_for_peer().await.map_err(|_| Error::Standby)?;
-    let answer = divergence::answer(&core.raft, question, read_index).await.map_err(|_| Error::Standby)?;
+    let answer = core.raft.divergence_answer(question, read_index).await.map_err(|_| Error::Standby)?;
     // Another leader in between could have changed the rules.
     if !core.node.is_active_in(term) {
         return Err(Error::Standby);

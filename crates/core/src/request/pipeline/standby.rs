@@ -17,7 +17,6 @@ use holdfast_backend::logical::{Error, Operation, Request, Result};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::telemetry::RequestStep;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_raft::conditions;
 
 /// Maximum wait for the read index. After that, the active node serves the request.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -75,8 +74,8 @@ async fn require_any_node(
     state: &mut RequestState,
     unsealed: &UnsealedKeys,
 ) -> Result<()> {
-    let is_able = core.settings.standby_reads && conditions::allow_reads(&core.raft);
-    let is_able = is_able && holdfast_node::relatives::freeze::allows_standby_reads(&core.node);
+    let is_able = core.settings.standby_reads && core.raft.conditions_allow_reads();
+    let is_able = is_able && core.node.allows_standby_reads();
     let is_plain = request.token.is_some() && request.wrap_ttl.is_none() && state.target.source.is_live();
     // The active node audits all refusals, and may know a namespace that this node does not know yet.
     match is_able && is_plain && state.route(core, unsealed, request).await?.is_some() && state.target.is_for_any_node()

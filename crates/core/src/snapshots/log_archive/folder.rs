@@ -17,7 +17,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits::DISK_RESERVE;
 use holdfast_base::runtime::disk::{DirEntry, Disk, FileOptions};
 use holdfast_base::runtime::failpoint::plant;
-use holdfast_node::object_store::{Store, StoreError, find_object, is_held, is_missing};
+use holdfast_node::object_store::{Store, StoreError};
 
 /// Maximum number of files in the archive of one cluster. The active node keeps their names in memory.
 pub(crate) const FILES_MAX: usize = 2_000_000;
@@ -162,10 +162,10 @@ impl BackupFolder {
         };
         let size = match size {
             Some(size) => size,
-            None => find_object(&store, &name).await.map_err(object_store_error)?.ok_or_else(missing)?.size,
+            None => store.find_object(&name).await.map_err(object_store_error)?.ok_or_else(missing)?.size,
         };
         let parts = stream::try_unfold((store, name, 0), move |(store, name, offset)| async move {
-            let part = store.get(&name, offset..size).await.map_err(|error| match is_missing(&error) {
+            let part = store.get(&name, offset..size).await.map_err(|error| match error.is_missing() {
                 true => Error::invalid(format!("{} is missing or cut off: {error}", store.url(&name))),
                 false => object_store_error(error),
             })?;
@@ -182,7 +182,7 @@ impl BackupFolder {
         // Without the right to list, S3 answers for a missing object as for a forbidden one.
         let read =
             async { store.get(&name, 0..find_object(store, &name).await?.map_or(0, |one| one.size.min(1))).await };
-        read.await.err().filter(|error| !is_missing(error))
+        read.await.err().filter(|error| !error.is_missing())
     }
 
     /// Stores a small file, completely or not at all.
@@ -193,7 +193,7 @@ impl BackupFolder {
             }
             BackupFolder::Bucket(store, prefix) => match store.put_bytes(&format!("{prefix}{path}"), bytes).await {
                 // An earlier try has stored the segment. Equal names mean equal entries.
-                Err(error) if is_held(&error) => Ok(()),
+                Err(error) if error.is_held() => Ok(()),
                 stored => stored.map_err(object_store_error),
             },
         }
@@ -230,7 +230,7 @@ impl BackupFolder {
                 BackupFolder::Directory(disk, root) => self.unless_missing(&path, disk.remove(&root.join(&path)).await),
                 BackupFolder::Bucket(store, prefix) => match store.delete(&format!("{prefix}{path}")).await {
                     Err(error) if error.is_transient() => return result.and(Err(object_store_error(error))),
-                    Err(error) if is_held(&error) => {
+                    Err(error) if error.is_held() => {
                         held += 1;
                         Ok(())
                     }

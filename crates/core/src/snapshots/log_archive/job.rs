@@ -19,7 +19,7 @@ use crate::snapshots::records::Schedule;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::telemetry::Metric;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -267,7 +267,7 @@ fn record_result<T>(core: &Core, activity: &'static str, result: Result<T>) -> O
         Err(error) => health.errors.insert(activity, error.to_string()),
     };
     if let Some(error) = result.as_ref().err().filter(|error| !matches!(error, Error::Standby | Error::Sealed)) {
-        dependencies::report(&core.metrics, Part::BackupStore, "log archive", error);
+        core.metrics.report_dependency_failure(Part::BackupStore, "log archive", error);
     }
     match (&result, before) {
         (Ok(_), Some(_)) => tracing::info!("log archive: {activity} works again"),

@@ -21,7 +21,6 @@ use crate::snapshots::records::Schedule;
 use crate::snapshots::scratch::{LoadProgress, ScratchSnapshot};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
-use holdfast_node::history;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::sites::ReplicatedStep;
 
@@ -209,11 +208,11 @@ async fn plan_in_ancestor(
     time: UnixTime,
     timeline: Option<&str>,
 ) -> Result<Option<(BackupFolder, ReplayPlan)>> {
-    let (history, own) = (history::load(&core.node).await?, core.node.health().cluster_id);
+    let (history, own) = (core.node.history().await?, core.node.health().cluster_id);
     let mut ids = Vec::from_iter(history.cluster_at(time).map(str::to_string));
     // An earlier release has recorded its ancestors without times.
     if history.entries.first().is_some_and(|first| time < first.time) {
-        ids.extend(history::ancestors(&core.node, &history).await?);
+        ids.extend(core.node.ancestor_clusters(&history).await?);
     }
     for id in ids.into_iter().filter(|id| *id != own) {
         let folder = BackupFolder::of_schedule(core, schedule).await?.child(&format!("archive/{id}"));

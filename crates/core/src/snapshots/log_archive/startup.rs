@@ -16,12 +16,11 @@ use crate::snapshots::restore::{ReceivedSnapshot, read_origin, receive_archive};
 use crate::snapshots::retention::{object_store_error, parse_name_time};
 use crate::snapshots::scratch::LoadProgress;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_base::runtime::clock::format_with_age;
 use holdfast_base::runtime::disk::{Disk, File, FileOptions};
 use holdfast_base::runtime::{Runtime, UnixTime};
 use holdfast_base::secret::Secret;
 use holdfast_node::history::BackupOrigin;
-use holdfast_node::object_store::{AzureAccess, AzureOptions, Options, S3Access, S3Options, Store, find_object};
+use holdfast_node::object_store::{AzureAccess, AzureOptions, Options, S3Access, S3Options, Store};
 
 /// Number of snapshots that are opened to find the clusters that write to a folder.
 const HEADS_MAX: usize = 50;
@@ -148,7 +147,7 @@ impl BackupChoices {
             } else {
                 String::new()
             };
-            format!("-restore={}/{}{suffix} has the data of {}", self.base, backup.path, format_with_age(time, now))
+            format!("-restore={}/{}{suffix} has the data of {}", self.base, backup.path, time.format_with_age(now))
         });
         let lines: Vec<String> = choices.chain(errors.iter().map(Error::to_string)).collect();
         Err(Error::invalid(match count {
@@ -317,7 +316,7 @@ async fn find_snapshot(folder: BackupFolder) -> Result<Option<(String, Content)>
     // A name sorts before all longer ones, so the first page that is not empty has it.
     let (mut objects, next) = store.list_page(name, None).await.map_err(object_store_error)?;
     if objects.is_empty() && next.is_some() {
-        objects.extend(find_object(&store, name).await.map_err(object_store_error)?);
+        objects.extend(store.find_object(name).await.map_err(object_store_error)?);
     }
     let found = objects.into_iter().find(|object| object.name == name && object.size > 0);
     Ok(found.map(|found| (found.name, Content::Snapshot(BackupFolder::Bucket(store, String::new()), None, found.size))))

@@ -26,7 +26,7 @@ use holdfast_base::limits;
 use holdfast_base::runtime::shares::{Share, ShareTable, TenantId};
 use holdfast_base::runtime::{Offload, Pool, Runtime, UnixTime};
 use holdfast_base::sync::Mutex;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{Metric, Metrics};
 use socket::{Address, Socket};
 use syslog::SyslogFormat;
@@ -355,7 +355,7 @@ impl DeviceState {
 
     /// Marks the device as not accepting entries, and releases the requests that wait for it.
     fn mark_failed(&self, reason: String) {
-        dependencies::report(&self.metrics, Part::AuditDevice, &self.path, &reason);
+        self.metrics.report_dependency_failure(Part::AuditDevice, &self.path, &reason);
         let mut queue = self.lock();
         for line in &mut queue.lines {
             line.ack = None;

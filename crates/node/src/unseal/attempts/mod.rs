@@ -232,33 +232,35 @@ impl<T> SlotState<T> {
     }
 }
 
-/// Calls `work` with the attempt of a slot, if there is one.
-///
-/// # Errors
-/// [`Error::Standby`] if this node is not the active one.
-pub fn with_attempt<T, R>(
-    node: &Node,
-    slot: &AttemptSlot<T>,
-    work: impl FnOnce(&mut Option<Attempt<T>>) -> R,
-) -> Result<R> {
-    let term = node.active_term().ok_or(Error::Standby)?;
-    Ok(slot.with_attempt(term, node.runtime.clock.boot(), work))
-}
+impl Node {
+    /// Calls `work` with the attempt of a slot, if there is one.
+    ///
+    /// # Errors
+    /// [`Error::Standby`] if this node is not the active one.
+    pub fn with_attempt<T, R>(
+        &self,
+        slot: &AttemptSlot<T>,
+        work: impl FnOnce(&mut Option<Attempt<T>>) -> R,
+    ) -> Result<R> {
+        let term = self.active_term().ok_or(Error::Standby)?;
+        Ok(slot.with_attempt(term, self.runtime.clock.boot(), work))
+    }
 
-/// Starts an attempt for the purpose `of`. Returns the result of `shown`.
-///
-/// # Errors
-/// As [`AttemptSlot::begin`], and [`Error::Standby`] if this node is not the active one.
-pub fn begin_attempt<T, R>(
-    node: &Node,
-    slot: &AttemptSlot<T>,
-    of: T,
-    request: &Request,
-    busy: &str,
-    shown: impl FnOnce(&Attempt<T>) -> R,
-) -> Result<R> {
-    let (term, now) = (node.active_term().ok_or(Error::Standby)?, node.runtime.clock.boot());
-    slot.begin(AttemptParams { purpose: of, term, now, entropy: &node.runtime.entropy, request }, busy, shown)
+    /// Starts an attempt for the purpose `of`. Returns the result of `shown`.
+    ///
+    /// # Errors
+    /// As [`AttemptSlot::begin`], and [`Error::Standby`] if this node is not the active one.
+    pub fn begin_attempt<T, R>(
+        &self,
+        slot: &AttemptSlot<T>,
+        of: T,
+        request: &Request,
+        busy: &str,
+        shown: impl FnOnce(&Attempt<T>) -> R,
+    ) -> Result<R> {
+        let (term, now) = (self.active_term().ok_or(Error::Standby)?, self.runtime.clock.boot());
+        slot.begin(AttemptParams { purpose: of, term, now, entropy: &self.runtime.entropy, request }, busy, shown)
+    }
 }
 
 #[cfg(test)]

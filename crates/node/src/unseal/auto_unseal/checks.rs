@@ -11,7 +11,7 @@ use crate::unseal::auto_unseal::key_copies::{check_independent, update_key_copie
 use crate::unseal::auto_unseal::{CheckSchedule, Seal, lock};
 use crate::unseal::local_access::lacks_recovery_keys;
 use holdfast_backend::logical::Result;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{LogThrottle, Metric};
 
 /// Time between two tests whether a check is due, because there is no notification when the node becomes active.
@@ -55,26 +55,28 @@ struct SealCheckResult {
     failure: Option<KmsError>,
 }
 
-/// Checks the seals while the node is unsealed, until it stops.
-pub async fn watch_seals(node: Node) {
-    let (mut checks, mut next_renewal) = (CheckTimer::default(), Duration::ZERO);
-    loop {
-        // Most clusters have no KMS, so they are checked less often.
-        let has_none = node.seals.all_seals().is_empty() && !node.has_auto_seal().await.unwrap_or(false);
-        let is_idle = has_none && node.seals.mismatch_since().is_none();
-        let pause = if is_idle { IDLE } else { LOOK };
-        if !is_idle && node.cached_secrets().is_some() {
-            report_missing_recovery_keys(&node).await;
-            check_when_due(&node, &mut checks).await;
-        } else {
-            checks = CheckTimer::default();
-            node.metrics.clear(Metric::RecoveryKeysMissing);
-            if node.runtime.clock.boot() >= next_renewal {
-                next_renewal = node.runtime.clock.boot() + renew_credentials(&node).await;
+impl Node {
+    /// Checks the seals while the node is unsealed, until it stops.
+    pub async fn watch_seals(self) {
+        let (mut checks, mut next_renewal) = (CheckTimer::default(), Duration::ZERO);
+        loop {
+            // Most clusters have no KMS, so they are checked less often.
+            let has_none = self.seals.all_seals().is_empty() && !self.has_auto_seal().await.unwrap_or(false);
+            let is_idle = has_none && self.seals.mismatch_since().is_none();
+            let pause = if is_idle { IDLE } else { LOOK };
+            if !is_idle && self.cached_secrets().is_some() {
+                report_missing_recovery_keys(&self).await;
+                check_when_due(&self, &mut checks).await;
+            } else {
+                checks = CheckTimer::default();
+                self.metrics.clear(Metric::RecoveryKeysMissing);
+                if self.runtime.clock.boot() >= next_renewal {
+                    next_renewal = self.runtime.clock.boot() + renew_credentials(&self).await;
+                }
             }
-        }
-        if tokio::time::timeout(pause, node.seals.changed.notified()).await.is_ok() {
-            (checks.next, next_renewal) = (Duration::ZERO, Duration::ZERO);
+            if tokio::time::timeout(pause, self.seals.changed.notified()).await.is_ok() {
+                (checks.next, next_renewal) = (Duration::ZERO, Duration::ZERO);
+            }
         }
     }
 }
@@ -154,7 +156,7 @@ async fn check_seals(node: &Node, auto: Option<&AutoSeal>) -> Duration {
             pause = pause.min(if failure.is_some() { failing } else { working });
         }
         if let Some(error) = &failure {
-            dependencies::report(&node.metrics, Part::Kms, &seal.name, error);
+            node.metrics.report_dependency_failure(Part::Kms, &seal.name, error);
         }
         match (node.seals.record_check(&node.runtime.clock, &seal.name, failure.clone()), failure) {
             (true, None) => tracing::info!(seal = seal.name, "seal: works again"),

@@ -15,7 +15,7 @@ use crate::unseal::auto_unseal::{Migration, SealedReason, lock, merge_failures};
 use crate::unseal::pending_seal;
 use holdfast_backend::logical::Result;
 use holdfast_base::records::plain::SealConfig;
-use holdfast_base::telemetry::dependencies::{self, Part};
+use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{LogThrottle, Metric};
 
 /// First and longest pause after a KMS did not answer.
@@ -106,7 +106,7 @@ fn record_kms_failure(node: &Node, error: KmsError, failures: u32, throttle: &Lo
     if throttle.allows(&node.runtime.clock, &error.text) {
         tracing::warn!(remedy, tries = failures, "unseal failed, the KMS will be asked again: {error}");
     }
-    dependencies::report(&node.metrics, Part::Kms, "unseal", &error);
+    node.metrics.report_dependency_failure(Part::Kms, "unseal", &error);
     node.metrics.add_with_labels(Metric::UnsealFailures, &[remedy], 1);
     let next = node.runtime.clock.now().plus(pause);
     *lock(&node.seals.sealed_reason) = Some(SealedReason { error, next: Some(next) });

@@ -44,12 +44,17 @@ pub(super) async fn update_key_copies(node: &Node, term: u64) -> Result<bool> {
     }
 }
 
-/// Replaces the seal key of a cluster with a KMS.
-pub async fn rotate_seal_key(node: &Node, term: u64) -> Result<()> {
-    let Some(present) = node.state.read_plain::<SealConfig>(Kind::SealConfig).await? else { return Err(Error::Sealed) };
-    let (auto, key) = new_seal_key(node, &present, &node.seals.enabled()).await?;
-    let config = auto.config(current_recovery_config(&present, auto.check_key));
-    commit_change(node, term, &present, SealChange { config, key: Some(key), what: "there is a new seal key" }).await
+impl Node {
+    /// Replaces the seal key of a cluster with a KMS.
+    pub async fn rotate_seal_key(&self, term: u64) -> Result<()> {
+        let Some(present) = self.state.read_plain::<SealConfig>(Kind::SealConfig).await? else {
+            return Err(Error::Sealed);
+        };
+        let (auto, key) = new_seal_key(self, &present, &self.seals.enabled()).await?;
+        let config = auto.config(current_recovery_config(&present, auto.check_key));
+        commit_change(self, term, &present, SealChange { config, key: Some(key), what: "there is a new seal key" })
+            .await
+    }
 }
 
 /// Changes from shares to a KMS: creates a seal key with a copy encrypted by each KMS. The unseal shares become

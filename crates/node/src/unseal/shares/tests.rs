@@ -9,13 +9,10 @@ use zeroize::Zeroizing;
 use super::*;
 use crate::seal::kms::{Kms, KmsError, WrappedKey};
 use crate::testing::{self, request};
-use crate::unseal::auto_unseal::checks::watch_seals;
 use crate::unseal::auto_unseal::fetch_key::unwrap_with_any_kms;
 use crate::unseal::auto_unseal::{CheckSchedule, Seal};
-use crate::unseal::driver::run_seal_driver;
-use crate::unseal::init::init;
+use crate::unseal::propose_seal;
 use crate::unseal::state::WaitReason;
-use crate::unseal::{propose_seal, seal_cluster};
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::runtime::{Offload, Runtime};
 use holdfast_config::SealKind;
@@ -79,7 +76,7 @@ async fn config_of(node: &Node) -> plain::SealConfig {
 /// Starts the only node of a new cluster with shares. Returns the sealed node and its root key.
 async fn start_initialized() -> (Node, RootKey) {
     let node = start(&MemDisk::new()).await;
-    let made = init(&node, &request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.expect("a cluster");
+    let made = node.init(&request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.expect("a cluster");
     let root = key_from_response(&node, made, "keys").await.unwrap_root(&config_of(&node).await).expect("the root key");
     (node, root)
 }
@@ -92,9 +89,9 @@ async fn start_active_with_kms() -> (Node, SealKey) {
 async fn activate_with_kms(node: Node) -> (Node, SealKey) {
     node.set_seals(vec![(1, seal("first", Arc::default()))]);
     let params = json!({ "recovery_shares": 1, "recovery_threshold": 1 });
-    let made = init(&node, &request(&params)).await.expect("a cluster");
+    let made = node.init(&request(&params)).await.expect("a cluster");
     let recovery = key_from_response(&node, made, "recovery_keys").await;
-    tokio::spawn(run_seal_driver(node.clone()));
+    tokio::spawn(node.clone().run_seal_driver());
     tokio::spawn(node.clone().follow_role());
     wait_until("the node is active", || node.is_active()).await;
     (node, recovery)
@@ -113,7 +110,7 @@ async fn a_seal_that_is_applied_during_an_unseal_keeps_the_node_sealed() {
 #[tokio::test]
 async fn shares_lift_an_earlier_seal_as_soon_as_they_are_complete() {
     let node = start(&MemDisk::new()).await;
-    let made = init(&node, &request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.unwrap();
+    let made = node.init(&request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.unwrap();
     let made: Value = serde_json::from_slice(&made.raw.unwrap().body).unwrap();
     propose_seal(&node, [1; 16]).await.unwrap();
     let (config, share) = (config_of(&node).await, made["keys"][0].as_str().unwrap());
@@ -136,7 +133,7 @@ async fn the_answer_to_an_unseal_waits_only_until_the_leader_is_active() {
 async fn a_share_does_not_wait_for_a_leader_without_a_migration() {
     let node = start(&MemDisk::new()).await;
     let share = request(&json!({ "key": "ab".repeat(32) }));
-    let answer = tokio::time::timeout(HEAR_WAIT / 2, unseal(&node, &share)).await.expect("an answer at once");
+    let answer = tokio::time::timeout(HEAR_WAIT / 2, node.unseal(&share)).await.expect("an answer at once");
     assert!(answer.is_err_and(|error| error.to_string().contains("not initialized")));
 }
 
@@ -146,14 +143,14 @@ async fn without_recovery_keys_only_a_restart_lifts_a_seal() {
     let start_with_kms = async || {
         let node = start(&disk).await;
         node.set_seals(vec![(1, seal("kms", Arc::default()))]);
-        let driver = tokio::spawn(run_seal_driver(node.clone()));
+        let driver = tokio::spawn(node.clone().run_seal_driver());
         (node, driver)
     };
     let (node, driver) = start_with_kms().await;
-    init(&node, &request(&json!({ "recovery_shares": 0, "recovery_threshold": 0 }))).await.unwrap();
+    node.init(&request(&json!({ "recovery_shares": 0, "recovery_threshold": 0 }))).await.unwrap();
     wait_until("the KMS unseals the node", || node.cached_secrets().is_some()).await;
 
-    seal_cluster(&node, &request(&json!({}))).await.unwrap();
+    node.seal_cluster(&request(&json!({}))).await.unwrap();
     let asks_for_restart = || node.seals.sealed_reason().is_some_and(|why| why.contains("restart a node"));
     wait_until("the node asks for a restart", asks_for_restart).await;
     assert!(node.cached_secrets().is_none());
@@ -170,7 +167,7 @@ async fn without_recovery_keys_only_a_restart_lifts_a_seal() {
 async fn a_restart_does_not_lift_a_seal_that_comes_during_its_unseal() {
     let node = start(&MemDisk::new()).await;
     node.set_seals(vec![(1, seal("kms", Arc::default()))]);
-    init(&node, &request(&json!({ "recovery_shares": 0, "recovery_threshold": 0 }))).await.unwrap();
+    node.init(&request(&json!({ "recovery_shares": 0, "recovery_threshold": 0 }))).await.unwrap();
     let auto = AutoSeal::from_config(&config_of(&node).await).unwrap().unwrap();
     let key = Arc::new(unwrap_with_any_kms(&node, &auto).await.unwrap());
     propose_seal(&node, [1; 16]).await.unwrap();
@@ -191,11 +188,11 @@ async fn a_restart_does_not_lift_a_seal_that_comes_during_its_unseal() {
 async fn pending_shares_outlast_the_records_of_a_former_kms() {
     let node = start(&MemDisk::new()).await;
     node.set_seals(vec![(1, seal("kms", Arc::default()))]);
-    let made = init(&node, &request(&json!({ "recovery_shares": 1, "recovery_threshold": 1 }))).await.unwrap();
+    let made = node.init(&request(&json!({ "recovery_shares": 1, "recovery_threshold": 1 }))).await.unwrap();
     let shares_key = Arc::new(key_from_response(&node, made, "recovery_keys").await);
     node.set_seals(vec![(1, Seal { disabled: true, ..seal("kms", Arc::default()) })]);
     node.unsealing.hold_key(Arc::clone(&shares_key));
-    tokio::spawn(run_seal_driver(node.clone()));
+    tokio::spawn(node.clone().run_seal_driver());
     let has_read_records = || *node.unsealing.seal_state.borrow() == SealState::Sealed(WaitReason::Shares);
     wait_until("the driver has read the old seal", has_read_records).await;
     assert!(node.unsealing.held_key().is_some_and(|held| Arc::ptr_eq(&held, &shares_key)));
@@ -222,7 +219,7 @@ async fn a_kms_is_asked_for_its_own_copy_first() {
 #[tokio::test]
 async fn a_share_for_a_migration_is_refused_if_no_kms_is_configured() {
     let (node, _) = start_initialized().await;
-    let answer = unseal(&node, &request(&json!({ "key": "ab".repeat(32), "migrate": true }))).await;
+    let answer = node.unseal(&request(&json!({ "key": "ab".repeat(32), "migrate": true }))).await;
     assert!(answer.is_err_and(|error| error.to_string().contains("no seal migration under way")));
 }
 
@@ -231,7 +228,7 @@ async fn a_share_for_a_migration_is_refused_if_no_kms_is_configured() {
 async fn a_share_for_a_migration_is_accepted_after_the_migration() {
     let (node, _) = start_active_with_kms().await;
     node.set_seals(vec![(1, seal("first", Arc::default())), (2, shares_as_seal())]);
-    unseal(&node, &request(&json!({ "key": "ab".repeat(32), "migrate": true }))).await.unwrap();
+    node.unseal(&request(&json!({ "key": "ab".repeat(32), "migrate": true }))).await.unwrap();
 }
 
 #[tokio::test]
@@ -240,7 +237,7 @@ async fn added_seals_get_copies_of_the_seal_key_and_the_first_seal_keeps_its_cop
     let before = config_of(&node).await;
     let (first, second) = (seal("first", Arc::default()), seal("second", Arc::default()));
     node.set_seals(vec![(1, first), (2, second), (3, shares_as_seal())]);
-    tokio::spawn(watch_seals(node.clone()));
+    tokio::spawn(node.clone().watch_seals());
     let changed = async {
         while config_of(&node).await.wrapped_root_key == before.wrapped_root_key {
             tokio::time::sleep(limits::ACTIVE_POLL).await;
