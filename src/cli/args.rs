@@ -6,7 +6,7 @@
 //! command line to the one form that clap cannot misread (`--flag=value ... -- positional ...`).
 
 use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser};
+use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser};
 
 use super::commands::ProgramCommand;
 use super::context::GlobalFlags;
@@ -49,10 +49,6 @@ pub(super) fn command_tree() -> clap::Command {
 
 /// Parses `args`, which must not contain the program's name.
 pub(super) fn parse_command_line(args: Vec<String>) -> Result<CommandLine, Usage> {
-    CommandLine::from_arg_matches(&match_arguments(args)?).map_err(|error| Usage::Failed(describe_clap_error(&error)))
-}
-
-fn match_arguments(args: Vec<String>) -> Result<ArgMatches, Usage> {
     let mut root = command_tree();
     root.build();
     let args = match args.first().map(String::as_str) {
@@ -62,7 +58,10 @@ fn match_arguments(args: Vec<String>) -> Result<ArgMatches, Usage> {
         _ => args,
     };
     let plain = rewrite_for_clap(&root, args)?;
-    root.try_get_matches_from_mut(plain).map_err(|error| Usage::Failed(describe_clap_error(&error)))
+    let matches = root.try_get_matches_from_mut(plain);
+    matches
+        .and_then(|matches| CommandLine::from_arg_matches(&matches))
+        .map_err(|error| Usage::Failed(describe_clap_error(&error)))
 }
 
 fn rewrite_for_clap(root: &clap::Command, args: Vec<String>) -> Result<Vec<String>, Usage> {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
 
 use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::context::Context;
 use super::env::Brand;
@@ -193,17 +193,6 @@ pub fn print_list(context: &Context, answer: Option<&ApiSecret>, none: &str) -> 
         }
     }
     Ok(0)
-}
-
-/// Prints a sorted table of `Key` and `Value`, or JSON or YAML.
-pub fn print_map(context: &Context, data: &Map<String, Value>) -> Outcome {
-    match context.format {
-        Format::Table => {
-            print_line(&table::format_map(data));
-            Ok(0)
-        }
-        _ => print_structured(context, data),
-    }
 }
 
 /// Returns the warnings as text; empty if there are none.

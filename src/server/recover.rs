@@ -21,20 +21,12 @@ use holdfast_raft::start::Setup;
 /// Time for the answers of the API after a refused recovery.
 const DRAIN: Duration = Duration::from_secs(1);
 
-/// Recovers the node of a server with these configuration files and this environment.
+/// Recovers the node of a server with these configuration files and this environment. Also returns a sentence on the age
+/// of its data.
 ///
 /// # Errors
 /// If the node must not or cannot be recovered.
-pub async fn recover(
-    runtime: &Runtime,
-    files: &[PathBuf],
-    environment: &BTreeMap<String, String>,
-) -> Result<RecoveryOutcome, String> {
-    recover_with_age(runtime, files, environment).await.map(|(outcome, _)| outcome)
-}
-
-/// Like [`recover`]. Also returns a sentence on the age of the node's data.
-pub(crate) async fn recover_with_age(
+pub(crate) async fn recover(
     runtime: &Runtime,
     files: &[PathBuf],
     environment: &BTreeMap<String, String>,

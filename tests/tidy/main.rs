@@ -55,7 +55,6 @@ const WITHOUT: &[(&str, &[&str], &str)] = &[
         "SharedState::reader, which stays within a namespace",
     ),
     ("crates/", &["raw_txn().expect_revision"], "BarrierTxn::expect_revision, which maps the key into the namespace"),
-    ("crates/core/", &["begin_external_work"], "Mounts::open_external_work, which applies the namespace's permissions"),
     ("crates/engines/", &["std::env", "std::process"], "ExternalContext, which a namespace's sandbox restricts"),
     ("crates/logins/", &["std::env", "std::process"], "ExternalContext, which a namespace's sandbox restricts"),
     ("crates/backend/src/policy/", &["tokio::"], "plain values: a policy reads no data itself"),

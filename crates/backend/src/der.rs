@@ -6,10 +6,6 @@ use x509_cert::der::{Decode, Reader, SliceReader, Tag, Tagged};
 
 use holdfast_base::limits;
 
-/// Cost of parsing a byte of DER, for [`Offload::compute`](holdfast_base::runtime::Offload::compute). DER of usual size is
-/// parsed on the calling thread.
-pub const COST_PER_BYTE: usize = 32;
-
 /// The reason why DER was not parsed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DerError {

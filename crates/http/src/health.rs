@@ -15,7 +15,7 @@ pub fn is_health_path(path: &str) -> bool {
 fn find_probe(path: &str) -> Option<fn(&HealthStatus) -> Option<String>> {
     match path {
         "sys/health/live" => Some(|facts| facts.fault.clone()),
-        "sys/health/ready" => Some(not_ready_reason),
+        "sys/health/ready" => Some(HealthStatus::not_ready_reason),
         "sys/health/write" => Some(|facts| facts.not_ready_reason().or_else(|| facts.unwritable.clone())),
         _ => None,
     }

@@ -222,10 +222,10 @@ impl Node {
         transport.register(
             MessageKind::Status,
             Arc::new(move |_, _| {
-                let self = this.clone();
+                let node = this.clone();
                 Box::pin(async move {
-                    let mut info = self.node_info();
-                    info.non_voter |= has_non_voter_request(&self).await.map_err(|error| error.to_string())?;
+                    let mut info = node.node_info();
+                    info.non_voter |= has_non_voter_request(&node).await.map_err(|error| error.to_string())?;
                     Ok(bytes::Bytes::from(info.to_text()))
                 })
             }),
@@ -234,8 +234,8 @@ impl Node {
         transport.register(
             MessageKind::Propose,
             Arc::new(move |_, bytes| {
-                let self = this.clone();
-                Box::pin(async move { serve_propose(&self, &bytes).await })
+                let node = this.clone();
+                Box::pin(async move { serve_propose(&node, &bytes).await })
             }),
         );
         for kind in [MessageKind::JoinChallenge, MessageKind::JoinAnswer] {
@@ -243,9 +243,9 @@ impl Node {
             transport.register(
                 kind,
                 Arc::new(move |peer, bytes| {
-                    let self = this.clone();
+                    let node = this.clone();
                     Box::pin(async move {
-                        let reply = serve_join(&self, kind, peer.public_key, &bytes).await?;
+                        let reply = serve_join(&node, kind, peer.public_key, &bytes).await?;
                         Ok(holdfast_raft::join::encode(&reply))
                     })
                 }),

@@ -55,11 +55,6 @@ impl Raft {
         *self.inner().leader_health.active_term.lock() = term;
     }
 
-    /// Returns whether the leader has had a quorum for an election timeout without becoming active.
-    pub fn is_leader_inactive(&self) -> bool {
-        self.leader_problem() == Some(LeaderProblem::NotActive)
-    }
-
     /// Returns the reason why a leader with a quorum answers no reads, as far as this node knows.
     pub fn read_obstacle(&self) -> Option<String> {
         match self.leader_problem()? {

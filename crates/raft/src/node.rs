@@ -259,27 +259,7 @@ impl Raft {
     /// # Errors
     /// See [`ProposeError`]. The caller may repeat the command only after `NotLeader` or a conflict.
     pub async fn propose(&self, body: CommandBody) -> Result<ApplyResult, ProposeError> {
-        self.propose_with_reserve(body, false).await
-    }
-
-    /// Like [`Raft::propose`]. With `uses_reserve` the proposal is accepted even if the disk is nearly full.
-    pub async fn propose_with_reserve(
-        &self,
-        body: CommandBody,
-        uses_reserve: bool,
-    ) -> Result<ApplyResult, ProposeError> {
-        self.propose_within(body, uses_reserve, limits::PROPOSAL_DEADLINE).await
-    }
-
-    /// Like [`Raft::propose_with_reserve`], with a deadline for commands that take long to apply.
-    pub(crate) async fn propose_within(
-        &self,
-        body: CommandBody,
-        uses_reserve: bool,
-        deadline: Duration,
-    ) -> Result<ApplyResult, ProposeError> {
-        let allowance = if uses_reserve { DiskAllowance::Reserve } else { DiskAllowance::Ordinary };
-        self.propose_with_allowance(body, allowance, deadline).await
+        self.propose_with_allowance(body, DiskAllowance::Ordinary, limits::PROPOSAL_DEADLINE).await
     }
 
     /// Like [`Raft::propose`], with the disk space and the time that the proposal may use.

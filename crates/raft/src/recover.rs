@@ -21,7 +21,6 @@ use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::vote::RaftVote;
 use openraft::{EntryPayload, Membership, RaftLogReader};
 
-use crate::Raft;
 use crate::command::{Batch, Command, CommandBody, Write};
 use crate::lineage::{self, SERVICE, ServiceRecord};
 use crate::peers_file::{self, ListedPeer};
@@ -86,7 +85,7 @@ struct LatestMembership {
     service: Option<Bytes>,
 }
 
-/// Runs the recovery of `peers.json` before [`Raft::start`], which otherwise runs it without a host.
+/// Runs the recovery of `peers.json` before [`Raft::start`](crate::Raft::start), which otherwise runs it without a host.
 ///
 /// # Errors
 /// If the file is unusable, the recovery is refused, or the data directory cannot be used.
@@ -102,10 +101,10 @@ pub fn apply_peers_file<'a>(
     })
 }
 
-/// Like [`Raft::recover`], but also looks for members at the targets of `host`.
+/// Makes a stopped node the only voter of its cluster. It also looks for members at the targets of `host`.
 ///
 /// # Errors
-/// Like [`Raft::recover`].
+/// If the node is running, if there is a quorum or a longer log elsewhere, or if the data directory cannot be used.
 // The future is boxed so that this crate compiles it, and not the crate that awaits it.
 #[inline(never)]
 pub fn recover_stopped_node<'a>(
@@ -169,16 +168,6 @@ async fn refuse_and_remove_peers_file(runtime: &Runtime, setup: &Setup, reason: 
         Ok(true) => format!("{reason}. {PEERS} was deleted, so the next start attempts no recovery"),
         Err(error) => format!("{reason}. Delete {PEERS} before the next start; this node could not ({error})"),
     })
-}
-
-impl Raft {
-    /// Makes a stopped node the only voter of its cluster.
-    ///
-    /// # Errors
-    /// If the node is running, if there is a quorum or a longer log elsewhere, or if the data directory cannot be used.
-    pub fn recover<'a>(runtime: &'a Runtime, setup: &'a Setup) -> BoxFuture<'a, Result<RecoveryOutcome, StartError>> {
-        recover_stopped_node(runtime, setup, &NoHost)
-    }
 }
 
 /// `file` has the entries of `peers.json`, if that file has started the recovery.
@@ -465,6 +454,7 @@ fn unreadable_error(error: io::Error) -> StartError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Raft;
     use crate::restore::StagedFile;
     use crate::sites::{InstallCopy, Position, SiteWrites};
     use crate::state::SetHash;
@@ -476,7 +466,7 @@ mod tests {
     async fn a_running_quorum_prevents_a_recovery() {
         let [_a, _b, c] = cluster().await;
         c.raft.stop().await;
-        assert_eq!(Raft::recover(&c.runtime, &c.setup).await.unwrap(), RecoveryOutcome::Quorum);
+        assert_eq!(recover_stopped_node(&c.runtime, &c.setup, &NoHost).await.unwrap(), RecoveryOutcome::Quorum);
     }
 
     #[tokio::test(start_paused = true)]
@@ -486,7 +476,7 @@ mod tests {
         a.raft.propose(CommandBody::Noop).await.unwrap();
         c.raft.stop().await;
         d.raft.stop().await;
-        let refused = Raft::recover(&b.runtime, &b.setup).await.unwrap_err();
+        let refused = recover_stopped_node(&b.runtime, &b.setup, &NoHost).await.unwrap_err();
         assert!(refused.to_string().ends_with("Stop a and run the recovery there"), "{refused}");
 
         let path = b.setup.options.data_dir.join(PEERS);
@@ -501,16 +491,16 @@ mod tests {
         let [a, b] = cluster().await;
         a.raft.stop().await;
         b.raft.stop().await;
-        Raft::recover(&a.runtime, &a.setup).await.unwrap();
+        recover_stopped_node(&a.runtime, &a.setup, &NoHost).await.unwrap();
         let sealed = Raft::start(&a.runtime, a.setup.clone()).await.unwrap();
-        let refused = Raft::recover(&b.runtime, &b.setup).await.unwrap_err();
+        let refused = recover_stopped_node(&b.runtime, &b.setup, &NoHost).await.unwrap_err();
         assert!(refused.to_string().contains("a:8201 has already been recovered"), "{refused}");
 
         sealed.stop().await;
         let emptied = Runtime { disk: MemDisk::new().disk(), ..a.runtime.clone() };
         let _joining = Raft::start(&emptied, a.setup.clone()).await.unwrap();
         let done = RecoveryOutcome::Done { removed: vec!["a".into()], kept: Vec::new() };
-        assert_eq!(Raft::recover(&b.runtime, &b.setup).await.unwrap(), done);
+        assert_eq!(recover_stopped_node(&b.runtime, &b.setup, &NoHost).await.unwrap(), done);
     }
 
     /// A file that stayed would start another recovery at a later start.

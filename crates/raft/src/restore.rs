@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Raft;
 use crate::command::{ApplyResult, CommandBody, Outcome};
+use crate::node::DiskAllowance;
 use crate::node::ProposeError;
 use crate::snapshot::is_hex_name;
 use crate::transport::messages::encode;
@@ -438,7 +439,7 @@ impl Raft {
         if !has_file(self.disk(), self.data_dir(), &file).await {
             return Err(ProposeError::Refused("the copy is no longer on this node's disk".into()).into());
         }
-        let applied = self.propose_within(command, false, DEADLINE).await?;
+        let applied = self.propose_with_allowance(command, DiskAllowance::Ordinary, DEADLINE).await?;
         let is_installed = matches!(applied.outcome, Outcome::Done { .. });
         if !is_installed {
             self.inner().pinned_files.unpin(&file).await;
@@ -527,7 +528,11 @@ impl Raft {
         hold_point("restore").await;
         let (_paused, prepared) = undo::pause_writes_for(self, prepare).await?;
         let result = prepared?;
-        match self.propose_within(CommandBody::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
+        match self
+            .propose_with_allowance(CommandBody::Restore { epoch, file, foreign }, DiskAllowance::Ordinary, DEADLINE)
+            .await?
+            .outcome
+        {
             Outcome::Done { .. } => Ok(result),
             Outcome::Conflict { .. } => {
                 mark("restored-twice");
@@ -549,10 +554,10 @@ impl Raft {
                 continue;
             }
             let pieces =
-                stream::try_unfold((self.clone(), name.to_string(), 0), move |(self, name, offset)| async move {
-                    let piece = read_undo_piece(&self, member, &name, offset).await?;
+                stream::try_unfold((self.clone(), name.to_string(), 0), move |(raft, name, offset)| async move {
+                    let piece = read_undo_piece(&raft, member, &name, offset).await?;
                     let next = offset + piece.len() as u64;
-                    io::Result::Ok((next > offset).then_some((piece, (self, name, next))))
+                    io::Result::Ok((next > offset).then_some((piece, (raft, name, next))))
                 });
             return Ok(pieces.boxed());
         }

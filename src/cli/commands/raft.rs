@@ -182,7 +182,7 @@ async fn recover(context: &Context, args: Recover) -> Outcome {
         files.extend(context.env.setting("CONFIG_PATH").map(PathBuf::from));
     }
     let environment = crate::server::environment_variables();
-    let recovered = crate::server::recover::recover_with_age(&context.runtime, &files, &environment);
+    let recovered = crate::server::recover::recover(&context.runtime, &files, &environment);
     let recovered = progress::with_spinner("Asking the other members", recovered).await;
     let (outcome, age) = recovered.map_err(|reason| Failure::local(format!("Nothing was changed: {reason}")))?;
     let text = match outcome {

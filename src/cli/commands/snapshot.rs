@@ -17,7 +17,7 @@ use crate::cli::progress::{self, Progress};
 use crate::cli::{EXIT_SERVER, Failure, Outcome, data, table};
 use crate::client::{ApiRequest, ApiResponse, Client};
 use holdfast_base::archive::pairs::PairReader;
-use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, WITH_TEXT_KEYS, data_time};
+use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, WITH_TEXT_KEYS};
 use holdfast_base::records::key_text;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::{File, FileOptions};
@@ -169,7 +169,7 @@ async fn inspect(context: &Context, mut inspect: Inspect) -> Outcome {
                 found.add_part(part).map_err(|error| failed(&error))?;
             }
         }
-        found.time = data_time(&reader);
+        found.time = reader.data_time();
         reader.finish().map(drop).map_err(|error| failed(&error))
     };
     progress::with_progress_bar("Reading the snapshot", &progress, reading).await?;

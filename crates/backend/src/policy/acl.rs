@@ -362,16 +362,12 @@ impl Acl {
     }
 
     /// Returns whether a rule denies the request's path or forbids its parameters. The rule need not grant anything.
-    pub fn forbids(&self, ask: &AclRequest<'_>) -> bool {
-        self.forbids_fields(ask, &[])
-    }
-
-    pub(super) fn forbids_fields(&self, ask: &AclRequest<'_>, fields: &[Field]) -> bool {
+    pub(super) fn forbids(&self, ask: &AclRequest<'_>, fields: &[Field]) -> bool {
         let refuses = |limits: &Parameters| !limits.permit_fields(ask.operation, ask.data, ask.wrap_ttl, fields);
         let rule = self.find_rule(ask.path, ask.operation).filter(|_| !self.root);
         rule.is_some_and(|rule| {
             rule.capabilities.has(Capability::Deny) || rule.parameters.as_deref().is_some_and(refuses)
-        }) || self.ceiling().is_some_and(|ceiling| ceiling.forbids_fields(ask, fields))
+        }) || self.ceiling().is_some_and(|ceiling| ceiling.forbids(ask, fields))
     }
 
     /// Returns whether the rule of a folder forbids its list or scan in the loaded snapshot `id`.

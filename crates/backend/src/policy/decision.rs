@@ -83,7 +83,7 @@ impl Acl {
         let allowed = match terms.access {
             AccessRule::Policy => verdict.allowed,
             AccessRule::Sudo => verdict.allowed && verdict.sudo,
-            AccessRule::PerObject => !rules.forbids_fields(&AclRequest { path: &path, ..*request }, fields),
+            AccessRule::PerObject => !rules.forbids(&AclRequest { path: &path, ..*request }, fields),
             // The answer contains only objects that the caller's policies allow.
             AccessRule::AnyToken | AccessRule::Open => true,
         };

@@ -106,20 +106,9 @@ impl RuleSet {
         })
     }
 
-    /// Returns the rules that grant the operation and were probably meant for the path. `kv_mount` is the path's mount
+    /// Returns the rules that grant the capability and were probably meant for the path. `kv_mount` is the path's mount
     /// if that is a KV engine of version 2.
     pub fn near_misses<'a>(
-        &'a self,
-        query: RuleQuery<'a>,
-        explanation: &'a Explanation,
-        kv_mount: Option<&'a str>,
-    ) -> impl Iterator<Item = (&'a SourceRule, NearMiss)> {
-        let needed = Capability::for_operation(query.operation);
-        needed.into_iter().flat_map(move |needed| self.near_misses_for(needed, query, explanation, kv_mount))
-    }
-
-    /// Like [`RuleSet::near_misses`], for the rules that grant this capability.
-    pub fn near_misses_for<'a>(
         &'a self,
         needed: Capability,
         query: RuleQuery<'a>,
@@ -276,7 +265,8 @@ mod tests {
         let request = AclRequest { operation, path, data: &Map::new(), wrap_ttl: None };
         let explanation = rules.acl.explain(&request, &EndpointTerms::new(path, None, None, None, &[]));
         assert!(!explanation.allowed, "{path}");
-        let close = rules.near_misses(RuleQuery { path, operation, caseless: &[] }, &explanation, Some("kv/"));
+        let needed = Capability::for_operation(operation).unwrap();
+        let close = rules.near_misses(needed, RuleQuery { path, operation, caseless: &[] }, &explanation, Some("kv/"));
         let codes: Vec<&str> = close.map(|(_, miss)| miss.code()).collect();
         format!("{}: {}", explanation.reason.code(), codes.join(" "))
     }

@@ -57,11 +57,6 @@ pub fn revocation_marker(hash: &Hash) -> Bytes {
     key(Kind::Pending, &[b"tree/".as_slice(), hash].concat())
 }
 
-/// Reverses [`revocation_marker`].
-pub fn parse_revocation_marker(key: &[u8]) -> Option<Hash> {
-    key.strip_prefix(&[Kind::Pending as u8])?.strip_prefix(b"tree/")?.try_into().ok()
-}
-
 /// Returns the prefix of the keys of [`revocation_marker`].
 pub fn revocation_prefix() -> Bytes {
     key(Kind::Pending, b"tree/")
@@ -70,11 +65,6 @@ pub fn revocation_prefix() -> Bytes {
 /// Returns the key that marks a revoked token whose children must become orphans.
 pub fn orphaning_marker(hash: &Hash) -> Bytes {
     key(Kind::Pending, &[b"orphan/".as_slice(), hash].concat())
-}
-
-/// Reverses [`orphaning_marker`].
-pub fn parse_orphaning_marker(key: &[u8]) -> Option<Hash> {
-    key.strip_prefix(&[Kind::Pending as u8])?.strip_prefix(b"orphan/")?.try_into().ok()
 }
 
 /// Returns the prefix of the keys of [`orphaning_marker`].

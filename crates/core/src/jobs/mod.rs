@@ -50,7 +50,6 @@ use holdfast_base::runtime::failpoint::{mark, plant};
 use holdfast_base::runtime::meter::Meter;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_node::state::UnsealedKeys;
-use holdfast_node::unseal::record_finished_seals;
 
 /// Pause after a round with work, or with a conflict.
 const SHORT_PAUSE: Duration = Duration::from_millis(10);
@@ -318,7 +317,7 @@ async fn run_membership_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, ro
     round.add(core.node.finish_removals(unsealed).await);
     round.add(core.node.sign_old_cluster_grants(unsealed).await);
     round.add(core.node.record_copies(unsealed).await.map(|()| false));
-    round.add(record_finished_seals(&core.node, unsealed).await.map(|()| false));
+    round.add(core.node.record_finished_seals(unsealed).await.map(|()| false));
     round.add(core.node.remove_dead_member(unsealed, term).await);
     round.add(core.node.promote_learners(unsealed).await);
     round.add(core.node.restore_non_voters(unsealed).await);

@@ -8,7 +8,6 @@ use holdfast_base::telemetry::dependencies::Part;
 use holdfast_base::telemetry::{LogThrottle, Metric};
 use holdfast_raft::MemberStatus;
 use holdfast_raft::conditions::NodeCondition;
-use holdfast_raft::transport::last_dial_error;
 
 /// Time after which a standby that applies no entry blames its disk. A compaction can delay it for seconds.
 const STALL_MS: u64 = 30_000;
@@ -43,7 +42,7 @@ impl DependencyRecorder {
         report_conditions(core);
         self.report_stalled_state(core);
         for member in members {
-            if let Some(error) = last_dial_error(core.raft.transport(), member.incarnation) {
+            if let Some(error) = core.raft.transport().last_dial_error(member.incarnation) {
                 core.metrics.report_dependency_failure(Part::Member, &format!("{} at {error}", member.label), &error);
             }
         }

@@ -10,7 +10,6 @@ use super::outcomes::ClientCounts;
 use super::recorder::millis;
 use crate::Core;
 use holdfast_base::runtime::delay::wait_while_suspended;
-use holdfast_node::replication::has_lost_other_site;
 use holdfast_node::seal::kms::RetryClass;
 use holdfast_raft::MemberStatus;
 use holdfast_raft::conditions::NodeCondition;
@@ -168,7 +167,7 @@ impl Sampler {
     }
 
     fn sample_sites(&mut self, core: &Core) {
-        let is_lost = has_lost_other_site(&core.replication);
+        let is_lost = core.replication.has_lost_other_site();
         if update(&mut self.has_lost_site, is_lost) {
             core.journal.record(Event::SiteContact { is_lost });
         }

@@ -239,7 +239,7 @@ impl AuditDevices {
                 Err(_) => {}
             }
         }
-        self.broker.set_devices_with_salts(wanted, table.map_or(&BTreeMap::new(), |table| &table.imported_salts.0));
+        self.broker.set_devices(wanted, table.map_or(&BTreeMap::new(), |table| &table.imported_salts.0));
         if let Some(stand_in) = own.settings.stand_in.as_ref().filter(|_| !own.is_emergency_logged) {
             self.broker.log_notice("override", &json!(stand_in));
             tracing::warn!("this node has an emergency audit device: it {}", stand_in.definition().description);
@@ -516,7 +516,7 @@ impl Core {
             Some(unsealed) => related_paths::find(&self.mounts, unsealed, request).await?,
             None => Vec::new(),
         };
-        match self.auditing.broker.log_request_with_details(&audited.event(self, request, refusal), details).await {
+        match self.auditing.broker.log_request(&audited.event(self, request, refusal), details).await {
             Ok(logged) => audited.logged = logged,
             Err(refused) if audit == AuditMode::Later => {
                 let (path, from) = (&request.path, &request.client.address);
@@ -570,7 +570,7 @@ impl Core {
         let shown: Outcome<'_> = outcome.as_ref();
         let has_wrong_credentials = audited.has_wrong_credentials.load(Ordering::Relaxed);
         let facts = ResponseDetails { issued: audited.issued.as_deref(), has_wrong_credentials };
-        let written = self.auditing.broker.log_response_with_details(&event, &audited.logged, shown, facts).await;
+        let written = self.auditing.broker.log_response(&event, &audited.logged, shown, facts).await;
         match written {
             // The active node answers the request and writes its own entries.
             Err(_) if matches!(outcome, Err(Error::Standby)) => outcome,

@@ -348,7 +348,7 @@ impl AccessControl {
             return self.token_with_parents(unsealed, txn, &hash).await;
         }
         let key = self.batch_key(unsealed).await?;
-        let mut token = batch::decrypt_with_namespace(&key, id);
+        let mut token = batch::decrypt(&key, id);
         if token.is_none() {
             token = Box::pin(self.restored_batch_token(&key, txn, id)).await?;
         }

@@ -97,7 +97,7 @@ impl AccessControl {
         txn: &mut BarrierTxn,
         token: &str,
     ) -> Result<Option<BatchToken>> {
-        let decrypt = |id: &String| batch::decrypt_with_namespace(&key_of_copy(key, id), token);
+        let decrypt = |id: &String| batch::decrypt(&key_of_copy(key, id), token);
         if let Some(entry) = self.restored_cluster_id().await?.as_ref().and_then(decrypt) {
             return Ok(Some(entry));
         }

@@ -7,7 +7,7 @@ use crate::Core;
 use crate::snapshots::save::SUMS_CONTEXT;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::pairs::{self, PairReader};
-use holdfast_base::archive::{ArchiveError, ArchivePart, FORMAT, Meta, Reader, WITH_TEXT_KEYS, data_time};
+use holdfast_base::archive::{ArchiveError, ArchivePart, FORMAT, Meta, Reader, WITH_TEXT_KEYS};
 use holdfast_base::records::{codec, key_text, schema};
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::history::{self, BackupOrigin, History};
@@ -108,7 +108,7 @@ pub(super) async fn read_origin(mut archive: impl Stream<Item = Result<Bytes>> +
             if let Some((validator, meta)) =
                 begun.take_if(|(validator, _)| validator.last[..] >= [schema::Kind::History as u8][..])
             {
-                return decode_origin(&meta, data_time(&reader), validator.origin_records);
+                return decode_origin(&meta, reader.data_time(), validator.origin_records);
             }
         }
     }
@@ -243,7 +243,7 @@ pub(crate) async fn receive_archive(
                 }
             }
         }
-        let time = data_time(&reader);
+        let time = reader.data_time();
         let (sums, sealed) = reader.finish().map_err(invalid_archive)?;
         let check = check.take().ok_or_else(|| invalid_archive(ArchiveError::Cut))?;
         let origin_records = check.origin_records.clone();

@@ -16,7 +16,7 @@ use crate::Core;
 use crate::snapshots::restore::{ReceivedSnapshot, StateValidator, are_own_sums, decode_origin, invalid_archive};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::archive::pairs::{self, PairReader};
-use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader, data_time};
+use holdfast_base::archive::{ArchiveError, ArchivePart, Meta, Reader};
 use holdfast_base::records::schema::{self, Kind};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::mark_if;
@@ -103,7 +103,7 @@ impl ScratchSnapshot {
                 }
             }
         }
-        let time = data_time(&reader);
+        let time = reader.data_time();
         let (sums, sealed) = reader.finish().map_err(invalid_archive)?;
         let (validator, meta) = begun.ok_or_else(|| invalid_archive(ArchiveError::Cut))?;
         validator.finish().map_err(invalid_archive)?;

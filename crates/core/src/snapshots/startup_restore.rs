@@ -45,21 +45,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum attempts to commit each record of the new cluster.
 const PROPOSAL_ATTEMPTS: usize = 12;
 
-/// Like [`restore_or_join`] without targets. Returns whether the snapshot was restored.
-///
-/// # Errors
-/// If the snapshot is invalid, or the disk fails.
-// An `async fn` would be compiled again, with the code of Raft that it awaits, by each crate that calls it.
-#[inline(never)]
-pub fn restore_at_startup<'a>(core: &'a Core, archive: &'a Path) -> BoxFuture<'a, Result<bool>> {
-    Box::pin(async move { Ok(restore_or_join(core, archive, &|| Some(Vec::new())).await? == StartupOutcome::Restored) })
-}
-
 /// Creates the cluster and restores the backup, unless this node has data or a target has that cluster. The unseal keys of
 /// the backup unseal it.
 ///
 /// # Errors
 /// If the backup is invalid, the disk fails, or the operator seems to expect other data than this node would serve.
+// An `async fn` would be compiled again, with the code of Raft that it awaits, by each crate that calls it.
 #[inline(never)]
 pub fn restore_or_join<'a>(
     core: &'a Core,
@@ -258,11 +249,11 @@ mod tests {
         let ((lost, unsealed), core) = (initialized_core().await, empty_core().await);
         let path = Path::new("/data/saved.snap");
         core.runtime.disk.replace(path, save_snapshot(&lost, &unsealed).await).await.unwrap();
-        assert_eq!(restore_at_startup(&core, path).await, Ok(true));
+        assert_eq!(restore_or_join(&core, path, &|| Some(Vec::new())).await, Ok(StartupOutcome::Restored));
         let seal = core.node.seal_config().await.unwrap();
         assert!(seal.is_some() && seal == lost.node.seal_config().await.unwrap(), "the old shares unseal the node");
         let epoch = core.raft.state().epoch();
-        assert_eq!(restore_at_startup(&core, path).await, Ok(false));
+        assert_eq!(restore_or_join(&core, path, &|| Some(Vec::new())).await, Ok(StartupOutcome::HasData));
         assert_eq!(core.raft.state().epoch(), epoch);
         lost.raft.stop().await;
         core.raft.stop().await;

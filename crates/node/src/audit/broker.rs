@@ -88,13 +88,9 @@ impl Broker {
     }
 
     /// Starts and stops devices, so that exactly these run. Unchanged devices keep running.
-    pub fn set_devices(&self, wanted: Vec<DeviceSpec>) {
-        self.set_devices_with_salts(wanted, &BTreeMap::new());
-    }
-
-    /// Like [`Broker::set_devices`]. A device whose [`Definition::salt_id`] is in `imported` makes its hashes with that
-    /// salt, which it had in Vault or OpenBao.
-    pub fn set_devices_with_salts(&self, wanted: Vec<DeviceSpec>, imported: &BTreeMap<[u8; 16], String>) {
+    /// A device whose [`Definition::salt_id`] is in `imported` makes its hashes with that salt,
+    /// which it had in Vault or OpenBao.
+    pub fn set_devices(&self, wanted: Vec<DeviceSpec>, imported: &BTreeMap<[u8; 16], String>) {
         let finish = |mut device: Device| {
             if let Some(salt) = imported.get(&device.definition.salt_id) {
                 device.redactor = super::redact::Redactor::with_salt(salt.as_bytes(), &device.options);
@@ -152,26 +148,7 @@ impl Broker {
     ///
     /// # Errors
     /// If no device has accepted the entry. The request must not be served.
-    pub async fn log_request(&self, event: &Event<'_>) -> Result<LoggedRequest, AuditError> {
-        self.log_request_with_paths(event, Vec::new()).await
-    }
-
-    /// Does the same as [`Broker::log_request`]. The devices that would log a request to one of the `related` paths also
-    /// get the entries of this request.
-    pub async fn log_request_with_paths(
-        &self,
-        event: &Event<'_>,
-        related: Vec<RelatedPath>,
-    ) -> Result<LoggedRequest, AuditError> {
-        self.log_request_with_details(event, RequestDetails { related, ..RequestDetails::default() }).await
-    }
-
-    /// Does the same as [`Broker::log_request`], with the facts that an [`Event`] lacks.
-    pub async fn log_request_with_details(
-        &self,
-        event: &Event<'_>,
-        details: RequestDetails,
-    ) -> Result<LoggedRequest, AuditError> {
+    pub async fn log_request(&self, event: &Event<'_>, details: RequestDetails) -> Result<LoggedRequest, AuditError> {
         let devices = self.devices();
         if devices.is_empty() {
             return Ok(LoggedRequest { details, ..LoggedRequest::default() });
@@ -211,15 +188,6 @@ impl Broker {
     /// # Errors
     /// If no device has accepted the entry. The response must not be sent.
     pub async fn log_response(
-        &self,
-        event: &Event<'_>,
-        logged: &LoggedRequest,
-        outcome: Outcome<'_>,
-    ) -> Result<(), AuditError> {
-        self.write_response(event, logged, outcome, ResponseDetails::default()).await
-    }
-
-    async fn write_response(
         &self,
         event: &Event<'_>,
         logged: &LoggedRequest,
@@ -395,17 +363,6 @@ impl Broker {
     /// the end of the first write has counted as a recovery.
     pub fn are_devices_late(&self) -> bool {
         self.devices().iter().all(|device| !device.options.choice.covers_all_entries() || device.is_late_again())
-    }
-
-    /// Does the same as [`Broker::log_response`], with the facts that an [`Outcome`] lacks.
-    pub fn log_response_with_details<'a>(
-        &'a self,
-        event: &'a Event<'a>,
-        logged: &'a LoggedRequest,
-        outcome: Outcome<'a>,
-        facts: ResponseDetails<'a>,
-    ) -> impl Future<Output = Result<(), AuditError>> {
-        self.write_response(event, logged, outcome, facts)
     }
 }
 

@@ -58,7 +58,10 @@ impl Collector {
     fn start_broker(&self, options: &[(&str, &str)]) -> Broker {
         let runtime = Runtime { net: Network::new(self.clone()), offload: Offload::inline(), ..Runtime::real() };
         let broker = Broker::new(runtime.clone(), Metrics::new(runtime.clock));
-        broker.set_devices(vec![device_spec("socket/", "socket", &[&[("address", "elk:9200")], options].concat())]);
+        broker.set_devices(
+            vec![device_spec("socket/", "socket", &[&[("address", "elk:9200")], options].concat())],
+            &BTreeMap::new(),
+        );
         broker
     }
 
@@ -107,7 +110,7 @@ fn event<'a>(request: &'a Request, caller: Option<&'a token::Entry>) -> Event<'a
 async fn log_padded(broker: &Broker, tenant: Option<u32>, bytes: usize) -> Result<(), AuditError> {
     let sent = request(json!({ "n".repeat(bytes): "" }));
     let details = RequestDetails { tenant: tenant.map(TenantId), ..RequestDetails::default() };
-    broker.log_request_with_details(&event(&sent, None), details).await.map(drop)
+    broker.log_request(&event(&sent, None), details).await.map(drop)
 }
 
 fn shortened_fields(entry: &Value) -> Vec<&str> {
@@ -142,9 +145,9 @@ async fn padding_in_every_part_hides_no_act() {
             RelatedPath { mount_path, mount_kind, path: padding.clone(), is_folder: false, operations: vec![] };
         let namespace_policies = BTreeMap::from([("a/".to_string(), list.clone())]);
         let details = RequestDetails { related: vec![related], namespace_policies, ..RequestDetails::default() };
-        let logged = broker.log_request_with_details(&event, details).await.unwrap();
-        broker.log_response(&event, &logged, Ok(&answer)).await.unwrap();
-        broker.log_response(&event, &logged, Err(&refusal)).await.unwrap();
+        let logged = broker.log_request(&event, details).await.unwrap();
+        broker.log_response(&event, &logged, Ok(&answer), Default::default()).await.unwrap();
+        broker.log_response(&event, &logged, Err(&refusal), Default::default()).await.unwrap();
         for line in collector.lines().await {
             assert!(line.len() <= MIB, "{} bytes", line.len());
             assert!(raw == "true" || !line.contains("hunter2") && !line.contains("hvs."));
@@ -173,7 +176,7 @@ async fn only_the_largest_parts_are_replaced() {
     let broker = collector.start_broker(&[]);
     let caller = token::Entry { metadata: BTreeMap::from([("k".into(), "v".repeat(MIB / 2))]), ..caller() };
     let name = "n".repeat(MIB * 3 / 4);
-    broker.log_request(&event(&request(json!({ &name: null })), Some(&caller))).await.unwrap();
+    broker.log_request(&event(&request(json!({ &name: null })), Some(&caller)), Default::default()).await.unwrap();
     let (entry, data) = (collector.entries().await.remove(0), format!("{{\"{name}\":null}}"));
     let part = json!({ "field": "/request/data", "bytes": data.len(), "hmac": broker.hash("socket/", &data) });
     assert_eq!((&entry["shortened"], &entry["request"]["data"]), (&json!([part]), &json!({})));
@@ -186,7 +189,7 @@ async fn the_limit_holds_for_the_line_of_each_format() {
     for (format, is_shortened) in [("json", false), ("jsonx", true)] {
         let collector = Collector::default();
         let broker = collector.start_broker(&[("format", format), ("max_entry_bytes", "20000"), ("prefix", "p")]);
-        broker.log_request(&event(&sent, None)).await.unwrap();
+        broker.log_request(&event(&sent, None), Default::default()).await.unwrap();
         let line = collector.lines().await.remove(0);
         assert!(line.len() <= 20_000 && line.contains(&sent.path), "{line}");
         assert_eq!(line.contains("shortened"), is_shortened);

@@ -200,8 +200,8 @@ async fn log(broker: &Broker, request: &Request, outcome: Outcome<'_>) -> Result
         refusal: None,
         headers: &headers,
     };
-    let logged = broker.log_request(&event).await?;
-    broker.log_response(&event, &logged, outcome).await
+    let logged = broker.log_request(&event, Default::default()).await?;
+    broker.log_response(&event, &logged, outcome, Default::default()).await
 }
 
 impl Fixture {
@@ -226,7 +226,7 @@ async fn wait_until(is_so: impl Fn() -> bool) {
 #[tokio::test]
 async fn entries_have_the_fields_that_the_guides_query() {
     let world = make_fixture();
-    world.broker.set_devices(vec![file_device("file/", &[])]);
+    world.broker.set_devices(vec![file_device("file/", &[])], &BTreeMap::new());
     let sent = request(json!({"data": {"user": "me", "pass": "hunter2", "n": 5}}));
     let answered = Response::data(json!({"version": 1, "note": "hunter2"}));
     log(&world.broker, &sent, Ok(&answered)).await.unwrap();
@@ -259,7 +259,7 @@ async fn entries_have_the_fields_that_the_guides_query() {
 async fn a_hanging_device_delays_no_request() {
     let world = make_fixture();
     let socket = device_spec("deaf/", "socket", &[("address", "elk:9200"), ("write_timeout", "20ms")]);
-    world.broker.set_devices(vec![socket, file_device("file/", &[])]);
+    world.broker.set_devices(vec![socket, file_device("file/", &[])], &BTreeMap::new());
     for _ in 0..100 {
         log(&world.broker, &request(json!({"x": "y"})), Ok(&Response::empty())).await.unwrap();
     }
@@ -272,11 +272,10 @@ async fn a_hanging_device_delays_no_request() {
 #[tokio::test]
 async fn the_only_device_is_retried_often_while_it_hangs() {
     let world = make_fixture();
-    world.broker.set_devices(vec![device_spec(
-        "deaf/",
-        "socket",
-        &[("address", "elk:9200"), ("write_timeout", "20ms")],
-    )]);
+    world.broker.set_devices(
+        vec![device_spec("deaf/", "socket", &[("address", "elk:9200"), ("write_timeout", "20ms")])],
+        &BTreeMap::new(),
+    );
     let long = request(json!({"list": vec![1; 6000]}));
     assert!(log(&world.broker, &long, Ok(&Response::empty())).await.is_err());
     // With growing pauses this would take 20 seconds.
@@ -288,7 +287,7 @@ async fn the_only_device_is_retried_often_while_it_hangs() {
 #[tokio::test]
 async fn a_receiver_that_closes_each_connection_accepts_no_entry() {
     let world = make_fixture();
-    world.broker.set_devices(vec![device_spec("proxy/", "socket", &[("address", "elk:9200")])]);
+    world.broker.set_devices(vec![device_spec("proxy/", "socket", &[("address", "elk:9200")])], &BTreeMap::new());
     wait_until(|| !world.connected.lock().is_empty()).await;
     world.connected.lock().clear();
     let connected = Arc::clone(&world.connected);
@@ -305,7 +304,7 @@ async fn a_receiver_that_closes_each_connection_accepts_no_entry() {
 #[tokio::test]
 async fn writes_that_end_too_late_are_no_recovery() {
     let world = make_fixture();
-    world.broker.set_devices(vec![file_device("file/", &[("write_timeout", "500ms")])]);
+    world.broker.set_devices(vec![file_device("file/", &[("write_timeout", "500ms")])], &BTreeMap::new());
     let write = async || log(&world.broker, &request(json!({})), Ok(&Response::empty())).await;
     write().await.unwrap();
     for (lines, is_able) in [(3, true), (4, false)] {
@@ -324,7 +323,7 @@ async fn writes_that_end_too_late_are_no_recovery() {
 async fn a_device_with_a_full_queue_counts_each_lost_entry_once() {
     let world = make_fixture();
     let socket = device_spec("deaf/", "socket", &[("address", "elk:9200"), ("write_timeout", "20ms")]);
-    world.broker.set_devices(vec![socket, file_device("file/", &[])]);
+    world.broker.set_devices(vec![socket, file_device("file/", &[])], &BTreeMap::new());
     let long = request(json!({"list": vec![1; 6000]}));
     let missed = || world.broker.health()[0].missed;
     log(&world.broker, &long, Ok(&Response::empty())).await.unwrap();
@@ -340,7 +339,7 @@ async fn a_device_with_a_full_queue_counts_each_lost_entry_once() {
 #[tokio::test]
 async fn lost_entries_are_counted_in_the_log() {
     let world = make_fixture();
-    world.broker.set_devices(vec![file_device("file/", &[("max_entry_bytes", "4000000")])]);
+    world.broker.set_devices(vec![file_device("file/", &[("max_entry_bytes", "4000000")])], &BTreeMap::new());
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     world.disk.full.store(true, Ordering::SeqCst);
     // Four of these entries are longer than the queue of a device.
@@ -361,7 +360,7 @@ async fn lost_entries_are_counted_in_the_log() {
 #[tokio::test]
 async fn a_full_disk_refuses_entries_and_leaves_no_partial_line() {
     let world = make_fixture();
-    world.broker.set_devices(vec![file_device("file/", &[])]);
+    world.broker.set_devices(vec![file_device("file/", &[])], &BTreeMap::new());
     let sent = request(json!({"a": "b"}));
     log(&world.broker, &sent, Ok(&Response::empty())).await.unwrap();
     world.disk.full.store(true, Ordering::SeqCst);
@@ -398,7 +397,7 @@ async fn a_refusal_names_the_socket_and_the_reason() {
     assert!(refused.contains(&format!("log/: {at}: No such file")), "{refused}");
     let receiver = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::DGRAM, None).unwrap();
     receiver.bind(&socket2::SockAddr::unix(&path).unwrap()).unwrap();
-    broker.set_devices(vec![device()]);
+    broker.set_devices(vec![device()], &BTreeMap::new());
     log(&broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     let long = request(json!({ "list": vec![1; 500_000] }));
     let refused = log(&broker, &long, Ok(&Response::empty())).await.unwrap_err().to_string();
@@ -434,15 +433,15 @@ async fn a_filter_chooses_and_the_fallback_device_takes_the_rest() {
     let lines =
         |path: &str| world.disk.inner.bytes(Path::new(path)).unwrap_or_default().split(|b| *b == b'\n').count() - 1;
     let kv = writes("kv", &[("filter", "mount_type == kv and mount_point == \"secret\" and operation == create")]);
-    world.broker.set_devices(vec![kv, writes("rest", &[("fallback", "true")])]);
+    world.broker.set_devices(vec![kv, writes("rest", &[("fallback", "true")])], &BTreeMap::new());
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     assert_eq!((lines("/log/kv"), lines("/log/rest")), (2, 0));
     let ssh = writes("ssh", &[("filter", "mount_type == ssh")]);
-    world.broker.set_devices(vec![ssh, writes("rest", &[("fallback", "true")])]);
+    world.broker.set_devices(vec![ssh, writes("rest", &[("fallback", "true")])], &BTreeMap::new());
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     assert_eq!((lines("/log/ssh"), lines("/log/rest")), (0, 2));
     // Such fields cannot be excluded.
-    world.broker.set_devices(vec![writes("ssh", &[("filter", "mount_type == ssh")])]);
+    world.broker.set_devices(vec![writes("ssh", &[("filter", "mount_type == ssh")])], &BTreeMap::new());
     let refused = log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap_err();
     assert!(refused.to_string().contains("filter"), "{refused}");
     assert!(!world.broker.can_audit());
@@ -452,7 +451,7 @@ async fn a_filter_chooses_and_the_fallback_device_takes_the_rest() {
 async fn a_long_log_is_rotated_and_its_chain_continues() {
     let world = make_fixture();
     let options = [("chain", "true"), ("rotate_bytes", "4000"), ("rotate_max_files", "3")];
-    world.broker.set_devices(vec![file_device("file/", &options)]);
+    world.broker.set_devices(vec![file_device("file/", &options)], &BTreeMap::new());
     let names = async || {
         let entries = DiskSource::list(&world.disk, "/log".into()).await.unwrap();
         entries.into_iter().map(|entry| entry.name).collect::<Vec<_>>()
@@ -485,7 +484,7 @@ async fn an_incomplete_entry_after_a_crash_is_cut_off() {
     let disk = Disk::new(world.disk.clone());
     disk.create_dir_all(Path::new("/log")).await.unwrap();
     disk.replace(Path::new("/log/audit.log"), format!("{whole}{{\"time\":\"20").into()).await.unwrap();
-    world.broker.set_devices(vec![file_device("file/", &[])]);
+    world.broker.set_devices(vec![file_device("file/", &[])], &BTreeMap::new());
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     assert_eq!(world.lines().len(), 3);
 }
@@ -499,7 +498,10 @@ async fn rotated_and_deleted_files_are_followed() {
     let disk = runtime.disk.clone();
     let path = folder.path().join("vault/audit.log");
     let broker = Broker::new(runtime.clone(), Metrics::new(runtime.clock.clone()));
-    broker.set_devices(vec![device_spec("file/", "file", &[("file_path", path.to_str().unwrap()), ("mode", "0640")])]);
+    broker.set_devices(
+        vec![device_spec("file/", "file", &[("file_path", path.to_str().unwrap()), ("mode", "0640")])],
+        &BTreeMap::new(),
+    );
     let one = || async { log(&broker, &request(json!({})), Ok(&Response::empty())).await.unwrap() };
     let lines = async |path: &Path| {
         let text = disk.read_if_exists(path).await.unwrap().unwrap_or_default();

@@ -10,7 +10,7 @@ use super::probe;
 use crate::Node;
 use holdfast_base::sync::Mutex;
 use holdfast_raft::conditions::NodeCondition;
-use holdfast_raft::transport::{PeerStatus, has_outgoing_connection};
+use holdfast_raft::transport::PeerStatus;
 use holdfast_raft::types::Incarnation;
 
 /// Least time between two hand-overs of one node. If all nodes have the fault, more elections would only add outages.
@@ -123,7 +123,7 @@ fn update_links(node: &Node) {
         let Some(member) = members.iter().find(|member| member.incarnation == peer.incarnation) else { continue };
         let mut link =
             before.remove(&peer.incarnation).unwrap_or(MemberLink { reached_at: now, probed_at: now, fault: None });
-        if has_outgoing_connection(transport, peer.incarnation) {
+        if transport.has_outgoing_connection(peer.incarnation) {
             link.reached_at = now;
         }
         if is_out_of_service(peer) {

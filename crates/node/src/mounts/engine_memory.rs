@@ -11,12 +11,11 @@ use crate::mounts::view::MountView;
 use crate::state::UnsealedKeys;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::token::ttl::TtlBounds;
-use holdfast_backend::{Backend, Call, ExternalContext, MountCache, MountTxn};
+use holdfast_backend::{Call, ExternalContext, MountCache, MountTxn};
 use holdfast_base::limits;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::delay::{DelayPoint, delay};
 use holdfast_base::sync::Mutex;
-use holdfast_raft::barrier::BarrierTxn;
 
 /// Data that this node keeps in memory for the engines of mounts, by the mount's UUID.
 #[derive(Default)]
@@ -66,16 +65,6 @@ impl Mounts {
     pub fn mount_cache(&self, mount: &Mount) -> Arc<MountCache> {
         let mut kept = self.memory.caches.lock();
         Arc::clone(kept.entry(mount.uuid).or_default().entry(mount.namespace).or_default())
-    }
-
-    /// Like [`Mounts::open_external_work`], for a mount of the root namespace.
-    pub fn begin_external_work(
-        &self,
-        unsealed: &UnsealedKeys,
-        mount: &Mount,
-    ) -> Result<(&'static dyn Backend, Arc<MountCache>, BarrierTxn)> {
-        let backend = self.backend(mount).ok_or_else(Error::unsupported_path)?;
-        Ok((backend, self.mount_cache(mount), self.state.begin_in(unsealed, NamespaceId::new(mount.namespace))))
     }
 
     /// Returns the context in which a backend reaches other services.

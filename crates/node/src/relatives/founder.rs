@@ -15,7 +15,7 @@ use super::{Answer, MemberAnswer, ask};
 use crate::Node;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::grant::PublicKey;
-use holdfast_raft::transport::{DialError, set_restoring};
+use holdfast_raft::transport::DialError;
 
 /// Time after which a silent target counts as lost.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -69,7 +69,7 @@ impl<'a> FoundingGuard<'a> {
 
     pub fn set(&self, state: FoundingState) {
         self.0.relatives.0.lock().founding = state;
-        set_restoring(self.0.raft.transport(), state != FoundingState::Off);
+        self.0.raft.transport().set_restoring(state != FoundingState::Off);
     }
 
     /// Returns the cluster that runs already, or `None` when this node is the founder. `targets` returns `None` while it

@@ -36,7 +36,7 @@ use holdfast_base::telemetry::LogThrottle;
 use holdfast_raft::grant::{PublicKey, SignatureBytes};
 use holdfast_raft::join::{decode, encode};
 use holdfast_raft::lineage::{self, SERVICE, ServiceRecord};
-use holdfast_raft::transport::{DialError, MessageKind, ask_about_cluster};
+use holdfast_raft::transport::{DialError, MessageKind};
 use holdfast_raft::types::Incarnation;
 
 /// Time without service that counts as a break. An election or the restart of a node takes less.
@@ -143,12 +143,12 @@ impl Node {
         self.raft.transport().register(
             MessageKind::Relatives,
             Arc::new(move |_, body| {
-                let self = this.clone();
+                let node = this.clone();
                 Box::pin(async move {
                     let nonce: Nonce = decode(&body).map_err(|error| error.to_string())?;
                     // In this order, a node that becomes active meanwhile shows either its start or its claim.
-                    let report = recoveries::own_report(&self, &nonce).await.unwrap_or_default();
-                    let answer = answer(&self, &nonce).await.map_err(|error| error.to_string())?;
+                    let report = recoveries::own_report(&node, &nonce).await.unwrap_or_default();
+                    let answer = answer(&node, &nonce).await.map_err(|error| error.to_string())?;
                     Ok(report.map_or_else(|| encode(&answer), |report| encode(&(&answer, report))))
                 })
             }),
@@ -189,7 +189,7 @@ async fn ask_with_report(
     nonce: &Nonce,
 ) -> std::result::Result<(Incarnation, Answer, Option<SignedReport>), DialError> {
     let unreachable = |reason: String| DialError::Unreachable { address: address.into(), reason };
-    let asked = ask_about_cluster(node.raft.transport(), address, Bytes::copy_from_slice(nonce), ANSWER_DEADLINE);
+    let asked = node.raft.transport().ask_about_cluster(address, Bytes::copy_from_slice(nonce), ANSWER_DEADLINE);
     let asked = tokio::time::timeout(ANSWER_DEADLINE, asked).await;
     let (incarnation, body) = asked.map_err(|_| unreachable("no answer in time".into()))??;
     let (answer, rest) = postcard::take_from_bytes(&body).map_err(|error| unreachable(error.to_string()))?;

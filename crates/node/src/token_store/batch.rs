@@ -50,11 +50,6 @@ fn encrypt_record(salt: &Salt, entropy: &Entropy, context: &[u8], mut record: Ve
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode([seed.as_slice(), &sealed].concat()))
 }
 
-/// Returns the record; `None` if another cluster created the token.
-pub fn decrypt(salt: &Salt, id: &str) -> Option<Entry> {
-    decrypt_with_namespace(salt, id).filter(|token| token.namespace.is_none()).map(|token| token.entry)
-}
-
 /// The content of a batch token.
 pub struct BatchToken {
     pub entry: Entry,
@@ -62,8 +57,8 @@ pub struct BatchToken {
     pub namespace: Option<[u8; 16]>,
 }
 
-/// Does the same as [`decrypt`], also for the tokens of child namespaces.
-pub fn decrypt_with_namespace(salt: &Salt, id: &str) -> Option<BatchToken> {
+/// Returns `None` if another cluster created the token.
+pub fn decrypt(salt: &Salt, id: &str) -> Option<BatchToken> {
     let bytes = URL_SAFE_NO_PAD.decode(id.strip_prefix(PREFIX)?).ok()?;
     let (seed, sealed) = bytes.split_at_checked(SEED_BYTES)?;
     let key = derive_key(salt, seed);
@@ -97,6 +92,10 @@ mod tests {
     use super::*;
     use holdfast_base::runtime::Runtime;
 
+    fn root_entry(salt: &Salt, id: &str) -> Option<Entry> {
+        decrypt(salt, id).filter(|token| token.namespace.is_none()).map(|token| token.entry)
+    }
+
     #[test]
     fn a_batch_token_opens_with_its_salt_only_and_whole() {
         let entropy = Runtime::real().entropy;
@@ -104,14 +103,14 @@ mod tests {
         let entry = Entry { display_name: "token".into(), policies: vec!["a".into()], ..Entry::default() };
         let id = encrypt(&salt, &entropy, &entry);
         assert!(is_batch(&id));
-        assert_eq!(decrypt(&salt, &id), Some(entry));
-        assert_eq!(decrypt(&Salt([8; 32]), &id), None);
+        assert_eq!(root_entry(&salt, &id), Some(entry));
+        assert_eq!(root_entry(&Salt([8; 32]), &id), None);
         for damaged in [&id[..id.len() - 2], "hvb.", "hvb.AAAA", "hvb.!", "hvs.abc", ""] {
-            assert_eq!(decrypt(&salt, damaged), None, "{damaged}");
+            assert_eq!(root_entry(&salt, damaged), None, "{damaged}");
         }
         let mut flipped = id.into_bytes();
         flipped[20] = if flipped[20] == b'A' { b'B' } else { b'A' };
-        assert_eq!(decrypt(&salt, std::str::from_utf8(&flipped).expect("ASCII")), None);
+        assert_eq!(root_entry(&salt, std::str::from_utf8(&flipped).expect("ASCII")), None);
     }
 
     #[test]
@@ -119,8 +118,8 @@ mod tests {
         let (salt, entry) = (Salt([7; 32]), Entry { namespace: 7, ..Entry::default() });
         assert_eq!(entry.encode()[0], 3, "a format that older programs refuse");
         let id = encrypt_in_child(&salt, &Runtime::real().entropy, &entry, &[9; 16]);
-        assert_eq!(decrypt(&salt, &id), None);
-        let token = decrypt_with_namespace(&salt, &id).unwrap();
+        assert_eq!(root_entry(&salt, &id), None);
+        let token = decrypt(&salt, &id).unwrap();
         assert_eq!((token.entry, token.namespace), (entry, Some([9; 16])));
     }
 
@@ -131,7 +130,7 @@ mod tests {
         let (salt, entry) = (Salt([7; 32]), Entry { policies: vec!["a".into()], ..Entry::default() });
         let sealed = derive_key(&salt, &[3; SEED_BYTES]).encrypt(&entropy, CONTEXT, &entry.encode());
         let id = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode([&[3; SEED_BYTES], sealed.as_slice()].concat()));
-        assert_eq!(decrypt(&salt, &id), Some(entry));
+        assert_eq!(root_entry(&salt, &id), Some(entry));
     }
 
     /// The rule of gitleaks, which other scanners copy.
@@ -144,7 +143,7 @@ mod tests {
             let entry = Entry { policies, ..Entry::default() };
             let id = encrypt(&Salt([7; 32]), &entropy, &entry);
             assert!(rule.is_match(&id), "{id}");
-            assert_eq!(decrypt(&Salt([7; 32]), &id), Some(entry));
+            assert_eq!(root_entry(&Salt([7; 32]), &id), Some(entry));
         }
     }
 }

@@ -4,7 +4,7 @@ use openraft::raft::AppendEntriesRequest;
 use super::*;
 use crate::command::{Batch, CommandBody, Write};
 use crate::golden::{log_id, vote};
-use crate::recover::RecoveryOutcome;
+use crate::recover::{NoHost, RecoveryOutcome, recover_stopped_node};
 use crate::testing::{Voter, cluster, wait_until};
 use crate::transport::messages::decode;
 use crate::transport::testing::handler_from;
@@ -138,7 +138,7 @@ async fn a_diverged_node_stays_out_until_a_recovery() {
     restarted.stop().await;
     a.raft.stop().await;
 
-    assert!(matches!(Raft::recover(&b.runtime, &b.setup).await, Ok(RecoveryOutcome::Done { .. })));
+    assert!(matches!(recover_stopped_node(&b.runtime, &b.setup, &NoHost).await, Ok(RecoveryOutcome::Done { .. })));
     let recovered = Raft::start(&b.runtime, b.setup.clone()).await.unwrap();
     wait_until("it leads", || recovered.leader_term().is_some()).await;
     recovered.read_index().await.unwrap();

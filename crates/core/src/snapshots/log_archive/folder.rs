@@ -181,7 +181,7 @@ impl BackupFolder {
         let name = format!("{prefix}{path}");
         // Without the right to list, S3 answers for a missing object as for a forbidden one.
         let read =
-            async { store.get(&name, 0..find_object(store, &name).await?.map_or(0, |one| one.size.min(1))).await };
+            async { store.get(&name, 0..store.find_object(&name).await?.map_or(0, |one| one.size.min(1))).await };
         read.await.err().filter(|error| !error.is_missing())
     }
 

@@ -101,7 +101,7 @@ pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> R
         deciding.extend(found.map(|rule| rule_to_json(rule, &token)));
         let query = RuleQuery { path: &target.path, operation, caseless: &target.caseless };
         let misses =
-            rules.near_misses_for(action.capability, query, &explanation, kv_mount).filter(|_| !explanation.allowed);
+            rules.near_misses(action.capability, query, &explanation, kv_mount).filter(|_| !explanation.allowed);
         for (rule, miss) in misses.take(RULES_MAX) {
             let mut shown = rule_to_json(rule, &token);
             shown["reason"] = miss.code().into();
