@@ -53,7 +53,7 @@ impl Metrics {
 
     /// Prints some gauges for Prometheus, without their labels: these have the name of the cluster.
     pub fn render_unlabelled(&self, gauges: &[Metric]) -> String {
-        gauges.iter().map(|gauge| self.render_unlabelled_gauge((*gauge).into())).collect()
+        gauges.iter().map(|gauge| self.render_unlabelled_gauge(*gauge)).collect()
     }
 
     fn render_text(&self, head: HeaderFormatter) -> String {
