@@ -82,6 +82,26 @@ fn the_data_before_two_restores_is_offered_and_returns() {
     let earlier = said.split_once("To go further back").unwrap_or_else(|| panic!("{said}")).1;
     run(&cluster, 0, &format!("{RESTORE} {}", offered_undo(earlier)));
     assert_eq!(cluster.read(0, "app").as_deref(), Some("real"));
+    let (code, refusal) = cluster.run_own_cli(0, &format!("{RESTORE} -undo"));
+    assert!(code != Some(0) && refusal.contains("an undo already"), "{refusal}");
+}
+
+#[test]
+fn a_restore_that_cannot_save_a_key_needs_force() {
+    let cluster = Cluster::start_ready(1);
+    run(&cluster, 0, "secrets enable transit");
+    let snapshot = save_snapshot(&cluster);
+    // The free space must be as large as all undo files. This file is sparse.
+    let earlier = restore(&cluster, 0, "", &snapshot).1;
+    std::fs::File::options().write(true).open(earlier).and_then(|file| file.set_len(1 << 43)).expect("a file");
+    let command = |flag| format!("{RESTORE} {flag}{}", snapshot.display());
+    assert_contains_all(&run(&cluster, 0, &command("")), &["could not save the replaced data"]);
+
+    run(&cluster, 0, "write -f transit/keys/only");
+    let (code, refusal) = cluster.run_own_cli(0, &command(""));
+    assert!(code != Some(0) && refusal.contains("nothing was changed"), "{refusal}");
+    assert_eq!(run(&cluster, 0, "read -field=latest_version transit/keys/only"), "1");
+    assert_contains_all(&run(&cluster, 0, &command("-force ")), &["could not save", "transit/keys/only"]);
 }
 
 #[test]

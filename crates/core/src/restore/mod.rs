@@ -30,7 +30,7 @@ use holdfast_raft::undo::UndoReport;
 pub(crate) struct RestoreResult {
     /// `None` after a dry run.
     pub(crate) undo: Option<UndoReport>,
-    /// The difference from the present state, if the caller has asked for it.
+    /// The difference from the present state; `None` if the comparison has failed.
     pub(crate) changes: Option<Changes>,
 }
 
@@ -38,12 +38,12 @@ pub(crate) struct RestoreResult {
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct RestoreOptions {
     pub(crate) is_dry_run: bool,
-    /// Whether the result has the changes.
+    /// Whether the restore may go on without an undo file, although it removes the only copy of a key.
     #[serde(skip)]
-    pub(crate) wants_changes: bool,
+    pub(crate) may_lose_keys: bool,
     /// Whether the restore is refused if its undo file cannot be saved.
     pub(crate) needs_undo_file: bool,
-    /// Whether the backup is the undo file of the last restore.
+    /// Whether the backup is an undo file.
     pub(crate) is_undo: bool,
     /// Whether the backup has other unseal keys.
     pub(crate) foreign: bool,
@@ -66,7 +66,11 @@ struct OrderResult {
 }
 
 /// Replaces all records by those of the backup.
-pub(crate) async fn replace(core: &Core, received: ReceivedSnapshot, options: RestoreOptions) -> Result<RestoreResult> {
+pub(crate) async fn replace(
+    core: &Core,
+    received: ReceivedSnapshot,
+    mut options: RestoreOptions,
+) -> Result<RestoreResult> {
     if options.is_dry_run {
         let file = received.stage(None).await?;
         let changes = compare(core, &file, options.foreign).await;
@@ -76,7 +80,7 @@ pub(crate) async fn replace(core: &Core, received: ReceivedSnapshot, options: Re
     let now = core.runtime.clock.now();
     let what = describe_origin(&received.origin, now);
     tracing::warn!(foreign = options.foreign, "restoring a snapshot: it replaces the state of the cluster by {what}");
-    let mut undo_file = undo::file_name(now);
+    let undo_file = undo::file_name(now);
     let entry = Entry {
         id: core.runtime.entropy.uuid(),
         cluster_id: core.node.health().cluster_id,
@@ -87,10 +91,10 @@ pub(crate) async fn replace(core: &Core, received: ReceivedSnapshot, options: Re
         ..Entry::default()
     };
     let history = history_after(core, &received.origin, entry).await;
-    let (file, mut changes) = (received.stage(Some(&history)).await?, None);
-    if options.wants_changes {
-        (undo_file, changes) = choose_undo_file(core, &file, options.foreign, undo_file).await;
-    }
+    let file = received.stage(Some(&history)).await?;
+    let (undo_file, changes) = choose_undo_file(core, &file, options.foreign, undo_file).await;
+    let loses_keys = changes.as_ref().is_some_and(|changes| changes.objects.loses_keys());
+    options.needs_undo_file |= loses_keys && !options.may_lose_keys;
     flush_before_restore(core).await;
     let answer = core.raft.send_restore_order(file, encode(&Order::Replace { options, undo_file })).await?;
     let OrderResult { undo, .. } =
@@ -138,7 +142,8 @@ async fn save_undo_file(core: &Core, file: &StagedFile, options: RestoreOptions,
     let (saved, name) = join(saving, naming).await;
     match undo::publish(core, saved, &name).await {
         UndoReport { node, file: Err(reason) } if options.needs_undo_file => Err(Error::Unavailable(format!(
-            "nothing was changed, because {node} could not save the present data: {reason}"
+            "nothing was changed, because {node} could not save the present data: {reason}. Free some space there. Only \
+             the restore of a file with -force goes on without an undo file, and loses the keys that its dry run lists"
         ))),
         report => Ok(report),
     }

@@ -169,13 +169,11 @@ async fn restore_loaded(core: &Core, loaded: &LoadedSnapshot, is_dry_run: bool, 
     if !force && !core.node.is_related_to(&origin).await? {
         return Err(unrelated_error(core, &origin));
     }
-    let last = core.node.history().await?.last();
-    let [source, saved] = [&loaded.source.undo_file, &last.undo_file].map(|name| name.as_deref().map(undo::kept_name));
     let options = RestoreOptions {
         is_dry_run,
-        wants_changes: true,
+        may_lose_keys: false,
         needs_undo_file: true,
-        is_undo: source.is_some() && source == saved,
+        is_undo: loaded.source.undo_file.is_some(),
         foreign: false,
         epoch: Some(loaded.epoch),
     };

@@ -124,7 +124,7 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
             return Err(error);
         }
     };
-    let options = RestoreOptions { is_dry_run, wants_changes: wants_report, foreign, ..RestoreOptions::default() };
+    let options = RestoreOptions { is_dry_run, may_lose_keys: force, foreign, ..RestoreOptions::default() };
     let result = replace(core, received, options).await?;
     Ok(if is_dry_run || wants_report { report(&id, &origin, foreign, result) } else { Response::empty() })
 }
