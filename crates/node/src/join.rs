@@ -22,6 +22,7 @@ use holdfast_config::storage::{Pem, RetryJoin};
 use holdfast_config::{SealKind, Url};
 use holdfast_raft::identity::Cluster;
 use holdfast_raft::join::{Challenge, ChallengeResponse, GrantReply, joiner};
+use holdfast_raft::transport::DialError;
 use holdfast_raft::transport::MessageKind;
 
 /// Asks one target for a challenge, once. The server sets this function, because it has the HTTP client.
@@ -187,10 +188,10 @@ impl Node {
         let found = self.raft.transport().discover_peer(address).await;
         let is_stranger = match &found {
             Ok(card) => !self.raft.member_map().contains_key(&card.grant.incarnation),
-            Err(error) => matches!(error, holdfast_raft::transport::DialError::Refused(_)),
+            Err(error) => matches!(error, DialError::Refused(_) | DialError::TooOld(_)),
         };
         self.relatives.set_stranger(address, is_stranger);
-        let is_postponing = matches!(found, Err(holdfast_raft::transport::DialError::Retry(_)));
+        let is_postponing = matches!(found, Err(DialError::Retry(_)));
         crate::relatives::recoveries::set_postponing(self, address, is_postponing);
         found.is_ok()
     }

@@ -117,7 +117,7 @@ impl Node {
     }
 
     /// Returns the refusal of another member, if this node has no leader because of it.
-    fn admission_refusal(&self) -> Option<String> {
+    pub(crate) fn admission_refusal(&self) -> Option<String> {
         if self.raft.has_leader() {
             return None;
         }

@@ -274,7 +274,9 @@ impl Node {
                                 .into()
                         }
                         (Some(_), None) => {
-                            "the unseal is pending: this node must first find a leader and catch up".into()
+                            let refusal =
+                                self.admission_refusal().map(|reason| format!(", but {reason}")).unwrap_or_default();
+                            format!("the unseal is pending: this node must first find a leader and catch up{refusal}")
                         }
                     };
                 self.seal_status(vec![pending]).await

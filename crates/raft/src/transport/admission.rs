@@ -202,14 +202,9 @@ pub(super) fn admit(
             }
         });
     }
-    // Only a node with a grant of the old cluster learns that its cluster was replaced: without the grant this node
-    // could not prove it. This comes before the version, because a newer release may have restored the snapshot.
-    if hello.purpose == ConnectionPurpose::Member
-        && let Some(card) = hello.introduction.card.as_ref().filter(|card| card.grant.cluster_id != cluster.id)
-        && let Some(grant) = (rules.old_grant)(&card.grant.cluster_id)
-    {
-        let removal = RemovalNotice::sign_as(rules.identity, &grant, incarnation, super::copies::COPY_INDEX);
-        return Err(HelloReply::Removed(Box::new(removal)).into());
+    // This comes before the version, because a newer release may have restored the snapshot.
+    if let Some(notice) = copy_notice(hello, rules.identity, rules.old_grant) {
+        return Err(notice.into());
     }
     let version = (rules.cluster_version)();
     if knows < version {
@@ -225,6 +220,22 @@ pub(super) fn admit(
             peer(card.map_or(hello.label.as_str(), |card| card.grant.label.as_str()))
         }),
     }
+}
+
+/// Returns the notice that this cluster is a restored copy of the connecting member's. Only a node with a grant of the old
+/// cluster gets it: without the grant this node could not prove it.
+pub(super) fn copy_notice(
+    hello: &Hello,
+    identity: &Identity,
+    old_grant: &dyn Fn(&str) -> Option<Grant>,
+) -> Option<HelloReply> {
+    let (Introduction { incarnation, card, .. }, cluster) = (&hello.introduction, identity.cluster()?);
+    let card = card
+        .as_ref()
+        .filter(|card| hello.purpose == ConnectionPurpose::Member && card.grant.cluster_id != cluster.id)?;
+    let removal =
+        RemovalNotice::sign_as(identity, &old_grant(&card.grant.cluster_id)?, *incarnation, super::copies::COPY_INDEX);
+    Some(HelloReply::Removed(Box::new(removal)))
 }
 
 /// Admits a joining node, unless that would change anything about an existing member.

@@ -49,7 +49,8 @@ impl Transport {
         if removal.by.public_key != key {
             return DialError::Refused("a removal without proof".into());
         }
-        let Some(id) = decode_copy_id(answer) else { return DialError::Refused("a removal without a valid id".into()) };
+        // Versions before 0.3.0 send no id, so each of their nodes counts as a copy.
+        let id = decode_copy_id(answer).unwrap_or_else(|| format!("node-{:016x}", removal.by.incarnation));
         let hook = self.0.hooks.read().copy.clone();
         if let Some(hook) = hook {
             hook(&id, address);

@@ -96,6 +96,8 @@ impl Transport {
         let admitted = admitted.map_err(|_| CallError::NotSent(format!("{address}: not reached in time")))?;
         let admitted = admitted.map_err(|error| CallError::NotSent(error.to_string()))?;
         let public_key = admitted.key;
+        self.refuse_too_old_answer(address, ConnectionPurpose::Join, admitted.knows, public_key)
+            .map_err(|error| CallError::NotSent(error.to_string()))?;
         let mux = self.start_mux(admitted, "", ConnectionPurpose::Join);
         let left = until.saturating_duration_since(tokio::time::Instant::now());
         let result = mux.call(kind, body, left).await;
@@ -149,7 +151,12 @@ impl Transport {
         let (stream, input, key, encoded) =
             exchange.inspect_err(|_| drop(self.peer_table().refusals.remove(address)))?;
         let (answer, knows) = admission::decode_versioned(&encoded).map_err(|error| unreachable(error.to_string()))?;
-        self.refuse_too_old_answer(address, purpose, knows, key)?;
+        match &answer {
+            HelloReply::Removed(removal) if removal.index == super::copies::COPY_INDEX => {}
+            // A question about the cluster may follow. A join checks the version itself.
+            HelloReply::Admitted(_) if purpose == ConnectionPurpose::Join => {}
+            _ => self.refuse_too_old_answer(address, purpose, knows, key)?,
+        }
         if purpose == ConnectionPurpose::Member {
             self.check_directory_refusal(&answer, RefusalCode::decode(&encoded), key, expected.is_some()).await?;
         }
@@ -346,10 +353,13 @@ impl Transport {
         deadline: Duration,
     ) -> Result<(Incarnation, Bytes), DialError> {
         let admitted = self.send_hello(address, ConnectionPurpose::Join, None).await?;
-        let incarnation = admitted.theirs.incarnation;
+        let (incarnation, knows, key) = (admitted.theirs.incarnation, admitted.knows, admitted.key);
         let mux = self.start_mux(admitted, "", ConnectionPurpose::Join);
         let result = mux.call(MessageKind::Relatives, body, deadline).await;
         mux.close();
+        if result.is_err() {
+            self.refuse_too_old_answer(address, ConnectionPurpose::Join, knows, key)?;
+        }
         let unreachable =
             |error: CallError| DialError::Unreachable { address: address.into(), reason: error.to_string() };
         Ok((incarnation, result.map_err(unreachable)?))

@@ -1,9 +1,10 @@
-//! Peers that support less than [`OLDEST`](version::OLDEST). This node treats such a peer as absent: it admits none, and
-//! acts on none of its answers. It only reports the peer, with the remedy.
+//! Peers that support less than [`OLDEST`](version::OLDEST). This node exchanges no data with such a peer, and reports it
+//! with the remedy. Only the guards against two related clusters still work across that gap, because a restore is the way
+//! back to an older release, and a newer release may restore the snapshot of an older one.
 
 use std::time::Duration;
 
-use super::admission::{Hello, HelloReply, decode_versioned};
+use super::admission::{Hello, HelloReply, copy_notice, decode_versioned};
 use super::{ConnectionPurpose, DialError, Transport};
 use crate::grant::PublicKey;
 use crate::types::Incarnation;
@@ -11,6 +12,9 @@ use crate::version::{self, format_too_old};
 
 /// Time that a join waits for the version of the other node. If it stays unknown, the first connection checks it.
 const PATIENCE: Duration = Duration::from_millis(500);
+
+/// An unsealed node before this cluster version would obey any copy, even a mere clone.
+const JUDGES_COPIES: u32 = 5;
 
 impl Transport {
     /// Asks the cluster port at `address` for its version, because the messages of a join do not contain it.
@@ -39,6 +43,12 @@ impl Transport {
     pub(super) fn refuse_too_old_hello(&self, hello: &Hello, knows: u32, proven: PublicKey) -> Result<(), HelloReply> {
         if !self.is_too_old(knows) {
             return Ok(());
+        }
+        let old_grant = |cluster_id: &str| self.peer_table().old_grants.get(cluster_id).cloned();
+        if (knows >= JUDGES_COPIES || hello.introduction.is_sealed())
+            && let Some(notice) = copy_notice(hello, &self.0.identity, &old_grant)
+        {
+            return Err(notice);
         }
         if hello.purpose != ConnectionPurpose::Site {
             self.store_too_old_member(proven, knows);
