@@ -253,7 +253,8 @@ impl Fault {
                 "The old disk of {who} lacks its later journal. The scenario copies the disk just before the incident."
             ),
             FaultKind::Upgraded => {
-                "The scenario begins with all nodes at cluster version 5, and has only the present code.".into()
+                "The scenario begins with all nodes at the previous cluster version, and has only the present code."
+                    .into()
             }
             FaultKind::SiteCut => "The scenario has one site, and leaves out the lost contact with the other.".into(),
             FaultKind::Diverged => {

@@ -234,7 +234,7 @@ impl Runner {
             performance_multiplier: 1,
             audit: Vec::from_iter((setting == Setting::Namespace).then(|| "synced-file".to_string())),
             old_release: false,
-            old_version: 1,
+            old_version: holdfast_raft::version::OLDEST,
             kms: None,
             dr_kms: None,
             self_init: None,

@@ -232,8 +232,9 @@ mod tests {
             ("custom", "a", &two, &one, true),
         ] {
             let (mount, mut differences) = (Mount { kind: kind.into(), ..Mount::default() }, Differences::default());
-            let objects =
-                |record: &Value| Objects::of_mount(&mount, key, record.to_string().as_bytes(), &BTreeMap::new());
+            let objects = |record: &Value| {
+                Objects::of_mount(&mount, key, &holdfast_backend::json::encode(record), &BTreeMap::new())
+            };
             differences.add(NamespaceId::ROOT, objects(first), objects(second), kind == "custom");
             assert_eq!(differences.loses_keys(), is_lost, "{kind} {key}: {first} to {second}");
         }

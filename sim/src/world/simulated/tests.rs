@@ -18,7 +18,7 @@ pub(in crate::world) fn world(limit: Duration, latency_max: Duration) -> World {
         performance_multiplier: 1,
         audit: Vec::new(),
         old_release: false,
-        old_version: 1,
+        old_version: holdfast_raft::version::OLDEST,
         kms: Some(SealConfig::First),
         dr_kms: None,
         self_init: None,

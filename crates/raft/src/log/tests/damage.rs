@@ -198,12 +198,14 @@ fn a_start_finishes_an_interrupted_renaming() {
         build_log(&world).await;
         let (image, segments) = (world.memory.image(), files(&world));
         let last = world.open().await.unwrap().last();
-        for (path, _) in segments {
+        for renamed in 0..segments.len() {
             world.kill();
             world.memory.restore(&image);
-            world.memory.disk().rename(&path, &path.with_extension("wal")).await.unwrap();
+            for (path, _) in &segments[renamed..] {
+                world.memory.disk().rename(path, &path.with_extension("log")).await.unwrap();
+            }
             assert_eq!(world.open().await.unwrap().last(), last);
-            assert_eq!(files(&world), []);
+            assert!(files(&world).iter().map(|(path, _)| path).eq(segments.iter().map(|(path, _)| path)));
         }
     });
 }
