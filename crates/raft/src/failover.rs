@@ -84,6 +84,7 @@ impl Raft {
     pub(crate) async fn replace_dead_leaders(self) {
         loop {
             self.transport().wait_for_disconnect().await;
+            plant!("dead-leader-awaited", continue);
             // After this time the leases have expired, and ordinary elections work.
             let lease = self.inner().options.timing.election_max;
             let _ = tokio::time::timeout(lease, self.replace_leader_if_dead()).await;

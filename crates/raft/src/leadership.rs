@@ -226,6 +226,7 @@ impl Raft {
                 if self.is_leader() && self.is_leader_stalled() { stalled + timing.heartbeat } else { Duration::ZERO };
             let is_state_stuck =
                 stalled.max(self.state().longest_read()) > timing.max_leaderless_time() * STATE_PATIENCE;
+            plant!("leads-with-stuck-state", let is_state_stuck = false);
             self.report_condition(NodeCondition::DiskStuck, is_state_stuck || self.is_log_stuck());
             self.transport().set_further_conditions(conditions::further(&self));
             self.transport().set_leader(self.leader().filter(|_| self.has_leader()));

@@ -21,6 +21,7 @@ use crate::{MemberStatus, Raft};
 use holdfast_base::limits::PROPOSAL_DEADLINE;
 use holdfast_base::records::plain::ClusterVersion;
 use holdfast_base::records::{codec, schema};
+use holdfast_base::runtime::failpoint::plant;
 
 /// Version of data that has no record of its version, and of a peer that names none.
 pub(crate) const FIRST: u32 = 1;
@@ -104,6 +105,7 @@ impl Raft {
                 // No node may join meanwhile: a joining node must support the new version.
                 let _nobody_joins = self.inner().locks.changing.lock().await;
                 let common = self.common_version();
+                plant!("rises-too-early", let common = self.supported_version());
                 if common > version {
                     match self.raise_version(common).await {
                         Ok(()) => {
@@ -126,6 +128,7 @@ impl Raft {
     async fn raise_version(&self, to: u32) -> Result<(), String> {
         self.identity().require_cluster_version(to).await.map_err(|error| error.to_string())?;
         for member in self.other_members() {
+            plant!("rises-too-early", break);
             let asked = self.transport().call(member.incarnation, MessageKind::Rise, encode(to), PATIENCE).await;
             asked.map_err(|error| format!("{}: {error}", member.label))?;
         }

@@ -17,6 +17,7 @@ use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::mark;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::sync::Mutex;
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::{BarrierTxn, Txn};
@@ -144,7 +145,9 @@ impl LoadedSnapshot {
 
     /// Begins a transaction on the snapshot, which must never be committed. The live keyring has all earlier keys.
     pub(crate) fn begin(&self, core: &Core, unsealed: &UnsealedKeys, namespace: NamespaceId) -> Result<BarrierTxn> {
-        let txn = Txn::new(self.contents()?.state.state());
+        let state = self.contents()?.state.state();
+        plant!("snapshot-read-is-live", let state = core.raft.state().clone());
+        let txn = Txn::new(state);
         Ok(BarrierTxn::new(txn, Arc::clone(&unsealed.keyring), core.runtime.entropy.clone()).in_namespace(namespace))
     }
 

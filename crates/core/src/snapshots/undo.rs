@@ -12,6 +12,7 @@ use crate::snapshots::file::write_snapshot;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::disk::{DirEntry, FileOptions};
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::history::UNDO_TIME as LIFETIME;
 use holdfast_raft::undo::UndoReport;
 
@@ -74,6 +75,7 @@ pub(crate) async fn save_before_failback(core: &Core, path: &Path) -> Result<()>
 /// Saves the present state under a temporary name. The caller has paused the writes.
 pub(crate) async fn write_unfinished(core: &Core, restore_bytes: u64) -> Result<()> {
     let unfinished = core.raft.data_dir().join(UNFINISHED);
+    plant!("restore-without-undo-file", return Ok(core.raft.disk().replace(&unfinished, "".into()).await?));
     // So undo files take at most about half of the space, however often the cluster is restored.
     let keep_free =
         list_undo_files(core).await?.iter().fold(restore_bytes, |sum, (_, file)| sum.saturating_add(file.len));

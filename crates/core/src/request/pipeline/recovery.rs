@@ -18,6 +18,7 @@ use holdfast_backend::logical::{Error, Operation, Request, Response, Result, sna
 use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{AclRequest, EndpointTerms};
 use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::runtime::failpoint::plant;
 use holdfast_node::mounts::table::{Mount, read_mount};
 use holdfast_node::namespace::{Namespace, descend_in_txn};
 use holdfast_node::state::UnsealedKeys;
@@ -133,6 +134,7 @@ impl Dispatch<'_> {
             let (caller, kept) = (authorized.caller()?, core.mounts.mount_cache(mount));
             let mut view = core.view_for_caller(txn, mount, Some(caller)).await?;
             let mut old_view = core.view_for_caller(&mut old, mount, Some(caller)).await?;
+            plant!("recovery-writes-other-key", let path = "data/k0");
             let call = Call {
                 caller: Some(&caller.entry),
                 cubbyhole: Some(&caller.hash),
