@@ -8,8 +8,8 @@
 //! | the states differ after the same index | with each read index, by [`ReadPoint::reach`] |
 //! | this node has applied more than the leader's log holds | with each read index, by [`Raft::divergence_answer`] |
 //!
-//! No evidence depends on time or lag. A [`Raft::divergence_question`] follows the request for a read index, and its [`Raft::divergence_answer`] follows
-//! the reply.
+//! No evidence depends on time or lag. A [`Raft::divergence_question`] follows the request for a read index, and
+//! its [`Raft::divergence_answer`] follows the reply.
 
 use std::time::Duration;
 
