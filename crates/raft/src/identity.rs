@@ -232,7 +232,7 @@ impl Identity {
         self.0.runtime.disk.replace(&path, bytes).await.map_err(|error| io_error(&path, error))
     }
 
-    /// Returns whether a member has told this process that its data directory is an old copy.
+    /// Returns whether a member has reported this process's data directory as an old copy.
     pub fn is_known_outdated(&self) -> bool {
         self.0.is_known_outdated.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! The rules of a restore in place: who may order it, its pause, its undo file, and the tokens of earlier rollbacks.
+//! The rules of a restore in place: its permissions, its pause, its undo file, and the tokens of earlier rollbacks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -111,10 +111,6 @@ impl Txn {
         self.allowance
     }
 
-    pub fn uses_reserve(&self) -> bool {
-        self.allowance != DiskAllowance::Ordinary
-    }
-
     /// Makes the commit fail until the cluster has this version, because older members cannot read what it writes.
     pub fn require_cluster_version(&mut self, version: u32) {
         self.needs_version = self.needs_version.max(version);
