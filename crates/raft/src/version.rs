@@ -33,7 +33,7 @@ pub const OLDEST: u32 = 7;
 const OLDEST_RELEASE: &str = "0.5.0";
 
 /// The latest version that this build supports.
-pub const KNOWN: u32 = 7;
+pub const KNOWN: u32 = 8;
 
 /// Interval at which the leader checks whether the version can rise.
 const PAUSE: Duration = Duration::from_secs(1);
