@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use crate::Core;
 use crate::jobs::backlog::Queue;
 use crate::jobs::scheduler::Scheduler;
-use crate::jobs::{SHORT_PAUSE, leases, mount_transfer, mounts, namespaces};
+use crate::jobs::{SHORT_PAUSE, mount_transfer, mounts, namespaces, prefix_revocation};
 use crate::request::revocations::{CHILD_MARKS, tenant_of_mark};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::{NamespaceId, is_registry_key, parse_child_data};
@@ -193,7 +193,9 @@ impl ChildJob<'_> {
             // A rehearsal only makes the data of its snapshot readable.
             _ if core.runtime.is_rehearsal() => Ok(None),
             ChildTask::PrefixRevocation(name) => {
-                Ok(leases::revoke_prefix_page(core, &unsealed, term, page, name).await?.then_some(Duration::ZERO))
+                Ok(prefix_revocation::revoke_prefix_page(core, &unsealed, term, page, name)
+                    .await?
+                    .then_some(Duration::ZERO))
             }
             ChildTask::Deletion(id) => namespaces::continue_deletion(core, &unsealed, term, *id, page).await,
             ChildTask::PeriodicWork(uuid) => mounts::tick_child_mount(core, &unsealed, term, uuid).await,

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, HandlerFunctions, Subject, list, read, serve, update};
-use crate::jobs::leases::{prefix_cutoff, revoke_prefix_page, token_lease_id};
 use crate::jobs::namespaces::find_deleted;
+use crate::jobs::prefix_revocation::{prefix_cutoff, revoke_prefix_page, token_lease_id};
 use crate::request::namespaces::lower_namespace_error;
 use crate::request::revocations::PrefixRevocation;
 use holdfast_backend::logical::endpoint::OperationHandler;

@@ -9,8 +9,8 @@ use crate::api::endpoint::{Endpoint, EndpointContext, Recovery, delete, read, se
 use crate::api::references::{MountChange, update_references};
 use crate::api::sys::leases::revoke_mount_leases;
 use crate::api::sys::tune::tune_new_mount;
-use crate::jobs::leases::revocation_cutoff;
 use crate::jobs::mount_recovery::{MountRecovery, check_room};
+use crate::jobs::prefix_revocation::revocation_cutoff;
 use crate::request::namespaces::lower_namespace_error;
 use crate::request::record_sizes::charge_shown_mount;
 use crate::request::revocations::vacate_path;

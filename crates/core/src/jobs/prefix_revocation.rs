@@ -1,0 +1,200 @@
+//! Revokes the tokens and leases below a path, a page at a time. A stored mark names the prefix and the position.
+//! `leases.rs` then ends the leases that this job has marked as due.
+
+use crate::Core;
+use crate::request::revocations::{CHILD_MARKS, MARKS, PrefixRevocation};
+use holdfast_backend::logical::Result;
+use holdfast_backend::token::{self, Entry};
+use holdfast_base::records::codec;
+use holdfast_base::records::namespace::NamespaceId;
+use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::runtime::UnixTime;
+use holdfast_base::runtime::failpoint::mark_if;
+use holdfast_node::lease::keys::{self, DueTime};
+use holdfast_node::lease::{self, Lease};
+use holdfast_node::state::UnsealedKeys;
+use holdfast_node::state::settings;
+use holdfast_node::token_store;
+use holdfast_raft::barrier::BarrierTxn;
+use holdfast_raft::state::Pair;
+
+/// Takes one step of each unfinished revocation by prefix in the root. Returns whether there was one.
+pub(crate) async fn finish_prefix_revocations(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    term: u64,
+    page: usize,
+) -> Result<bool> {
+    let from = settings::key(MARKS);
+    let marks = core.raft.state().scan(&from, &settings::key(CHILD_MARKS), core.runtime.limits.revoke_page).await?;
+    for (key, _) in &marks {
+        let name = String::from_utf8_lossy(&key[1..]).into_owned();
+        revoke_prefix_page(core, unsealed, term, page, &name).await?;
+    }
+    Ok(!marks.is_empty())
+}
+
+/// Revokes the tokens below the prefix of a mark, a page at a time, and after them the leases. Returns whether more are
+/// left.
+pub(crate) async fn revoke_prefix_page(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    term: u64,
+    page: usize,
+    name: &str,
+) -> Result<bool> {
+    let mut txn = core.state.begin_job(unsealed, NamespaceId::ROOT, term);
+    let Some(mark) = settings::get::<PrefixRevocation>(&mut txn, name).await? else { return Ok(false) };
+    let mut txn = txn.in_namespace(NamespaceId::new(mark.namespace));
+    let leases = lease::keys::record_key(&mark.prefix);
+    let looked_at = match mark.behind.first() {
+        Some(kind) if *kind == schema::Kind::Lease as u8 => {
+            expire_leases_by_prefix(core, unsealed, &mut txn, &mark, &leases).await?
+        }
+        _ => Some(
+            revoke_tokens_by_prefix(core, unsealed, &mut txn, &mark, page).await?.unwrap_or_else(|| leases.to_vec()),
+        ),
+    };
+    let more = looked_at.is_some();
+    match looked_at {
+        Some(behind) => settings::put(&mut txn, name, &PrefixRevocation { behind, ..mark }),
+        None => settings::delete(&mut txn, name),
+    }
+    core.state.commit(txn).await?;
+    Ok(more)
+}
+
+/// Revokes a page of tokens. Returns the last key of the page, or `None` after the last page.
+pub(crate) async fn revoke_tokens_by_prefix(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    txn: &mut BarrierTxn,
+    mark: &PrefixRevocation,
+    page: usize,
+) -> Result<Option<Vec<u8>>> {
+    let (mut own, mut last) = (Vec::new(), Some(mark.behind.clone()));
+    // The tokens of other paths and namespaces cost a read, but they do not fill the page, which costs a commit.
+    for _ in 0..core.runtime.limits.job_steps.max(1) {
+        let Some(behind) = last.as_deref().filter(|_| own.len() < page) else { break };
+        let (found, next) = read_token_page(core, txn.namespace(), behind, page).await?;
+        for (key, stored) in &found {
+            let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
+            if let Some(hash) = token::keys::parse_token(key)
+                && entry.namespace == mark.namespace
+                && !entry.orphaning
+                && token_lease_id(&entry.path, &hash).starts_with(&mark.prefix)
+            {
+                own.push((hash, entry));
+            }
+        }
+        last = next;
+    }
+    for (hash, entry) in own {
+        if !mark.covers(txn, entry.created, entry.login.as_ref().map(|login| &login.mount), &entry.path).await? {
+            continue;
+        }
+        if let Some(entry) = token_store::get(txn, &hash).await? {
+            token_store::revoke(txn, &unsealed.secrets.salt, &hash, &entry);
+        }
+    }
+    mark_if("tokens-of-prefix-second-page", last.is_some());
+    Ok(last)
+}
+
+/// Returns the records of tokens after the key `behind`, and the last key if the page is full. The root has no index of its
+/// own, so its page includes the tokens of children.
+async fn read_token_page(
+    core: &Core,
+    namespace: NamespaceId,
+    behind: &[u8],
+    page: usize,
+) -> Result<(Vec<Pair>, Option<Vec<u8>>)> {
+    let state = core.raft.state();
+    let all =
+        if namespace.is_root() { schema::key(Kind::Token, b"") } else { token::keys::namespace_prefix(namespace) };
+    let from = if behind.is_empty() { all.to_vec() } else { schema::key_after(behind) };
+    if namespace.is_root() {
+        let found = state.scan(&from, &schema::prefix_end(&all), page).await?;
+        let last = found.get(page - 1).map(|(key, _)| key.to_vec());
+        return Ok((found, last));
+    }
+    let (index, mut found) = (state.keys(&from, &schema::prefix_end(&all), page).await?, Vec::new());
+    for entry in &index {
+        let Some(hash) = token::keys::parse_of_namespace(entry) else { continue };
+        let key = token::keys::token(&hash);
+        if let Some(stored) = state.get(&key).await? {
+            found.push((key, stored));
+        }
+    }
+    Ok((found, index.get(page - 1).map(|key| key.to_vec())))
+}
+
+/// Marks a page of leases as due. Returns the last key of the page, or `None` after the last page.
+pub(crate) async fn expire_leases_by_prefix(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    txn: &mut BarrierTxn,
+    mark: &PrefixRevocation,
+    all: &[u8],
+) -> Result<Option<Vec<u8>>> {
+    let (from, to) = (schema::key_after(&mark.behind), schema::prefix_end(all));
+    let page = match core.traffic.in_flight.is_busy() {
+        true => core.runtime.limits.leases_marked_busy,
+        false => core.runtime.limits.leases_marked_idle,
+    };
+    let found = core.state.reader(txn.namespace()).scan(&from, &to, page).await?;
+    let due = if mark.force { DueTime::Forced } else { DueTime::Now };
+    for (key, stored) in &found {
+        let lease: Lease = codec::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
+        if let Some(id) = lease::keys::parse_id(key)
+            && mark.covers(txn, lease.issued, Some(&lease.mount), id).await?
+        {
+            lease::store::request_revocation(txn, &lease.mount, id, due);
+        }
+    }
+    Ok(found
+        .last()
+        .filter(|_| mark_if("leases-of-prefix-second-page", found.len() == page))
+        .map(|(last, _)| last.to_vec()))
+}
+
+/// Returns a time that no token or lease below `prefix` was created after. This reads all of them, because their dates
+/// may come from a clock that was ahead.
+pub(crate) async fn prefix_cutoff(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    namespace: NamespaceId,
+    prefix: &str,
+) -> Result<UnixTime> {
+    let mut latest = revocation_cutoff(core);
+    let mut tokens = core.state.reader(namespace).token_pages(b"");
+    while let Some(page) = tokens.records().await? {
+        for (key, stored) in &page {
+            let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
+            let is_own = entry.namespace == namespace.number();
+            if is_own && entry.created > latest && format!("{}/", entry.path).starts_with(prefix) {
+                latest = entry.created;
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+    let mut leases = core.state.reader(namespace).pages(&keys::record_key(prefix))?;
+    while let Some(page) = leases.records().await? {
+        for (key, stored) in &page {
+            latest = latest.max(codec::decode::<Lease>(key, &unsealed.keyring.open(key, &stored.value)?)?.issued);
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(latest.max(revocation_cutoff(core)))
+}
+
+/// Returns the present time for a revocation. Tokens are dated by the system clock, unless most members are ahead of it.
+/// The clock of leases follows those members and has no jumps, so it is the later of the two.
+pub(crate) fn revocation_cutoff(core: &Core) -> UnixTime {
+    core.runtime.clock.now().max(core.lease_time())
+}
+
+/// Returns the lease id of a token, without the suffix of its namespace.
+pub(crate) fn token_lease_id(path: &str, hash: &[u8]) -> String {
+    format!("{path}/h{}", hex::encode(hash))
+}
