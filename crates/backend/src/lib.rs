@@ -29,6 +29,7 @@ pub mod der;
 pub mod endpoint;
 pub mod fields;
 pub mod import;
+pub mod intent;
 pub mod json;
 pub mod jws;
 pub mod lifetime;
@@ -38,7 +39,7 @@ mod mount_memory;
 pub mod passwords;
 pub mod policy;
 pub mod redirect_uri;
-pub mod root_key;
+pub mod rotation;
 pub mod rsa;
 pub mod signature;
 #[cfg(any(test, feature = "testing"))]

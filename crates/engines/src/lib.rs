@@ -4,12 +4,10 @@
 pub mod aws;
 #[cfg(not(madsim))]
 pub mod database;
-mod intent;
 pub mod ldap;
 pub mod pki;
 pub mod rabbitmq;
 mod reference;
-mod rotation;
 pub mod ssh;
 pub mod template;
 pub mod transit;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use holdfast_backend::logical::Result;
-use holdfast_backend::root_key::{self, RootKey};
+use holdfast_backend::rotation::root_key::{self, RootKey};
 use holdfast_backend::{ExternalContext, ExternalResult, MountTxn, RecordWrite};
 
 /// The settings of an auth method that has `rotate-root`.
@@ -34,11 +34,11 @@ macro_rules! backend_methods {
         }
 
         fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<holdfast_backend::ExternalIntent>>> {
-            Box::pin(holdfast_backend::root_key::begin_due_deletion(call))
+            Box::pin(holdfast_backend::rotation::root_key::begin_due_deletion(call))
         }
 
         fn is_idle<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
-            Box::pin(holdfast_backend::root_key::is_idle(call))
+            Box::pin(holdfast_backend::rotation::root_key::is_idle(call))
         }
 
         fn rotates_by_schedule(&self) -> bool {

@@ -67,7 +67,7 @@ fn moved_modules_keep_their_part_and_name() {
 #[test]
 fn loggers_have_their_released_names() {
     for (target, name) in [
-        ("holdfast_backend::root_key", "backend.root_key"),
+        ("holdfast_backend::rotation::root_key", "backend.root_key"),
         ("holdfast_backend::policy::acl", "policy.acl"),
         ("holdfast_base::telemetry::otlp", "telemetry.otlp"),
         ("holdfast_config::listener", "config.listener"),

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::connection::Connection;
 use super::creds::{NameKind, NameSource};
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::root_key::{self, ListedKey, RootKey};
+use holdfast_backend::rotation::root_key::{self, ListedKey, RootKey};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json as record};
 use holdfast_base::duration::format_like_go;
 use holdfast_base::url::with_default_scheme;

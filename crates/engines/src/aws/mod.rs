@@ -27,12 +27,12 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::intent::{decode, require_undo};
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
+use holdfast_backend::intent::{decode, require_undo};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::root_key::{self, RootKey};
+use holdfast_backend::rotation::root_key::{self, RootKey};
 use holdfast_backend::{
     Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits,
 };

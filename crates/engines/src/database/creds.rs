@@ -12,10 +12,10 @@ use super::leased_user::{GRACE, LeasedUser};
 use super::role::{self, Role, StaticPassword, StaticRole};
 use super::sessions::{self, Command, DatabaseError, DatabaseKind};
 use super::{mongodb, mysql, statements};
-use crate::rotation::root_password::{self, RootAccount, RootRotation};
-use crate::rotation::static_password::{StaticAccount, StaticRotation};
-use crate::rotation::timing::RotationTiming;
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::rotation::root_password::{self, RootAccount, RootRotation};
+use holdfast_backend::rotation::static_password::{StaticAccount, StaticRotation};
+use holdfast_backend::rotation::timing::RotationTiming;
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease, RecordWrite, json, passwords,

@@ -25,12 +25,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use crate::rotation::{self, static_password};
 use creds::DatabaseTask;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Response, Result};
 use holdfast_backend::policy::aliases::PathAlias;
+use holdfast_backend::rotation::{self, static_password};
 use holdfast_backend::{
     Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits, json,
 };

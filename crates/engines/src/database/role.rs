@@ -7,10 +7,12 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::{config, creds, empty_effect, mysql, sessions, statements};
-use crate::rotation::static_password::StaticRotation;
-pub(super) use crate::rotation::static_password::{STATIC_ROLES, StaticPassword, static_password_key, static_role_key};
-use crate::rotation::timing::RotationTiming;
 use holdfast_backend::logical::{Error, Request, Response, Result};
+use holdfast_backend::rotation::static_password::StaticRotation;
+pub(super) use holdfast_backend::rotation::static_password::{
+    STATIC_ROLES, StaticPassword, static_password_key, static_role_key,
+};
+use holdfast_backend::rotation::timing::RotationTiming;
 use holdfast_backend::{Call, Effect, json};
 
 /// Storage prefix of the roles.

@@ -1,8 +1,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::rotation::root_password::UNCONFIRMED_MAX;
 use holdfast_backend::logical::{Error, Operation};
+use holdfast_backend::rotation::root_password::UNCONFIRMED_MAX;
 use holdfast_backend::testing::TestMount;
 use holdfast_backend::{ExternalIntent, json};
 use holdfast_base::limits::Limits;

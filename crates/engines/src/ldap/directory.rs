@@ -2,9 +2,9 @@
 
 use super::config::{self, Config, PASSWORD_LENGTH, ROOT_NAME};
 use super::names::normalize_account;
-use crate::intent::require_undo;
-use crate::rotation::root_password;
+use holdfast_backend::intent::require_undo;
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rotation::root_password;
 use holdfast_backend::{ExternalContext, MountTxn};
 use holdfast_ldap::change::EntryChange;
 use holdfast_ldap::connection::{LdapConnection, LdapResult, PasswordChange, Search};

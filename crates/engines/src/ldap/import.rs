@@ -13,10 +13,10 @@ use super::loan::{self, Borrower, LeasedLoan, LoanId};
 use super::names::{OWNERS, account_key, normalize_account};
 use super::static_role::StaticRole;
 use super::{LdapEngine, LeaseSecret};
-use crate::rotation::root_password::{RootPassword, root_password_key};
-use crate::rotation::static_password::{StaticPassword, static_password_key, static_role_key};
 use holdfast_backend::import::{Draft, ForeignLease, Import, ImportError, ImportResult, Importer, Object};
 use holdfast_backend::json as record;
+use holdfast_backend::rotation::root_password::{RootPassword, root_password_key};
+use holdfast_backend::rotation::static_password::{StaticPassword, static_password_key, static_role_key};
 use holdfast_base::runtime::UnixTime;
 
 impl Importer for LdapEngine {

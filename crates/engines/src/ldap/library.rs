@@ -10,7 +10,7 @@ use super::directory::Directory;
 use super::loan::{self, Borrower, LoanId};
 use super::names::{self, OWNERS, account_key, normalize_account};
 use super::{Intent, config};
-use crate::intent::{build_deletion, build_record_write};
+use holdfast_backend::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, Effect, ExternalContext, ExternalResult, MountTxn, json as record};
 

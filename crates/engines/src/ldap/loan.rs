@@ -15,7 +15,7 @@ use super::directory::Directory;
 use super::library::{self, ACCOUNTS_FIELD, SETS};
 use super::names::{self, account_key, normalize_account};
 use super::{Intent, LeaseSecret, config, lowered_limit};
-use crate::intent::{build_deletion, build_record_write};
+use holdfast_backend::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_backend::token::ttl::min_nonzero;
 use holdfast_backend::{

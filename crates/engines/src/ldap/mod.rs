@@ -28,14 +28,14 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::intent::{decode, require_undo};
-use crate::rotation::root_password::{self, RootRotation};
-use crate::rotation::static_password::{self, StaticRotation};
-use crate::rotation::{FAILURE_NOTICE, timing};
 use config::{Config, ROOT_NAME};
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
+use holdfast_backend::intent::{decode, require_undo};
 use holdfast_backend::logical::{Error, Result};
+use holdfast_backend::rotation::root_password::{self, RootRotation};
+use holdfast_backend::rotation::static_password::{self, StaticRotation};
+use holdfast_backend::rotation::{FAILURE_NOTICE, timing};
 use holdfast_backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, RecordWrite};
 use holdfast_base::runtime::UnixTime;
 use static_role::StaticRole;

@@ -3,12 +3,12 @@
 use super::dynamic_role::{self, ROLES};
 use super::library::{self, ACCOUNTS_FIELD, SETS};
 use super::{config, dynamic_account, loan, names, static_role};
-use crate::rotation::static_password::STATIC_ROLES;
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{AFTER, KEYS, LIMIT, ROOT_ROTATION};
 use holdfast_backend::logical::endpoint::{delete, list, read, update};
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_backend::no_effect;
+use holdfast_backend::rotation::static_password::STATIC_ROLES;
 use holdfast_ldap::settings;
 
 const NAME: Field =

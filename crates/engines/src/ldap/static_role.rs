@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 use super::directory::Directory;
 use super::names::{self, OWNERS};
 use super::{Intent, config};
-use crate::rotation::root_password::RootAccount;
-use crate::rotation::static_password::{
+use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::rotation::root_password::RootAccount;
+use holdfast_backend::rotation::static_password::{
     StaticAccount, StaticPassword, StaticRotation, static_password_key, static_role_key,
 };
-use crate::rotation::timing::RotationTiming;
-use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::rotation::timing::RotationTiming;
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json as record};
 
 /// Vault shows this time before the first rotation.

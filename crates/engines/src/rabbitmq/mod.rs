@@ -14,9 +14,9 @@ mod user;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use crate::intent::decode;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
+use holdfast_backend::intent::decode;
 use holdfast_backend::logical::Result;
 use holdfast_backend::{Backend, ExternalContext, ExternalResult, MountTxn, RecordWrite, RenewalLimits};
 use management::ManagementApi;

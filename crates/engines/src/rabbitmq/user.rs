@@ -6,8 +6,8 @@ use serde_json::json;
 use super::config::{self, LeaseConfig};
 use super::management::ManagementApi;
 use super::role::{self, Role};
-use crate::intent::require_undo;
 use crate::template::render_username;
+use holdfast_backend::intent::require_undo;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease, passwords};
 

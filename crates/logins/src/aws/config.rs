@@ -6,7 +6,8 @@ use serde_json::json;
 
 use crate::metadata_names;
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::{Call, MountTxn, json as record, root_key};
+use holdfast_backend::rotation::root_key;
+use holdfast_backend::{Call, MountTxn, json as record};
 use holdfast_base::url::UrlParts;
 use holdfast_outbound::Address;
 use holdfast_outbound::aws;

@@ -23,7 +23,7 @@ use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::root_key;
+use holdfast_backend::rotation::root_key;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 use role::{Caller, Role};
 

@@ -7,7 +7,7 @@ use super::config::{self, Config};
 use super::iam::request_error;
 use crate::root_rotation::RootKeyConfig;
 use holdfast_backend::logical::Result;
-use holdfast_backend::root_key::{self, ListedKey, RootKey};
+use holdfast_backend::rotation::root_key::{self, ListedKey, RootKey};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn};
 use holdfast_outbound::aws::{self, Iam, Service};
 

@@ -11,7 +11,8 @@ use super::api::Question;
 use crate::cloud_api::{path_segment, read_reply};
 use crate::cloud_client::RetryPolicy;
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::{Call, Effect, MountTxn, json as record, root_key};
+use holdfast_backend::rotation::root_key;
+use holdfast_backend::{Call, Effect, MountTxn, json as record};
 use holdfast_outbound::cloud::azure::Cloud;
 
 pub(super) const KEY: &str = "config";

@@ -19,7 +19,7 @@ use crate::{roles, root_rotation};
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::Result;
-use holdfast_backend::root_key;
+use holdfast_backend::rotation::root_key;
 use holdfast_backend::{Backend, Call, ExternalContext, RenewalLimits};
 
 pub struct Azure;

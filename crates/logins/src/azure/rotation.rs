@@ -9,7 +9,7 @@ use crate::cloud_api::{entries, path_segment, text};
 use crate::cloud_client::CloudClient;
 use crate::root_rotation::RootKeyConfig;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::root_key::{self, ListedKey, RootKey};
+use holdfast_backend::rotation::root_key::{self, ListedKey, RootKey};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn};
 use holdfast_base::runtime::UnixTime;
 

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::metadata_names;
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::{Call, MountTxn, json as record, root_key};
+use holdfast_backend::rotation::root_key;
+use holdfast_backend::{Call, MountTxn, json as record};
 use holdfast_base::text::json::parse_field;
 use holdfast_outbound::Address;
 

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::finish_rotation;
 use crate::intent::build_record_write;
-use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::{Call, ExternalContext, ExternalResult, MountTxn, RecordWrite, json};
+use crate::logical::{Error, Result};
+use crate::{Call, ExternalContext, ExternalResult, MountTxn, RecordWrite, json};
 use holdfast_base::runtime::failpoint::plant;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
@@ -16,7 +16,7 @@ use holdfast_base::runtime::{TaskLock, UnixTime};
 const ROOTS: &str = "root/";
 
 /// The settings of a connection, with the calls to its service. `name` tells the connections of a mount apart.
-pub(crate) trait RootAccount: DeserializeOwned + Send + Sync + 'static {
+pub trait RootAccount: DeserializeOwned + Send + Sync + 'static {
     /// Whether a read of the settings shows the time of the last rotation, so that it must be stored.
     const SHOWS_ROTATION_TIME: bool = false;
 
@@ -46,7 +46,7 @@ pub(crate) trait RootAccount: DeserializeOwned + Send + Sync + 'static {
 /// settings do not conflict.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct RootPassword {
+pub struct RootPassword {
     pub password: String,
     /// New password during a rotation. The service has either `password` or this one.
     pub next: Option<String>,
@@ -62,7 +62,7 @@ pub(crate) struct RootPassword {
 }
 
 /// Maximum number of unconfirmed passwords. Each one costs a failed login, and failed logins may lock the user.
-pub(crate) const UNCONFIRMED_MAX: usize = 8;
+pub const UNCONFIRMED_MAX: usize = 8;
 
 impl RootPassword {
     /// Returns the record after the service has accepted `password`.
@@ -101,7 +101,7 @@ impl RootPassword {
 /// The only password that an intent may send. So each request with an unknown outcome is followed by a rollback that knows
 /// its password.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct RootRotation {
+pub struct RootRotation {
     password: String,
     /// The address of the service when the rotation began.
     url: String,
@@ -126,16 +126,16 @@ impl RootRotation {
 }
 
 /// Returns the storage key of a connection's password.
-pub(crate) fn root_password_key(name: &str) -> String {
+pub fn root_password_key(name: &str) -> String {
     format!("{ROOTS}{name}")
 }
 
-pub(crate) async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<RootPassword> {
+pub async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<RootPassword> {
     Ok(json::get(txn, &root_password_key(name)).await?.unwrap_or_default())
 }
 
 /// Makes the change for a request. It may run again. Intents of releases up to 0.3.0 have no `rotation`.
-pub(crate) async fn execute<A: RootAccount>(
+pub async fn execute<A: RootAccount>(
     outside: &mut ExternalContext<'_>,
     name: &str,
     rotation: Option<RootRotation>,
@@ -148,7 +148,7 @@ pub(crate) async fn execute<A: RootAccount>(
 }
 
 /// Completes an interrupted rotation, and keeps its password for a request that arrives late.
-pub(crate) async fn resume<A: RootAccount>(
+pub async fn resume<A: RootAccount>(
     outside: &mut ExternalContext<'_>,
     name: &str,
     rotation: Option<&RootRotation>,

@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::schedule::Schedule;
-use holdfast_backend::logical::{Error, Request, Result};
+use crate::logical::{Error, Request, Result};
 use holdfast_base::runtime::UnixTime;
 
 /// Minimum rotation period of a password.
-pub(crate) const ROTATION_MIN: Duration = Duration::from_secs(5);
+pub const ROTATION_MIN: Duration = Duration::from_secs(5);
 
 const WINDOW_MIN: Duration = Duration::from_secs(3600);
 
@@ -19,7 +19,7 @@ const SCHEDULE_AHEAD: Duration = Duration::from_secs(9 * 366 * 86_400);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct RotationTiming {
+pub struct RotationTiming {
     /// Rotation period; 0 if there is a schedule.
     pub period: Duration,
     /// Rotation schedule; empty if there is a period.

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use super::finish_rotation;
 use super::timing::RotationTiming;
 use crate::intent::{build_deletion, build_record_write};
-use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::{Call, ExternalContext, ExternalResult, RecordWrite, json};
+use crate::logical::{Error, Result};
+use crate::{Call, ExternalContext, ExternalResult, RecordWrite, json};
 use holdfast_base::runtime::failpoint::mark_if;
 use holdfast_base::runtime::{TaskLock, UnixTime};
 
-pub(crate) const STATIC_ROLES: &str = "static-roles/";
+pub const STATIC_ROLES: &str = "static-roles/";
 const STATIC_PASSWORDS: &str = "static-passwords/";
 
 /// Pause after the first failed rotation. Each further failure doubles it, up to [`LONGEST_PAUSE`].
@@ -22,7 +22,7 @@ const FIRST_PAUSE: Duration = Duration::from_secs(4);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
 /// The record of a static role, with the calls to its service.
-pub(crate) trait StaticAccount: DeserializeOwned + Send + Sync + 'static {
+pub trait StaticAccount: DeserializeOwned + Send + Sync + 'static {
     /// Whether the service may accept a replaced password for a while, as Active Directory does. It then stays stored.
     const KEEPS_FORMER_PASSWORD: bool = false;
 
@@ -36,7 +36,7 @@ pub(crate) trait StaticAccount: DeserializeOwned + Send + Sync + 'static {
     /// Fails if the role `name` may not get a new password.
     fn generate_password(&self, call: &mut Call<'_>, name: &str) -> impl Future<Output = Result<String>> + Send;
 
-    /// Must call [`MountTxn::confirm_reads`] just before it sends the change. [`Error::Invalid`] is a refusal, and
+    /// Must call `MountTxn::confirm_reads` just before it sends the change. [`Error::Invalid`] is a refusal, and
     /// [`Error::Unavailable`] means that nothing was sent.
     fn set_password(
         &self,
@@ -54,7 +54,7 @@ pub(crate) trait StaticAccount: DeserializeOwned + Send + Sync + 'static {
 /// Password of a static role, stored apart from the role.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct StaticPassword {
+pub struct StaticPassword {
     /// Current password; empty before the first rotation.
     pub password: String,
     pub rotated: UnixTime,
@@ -105,7 +105,7 @@ impl StaticPassword {
 
 /// The intent to change the password of a static role. The new password is stored already.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct StaticRotation {
+pub struct StaticRotation {
     role: String,
     /// Whether the same request has created the role.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -171,16 +171,16 @@ impl StaticRotation {
     }
 }
 
-pub(crate) fn static_role_key(name: &str) -> String {
+pub fn static_role_key(name: &str) -> String {
     format!("{STATIC_ROLES}{name}")
 }
 
-pub(crate) fn static_password_key(name: &str) -> String {
+pub fn static_password_key(name: &str) -> String {
     format!("{STATIC_PASSWORDS}{name}")
 }
 
 /// Starts the rotation of all static roles whose passwords are due.
-pub(crate) async fn begin_due_rotations<R: StaticAccount>(mut call: Call<'_>) -> Result<Vec<StaticRotation>> {
+pub async fn begin_due_rotations<R: StaticAccount>(mut call: Call<'_>) -> Result<Vec<StaticRotation>> {
     let (mut due, mut after) = (Vec::new(), String::new());
     loop {
         let names = call.txn.scan(STATIC_ROLES, &after, call.limits.list_page).await?;
@@ -215,7 +215,7 @@ pub(crate) async fn begin_due_rotations<R: StaticAccount>(mut call: Call<'_>) ->
     }
 }
 
-pub(crate) async fn is_idle(call: Call<'_>) -> Result<bool> {
+pub async fn is_idle(call: Call<'_>) -> Result<bool> {
     Ok(call.txn.list(STATIC_ROLES, "", 1).await?.is_empty())
 }
 
