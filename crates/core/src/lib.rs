@@ -36,7 +36,7 @@ use tokio::task::AbortHandle;
 use crate::request::authorize::AccessControl;
 use crate::request::lease::LeaseState;
 use crate::request::limits::ClientLimits;
-use crate::request::{RequestTracking, audit};
+use crate::request::{RequestTracking, audit_devices};
 use holdfast_backend::catalog::Catalog;
 use holdfast_backend::logical::Error;
 use holdfast_backend::token::ttl::TtlBounds;
@@ -51,7 +51,7 @@ use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
 use holdfast_raft::restore::OrderHandler;
 
-pub use crate::request::audit::AuditSettings;
+pub use crate::request::audit_devices::AuditSettings;
 
 /// Settings of the core, from the configuration.
 #[derive(Clone, Debug)]
@@ -102,7 +102,7 @@ pub struct CoreInner {
     pub access: AccessControl,
     pub(crate) limits: ClientLimits,
     pub(crate) loaded_snapshot: snapshots::loaded::SnapshotSlot,
-    pub(crate) auditing: audit::AuditDevices,
+    pub(crate) auditing: audit_devices::AuditDevices,
     pub(crate) traffic: RequestTracking,
     /// The canonical `administrative_namespace_path`.
     pub(crate) administrative_namespace: OnceLock<String>,
@@ -129,7 +129,7 @@ impl Core {
         barrier: Barrier,
         metrics: holdfast_base::telemetry::Metrics,
     ) -> Core {
-        let auditing = audit::AuditDevices::new(&runtime, &metrics, settings.audit.clone());
+        let auditing = audit_devices::AuditDevices::new(&runtime, &metrics, settings.audit.clone());
         let state = SharedState::new(runtime.clone(), raft.clone(), metrics.clone());
         let bounds = TtlBounds { default: settings.default_lease_ttl, max: settings.max_lease_ttl };
         let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), bounds).with_catalog(catalog));

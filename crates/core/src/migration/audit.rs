@@ -2,7 +2,7 @@
 
 use super::mounts::parse_uuid;
 use super::{Conversion, required};
-use crate::request::audit::{DEVICES, HEADERS, IMPORTED_SALTS, ImportedSalts, StoredDevices, StoredHeaders};
+use crate::request::audit_devices::{DEVICES, HEADERS, IMPORTED_SALTS, ImportedSalts, StoredDevices, StoredHeaders};
 use holdfast_backend::import::{ImportError, ImportResult, Object};
 use holdfast_base::limits::AUDIT_DEVICES;
 use holdfast_node::audit::{Definition, DefinitionSource, Options};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::request::audit::{DEVICES, StoredDevices};
+use crate::request::audit_devices::{DEVICES, StoredDevices};
 use crate::request::batch_key;
 use crate::snapshots::records::CONFIGS;
 use holdfast_backend::token::Entry;

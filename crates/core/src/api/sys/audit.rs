@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, RowScope, delete, read, serve, update};
-use crate::request::audit::{DEVICES, HEADERS, StoredDevices, StoredHeaders, device_salt};
+use crate::request::audit_devices::{DEVICES, HEADERS, StoredDevices, StoredHeaders, device_salt};
 use holdfast_backend::logical::route::{AuditMode, Field, FieldKind};
 use holdfast_backend::logical::{Error, Response, Result};
 use holdfast_base::limits;
