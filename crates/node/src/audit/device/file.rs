@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::chain_state::ChainState;
-use super::concat_lines;
+use super::pieces::concat_lines;
 use crate::audit::chain;
 use crate::audit::options::FileTarget;
 use holdfast_base::limits;

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
 
-use super::PIECE_BYTES;
+use super::pieces::{PIECE_BYTES, concat_lines, is_too_long, report_piece};
 use crate::audit::options::TlsTarget;
 use holdfast_base::runtime::net::{DatagramSocket, Stream};
 use holdfast_base::runtime::{Network, Runtime};
@@ -110,7 +110,7 @@ impl Socket {
             let result = self.try_write(&lines[sent..], &mut sent, progress).await;
             match result {
                 Ok(()) => return (sent, Ok(())),
-                Err(error) if last || super::is_too_long(&error) => return (sent, Err(error)),
+                Err(error) if last || is_too_long(&error) => return (sent, Err(error)),
                 Err(_) => self.connection = None,
             }
         }
@@ -124,7 +124,7 @@ impl Socket {
         let sending = self.send(lines, sent, progress).await;
         self.is_interrupted = sending.is_err();
         // The caller recognizes a line that is too long by the original error.
-        sending.map_err(|error| if super::is_too_long(&error) { error } else { add_address(&self.address(), &error) })
+        sending.map_err(|error| if is_too_long(&error) { error } else { add_address(&self.address(), &error) })
     }
 
     async fn send(&mut self, lines: &[Bytes], sent: &mut usize, progress: &Notify) -> io::Result<()> {
@@ -133,9 +133,9 @@ impl Socket {
         let Some(mut connection) = self.connection.take() else { return Err(io::ErrorKind::NotConnected.into()) };
         match &mut connection {
             Connection::Stream(stream) => {
-                for piece in super::concat_lines(lines).chunks(PIECE_BYTES) {
+                for piece in concat_lines(lines).chunks(PIECE_BYTES) {
                     stream.write_all(piece).await?;
-                    super::report_piece(piece, progress);
+                    report_piece(piece, progress);
                 }
                 stream.flush().await?;
                 *sent += lines.len();
