@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::reload::reload;
 use super::{Environment, Node, ServerArgs, Tuning, dev, disk_errors, node_headers, rehearsal};
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::runtime::net::Interface;
 use holdfast_base::runtime::{Pool, Runtime, path_advice};
-use holdfast_base::telemetry::dependencies::Part;
-use holdfast_base::telemetry::{self, LogHandle, Metric, Metrics};
+use holdfast_base::telemetry::{self, LogHandle, Metrics};
 use holdfast_config::{BindAddress, Config, Pem};
 use holdfast_raft::start;
 
@@ -562,45 +562,6 @@ where
     print_line(&format!("==> {product} shutdown triggered"));
     tracing::info!("shutdown triggered");
     signals
-}
-
-async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {
-    tracing::info!("reload triggered");
-    log.reopen();
-    node.reopen_audit();
-    let mut failures = Vec::new();
-    match config {
-        Ok(config) => {
-            log.set_level(config.log.level);
-            node.apply_audit(&config).await;
-            node.apply_initialize(&config);
-            if let Err(error) = node.apply_headers(&config) {
-                tracing::error!(%error, "could not reload custom_response_headers: the old headers stay");
-                failures.push("custom_response_headers");
-            }
-            if let Err(error) = node.apply_seals(&config).await {
-                tracing::error!(%error, "could not reload the seal stanzas: the old seals stay");
-                failures.push("the seal stanzas");
-            }
-        }
-        Err(error) => {
-            tracing::error!(error, "could not reload the configuration: the old one stays");
-            failures.push("the configuration");
-        }
-    }
-    if let Err(error) = node.reload_tls().await {
-        tracing::error!(%error, "could not reload the TLS certificates: the old certificates stay");
-        node.core.metrics.report_dependency_failure(Part::TlsFiles, "reload", &error);
-        failures.push("the TLS files");
-    }
-    node.journal.record_reload(failures.is_empty());
-    node.core().metrics.set(Metric::ReloadFailed, f64::from(u8::from(!failures.is_empty())));
-    // `systemctl reload` only sends a signal, so it succeeds in any case.
-    let status = match failures.is_empty() {
-        true => String::new(),
-        false => format!("could not reload {}: see the log, because a restart may fail", failures.join(" and ")),
-    };
-    holdfast_base::runtime::real::notify_systemd(sd_notify::NotifyState::Status(&status));
 }
 
 /// Writes a file that only its owner can read.

@@ -1,0 +1,95 @@
+//! Applies a configuration that was read again, after SIGHUP.
+
+use super::{Node, audit_override, build};
+use holdfast_base::telemetry::dependencies::Part;
+use holdfast_base::telemetry::{LogHandle, Metric};
+use holdfast_config::Config;
+use holdfast_core::AuditSettings;
+
+pub(super) async fn reload(node: &Node, log: &LogHandle, config: Result<Config, String>) {
+    tracing::info!("reload triggered");
+    log.reopen();
+    node.reopen_audit();
+    let mut failures = Vec::new();
+    match config {
+        Ok(config) => {
+            log.set_level(config.log.level);
+            node.apply_audit(&config).await;
+            node.apply_initialize(&config);
+            if let Err(error) = node.apply_headers(&config) {
+                tracing::error!(%error, "could not reload custom_response_headers: the old headers stay");
+                failures.push("custom_response_headers");
+            }
+            if let Err(error) = node.apply_seals(&config).await {
+                tracing::error!(%error, "could not reload the seal stanzas: the old seals stay");
+                failures.push("the seal stanzas");
+            }
+        }
+        Err(error) => {
+            tracing::error!(error, "could not reload the configuration: the old one stays");
+            failures.push("the configuration");
+        }
+    }
+    if let Err(error) = node.reload_tls().await {
+        tracing::error!(%error, "could not reload the TLS certificates: the old certificates stay");
+        node.core.metrics.report_dependency_failure(Part::TlsFiles, "reload", &error);
+        failures.push("the TLS files");
+    }
+    node.journal.record_reload(failures.is_empty());
+    node.core().metrics.set(Metric::ReloadFailed, f64::from(u8::from(!failures.is_empty())));
+    // `systemctl reload` only sends a signal, so it succeeds in any case.
+    let status = match failures.is_empty() {
+        true => String::new(),
+        false => format!("could not reload {}: see the log, because a restart may fail", failures.join(" and ")),
+    };
+    holdfast_base::runtime::real::notify_systemd(sd_notify::NotifyState::Status(&status));
+}
+
+impl Node {
+    /// Reads certificates, keys and client CAs again, all or none.
+    ///
+    /// # Errors
+    /// The error names the listener and the file.
+    pub async fn reload_tls(&self) -> Result<(), holdfast_http::ListenError> {
+        self.http.reload_tls().await
+    }
+
+    /// Sets the custom headers of a configuration that was read again.
+    ///
+    /// # Errors
+    /// The error names the listener and the header.
+    fn apply_headers(&self, config: &Config) -> Result<(), holdfast_http::ListenError> {
+        let headers: Vec<_> = config.listeners.iter().map(|listener| listener.response_headers.as_slice()).collect();
+        self.http.set_headers(&headers)
+    }
+
+    /// Reopens all audit files after a log rotation.
+    pub fn reopen_audit(&self) {
+        self.core.reopen_audit();
+    }
+
+    /// Sets the audit devices of a configuration that was read again.
+    async fn apply_audit(&self, config: &Config) {
+        if self.runtime.is_rehearsal() {
+            return;
+        }
+        let stand_in = audit_override::load_device(config, &self.runtime).await;
+        self.core.reload_audit(AuditSettings { stand_in, ..build::audit_settings(config) });
+    }
+
+    /// Sets the `initialize` stanzas of a configuration that was read again. They have no effect on a finished cluster.
+    fn apply_initialize(&self, config: &Config) {
+        self.self_init.set_stanzas(config);
+    }
+
+    /// Sets the seals of a configuration that was read again. The active node then changes the cluster's seals.
+    ///
+    /// # Errors
+    /// The error names the stanza. The current seals stay.
+    pub async fn apply_seals(&self, config: &Config) -> Result<(), holdfast_config::ConfigError> {
+        let seals = build::build_seals(config, &self.runtime, &self.environment).await?;
+        self.core.node.seals.note_stanzas(&config.seals);
+        self.core.node.set_seals(seals);
+        Ok(())
+    }
+}
