@@ -1,7 +1,11 @@
-//! Rotates the passwords of existing accounts, for the engines `database` and `ldap`.
+//! Rotates the credentials of existing accounts: the mount's own (`rotate-root`), and those of static roles.
 //!
-//! A new password is stored with the intent, before the service receives it. An interrupted change is completed, not
-//! reverted, because its request may still reach the service. An engine only says how to set and to try a password.
+//! **The server chooses a password** ([`root_password`], [`static_password`]). The new password is stored with the intent,
+//! before the service receives it. An interrupted change is completed, not reverted, because its request may still reach
+//! the service. A backend only says how to set and to try a password.
+//!
+//! **A cloud chooses a key** ([`root_key`]), and reveals its secret only once. So an interrupted attempt may leave a key whose
+//! secret is lost. A backend says how to list, create and delete keys.
 
 pub mod root_key;
 pub mod root_password;

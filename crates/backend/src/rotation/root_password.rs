@@ -20,9 +20,21 @@ pub trait RootAccount: DeserializeOwned + Send + Sync + 'static {
     /// Whether a read of the settings shows the time of the last rotation, so that it must be stored.
     const SHOWS_ROTATION_TIME: bool = false;
 
+    /// Whether the server goes on with a rotation if the service was unreachable. Otherwise the next request does.
+    const RETRIES_UNSENT_CHANGE: bool = true;
+
     fn settings_key(name: &str) -> String;
 
     fn url(&self) -> &str;
+
+    fn load_password(txn: &mut dyn MountTxn, name: &str) -> impl Future<Output = Result<RootPassword>> + Send {
+        load(txn, name)
+    }
+
+    /// Returns the writes that store `root` for [`RootAccount::load_password`].
+    fn password_writes(&self, name: &str, root: &RootPassword) -> Vec<RecordWrite> {
+        vec![build_record_write(root_password_key(name), root)]
+    }
 
     fn generate_password(&self, call: &mut Call<'_>) -> impl Future<Output = Result<String>> + Send;
 
@@ -120,7 +132,9 @@ impl RootRotation {
             return Ok(RootRotation { password, url });
         }
         let password = account.generate_password(call).await?;
-        json::put(call.txn, &root_password_key(name), &RootPassword { next: Some(password.clone()), ..root });
+        for write in account.password_writes(name, &RootPassword { next: Some(password.clone()), ..root }) {
+            call.txn.put(&write.key, &write.value.unwrap_or_default());
+        }
         Ok(RootRotation { password, url })
     }
 }
@@ -134,7 +148,7 @@ pub async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<RootPassword> {
     Ok(json::get(txn, &root_password_key(name)).await?.unwrap_or_default())
 }
 
-/// Makes the change for a request. It may run again. Intents of releases up to 0.3.0 have no `rotation`.
+/// Makes the change for a request. It may run again. Intents of earlier releases may have no `rotation`.
 pub async fn execute<A: RootAccount>(
     outside: &mut ExternalContext<'_>,
     name: &str,
@@ -144,7 +158,11 @@ pub async fn execute<A: RootAccount>(
     if let (Err(Error::Invalid(_)), Some(rotation)) = (&changed, rotation) {
         outside.kept.put(&refused_note(name), Arc::new(rotation.password));
     }
-    finish_rotation(changed.map(|root| root_writes(name, root)))
+    let writes = changed.map(|changed| changed.map(|(account, root)| account.password_writes(name, &root)));
+    match writes {
+        Err(error) if !A::RETRIES_UNSENT_CHANGE => Err(error),
+        writes => finish_rotation(writes.map(Option::unwrap_or_default)),
+    }
 }
 
 /// Completes an interrupted rotation, and keeps its password for a request that arrives late.
@@ -161,7 +179,7 @@ pub async fn resume<A: RootAccount>(
     let changed = match set_next_password::<A>(outside, name, rotation).await {
         Err(error @ Error::Invalid(_)) => {
             tracing::warn!(connection = name, %error, "could not rotate the root password, keeping the one that works");
-            let mut root = load(outside.data, name).await?;
+            let mut root = A::load_password(outside.data, name).await?;
             if let Some(next) = root.next.take()
                 && account.accepts_login(outside, &next).await?
             {
@@ -178,10 +196,11 @@ pub async fn resume<A: RootAccount>(
             );
             None
         }
-        changed => changed?,
+        changed => changed?.map(|(_, root)| root),
     };
-    plant!("unconfirmed-password-forgotten", return Ok(root_writes(name, changed)));
-    let stored = load(outside.data, name).await?;
+    let to_writes = |root: Option<RootPassword>| root.map_or(Vec::new(), |root| account.password_writes(name, &root));
+    plant!("unconfirmed-password-forgotten", return Ok(to_writes(changed)));
+    let stored = A::load_password(outside.data, name).await?;
     let mut root = changed.unwrap_or_else(|| stored.clone());
     if let Some(RootRotation { password, url }) = rotation
         && refused.as_deref() != Some(password)
@@ -189,15 +208,15 @@ pub async fn resume<A: RootAccount>(
     {
         root.add_unconfirmed(password);
     }
-    Ok(root_writes(name, (root != stored).then_some(root)))
+    Ok(to_writes((root != stored).then_some(root)))
 }
 
-async fn rejects_all_passwords(
-    account: &impl RootAccount,
+async fn rejects_all_passwords<A: RootAccount>(
+    account: &A,
     outside: &mut ExternalContext<'_>,
     name: &str,
 ) -> Result<bool> {
-    let root = load(outside.data, name).await?;
+    let root = A::load_password(outside.data, name).await?;
     for password in [&root.password].into_iter().chain(root.alternatives()) {
         if account.accepts_login(outside, password).await.unwrap_or(true) {
             return Ok(false);
@@ -206,27 +225,23 @@ async fn rejects_all_passwords(
     Ok(true)
 }
 
-/// Sends the stored next password. Returns the new record, or `None` if `rotation` has ended.
+/// Sends the stored next password. Returns the settings with the new record, or `None` if `rotation` has ended.
 async fn set_next_password<A: RootAccount>(
     outside: &mut ExternalContext<'_>,
     name: &str,
     rotation: Option<&RootRotation>,
-) -> Result<Option<RootPassword>> {
+) -> Result<Option<(A, RootPassword)>> {
     // One change at a time, so that the service and the record end with the same password.
     let line: Arc<TaskLock> = outside.kept.get_or_default(&format!("line/{name}"));
     let _turn = line.lock().await;
     let account: Option<A> = json::get(outside.data, &A::settings_key(name)).await?;
     let account = account.ok_or_else(|| Error::invalid(format!("{} was deleted meanwhile", A::settings_key(name))))?;
-    let root = load(outside.data, name).await?;
+    let root = A::load_password(outside.data, name).await?;
     // A later rotation has its own intent.
     let next = root.next.clone().filter(|next| rotation.is_none_or(|own| own.password == *next));
     let Some(next) = next else { return Ok(None) };
     account.set_password(outside, name, &next).await?;
-    Ok(Some(root.rotated_to::<A>(next, outside.now)))
-}
-
-fn root_writes(name: &str, changed: Option<RootPassword>) -> Vec<RecordWrite> {
-    changed.iter().map(|root| build_record_write(root_password_key(name), root)).collect()
+    Ok(Some((account, root.rotated_to::<A>(next, outside.now))))
 }
 
 /// Returns the name, in the mount's memory, of the root password that the service has just refused.

@@ -3,16 +3,19 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Map;
 
-use super::rotation;
 use crate::private_keys;
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::rotation::root_password::RootPassword;
 use holdfast_backend::{Call, MountTxn, TokenParams, json as record};
 use holdfast_config::template::{Function, Template};
-use holdfast_ldap::connection::{LdapConnection, PasswordChange};
+use holdfast_ldap::connection::LdapConnection;
 use holdfast_ldap::filter;
 use holdfast_ldap::settings::{ConnectionSettings, check_urls};
 
-const KEY: &str = "config";
+pub(super) const KEY: &str = "config";
+
+/// Key of the password of the last rotation. By this record, a restore sees that it loses a password.
+pub(super) const ACCEPTED: &str = "accepted-bindpass";
 
 /// The default of `userfilter`, which finds every user.
 const USER_FILTER: &str = "({{.UserAttr}}={{.Username}})";
@@ -35,6 +38,9 @@ pub(super) struct Config {
     /// The password that a rotation has begun to set; empty if there is none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub next_bindpass: String,
+    /// See [`RootPassword::unconfirmed`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed_bindpasses: Vec<String>,
     pub password_policy: String,
     pub rotation_url: String,
     pub schema: String,
@@ -67,6 +73,7 @@ impl Default for Config {
             binddn: text(),
             bindpass: text(),
             next_bindpass: text(),
+            unconfirmed_bindpasses: Vec::new(),
             password_policy: text(),
             rotation_url: text(),
             schema: "openldap".into(),
@@ -158,18 +165,26 @@ impl Config {
         if self.binddn.is_empty() {
             return directory.bind("", "").await;
         }
-        // During a rotation, the directory may have either password. An empty one is never sent.
-        Ok(directory.bind(&self.binddn, &self.bindpass).await?
-            || directory.bind(&self.binddn, &self.next_bindpass).await?)
+        Ok(self.find_bindpass(directory).await?.is_some())
     }
 
-    /// Returns the change of `bindpass` to the next password.
-    pub(super) fn password_change(&self) -> PasswordChange<'_> {
-        PasswordChange {
-            dn: &self.binddn,
-            own_password: Some(&self.bindpass),
-            new_password: &self.next_bindpass,
-            is_active_directory: self.schema == "ad",
+    /// Logs in as `binddn`, and returns the stored password that the directory has accepted.
+    pub(super) async fn find_bindpass(&self, directory: &mut LdapConnection) -> Result<Option<String>> {
+        let root = self.root_password();
+        for password in [vec![&root.password], root.alternatives()].concat() {
+            if directory.bind(&self.binddn, password).await? {
+                return Ok(Some(password.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn root_password(&self) -> RootPassword {
+        RootPassword {
+            password: self.bindpass.clone(),
+            next: Some(self.next_bindpass.clone()).filter(|next| !next.is_empty()),
+            unconfirmed: self.unconfirmed_bindpasses.clone(),
+            ..RootPassword::default()
         }
     }
 
@@ -212,14 +227,13 @@ pub(super) fn fill_filter_template(field: &str, template: &str, values: &[(&str,
 
 pub(super) async fn load(txn: &mut dyn MountTxn) -> Result<Option<Config>> {
     let mut config: Option<Config> = record::get(txn, KEY).await?;
-    if let Some(config) = &mut config {
-        rotation::apply_outcome(txn, config).await?;
+    // Releases up to 0.5.0 end a rotation without a write of the configuration.
+    if let Some(config) = config.as_mut().filter(|config| !config.next_bindpass.is_empty())
+        && record::get::<String>(txn, ACCEPTED).await?.as_ref() == Some(&config.next_bindpass)
+    {
+        config.bindpass = std::mem::take(&mut config.next_bindpass);
     }
     Ok(config)
-}
-
-pub(super) fn store(txn: &mut dyn MountTxn, config: &Config) {
-    record::put(txn, KEY, config);
 }
 
 pub(super) async fn read(call: Call<'_>) -> Result<Response> {
@@ -243,7 +257,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
 pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     let request = call.request;
     let mut config = load(call.txn).await?.unwrap_or_default();
-    let login_before = (config.binddn.clone(), config.bindpass.clone());
+    let before = config.clone();
     for (field, text) in config.text_fields_mut() {
         if let Some(given) = request.text(field)? {
             *text = given;
@@ -255,8 +269,12 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
         }
     }
     config.connection.apply_fields(request)?;
-    if login_before != (config.binddn.clone(), config.bindpass.clone()) {
+    if (&before.binddn, &before.bindpass) != (&config.binddn, &config.bindpass) {
         config.next_bindpass.clear();
+        // Another account or server must not get the passwords of this one.
+        if (&before.binddn, &before.connection.url) != (&config.binddn, &config.connection.url) {
+            config.unconfirmed_bindpasses.clear();
+        }
     }
     // As Vault shows it. The names of attributes are the same in capitals.
     config.userattr = config.userattr.to_lowercase();
@@ -264,7 +282,7 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     config.schema = non_empty_or(&config.schema, "openldap").to_string();
     config.token.apply_fields(request)?;
     config.check()?;
-    store(call.txn, &config);
+    record::put(call.txn, KEY, &config);
     let mut response = Response::empty();
     if config.enable_samaccountname_login && config.binddn.is_empty() && !config.discoverdn {
         response = response.warn("enable_samaccountname_login has no effect without a binddn or discoverdn");

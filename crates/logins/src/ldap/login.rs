@@ -325,7 +325,7 @@ async fn check_user(
     })
 }
 
-fn binddn_error() -> Error {
+pub(super) fn binddn_error() -> Error {
     Error::Unavailable("the LDAP directory refused binddn and bindpass of the configuration".into())
 }
 

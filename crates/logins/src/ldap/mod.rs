@@ -14,10 +14,15 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
+use config::Config;
 use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::import::Importer;
+use holdfast_backend::intent::decode;
 use holdfast_backend::logical::Result;
+use holdfast_backend::rotation::FAILURE_NOTICE;
+use holdfast_backend::rotation::root_password::{self, RootRotation};
 use holdfast_backend::{Backend, Call, ExternalContext, ExternalResult, MountTxn, RecordWrite, RenewalLimits};
+use rotation::ROOT_NAME;
 
 pub struct Ldap;
 
@@ -42,16 +47,28 @@ impl Backend for Ldap {
         Box::pin(login::query_directory(question, outside))
     }
 
-    fn act<'a>(&'a self, _: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
-        Box::pin(rotation::change_password(outside))
+    fn act<'a>(&'a self, intent: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
+        Box::pin(async move { root_password::execute::<Config>(&mut outside, ROOT_NAME, decode(intent)?).await })
     }
 
-    fn undo<'a>(&'a self, _: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
-        Box::pin(rotation::find_outcome(outside))
+    fn undo<'a>(
+        &'a self,
+        intent: &'a Value,
+        mut outside: ExternalContext<'a>,
+    ) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
+        Box::pin(async move {
+            // The intents of releases up to 0.5.0 are `null`.
+            let rotation: Option<RootRotation> = decode(intent)?;
+            root_password::resume::<Config>(&mut outside, ROOT_NAME, rotation.as_ref()).await
+        })
+    }
+
+    fn is_convergent(&self, _: &Value) -> bool {
+        true
     }
 
     fn failure_notice(&self, _: &Value) -> Option<&'static str> {
-        Some("the password may have changed, and the server uses the one that works")
+        Some(FAILURE_NOTICE)
     }
 
     fn renew_login<'a>(

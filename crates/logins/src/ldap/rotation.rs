@@ -1,107 +1,80 @@
-//! `config/rotate-root`: changes the password of `binddn`.
-//!
-//! The next password is stored with the intent, before the directory gets it. Until the directory is known to have it,
-//! logins try both passwords. So no failure in between locks the mount out.
+//! `config/rotate-root`: changes the password of `binddn`. [`RootAccount`] has the steps.
 
-use std::sync::Arc;
-
-use serde_json::Value;
-use subtle::ConstantTimeEq;
+use serde_json::json;
 
 use super::config::{self, Config};
+use super::login::binddn_error;
+use holdfast_backend::intent::build_record_write;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::{
-    Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record, passwords,
-};
-use holdfast_base::runtime::TaskLock;
-use holdfast_ldap::connection::LdapConnection;
+use holdfast_backend::rotation::root_password::{RootAccount, RootPassword, RootRotation};
+use holdfast_backend::{Call, Effect, ExternalContext, ExternalIntent, MountTxn, RecordWrite, passwords};
+use holdfast_ldap::connection::{LdapConnection, PasswordChange};
 
-/// Key of the last password that the directory has accepted. It is apart from the configuration, because the result of a
-/// change must not replace what an operator has written meanwhile.
-pub(super) const ACCEPTED: &str = "accepted-bindpass";
+/// The name of the mount's only connection.
+pub(super) const ROOT_NAME: &str = "directory";
 
-/// Name of the last password that the directory has refused, in the mount's memory.
-const REFUSED: &str = "refused-bindpass";
-
-/// Name of the lock that allows one change at a time, in the mount's memory.
-const LOCK: &str = "rotation";
-
-/// Makes the next password the present one, if the directory has accepted it.
-pub(super) async fn apply_outcome(txn: &mut dyn MountTxn, config: &mut Config) -> Result<()> {
-    if !config.next_bindpass.is_empty()
-        && let Some(accepted) = record::get::<String>(txn, ACCEPTED).await?
-        && is_next(config, &accepted)
-    {
-        config.bindpass = std::mem::take(&mut config.next_bindpass);
-    }
-    Ok(())
-}
-
-pub(super) async fn begin(call: Call<'_>) -> Result<Effect> {
+pub(super) async fn begin(mut call: Call<'_>) -> Result<Effect> {
     let config =
         config::load(call.txn).await?.filter(|config| !config.binddn.is_empty() && !config.bindpass.is_empty());
-    let mut config = config.ok_or_else(|| Error::invalid("there is no password to rotate: set binddn and bindpass"))?;
+    let config = config.ok_or_else(|| Error::invalid("there is no password to rotate: set binddn and bindpass"))?;
     if !["", "openldap", "ad"].contains(&config.schema.as_str()) {
         return Err(Error::field("schema", "a rotation needs openldap or ad in the configuration"));
     }
-    // An earlier attempt without an answer may still reach the directory, so its password is used again.
-    let was_refused = call.kept.get::<String>(REFUSED).is_some_and(|refused| is_next(&config, &refused));
-    if config.next_bindpass.is_empty() || was_refused {
-        config.next_bindpass =
-            passwords::generate_offloaded(call.txn, &config.password_policy, call.entropy, call.offload).await?;
-    }
-    config::store(call.txn, &config);
-    Ok(Effect::Act(ExternalIntent(Value::Null)))
+    let rotation = RootRotation::begin(&mut call, ROOT_NAME, &config, config.root_password()).await?;
+    Ok(Effect::Act(ExternalIntent(json!(rotation))))
 }
 
-pub(super) async fn change_password(mut outside: ExternalContext<'_>) -> Result<ExternalResult> {
-    let lock = outside.kept.get_or_default::<TaskLock>(LOCK);
-    let _turn = lock.lock().await;
-    // Another request may have finished the same rotation.
-    let Some((config, mut directory)) = connect(&mut outside).await? else { return Ok(ExternalResult::default()) };
-    let is_unchanged = directory.bind(&config.binddn, &config.bindpass).await?;
-    let changed = match is_unchanged {
-        true => directory.set_password(&config.password_change()).await,
-        false => Err(Error::invalid("the LDAP directory refused binddn and bindpass of the configuration")),
-    };
-    match changed {
-        // The refusal may mean that an earlier attempt has set this password.
-        Err(error @ Error::Invalid(_)) if !directory.bind(&config.binddn, &config.next_bindpass).await? => {
-            // A locked account refuses both passwords, and may have the next one.
-            if is_unchanged {
-                outside.kept.put(REFUSED, Arc::new(config.next_bindpass));
-            }
-            Err(error)
+impl RootAccount for Config {
+    const RETRIES_UNSENT_CHANGE: bool = false;
+
+    fn settings_key(_name: &str) -> String {
+        config::KEY.into()
+    }
+
+    fn url(&self) -> &str {
+        &self.connection.url
+    }
+
+    async fn load_password(txn: &mut dyn MountTxn, _name: &str) -> Result<RootPassword> {
+        Ok(config::load(txn).await?.unwrap_or_default().root_password())
+    }
+
+    fn password_writes(&self, _name: &str, root: &RootPassword) -> Vec<RecordWrite> {
+        let RootPassword { password: bindpass, next, unconfirmed: unconfirmed_bindpasses, former, .. } = root.clone();
+        let config =
+            Config { bindpass, next_bindpass: next.unwrap_or_default(), unconfirmed_bindpasses, ..self.clone() };
+        let accepted = former.map(|_| build_record_write(config::ACCEPTED.into(), &config.bindpass));
+        accepted.into_iter().chain([build_record_write(config::KEY.into(), &config)]).collect()
+    }
+
+    async fn generate_password(&self, call: &mut Call<'_>) -> Result<String> {
+        passwords::generate_offloaded(call.txn, &self.password_policy, call.entropy, call.offload).await
+    }
+
+    async fn set_password(&self, outside: &mut ExternalContext<'_>, _name: &str, new_password: &str) -> Result<()> {
+        let mut directory = self.connect_to_writable_server(outside).await?;
+        let present = self.find_bindpass(&mut directory).await?.ok_or_else(binddn_error)?;
+        if present == new_password {
+            return Ok(());
         }
-        Ok(()) | Err(Error::Invalid(_)) => {
-            Ok(ExternalResult { writes: vec![accepted_record(&config)], ..ExternalResult::default() })
+        outside.data.confirm_reads().await?;
+        let (own_password, is_active_directory) = (Some(present.as_str()), self.schema == "ad");
+        directory
+            .set_password(&PasswordChange { dn: &self.binddn, own_password, new_password, is_active_directory })
+            .await
+    }
+
+    async fn accepts_login(&self, outside: &mut ExternalContext<'_>, password: &str) -> Result<bool> {
+        self.connect_to_writable_server(outside).await?.bind(&self.binddn, password).await
+    }
+}
+
+impl Config {
+    async fn connect_to_writable_server(&self, outside: &mut ExternalContext<'_>) -> Result<LdapConnection> {
+        let mut connection = self.connection.clone();
+        if !self.rotation_url.trim().is_empty() {
+            connection.url.clone_from(&self.rotation_url);
         }
-        Err(error) => Err(error),
+        LdapConnection::connect(outside.runtime, &connection).await
     }
-}
-
-/// Asks the directory whether an interrupted rotation has taken effect. Either password is fine, so it changes nothing.
-pub(super) async fn find_outcome(mut outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
-    let Some((config, mut directory)) = connect(&mut outside).await? else { return Ok(Vec::new()) };
-    let is_accepted = directory.bind(&config.binddn, &config.next_bindpass).await?;
-    Ok(is_accepted.then(|| accepted_record(&config)).into_iter().collect())
-}
-
-/// Connects to a server that can write; `None` if no rotation is under way.
-async fn connect(outside: &mut ExternalContext<'_>) -> Result<Option<(Config, LdapConnection)>> {
-    let config = config::load(outside.data).await?.filter(|config| !config.next_bindpass.is_empty());
-    let Some(mut config) = config else { return Ok(None) };
-    if !config.rotation_url.trim().is_empty() {
-        config.connection.url.clone_from(&config.rotation_url);
-    }
-    let directory = LdapConnection::connect(outside.runtime, &config.connection).await?;
-    Ok(Some((config, directory)))
-}
-
-fn is_next(config: &Config, password: &str) -> bool {
-    config.next_bindpass.as_bytes().ct_eq(password.as_bytes()).into()
-}
-
-fn accepted_record(config: &Config) -> RecordWrite {
-    RecordWrite { key: ACCEPTED.into(), value: Some(record::encode(&config.next_bindpass)) }
 }

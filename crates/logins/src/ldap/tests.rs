@@ -361,8 +361,11 @@ fn begin_rotation(mount: &mut TestMount<Ldap>) -> (holdfast_backend::ExternalInt
     let Ok(Effect::Act(intent)) = mount.run_for_effect(Operation::Update, "config/rotate-root", json!({})) else {
         panic!("no intent");
     };
-    let stored: config::Config = holdfast_backend::json::decode("", &mount.stored_value("config").unwrap()).unwrap();
-    (intent, stored.next_bindpass)
+    (intent, stored_config(mount).next_bindpass)
+}
+
+fn stored_config(mount: &TestMount<Ldap>) -> Config {
+    holdfast_backend::json::decode("", &mount.stored_value("config").unwrap()).unwrap()
 }
 
 /// A directory in which `binddn` has this password. The flag is set when it gets another one.
@@ -386,10 +389,11 @@ async fn an_interrupted_rotation_locks_nobody_out() {
         let mut mount = mount_with_binddn();
         let (intent, next) = begin_rotation(&mut mount);
         assert_eq!(begin_rotation(&mut mount).1, next);
-        let (runtime, saw_wrong) = directory_with_bindpass(if has_arrived { &next } else { "own" });
+        let (runtime, _) = directory_with_bindpass(if has_arrived { &next } else { "own" });
         assert!(log_in(&mut mount, &runtime).await.is_ok(), "{has_arrived}");
         mount.undo(&intent, &runtime).await.unwrap();
-        saw_wrong.store(false, Ordering::Relaxed);
+        // The rollback completes the change.
+        let (runtime, saw_wrong) = directory_with_bindpass(&next);
         assert!(log_in(&mut mount, &runtime).await.is_ok() && !saw_wrong.load(Ordering::Relaxed), "{has_arrived}");
         assert!(!Value::from(mount.read("config", json!({})).unwrap().data).to_string().contains(&next));
     }
@@ -401,12 +405,47 @@ async fn a_directory_without_the_password_operation_gets_an_attribute() {
         [("ad", "unicodePwd", &b"\"\0n\0e\0w\0\"\0"[..]), ("openldap", "userPassword", b"new")]
     {
         let runtime = runtime_with_directory(move |asked| {
-            let is_expected = asked.tag == MODIFY && asked.contains(attribute) && asked.contains(value);
+            let is_expected =
+                asked.tag == BIND || asked.tag == MODIFY && asked.contains(attribute) && asked.contains(value);
             vec![encode_result(asked, if is_expected { 0 } else { 2 })]
         });
-        let config = config::Config { schema: schema.into(), next_bindpass: "new".into(), ..Default::default() };
-        let mut directory =
-            holdfast_ldap::connection::LdapConnection::connect(&runtime, &config.connection).await.unwrap();
-        assert_eq!(directory.set_password(&config.password_change()).await, Ok(()), "{schema}");
+        let mut mount = mount_with_binddn();
+        let config = json!({"url": "ldap://directory.test", "binddn": "cn=vault", "bindpass": "own", "schema": schema,
+            "next_bindpass": "new"});
+        mount.store("config", &holdfast_backend::json::encode(&config));
+        let (intent, _) = begin_rotation(&mut mount);
+        mount.act(&intent, &runtime).await.unwrap();
+        assert_eq!(stored_config(&mount).bindpass, "new", "{schema}");
+    }
+}
+
+#[tokio::test]
+async fn a_password_change_that_arrives_after_later_rotations_locks_nobody_out() {
+    let mut mount = mount_with_binddn();
+    let (delayed, delayed_password) = begin_rotation(&mut mount);
+    mount.undo(&delayed, &directory_with_bindpass("own").0).await.unwrap();
+    for _ in 0..2 {
+        let (runtime, _) = directory_with_bindpass(&stored_config(&mount).bindpass);
+        let (intent, next) = begin_rotation(&mut mount);
+        mount.act(&intent, &runtime).await.unwrap();
+        assert_eq!(stored_config(&mount).bindpass, next);
+    }
+    mount.update("config", json!({"token_ttl": "1h"})).unwrap();
+    assert!(log_in(&mut mount, &directory_with_bindpass(&delayed_password).0).await.is_ok());
+    mount.update("config", json!({"binddn": "cn=other"})).unwrap();
+    assert!(stored_config(&mount).unconfirmed_bindpasses.is_empty());
+}
+
+#[tokio::test]
+async fn a_rotation_of_release_0_5_0_ends_with_the_password_of_the_directory() {
+    let config = r#"{"url":"ldap://directory.test","userdn":"ou=people","binddn":"cn=vault","bindpass":"own","next_bindpass":"second"}"#;
+    for (accepted, present) in [("first", "own"), ("first", "second"), ("second", "second")] {
+        let mut mount = TestMount::new(Ldap);
+        mount.store("config", &holdfast_backend::json::encode(&serde_json::from_str::<Value>(config).unwrap()));
+        mount.store("accepted-bindpass", &holdfast_backend::json::encode(&accepted));
+        let intent = holdfast_backend::ExternalIntent(serde_json::from_str("null").unwrap());
+        mount.undo(&intent, &directory_with_bindpass(present).0).await.unwrap();
+        let (runtime, saw_wrong) = directory_with_bindpass("second");
+        assert!(log_in(&mut mount, &runtime).await.is_ok() && !saw_wrong.load(Ordering::Relaxed), "{present}");
     }
 }
