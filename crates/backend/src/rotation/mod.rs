@@ -7,6 +7,7 @@
 //! **A cloud chooses a key** ([`root_key`]), and reveals its secret only once. So an interrupted attempt may leave a key whose
 //! secret is lost. A backend says how to list, create and delete keys.
 
+pub mod cloud_key;
 pub mod root_key;
 pub mod root_password;
 mod schedule;

@@ -13,13 +13,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::cloud_key::{ListedKey, find_lost_keys};
+use crate::intent::{build_deletion, build_record_write, decode};
 use crate::logical::{Error, Response, Result};
 use crate::{Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record};
-use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
 use holdfast_base::runtime::failpoint::plant;
 
@@ -57,30 +57,30 @@ const RETRY: Duration = Duration::from_secs(60);
 
 /// The settings of a mount, with the calls to IAM that their access key signs. A call returns [`Error::Invalid`] only if
 /// IAM has refused it.
-pub trait RootKey: Send + Sync {
-    /// Returns the path of the settings, for messages.
-    fn path(&self) -> &'static str;
+pub trait RootKey: Send + Sync + Sized + 'static {
+    /// The path of the settings, for messages.
+    const PATH: &'static str;
+
+    /// The field in which `rotate-root` returns the id of the new key; `None` for an empty response.
+    const ID_FIELD: Option<&'static str>;
+
+    /// Whether the owner may have further keys. AWS allows only two, so a rotation needs the second place.
+    const ALLOWS_OTHER_KEYS: bool = false;
+
+    fn load(txn: &mut dyn MountTxn) -> impl Future<Output = Result<Self>> + Send;
 
     /// Returns the id of the access key; `None` if the settings have none.
     fn id(&self) -> Option<&str>;
 
-    /// Returns whether the owner may have further keys. AWS allows only two, so a rotation needs the second place.
-    fn allows_other_keys(&self) -> bool {
-        false
-    }
-
     /// Returns all keys of the user who owns this one.
-    fn list<'a>(&'a self, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<Vec<ListedKey>>>;
+    fn list(&self, outside: &mut ExternalContext<'_>) -> impl Future<Output = Result<Vec<ListedKey>>> + Send;
 
     /// Creates another key for that user. Returns its id and its secret.
-    fn create<'a>(&'a self, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<(String, String)>>;
+    fn create(&self, outside: &mut ExternalContext<'_>) -> impl Future<Output = Result<(String, String)>> + Send;
 
     /// Deletes a key of that user.
-    fn delete<'a>(&'a self, id: &'a str, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<()>>;
+    fn delete(&self, id: &str, outside: &mut ExternalContext<'_>) -> impl Future<Output = Result<()>> + Send;
 }
-
-/// The id and the creation time of a key.
-pub type ListedKey = (String, Option<UnixTime>);
 
 #[derive(Serialize, Deserialize)]
 struct NewKey {
@@ -115,16 +115,6 @@ struct Attempt {
 enum Intent {
     Create(Attempt),
     Delete(UnusedKeys),
-}
-
-impl Intent {
-    fn encode(&self) -> ExternalIntent {
-        ExternalIntent(json!(self))
-    }
-
-    fn decode(intent: &Value) -> Result<Intent> {
-        Intent::deserialize(intent).map_err(|error| Error::Internal(format!("cannot read an intent: {error}")))
-    }
 }
 
 /// Returns whether an intent belongs to this module.
@@ -164,9 +154,9 @@ pub fn forget_unknown_keys(txn: &mut dyn MountTxn) {
 
 /// Serves the request. The caller must store the settings in the same transaction, so that they contain the key of the
 /// last rotation.
-pub async fn begin(call: Call<'_>, config: &dyn RootKey) -> Result<Effect> {
+pub async fn begin<C: RootKey>(call: Call<'_>, config: &C) -> Result<Effect> {
     let Some(own) = config.id() else {
-        let path = config.path();
+        let path = C::PATH;
         return Err(Error::invalid(format!("there is no key to rotate: set access_key and secret_key in {path}")));
     };
     if call.txn.get(ATTEMPT).await?.is_some() {
@@ -181,7 +171,7 @@ pub async fn begin(call: Call<'_>, config: &dyn RootKey) -> Result<Effect> {
             "the key {old:?} of the last rotation is not deleted yet: try again in a minute, and then see the server's log"
         )));
     }
-    if let Some(other) = others.first().filter(|_| !config.allows_other_keys()) {
+    if let Some(other) = others.first().filter(|_| !C::ALLOWS_OTHER_KEYS) {
         let origin = match load_unknown_keys(call.txn).await?.contains(other) {
             true => ", which an interrupted rotation may have created",
             false => "",
@@ -191,26 +181,24 @@ pub async fn begin(call: Call<'_>, config: &dyn RootKey) -> Result<Effect> {
     }
     let attempt = Attempt { id: call.entropy.uuid(), access_key: own.to_string(), others, began: call.now };
     record::put(call.txn, ATTEMPT, &attempt.id);
-    Ok(Effect::Act(Intent::Create(attempt).encode()))
+    Ok(Effect::Act(ExternalIntent(json!(Intent::Create(attempt)))))
 }
 
 /// Returns the ids of all keys of the user who owns the configured key.
-pub async fn list_key_ids(config: &dyn RootKey, mut outside: ExternalContext<'_>) -> Result<Value> {
-    Ok(list_keys(config, &mut outside).await?.into_iter().map(|(id, _)| id).collect())
+pub async fn list_key_ids<C: RootKey>(mut outside: ExternalContext<'_>) -> Result<Value> {
+    let config = C::load(outside.data).await?;
+    Ok(list_keys(&config, &mut outside).await?.into_iter().map(|(id, _)| id).collect())
 }
 
-/// Carries out the intent of [`begin`]. `config` is the result of loading the settings: a failure must end the attempt too.
-pub async fn create_key(
-    intent: &Value,
-    config: Result<Box<dyn RootKey>>,
-    mut outside: ExternalContext<'_>,
-) -> Result<ExternalResult> {
-    let Intent::Create(attempt) = Intent::decode(intent)? else {
+/// Carries out the intent of [`begin`].
+pub async fn create_key<C: RootKey>(intent: &Value, mut outside: ExternalContext<'_>) -> Result<ExternalResult> {
+    let Intent::Create(attempt) = decode(intent)? else {
         return Err(Error::Internal("only the periodic work deletes a key".into()));
     };
-    let answer = match config {
+    // A failure to load the settings must end the attempt too.
+    let answer = match C::load(outside.data).await {
         Ok(config) if config.id() == Some(attempt.access_key.as_str()) => config.create(&mut outside).await,
-        Ok(config) => Err(Error::invalid(format!("{} got another key meanwhile", config.path()))),
+        Ok(_) => Err(Error::invalid(format!("{} got another key meanwhile", C::PATH))),
         Err(error) => Err(error),
     };
     let (access_key, secret_key) = answer.map_err(|error| match error {
@@ -228,13 +216,13 @@ pub async fn create_key(
     let old =
         UnusedKeys { ids: vec![new.replaces.clone()], successor: new.access_key.clone(), next_attempt: UnixTime(0) };
     let writes = vec![
-        RecordWrite { key: NEW_KEY.into(), value: Some(record::encode(&new)) },
-        RecordWrite { key: UNUSED_KEYS.into(), value: Some(record::encode(&old)) },
-        RecordWrite { key: HISTORY.into(), value: Some(record::encode(&history)) },
-        RecordWrite { key: ATTEMPT.into(), value: None },
+        build_record_write(NEW_KEY.into(), &new),
+        build_record_write(UNUSED_KEYS.into(), &old),
+        build_record_write(HISTORY.into(), &history),
+        build_deletion(ATTEMPT.into()),
     ];
-    let data = [("access_key".to_string(), Value::from(new.access_key))].into_iter().collect();
-    Ok(ExternalResult { data: Some(data), writes, ..ExternalResult::default() })
+    let data = C::ID_FIELD.map(|field| [(field.to_string(), Value::from(new.access_key))].into_iter().collect());
+    Ok(ExternalResult { data, writes, ..ExternalResult::default() })
 }
 
 /// Returns the deletion of the old key, if it is due.
@@ -242,7 +230,7 @@ pub async fn begin_due_deletion(call: Call<'_>) -> Result<Vec<ExternalIntent>> {
     let old = record::get::<UnusedKeys>(call.txn, UNUSED_KEYS).await?.filter(|old| old.next_attempt <= call.now);
     let Some(old) = old else { return Ok(Vec::new()) };
     record::put(call.txn, UNUSED_KEYS, &UnusedKeys { next_attempt: call.now.plus(RETRY), ..old.clone() });
-    Ok(vec![Intent::Delete(old).encode()])
+    Ok(vec![ExternalIntent(json!(Intent::Delete(old)))])
 }
 
 /// Returns true if no key waits for its deletion.
@@ -251,24 +239,24 @@ pub async fn is_idle(call: Call<'_>) -> Result<bool> {
 }
 
 /// Deletes the replaced key, or reports the new key of an interrupted rotation.
-pub async fn delete_unused_key(
+pub async fn delete_unused_key<C: RootKey>(
     intent: &Value,
-    config: &dyn RootKey,
     mut outside: ExternalContext<'_>,
 ) -> Result<Vec<RecordWrite>> {
-    match Intent::decode(intent)? {
+    let config = &C::load(outside.data).await?;
+    match decode(intent)? {
         Intent::Create(attempt) => roll_back(&attempt, config, &mut outside).await,
         Intent::Delete(unused) => {
             if record::get::<UnusedKeys>(outside.data, UNUSED_KEYS).await?.is_none_or(|now| now.ids != unused.ids) {
                 return Ok(Vec::new());
             }
-            let mut writes = vec![RecordWrite { key: UNUSED_KEYS.into(), value: None }];
+            let mut writes = vec![build_deletion(UNUSED_KEYS.into())];
             if config.id() != Some(unused.successor.as_str()) {
                 tracing::warn!(
                     mount = outside.mount,
                     key = unused.ids.join(","),
                     "{} got another key: the rotated key is not deleted",
-                    config.path()
+                    C::PATH
                 );
                 return Ok(writes);
             }
@@ -287,12 +275,12 @@ pub async fn delete_unused_key(
 /// Ends an attempt, and reports its key. This runs again later, because the cloud may create the key afterwards.
 async fn roll_back(
     attempt: &Attempt,
-    config: &dyn RootKey,
+    config: &impl RootKey,
     outside: &mut ExternalContext<'_>,
 ) -> Result<Vec<RecordWrite>> {
     let latest = record::get::<String>(outside.data, ATTEMPT).await?;
     let mut writes = match latest {
-        Some(id) if id == attempt.id => vec![RecordWrite { key: ATTEMPT.into(), value: None }],
+        Some(id) if id == attempt.id => vec![build_deletion(ATTEMPT.into())],
         Some(_) => return Err(Error::Unavailable("a later rotation has not ended yet".into())),
         None => Vec::new(),
     };
@@ -344,7 +332,7 @@ fn report_unknown_keys(mut reported: Vec<String>, mut found: Vec<String>, mount:
 /// Returns the keys that an attempt may have created. An operator may have created them too.
 async fn find_unknown_keys(
     attempt: &Attempt,
-    config: &dyn RootKey,
+    config: &impl RootKey,
     outside: &mut ExternalContext<'_>,
 ) -> Result<Vec<String>> {
     let was_refused = outside.kept.get::<String>(REFUSED).is_some_and(|id| *id == attempt.id);
@@ -352,14 +340,11 @@ async fn find_unknown_keys(
     if was_refused || !history.contains(&attempt.access_key) {
         return Ok(Vec::new());
     }
-    let latest = attempt.began.plus(limits::OUTSIDE_EFFECT);
-    let is_unknown = |(id, created): &ListedKey| {
-        !history.contains(id) && !attempt.others.contains(id) && created.is_some_and(|created| created <= latest)
-    };
-    Ok(list_keys(config, outside).await?.into_iter().filter(is_unknown).map(|(id, _)| id).collect())
+    let known = [history, attempt.others.clone()].concat();
+    Ok(find_lost_keys(list_keys(config, outside).await?, &known, attempt.began))
 }
 
-async fn list_keys(config: &dyn RootKey, outside: &mut ExternalContext<'_>) -> Result<Vec<ListedKey>> {
+async fn list_keys(config: &impl RootKey, outside: &mut ExternalContext<'_>) -> Result<Vec<ListedKey>> {
     let keys = config.list(outside).await?;
     match keys.iter().any(|(id, _)| Some(id.as_str()) == config.id()) {
         true => Ok(keys),
@@ -370,7 +355,7 @@ async fn list_keys(config: &dyn RootKey, outside: &mut ExternalContext<'_>) -> R
 /// Succeeds also if a key does not exist any more. Returns the new record of the unknown keys, if it has changed.
 async fn delete_replaced_keys(
     unused: &UnusedKeys,
-    config: &dyn RootKey,
+    config: &impl RootKey,
     outside: &mut ExternalContext<'_>,
 ) -> Result<Option<RecordWrite>> {
     let mut own = load_history(outside.data, &unused.successor).await?;

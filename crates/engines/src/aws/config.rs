@@ -9,7 +9,8 @@ use serde_json::json;
 use super::connection::Connection;
 use super::creds::{NameKind, NameSource};
 use holdfast_backend::logical::{Error, Response, Result};
-use holdfast_backend::rotation::root_key::{self, ListedKey, RootKey};
+use holdfast_backend::rotation::cloud_key::ListedKey;
+use holdfast_backend::rotation::root_key::{self, RootKey};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn, json as record};
 use holdfast_base::duration::format_like_go;
 use holdfast_base::url::with_default_scheme;
@@ -172,27 +173,28 @@ pub(super) async fn rotate_root(call: Call<'_>) -> Result<Effect> {
 }
 
 impl RootKey for Config {
-    fn path(&self) -> &'static str {
-        ROOT
+    const PATH: &'static str = ROOT;
+    const ID_FIELD: Option<&'static str> = Some("access_key");
+
+    async fn load(txn: &mut dyn MountTxn) -> Result<Config> {
+        load(txn).await
     }
 
     fn id(&self) -> Option<&str> {
         (!self.access_key.is_empty() && !self.secret_key.is_empty()).then_some(self.access_key.as_str())
     }
 
-    fn list<'a>(&'a self, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<Vec<ListedKey>>> {
-        Box::pin(async move {
-            let keys = Connection::for_rotation(self, outside).await?.list_keys(None).await?;
-            Ok(keys.into_iter().map(|key| (key.id, key.created)).collect())
-        })
+    async fn list(&self, outside: &mut ExternalContext<'_>) -> Result<Vec<ListedKey>> {
+        let keys = Connection::for_rotation(self, outside).await?.list_keys(None).await?;
+        Ok(keys.into_iter().map(|key| (key.id, key.created)).collect())
     }
 
-    fn create<'a>(&'a self, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<(String, String)>> {
-        Box::pin(async move { Ok(Connection::for_rotation(self, outside).await?.create_key(None).await?) })
+    async fn create(&self, outside: &mut ExternalContext<'_>) -> Result<(String, String)> {
+        Ok(Connection::for_rotation(self, outside).await?.create_key(None).await?)
     }
 
-    fn delete<'a>(&'a self, id: &'a str, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { Ok(Connection::for_rotation(self, outside).await?.delete_key(None, id).await?) })
+    async fn delete(&self, id: &str, outside: &mut ExternalContext<'_>) -> Result<()> {
+        Ok(Connection::for_rotation(self, outside).await?.delete_key(None, id).await?)
     }
 }
 

@@ -32,7 +32,7 @@ use holdfast_backend::import::Importer;
 use holdfast_backend::intent::{decode, require_undo};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::policy::aliases::PathAlias;
-use holdfast_backend::rotation::root_key::{self, RootKey};
+use holdfast_backend::rotation::root_key;
 use holdfast_backend::{
     Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, RenewalLimits,
 };
@@ -98,8 +98,7 @@ impl Backend for AwsEngine {
     fn ask<'a>(&'a self, question: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         Box::pin(async move {
             let answer = if question == root_key::LIST_KEYS {
-                let config = config::load(outside.data).await?;
-                root_key::list_key_ids(&config, outside).await
+                root_key::list_key_ids::<config::Config>(outside).await
             } else {
                 match decode(question)? {
                     Question::CreateSession(session) => session.create(&mut outside).await,
@@ -117,8 +116,7 @@ impl Backend for AwsEngine {
     fn act<'a>(&'a self, intent: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
         Box::pin(async move {
             if root_key::is_intent(intent) {
-                let config = config::load(outside.data).await.map(|config| Box::new(config) as Box<dyn RootKey>);
-                return root_key::create_key(intent, config, outside).await;
+                return root_key::create_key::<config::Config>(intent, outside).await;
             }
             match decode(intent)? {
                 Intent::CreateUser(user) => user.create(&mut outside).await,
@@ -139,8 +137,7 @@ impl Backend for AwsEngine {
     ) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
         Box::pin(async move {
             if root_key::is_intent(intent) {
-                let config = config::load(outside.data).await?;
-                return root_key::delete_unused_key(intent, &config, outside).await;
+                return root_key::delete_unused_key::<config::Config>(intent, outside).await;
             }
             match decode(intent)? {
                 Intent::CreateUser(user) => user.roll_back(&mut outside).await.map(|()| Vec::new()),

@@ -19,11 +19,12 @@ use serde_json::{Value, json};
 
 use super::connection::{CallError, Connection, may_still_appear};
 use super::{Intent, Question, config, decode};
+use holdfast_backend::intent::{build_deletion, build_record_write};
 use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::rotation::cloud_key::find_lost_keys;
 use holdfast_backend::{
     Call, Effect, ExternalContext, ExternalIntent, ExternalResult, MountTxn, RecordWrite, json as record,
 };
-use holdfast_base::limits;
 use holdfast_base::runtime::UnixTime;
 use holdfast_outbound::aws::AccessKeyInfo;
 use holdfast_outbound::xml;
@@ -288,15 +289,11 @@ impl StaticRole {
 
     /// Returns the keys that an interrupted creation may have made. Later keys may belong to an operator.
     async fn find_lost_keys(&self, began: UnixTime, outside: &mut ExternalContext<'_>) -> Result<Vec<String>> {
-        let (aws, latest) = (Connection::open(outside).await?, began.plus(limits::OUTSIDE_EFFECT));
-        let keys = match aws.list_keys(Some(&self.username)).await {
+        let keys = match Connection::open(outside).await?.list_keys(Some(&self.username)).await {
             Err(failure) if failure.is("NoSuchEntity") => Vec::new(),
             keys => keys?,
         };
-        let is_lost = |key: &AccessKeyInfo| {
-            !self.deletable_keys.contains(&key.id) && key.created.is_some_and(|created| created <= latest)
-        };
-        Ok(keys.into_iter().filter(is_lost).map(|key| key.id).collect())
+        Ok(find_lost_keys(keys.into_iter().map(|key| (key.id, key.created)), &self.deletable_keys, began))
     }
 
     /// Deletes the previous and the present key, or the lost keys of a failed creation. Returns the present key if its
@@ -390,12 +387,11 @@ impl Attempt {
 
     /// Returns the write that ends the attempt with this role.
     fn end_with(&self, role: StaticRole) -> Vec<RecordWrite> {
-        let value = Some(record::encode(&StaticRole { attempt: None, ..role }));
-        vec![RecordWrite { key: storage_key(&self.role), value }]
+        vec![build_record_write(storage_key(&self.role), &StaticRole { attempt: None, ..role })]
     }
 
     /// Returns the writes that end the attempt and delete the role.
     fn end_without(&self, role: &StaticRole) -> Vec<RecordWrite> {
-        [storage_key(&self.role), user_key(&role.user_id)].map(|key| RecordWrite { key, value: None }).into()
+        [storage_key(&self.role), user_key(&role.user_id)].map(build_deletion).into()
     }
 }

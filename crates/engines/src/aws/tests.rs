@@ -727,6 +727,34 @@ async fn the_key_of_an_interrupted_root_rotation_is_named_until_it_is_gone() {
     assert_eq!((setup.keys_of("root"), warnings(&mut setup)), (vec!["K2".to_string()], String::new()));
 }
 
+#[tokio::test]
+async fn the_rotations_of_release_0_5_0_end() {
+    let mut setup = Setup::new();
+    let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap();
+    let unused = r#"{"ids":["K7"],"successor":"K0","next_attempt":0}"#;
+    let role = r#"{"username":"app","user_id":"id-of-app","period":{"secs":3600,"nanos":0},"attempt":"b"}"#;
+    for (key, record) in [
+        ("rotation/attempt", r#""a""#),
+        ("rotation/history", r#"["K0","K7"]"#),
+        ("rotation/unused-keys", unused),
+        ("static-role/app", role),
+    ] {
+        setup.mount.store(key, &holdfast_backend::json::encode(&parse(record)));
+    }
+    setup.aws().users.get_mut("root").unwrap().extend(["K7", "K8"].map(|id| ("AccessKeyId", id.to_string())));
+    for intent in [
+        r#"{"Create":{"id":"a","access_key":"K0","others":[],"began":1700000000000000000}}"#,
+        &format!(r#"{{"Delete":{unused}}}"#),
+        r#"{"ChangeStaticRole":{"role":"app","id":"b","change":"Rotate"}}"#,
+    ] {
+        setup.mount.undo(&ExternalIntent(parse(intent)), &setup.runtime).await.unwrap();
+    }
+    assert_eq!(setup.keys_of("root"), ["K0", "K8"]);
+    assert!(setup.mount.read("config/root", json!({})).unwrap().warnings[0].contains(r#"["K8"]"#));
+    assert_eq!(setup.mount.stored_value("rotation/attempt"), None);
+    assert_eq!(setup.get("static-creds/app").await.unwrap()["access_key"], "K1");
+}
+
 fn example() -> Example {
     Example::all(include_str!("../../testdata/aws-imports.json"), "aws/").remove(0)
 }

@@ -50,7 +50,7 @@ impl Backend for Aws {
         Box::pin(async move {
             match question.get(role::RESOLVE) {
                 Some(arns) => iam::fetch_unique_ids(arns, outside).await,
-                None if question == root_key::LIST_KEYS => root_rotation::list_key_ids::<config::Config>(outside).await,
+                None if question == root_key::LIST_KEYS => root_key::list_key_ids::<config::Config>(outside).await,
                 None => signed_request::send_to_sts(question, outside).await,
             }
         })

@@ -1,15 +1,14 @@
 //! `rotate-root`: replaces the client secret of `config` by Microsoft Graph. [`root_key`] has the steps.
 
-use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 
 use super::api::connect;
 use super::config::{self, ClientSecret, Config};
 use crate::cloud_api::{entries, path_segment, text};
 use crate::cloud_client::CloudClient;
-use crate::root_rotation::RootKeyConfig;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rotation::root_key::{self, ListedKey, RootKey};
+use holdfast_backend::rotation::cloud_key::ListedKey;
+use holdfast_backend::rotation::root_key::{self, RootKey};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn};
 use holdfast_base::runtime::UnixTime;
 
@@ -75,59 +74,44 @@ impl Application {
     }
 }
 
-impl RootKeyConfig for Config {
+impl RootKey for Config {
+    const PATH: &'static str = "config";
     const ID_FIELD: Option<&'static str> = None;
+    const ALLOWS_OTHER_KEYS: bool = true;
 
     async fn load(txn: &mut dyn MountTxn) -> Result<Config> {
         Ok(config::load(txn).await?.unwrap_or_default())
-    }
-}
-
-impl RootKey for Config {
-    fn path(&self) -> &'static str {
-        "config"
     }
 
     fn id(&self) -> Option<&str> {
         Some(self.secret_id.as_str()).filter(|id| !id.is_empty())
     }
 
-    fn allows_other_keys(&self) -> bool {
-        true
+    async fn list(&self, outside: &mut ExternalContext<'_>) -> Result<Vec<ListedKey>> {
+        let secrets = Application::find(self, outside).await?.secrets;
+        find_own(self, &secrets)?;
+        // A secret without a time never counts as that of a failed rotation.
+        let listed = |secret: &Value| {
+            let is_rotated = text(secret, "displayName") == DISPLAY_NAME;
+            let created = UnixTime::parse_rfc3339(text(secret, "startDateTime")).filter(|_| is_rotated);
+            (text(secret, "keyId").to_string(), created)
+        };
+        Ok(secrets.iter().map(listed).collect())
     }
 
-    fn list<'a>(&'a self, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<Vec<ListedKey>>> {
-        Box::pin(async move {
-            let secrets = Application::find(self, outside).await?.secrets;
-            find_own(self, &secrets)?;
-            // A secret without a time never counts as that of a failed rotation.
-            let listed = |secret: &Value| {
-                let is_rotated = text(secret, "displayName") == DISPLAY_NAME;
-                let created = UnixTime::parse_rfc3339(text(secret, "startDateTime")).filter(|_| is_rotated);
-                (text(secret, "keyId").to_string(), created)
-            };
-            Ok(secrets.iter().map(listed).collect())
-        })
+    async fn create(&self, outside: &mut ExternalContext<'_>) -> Result<(String, String)> {
+        let end = outside.now.plus(self.secret_ttl).rfc3339();
+        let body = json!({ "passwordCredential": { "displayName": DISPLAY_NAME, "endDateTime": end } });
+        let created = Application::find(self, outside).await?.call("addPassword", body).await?;
+        let (id, secret) = (text(&created, "keyId"), text(&created, "secretText"));
+        if id.is_empty() || secret.is_empty() {
+            return Err(Error::Unknown("the answer of Azure has no secret".into()));
+        }
+        let secret = ClientSecret { text: secret.into(), expires: created["endDateTime"].as_str().map(String::from) };
+        Ok((id.to_string(), json!(secret).to_string()))
     }
 
-    fn create<'a>(&'a self, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<(String, String)>> {
-        Box::pin(async move {
-            let end = outside.now.plus(self.secret_ttl).rfc3339();
-            let body = json!({ "passwordCredential": { "displayName": DISPLAY_NAME, "endDateTime": end } });
-            let created = Application::find(self, outside).await?.call("addPassword", body).await?;
-            let (id, secret) = (text(&created, "keyId"), text(&created, "secretText"));
-            if id.is_empty() || secret.is_empty() {
-                return Err(Error::Unknown("the answer of Azure has no secret".into()));
-            }
-            let secret =
-                ClientSecret { text: secret.into(), expires: created["endDateTime"].as_str().map(String::from) };
-            Ok((id.to_string(), json!(secret).to_string()))
-        })
-    }
-
-    fn delete<'a>(&'a self, id: &'a str, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            Application::find(self, outside).await?.call("removePassword", json!({ "keyId": id })).await.map(drop)
-        })
+    async fn delete(&self, id: &str, outside: &mut ExternalContext<'_>) -> Result<()> {
+        Application::find(self, outside).await?.call("removePassword", json!({ "keyId": id })).await.map(drop)
     }
 }

@@ -43,7 +43,7 @@ impl Backend for Gcp {
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         match question == root_key::LIST_KEYS {
-            true => Box::pin(root_rotation::list_key_ids::<config::Config>(outside)),
+            true => Box::pin(root_key::list_key_ids::<config::Config>(outside)),
             false => Box::pin(api::answer(question, outside)),
         }
     }

@@ -2,15 +2,14 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 
 use super::api::{account_url, connect};
 use super::config::{self, AccountKey, Config};
 use crate::cloud_api::{entries, path_segment, text};
-use crate::root_rotation::RootKeyConfig;
 use holdfast_backend::logical::{Error, Result};
-use holdfast_backend::rotation::root_key::{self, ListedKey, RootKey};
+use holdfast_backend::rotation::cloud_key::ListedKey;
+use holdfast_backend::rotation::root_key::{self, RootKey};
 use holdfast_backend::{Call, Effect, ExternalContext, MountTxn};
 use holdfast_base::runtime::UnixTime;
 
@@ -31,61 +30,47 @@ impl Config {
     }
 }
 
-impl RootKeyConfig for Config {
+impl RootKey for Config {
+    const PATH: &'static str = "config";
     const ID_FIELD: Option<&'static str> = Some("private_key_id");
+    const ALLOWS_OTHER_KEYS: bool = true;
 
     async fn load(txn: &mut dyn MountTxn) -> Result<Config> {
         config::load(txn).await
-    }
-}
-
-impl RootKey for Config {
-    fn path(&self) -> &'static str {
-        "config"
     }
 
     fn id(&self) -> Option<&str> {
         Some(self.credentials.private_key_id.as_str()).filter(|id| !id.is_empty())
     }
 
-    fn allows_other_keys(&self) -> bool {
-        true
+    async fn list(&self, outside: &mut ExternalContext<'_>) -> Result<Vec<ListedKey>> {
+        let url = self.keys_url()? + "?keyTypes=USER_MANAGED";
+        let client = connect(self, outside);
+        let found = client.get(&url, ACCOUNT).await?;
+        let listed = |key: &Value| {
+            let id = text(key, "name").rsplit('/').next().unwrap_or_default();
+            (id.to_string(), UnixTime::parse_rfc3339(text(key, "validAfterTime")))
+        };
+        let keys: Vec<ListedKey> = entries(&found["keys"]).iter().map(listed).collect();
+        match keys.iter().any(|(id, _)| Some(id.as_str()) == self.id()) {
+            true => Ok(keys),
+            false => Err(Error::invalid("Google does not list the key of the credentials")),
+        }
     }
 
-    fn list<'a>(&'a self, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<Vec<ListedKey>>> {
-        Box::pin(async move {
-            let url = self.keys_url()? + "?keyTypes=USER_MANAGED";
-            let client = connect(self, outside);
-            let found = client.get(&url, ACCOUNT).await?;
-            let listed = |key: &Value| {
-                let id = text(key, "name").rsplit('/').next().unwrap_or_default();
-                (id.to_string(), UnixTime::parse_rfc3339(text(key, "validAfterTime")))
-            };
-            let keys: Vec<ListedKey> = entries(&found["keys"]).iter().map(listed).collect();
-            match keys.iter().any(|(id, _)| Some(id.as_str()) == self.id()) {
-                true => Ok(keys),
-                false => Err(Error::invalid("Google does not list the key of the credentials")),
-            }
-        })
+    async fn create(&self, outside: &mut ExternalContext<'_>) -> Result<(String, String)> {
+        let body = json!({ "keyAlgorithm": "KEY_ALG_RSA_2048", "privateKeyType": "TYPE_GOOGLE_CREDENTIALS_FILE" });
+        let client = connect(self, outside);
+        let created = client.change(&self.keys_url()?, &body, ACCOUNT).await?;
+        let file = STANDARD.decode(text(&created, "privateKeyData")).unwrap_or_default();
+        let key = AccountKey::parse(&String::from_utf8_lossy(&file));
+        let key = key.ok_or_else(|| Error::Unknown("the answer of Google has no key".into()))?;
+        Ok((key.private_key_id, key.private_key))
     }
 
-    fn create<'a>(&'a self, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<(String, String)>> {
-        Box::pin(async move {
-            let body = json!({ "keyAlgorithm": "KEY_ALG_RSA_2048", "privateKeyType": "TYPE_GOOGLE_CREDENTIALS_FILE" });
-            let client = connect(self, outside);
-            let created = client.change(&self.keys_url()?, &body, ACCOUNT).await?;
-            let file = STANDARD.decode(text(&created, "privateKeyData")).unwrap_or_default();
-            let key = AccountKey::parse(&String::from_utf8_lossy(&file));
-            let key = key.ok_or_else(|| Error::Unknown("the answer of Google has no key".into()))?;
-            Ok((key.private_key_id, key.private_key))
-        })
-    }
-
-    fn delete<'a>(&'a self, id: &'a str, outside: &'a mut ExternalContext<'_>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let url = format!("{}/{}", self.keys_url()?, path_segment(id)?);
-            let client = connect(self, outside);
-            client.delete(&url).await
-        })
+    async fn delete(&self, id: &str, outside: &mut ExternalContext<'_>) -> Result<()> {
+        let url = format!("{}/{}", self.keys_url()?, path_segment(id)?);
+        let client = connect(self, outside);
+        client.delete(&url).await
     }
 }
