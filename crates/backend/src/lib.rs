@@ -556,35 +556,6 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
-    /// Returns the paths of the rows whose reads and lists may run on a loaded snapshot. Their functions must read only
-    /// through the transaction, and return a plain answer.
-    fn snapshot_rows(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    /// Returns the paths of the rows whose writes a rehearsal serves if they store nothing, such as a decryption. A
-    /// rehearsal has production's keys, so these rows must return nothing that another service accepts as a proof.
-    fn harmless_writes(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    /// Returns the paths of the rows whose reads create such a proof: a signature, or a one-time password. A rehearsal
-    /// refuses them.
-    fn issuing_reads(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    /// Returns the paths of the rows that may run on the runtime's worker threads, which saves a switch of threads. Their
-    /// work must be linear in the size of the request and of the records that they read.
-    fn inline_rows(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    /// Returns the paths of the rows that [`Backend::recover`] serves.
-    fn recovery_rows(&self) -> &'static [&'static str] {
-        &[]
-    }
-
     /// Writes the object at `source` in a loaded snapshot to [`Call::path`], which matches the same row. Writes nothing
     /// if the live object is equal. Returns [`Error::Absent`] if the snapshot lacks the object.
     fn recover<'a>(

@@ -20,18 +20,6 @@ impl Backend for Cubbyhole {
         ENDPOINTS
     }
 
-    fn inline_rows(&self) -> &'static [&'static str] {
-        &["{path...}"]
-    }
-
-    fn snapshot_rows(&self) -> &'static [&'static str] {
-        &["{path...}"]
-    }
-
-    fn recovery_rows(&self) -> &'static [&'static str] {
-        &["{path...}"]
-    }
-
     fn recover<'a>(
         &'a self,
         call: Call<'a>,

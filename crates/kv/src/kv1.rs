@@ -10,6 +10,7 @@ use serde_json::Value;
 use holdfast_backend::endpoint::{Endpoint, ExistsCheck, Serve, serve};
 use holdfast_backend::import::Importer;
 use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, read, scan, update};
+use holdfast_backend::logical::marks::Recovery;
 use holdfast_backend::logical::route::add_unknown_fields_warning;
 use holdfast_backend::logical::{Error, Response, Result, data_text};
 use holdfast_backend::{Backend, Call, MountTxn, fields};
@@ -25,18 +26,6 @@ impl Backend for Kv1 {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         ENDPOINTS
-    }
-
-    fn inline_rows(&self) -> &'static [&'static str] {
-        &["{path...}"]
-    }
-
-    fn snapshot_rows(&self) -> &'static [&'static str] {
-        &["{path...}"]
-    }
-
-    fn recovery_rows(&self) -> &'static [&'static str] {
-        &["{path...}"]
     }
 
     fn recover<'a>(
@@ -152,7 +141,7 @@ static ENDPOINTS: &[Endpoint] = &[Endpoint {
             "Lists the objects of a folder and its subfolders.",
             serve!(fields::serve_scan, value(DATA), param(0)),
         );
-        [read, update, delete, list, scan.with_response_fields(&[fields::KEYS]).any_node()]
+        [read, update, delete, list, scan.with_response_fields(&[fields::KEYS]).any_node().inline().reads_snapshots()]
     },
 }];
 
@@ -165,10 +154,17 @@ pub(crate) const fn object_operations(
     names: Serve,
 ) -> [OperationHandler<Serve>; 4] {
     [
-        read("Returns the object.", show).any_node(),
-        update("Stores the request body as the object.", write).with_exists_check(exists),
-        delete("Deletes the object.", forget),
-        list("Lists objects and folders.", names).with_response_fields(&[fields::KEYS]).any_node(),
+        read("Returns the object.", show).any_node().inline().reads_snapshots(),
+        update("Stores the request body as the object.", write)
+            .with_exists_check(exists)
+            .inline()
+            .recovers(Recovery::Object),
+        delete("Deletes the object.", forget).inline(),
+        list("Lists objects and folders.", names)
+            .with_response_fields(&[fields::KEYS])
+            .any_node()
+            .inline()
+            .reads_snapshots(),
     ]
 }
 

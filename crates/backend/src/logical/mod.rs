@@ -7,6 +7,7 @@ mod defaults;
 pub mod endpoint;
 pub mod envelope;
 pub mod list_page;
+pub mod marks;
 pub mod metadata;
 pub mod namespace;
 pub mod no_effect;

@@ -3,6 +3,7 @@
 
 use holdfast_base::telemetry::Metric;
 
+use super::marks::{Recovery, RowScope, Subject};
 use super::pattern;
 use super::{Operation, Request, Response};
 
@@ -40,6 +41,20 @@ pub struct OperationSpec {
     pub wrapping: WrappingUse,
     pub creates: bool,
     pub audit: AuditMode,
+    /// The setters in [`marks`](super::marks) explain the fields from here to `uses_lockouts`.
+    pub scope: RowScope,
+    pub subject: Option<Subject>,
+    pub recovery: Option<Recovery>,
+    pub rehearsal_field: Option<(&'static str, &'static str)>,
+    pub is_read_only: bool,
+    pub is_urgent: bool,
+    pub is_inline: bool,
+    pub is_journaled: bool,
+    pub in_rehearsal: bool,
+    pub issues_credential: bool,
+    pub while_locked: bool,
+    pub reads_snapshots: bool,
+    pub uses_lockouts: bool,
     /// Metrics that count the duration of the operation.
     pub duration_metrics: &'static [Metric],
     /// Title in the console, if the operation is part of the daily work with its mount.
@@ -204,6 +219,9 @@ pub enum FieldKind {
 }
 
 impl OperationSpec {
+    /// Stands for an operation that a path lacks, where only the marks count.
+    pub const UNMARKED: OperationSpec = OperationSpec::new(Operation::Read, "");
+
     /// Returns an operation that needs a policy, is served by the active node, and returns no data.
     pub const fn new(operation: Operation, about: &'static str) -> OperationSpec {
         OperationSpec {
@@ -225,6 +243,19 @@ impl OperationSpec {
             wrapping: WrappingUse::None,
             creates: false,
             audit: AuditMode::Strict,
+            scope: RowScope::Root,
+            subject: None,
+            recovery: None,
+            rehearsal_field: None,
+            is_read_only: false,
+            is_urgent: false,
+            is_inline: false,
+            is_journaled: false,
+            in_rehearsal: false,
+            issues_credential: false,
+            while_locked: false,
+            reads_snapshots: false,
+            uses_lockouts: false,
             duration_metrics: &[],
             daily: None,
             risk: None,

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::Core;
 use crate::api::BuiltinEndpoint;
-use crate::api::marks::Marks;
+use crate::api::marks::is_in_scope;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
 use holdfast_backend::endpoint::refuse_dropped_fields;
@@ -23,8 +23,8 @@ use holdfast_node::mounts::view::{MountView, within_tenant};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
-pub(crate) use crate::api::marks::{Recovery, RowScope, Subject};
 pub(crate) use holdfast_backend::logical::endpoint::{delete, list, patch, read, update};
+pub(crate) use holdfast_backend::logical::marks::{Recovery, RowScope, Subject};
 use holdfast_backend::logical::route::{AccessRule, Params};
 
 /// One of the server's own paths, with the functions that serve it.
@@ -37,7 +37,6 @@ pub(crate) struct HandlerFunctions {
     pub checked: Option<AuthorizedHandler>,
     /// Serves a request without a check of its token.
     pub open: Option<AnonymousHandler>,
-    pub marks: Marks,
 }
 
 /// A function that serves a request in the request's transaction.
@@ -148,14 +147,12 @@ macro_rules! serve {
     };
     ($checked:path $(, value($more:expr))*) => {
         $crate::api::endpoint::HandlerFunctions {
-            marks: $crate::api::marks::Marks::NONE,
             checked: $crate::api::endpoint::serve!(@checked $checked $(, $more)*),
             open: None,
         }
     };
     (anonymous = $open:path $(, value($more:expr))*) => {
         $crate::api::endpoint::HandlerFunctions {
-            marks: $crate::api::marks::Marks::NONE,
             checked: None,
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::Always,
@@ -165,7 +162,6 @@ macro_rules! serve {
     };
     ($checked:path $(, value($more:expr))*, anonymous(HandlerDecides) = $open:path) => {
         $crate::api::endpoint::HandlerFunctions {
-            marks: $crate::api::marks::Marks::NONE,
             checked: $crate::api::endpoint::serve!(@checked $checked $(, $more)*),
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::HandlerDecides,
@@ -175,7 +171,6 @@ macro_rules! serve {
     };
     ($checked:path, anonymous($access:ident) = $open:path) => {
         $crate::api::endpoint::HandlerFunctions {
-            marks: $crate::api::marks::Marks::NONE,
             checked: $crate::api::endpoint::serve!(@checked $checked),
             open: Some($crate::api::endpoint::AnonymousHandler {
                 access: $crate::api::endpoint::AnonymousAccess::$access,
@@ -206,7 +201,8 @@ pub(crate) async fn call_builtin(
     }
     let endpoint = found.endpoint().ok_or_else(Error::unsupported_path)?;
     // The pipeline has refused closed rows. This check holds even if a later step has changed the path.
-    if matches!(found, BuiltinEndpoint::System(_)) && !RowScope::of(endpoint).includes(core, &authorized.namespace) {
+    if matches!(found, BuiltinEndpoint::System(_)) && !is_in_scope(core, &authorized.namespace, RowScope::of(endpoint))
+    {
         return Err(Error::unsupported_path());
     }
     let served = endpoint.find_handler(operation).ok_or_else(|| match found {

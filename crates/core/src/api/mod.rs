@@ -13,10 +13,10 @@ pub mod sys;
 pub(crate) mod token;
 pub(crate) mod visibility;
 
-use crate::api::marks::{Marks, Recovery};
 use holdfast_backend::logical::Operation;
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::endpoint::EndpointInfo;
+use holdfast_backend::logical::marks::Recovery;
 use holdfast_backend::logical::route::OperationSpec;
 
 /// The endpoint of a request to one of the server's own mounts; `None` if the mount has no such path.
@@ -64,13 +64,8 @@ impl BuiltinEndpoint {
         endpoint
     }
 
-    /// Returns the marks of an operation; none if the endpoint lacks it.
-    pub fn marks(self, operation: Operation) -> Marks {
-        self.endpoint().and_then(|row| row.find_handler(operation)).map_or(Marks::NONE, |served| served.serve.marks)
-    }
-
     pub fn recovery_needs_sudo(self) -> bool {
-        self.marks(Operation::Update).recovery == Some(Recovery::Mount)
+        self.operation_spec(Operation::Update).is_some_and(|spec| spec.recovery == Some(Recovery::Mount))
     }
 
     pub fn contract(self) -> Option<EndpointContract> {

@@ -56,10 +56,10 @@ impl PathTarget {
         self.operation_spec(Operation::Update).is_some_and(|spec| spec.creates)
     }
 
-    pub fn is_recoverable(&self, core: &Core) -> bool {
+    pub fn is_recoverable(&self) -> bool {
         self.routed
             .as_ref()
-            .is_some_and(|routed| snapshot_rows::is_recoverable(core, &routed.mount, self.builtin, self.row))
+            .is_some_and(|routed| snapshot_rows::is_recoverable(&routed.mount, self.operation_spec(Operation::Update)))
     }
 
     pub fn fields(&self) -> &'static [Field] {

@@ -197,6 +197,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Replaces the engine's own access key. Afterwards only this server knows the secret.",
         fields: &[],
         verbs: &[update("Creates a new key, and deletes the old one soon after.", serve!(config::rotate_root))
+            .journaled()
             .with_response_fields(&[ACCESS_KEY])
             .daily("Rotate the root key")
             .risky("The old key stops working, and only this server knows the new one.")],

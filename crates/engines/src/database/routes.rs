@@ -172,7 +172,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rotate-root/{name}",
         about: "Changes the password of a connection's user. Afterwards only this server knows the password.",
         fields: &[NAME.names_from("config")],
-        verbs: &[ROTATE_ROOT.daily("Rotate the root password")],
+        verbs: &[ROTATE_ROOT.journaled().daily("Rotate the root password")],
     },
     Endpoint {
         path: "reset/{name}",

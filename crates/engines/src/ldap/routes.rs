@@ -153,6 +153,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "The password of binddn.",
         fields: &[],
         verbs: &[update("Changes the password to one that only this server knows.", serve!(config::rotate_root))
+            .journaled()
             .risky("Only this server knows the new password of binddn.")],
     },
     Endpoint {

@@ -53,10 +53,6 @@ impl Backend for Pki {
         routes::ENDPOINTS
     }
 
-    fn issuing_reads(&self) -> &'static [&'static str] {
-        &["ocsp/{req...}"]
-    }
-
     fn path_aliases(&self) -> &'static [PathAlias] {
         routes::PATH_ALIASES
     }

@@ -665,6 +665,7 @@ const OWN: &[Endpoint] = &[
         about: OCSP,
         fields: &[],
         verbs: &[read("Answers an OCSP request in base64.", serve!(super::serve_ocsp_in_path, param(0)))
+            .issues_credential()
             .without_authentication()
             .with_file_response(OCSP_ANSWER)],
     },

@@ -34,10 +34,6 @@ impl Backend for Ssh {
         routes::ENDPOINTS
     }
 
-    fn harmless_writes(&self) -> &'static [&'static str] {
-        &["lookup"]
-    }
-
     fn path_aliases(&self) -> &'static [PathAlias] {
         routes::PATH_ALIASES
     }
@@ -54,14 +50,6 @@ impl Backend for Ssh {
             let names = equivalent_references(&all.issuers, &all.default, reference, |issuer| &issuer.name);
             Ok(Some(ObjectNames::new("issuer", names, suffix)))
         })
-    }
-
-    fn snapshot_rows(&self) -> &'static [&'static str] {
-        &["config/ca"]
-    }
-
-    fn recovery_rows(&self) -> &'static [&'static str] {
-        &["config/ca"]
     }
 
     fn recover<'a>(&'a self, call: Call<'a>, _: &'a str, snapshot: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<()>> {

@@ -4,6 +4,7 @@ use super::{certificate, otp};
 use holdfast_backend::endpoint::{Endpoint, Serve, serve};
 use holdfast_backend::fields::{AFTER, KEYS as NAMES, LIMIT};
 use holdfast_backend::logical::endpoint::{OperationHandler, delete, list, read, update};
+use holdfast_backend::logical::marks::Recovery;
 use holdfast_backend::logical::route::{Field, FieldKind, joined};
 use holdfast_backend::policy::aliases::{PathAlias, alias};
 
@@ -20,9 +21,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[
             read("Returns the public key of the default issuer.", serve!(super::read_issuer, value("default")))
+                .reads_snapshots()
                 .daily("Show the public key")
                 .with_response_fields(ISSUER),
             update("Creates or imports the key of the default issuer.", serve!(super::set_ca))
+                .recovers(Recovery::Object)
                 .daily("Create the signing key")
                 .with_response_fields(ISSUER),
             delete("Deletes all issuers.", serve!(super::delete_all_issuers))
@@ -163,6 +166,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Finds roles by host.",
         fields: &[IP.required()],
         verbs: &[update("Lists the roles that create passwords for the host.", serve!(otp::list_roles_for_host))
+            .in_rehearsal()
             .with_response_fields(&[ROLES])],
     },
     Endpoint {

@@ -54,26 +54,6 @@ impl Backend for Transit {
         routes::ENDPOINTS
     }
 
-    fn inline_rows(&self) -> &'static [&'static str] {
-        &["encrypt/{name}", "decrypt/{name}"]
-    }
-
-    fn harmless_writes(&self) -> &'static [&'static str] {
-        &[
-            "encrypt/{name}",
-            "decrypt/{name}",
-            "rewrap/{name}",
-            "datakey/{plaintext}/{name}",
-            "verify/{name}",
-            "verify/{name}/{urlalgorithm}",
-            "hash",
-            "hash/{urlalgorithm}",
-            "random",
-            "random/{urlbytes}",
-            "random/{source}/{urlbytes}",
-        ]
-    }
-
     fn path_aliases(&self) -> &'static [PathAlias] {
         routes::PATH_ALIASES
     }

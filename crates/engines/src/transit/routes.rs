@@ -222,6 +222,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             NONCE,
         ],
         verbs: &[update("Encrypts the text. Creates the key if it does not exist.", serve!(data::encrypt, param(0)))
+            .inline()
+            .in_rehearsal()
             .with_exists_check(keys::exists)
             .with_response_fields(CIPHERTEXTS)
             .any_node()
@@ -232,6 +234,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Decrypts ciphertexts with a key.",
         fields: &[KEY, CIPHERTEXT, CONTEXT, ASSOCIATED, BATCH, PARTIAL, PADDING],
         verbs: &[update("Decrypts the text.", serve!(data::decrypt, param(0)))
+            .inline()
+            .in_rehearsal()
             .with_response_fields(&[
                 Field::new("plaintext", FieldKind::Text, "The text, base64.").secret().base64(),
                 RESULTS,
@@ -258,6 +262,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Encrypts the text again with the latest version, without returning it.",
             serve!(data::rewrap, param(0)),
         )
+        .in_rehearsal()
         .with_response_fields(CIPHERTEXTS)
         .any_node()
         .daily("Rewrap")],
@@ -270,6 +275,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Returns a new data key, encrypted; with `plaintext` also unencrypted.",
             serve!(data::generate_data_key, param(0), param(1)),
         )
+        .in_rehearsal()
         .with_response_fields(&[
             CIPHERTEXT,
             KEY_VERSION,
@@ -300,7 +306,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "hmac/{name}",
         about: "Computes HMACs with a key.",
         fields: HMACING,
-        verbs: &[HMACS.daily("Compute an HMAC")],
+        // `migrate compare` tells keys apart by the HMAC of this text. That is no proof for another service.
+        verbs: &[HMACS.daily("Compute an HMAC").in_rehearsal_with("input", "Y29tcGFyZQ==")],
     },
     Endpoint {
         path: "hmac/{name}/{urlalgorithm}",
@@ -385,9 +392,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 
 const HASHES: &[OperationHandler<Serve>] =
     &[update("Returns the hash of the input.", serve!(super::hash, optional_param(0)))
+        .in_rehearsal()
         .with_response_fields(tools::SUM)];
 const DRAWS: &[OperationHandler<Serve>] =
     &[update("Returns random bytes.", serve!(super::random, optional_param(0), optional_param(1)))
+        .in_rehearsal()
         .with_response_fields(tools::RANDOM)];
 const fn operations_for_export(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [read("Returns the versions of the key, if its settings allow it.", serve).with_response_fields(EXPORTED)]
@@ -411,6 +420,7 @@ const SIGNATURE_OPTIONS: &[Field] =
 const SIGNING: &[Field] = joined![&[KEY, INPUT, CONTEXT, VERSION, BATCH], SIGNATURE_OPTIONS];
 const VERIFIES: OperationHandler<Serve> =
     update("Checks signatures or HMACs.", serve!(signing::verify, param(0), optional_param(1)))
+        .in_rehearsal()
         .with_response_fields(&[
             Field::new("valid", FieldKind::Flag, "Whether the signature or HMAC is valid for this input."),
             RESULTS,

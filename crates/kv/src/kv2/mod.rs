@@ -41,18 +41,6 @@ impl Backend for Kv2 {
         routes::PATH_ALIASES
     }
 
-    fn inline_rows(&self) -> &'static [&'static str] {
-        &["data/{path...}"]
-    }
-
-    fn snapshot_rows(&self) -> &'static [&'static str] {
-        &["data/{path...}", "metadata/{path...}", "subkeys/{path...}"]
-    }
-
-    fn recovery_rows(&self) -> &'static [&'static str] {
-        &["data/{path...}"]
-    }
-
     fn recover<'a>(
         &'a self,
         call: Call<'a>,

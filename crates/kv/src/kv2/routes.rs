@@ -2,6 +2,7 @@ use super::{data, metadata, read_config, versions, write_config};
 use holdfast_backend::endpoint::{Endpoint, serve};
 use holdfast_backend::fields::{AFTER, KEYS, LIMIT};
 use holdfast_backend::logical::endpoint::{delete, list, patch, read, scan, update};
+use holdfast_backend::logical::marks::Recovery;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::policy::aliases::{PathAlias, alias};
 
@@ -35,14 +36,20 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[
             read("Returns a version of the secret; by default the latest.", serve!(data::read, param(0)))
+                .inline()
+                .reads_snapshots()
                 .with_response_fields(&[SECRET, VERSION_METADATA])
                 .any_node(),
             update("Writes a new version of the secret.", serve!(data::write, param(0)))
+                .inline()
+                .recovers(Recovery::Object)
                 .with_exists_check(metadata::exists)
                 .with_response_fields(VERSION_ANSWER),
             patch("Writes a new version: the latest with a JSON merge patch applied.", serve!(data::patch, param(0)))
+                .inline()
                 .with_response_fields(VERSION_ANSWER),
-            delete("Deletes the latest version. It can be restored.", serve!(versions::delete_latest, param(0))),
+            delete("Deletes the latest version. It can be restored.", serve!(versions::delete_latest, param(0)))
+                .inline(),
         ],
     },
     Endpoint {
@@ -89,6 +96,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[
             read("Returns the settings, custom metadata and versions of the secret.", serve!(metadata::read, param(0)))
+                .reads_snapshots()
                 .with_response_fields(METADATA_ANSWER)
                 .any_node(),
             update(
@@ -102,9 +110,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 serve!(metadata::delete, param(0)),
             ),
             list("Lists secrets and folders.", serve!(metadata::list, param(0)))
+                .reads_snapshots()
                 .with_response_fields(&[KEYS])
                 .any_node(),
             scan("Lists the secrets of a folder and its subfolders.", serve!(metadata::scan, param(0)))
+                .reads_snapshots()
                 .with_response_fields(&[KEYS])
                 .any_node(),
         ],
@@ -133,6 +143,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("depth", FieldKind::Integer, "Number of levels to return; 0, the default, returns all."),
         ],
         verbs: &[read("Returns a version with null for each value.", serve!(data::subkeys, param(0)))
+            .reads_snapshots()
             .any_node()
             .with_response_fields(&[
                 Field::new("subkeys", FieldKind::Any, "The object without its values."),

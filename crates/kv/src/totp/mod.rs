@@ -33,10 +33,6 @@ impl Backend for Totp {
         ENDPOINTS
     }
 
-    fn issuing_reads(&self) -> &'static [&'static str] {
-        &["code/{name}"]
-    }
-
     fn importer(&self) -> Option<&'static dyn Importer> {
         Some(&Totp)
     }
@@ -266,6 +262,7 @@ static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[
             read("Returns the current code.", serve!(generate_code, param(0)))
+                .issues_credential()
                 .daily("Show the code")
                 .with_response_fields(&[
                     Field::new("code", FieldKind::Text, "The code."),

@@ -84,10 +84,6 @@ impl Backend for AppRole {
         routes::ENDPOINTS
     }
 
-    fn harmless_writes(&self) -> &'static [&'static str] {
-        &["role/{role_name}/secret-id/lookup", "role/{role_name}/secret-id-accessor/lookup"]
-    }
-
     fn path_aliases(&self) -> &'static [PathAlias] {
         routes::PATH_ALIASES
     }

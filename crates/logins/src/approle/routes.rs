@@ -154,6 +154,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Returns the properties of the secret id.",
             serve!(secret_id::look_up, param(0), value(LookupBy::SecretId)),
         )
+        .in_rehearsal()
         .with_response_fields(FOUND)
         .may_be_empty()],
     },
@@ -176,6 +177,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Returns the properties of the secret id.",
             serve!(secret_id::look_up, param(0), value(LookupBy::Accessor)),
         )
+        .in_rehearsal()
         .with_response_fields(FOUND)
         .may_be_empty()],
     },

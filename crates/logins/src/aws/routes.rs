@@ -175,6 +175,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Creates a new key that only this server knows. The old key is deleted soon afterwards.",
             serve!(rotation::begin),
         )
+        .journaled()
         .risky("The old access key is deleted, and only this server knows the new one.")
         .with_response_fields(&[Field::new("access_key", FieldKind::Text, "The id of the new key.")])],
     },

@@ -115,6 +115,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Creates a new secret that only this server knows. The old secret is deleted soon afterwards.",
             serve!(rotation::begin),
         )
+        .journaled()
         .daily("Rotate the client secret")
         .risky("The old secret of the application stops working.")],
     },

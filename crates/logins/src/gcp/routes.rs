@@ -163,6 +163,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Creates a new key that only this server knows. The old key is deleted soon afterwards.",
             serve!(rotation::begin),
         )
+        .journaled()
         .with_response_fields(&[KEY_ID])
         .daily("Rotate the key")
         .risky("The old key of the service account stops working.")],

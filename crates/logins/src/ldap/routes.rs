@@ -123,6 +123,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Changes the password in the directory to one that only this server knows.",
             serve!(rotation::begin),
         )
+        .journaled()
         .risky("Only this server knows the new password of binddn.")],
     },
     Endpoint {

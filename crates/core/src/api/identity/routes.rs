@@ -329,7 +329,8 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "lookup/entity",
         about: "Lookup of an entity by id, name or alias.",
         fields: LOOKUP,
-        verbs: &[update("Returns the entity.", serve!(entities::look_up_entity).read_only())
+        verbs: &[update("Returns the entity.", serve!(entities::look_up_entity))
+            .read_only()
             .with_response_fields(ENTITY_SHOWN)
             .may_be_empty()],
     },
@@ -337,7 +338,8 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "lookup/group",
         about: "Lookup of a group by id, name or alias.",
         fields: LOOKUP,
-        verbs: &[update("Returns the group.", serve!(groups::look_up_group).read_only())
+        verbs: &[update("Returns the group.", serve!(groups::look_up_group))
+            .read_only()
             .with_response_fields(GROUP_SHOWN)
             .may_be_empty()],
     },

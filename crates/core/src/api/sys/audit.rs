@@ -56,9 +56,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ),
         ],
         verbs: &[
-            update("Enables the audit device after it has accepted a test entry.", serve!(enable_device).journaled())
+            update("Enables the audit device after it has accepted a test entry.", serve!(enable_device))
+                .journaled()
                 .with_audit_mode(AuditMode::Devices),
-            delete("Disables the audit device and keeps its log.", serve!(disable_device).journaled())
+            delete("Disables the audit device and keeps its log.", serve!(disable_device))
+                .journaled()
                 .with_audit_mode(AuditMode::Devices),
         ],
     },
@@ -69,12 +71,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("path", FieldKind::Text, "Path of the audit device."),
             Field::new("input", FieldKind::Text, "The text to hash.").user_data().required(),
         ],
-        verbs: &[update(
-            "Returns the hash of the text.",
-            serve!(compute_audit_hash).scope(RowScope::Administrative).read_only(),
-        )
-        .with_response_fields(&[Field::new("hash", FieldKind::Text, "The hash as it is in the audit log.")])
-        .with_top_level_data()],
+        verbs: &[update("Returns the hash of the text.", serve!(compute_audit_hash))
+            .scope(RowScope::Administrative)
+            .read_only()
+            .with_response_fields(&[Field::new("hash", FieldKind::Text, "The hash as it is in the audit log.")])
+            .with_top_level_data()],
     },
     Endpoint {
         path: "config/auditing/request-headers",

@@ -57,7 +57,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             read("Returns the configuration of autopilot.", serve!(read_config))
                 .with_response_fields(SHOWN)
                 .for_dr_operators(),
-            update("Changes the given settings of autopilot.", serve!(write_config).journaled()).for_dr_operators(),
+            update("Changes the given settings of autopilot.", serve!(write_config)).journaled().for_dr_operators(),
         ],
     },
     Endpoint {

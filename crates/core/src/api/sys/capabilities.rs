@@ -29,24 +29,25 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "capabilities",
         about: "Capabilities of a token on the given paths.",
         fields: &[PATHS, PATH, Field::new("token", FieldKind::Text, "The token.").required().secret()],
-        verbs: &capability_operations(serve!(read_for_token).in_namespaces()),
+        verbs: &capability_operations(serve!(read_for_token)),
     },
     Endpoint {
         path: "capabilities-accessor",
         about: "Capabilities of the token with this accessor on the given paths.",
         fields: &[PATHS, PATH, Field::new("accessor", FieldKind::Text, "Accessor of the token.").required()],
-        verbs: &capability_operations(serve!(read_for_accessor).in_namespaces()),
+        verbs: &capability_operations(serve!(read_for_accessor)),
     },
     Endpoint {
         path: "capabilities-self",
         about: "Capabilities of the caller's token on the given paths.",
         fields: &[PATHS, PATH, Field::new("token", FieldKind::Text, "Ignored: the caller's token is always used.")],
-        verbs: &capability_operations(serve!(read_for_caller).in_namespaces()),
+        verbs: &capability_operations(serve!(read_for_caller)),
     },
 ];
 
 const fn capability_operations(serve: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
     [update("Returns the capabilities on each path; if there is only one path, also under \"capabilities\".", serve)
+        .in_namespaces()
         .with_response_fields(CAPABILITIES)
         .any_node()
         .with_top_level_data()]

@@ -26,7 +26,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "`node` seals only the node that gets the request; by default all nodes are sealed.",
         )
         .one_of(&["cluster", "node"])],
-        verbs: &[update("Seals the cluster, or only this node.", serve!(seal).journaled().in_rehearsal())
+        verbs: &[update("Seals the cluster, or only this node.", serve!(seal))
+            .journaled()
+            .in_rehearsal()
             .risky("Sealed nodes serve no secrets until they are unsealed.")
             .this_node()
             .with_audit_mode(AuditMode::Later)
@@ -37,7 +39,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "step-down",
         about: "Change of the active node.",
         fields: &[],
-        verbs: &[update("Makes the active node a standby, and another node active.", serve!(step_down).journaled())
+        verbs: &[update("Makes the active node a standby, and another node active.", serve!(step_down))
+            .journaled()
             .risky("Requests wait until another node is active.")
             .with_duration_metrics(&[Metric::StepDown])
             .for_dr_operators()],
@@ -46,7 +49,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "ha-status",
         about: "Members of the cluster, as the active node sees them.",
         fields: &[],
-        verbs: &[read("Returns the members of the cluster.", serve!(ha_status).in_namespaces())
+        verbs: &[read("Returns the members of the cluster.", serve!(ha_status))
+            .in_namespaces()
             .with_response_fields(&[Field::new("nodes", FieldKind::Any, "One object for each member.")])
             .with_top_level_data()
             .for_dr_operators()],
@@ -60,19 +64,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .with_response_fields(CONFIGURATION)
                 .without_quorum()
                 .for_dr_operators(),
-            update(
-                "Does the same, with a DR operation token in the body.",
-                serve!(read_raft_configuration).read_only(),
-            )
-            .with_response_fields(CONFIGURATION)
-            .for_dr_operators(),
+            update("Does the same, with a DR operation token in the body.", serve!(read_raft_configuration))
+                .read_only()
+                .with_response_fields(CONFIGURATION)
+                .for_dr_operators(),
         ],
     },
     Endpoint {
         path: "storage/raft/remove-peer",
         about: "Permanent removal of a member from the cluster.",
         fields: MEMBER,
-        verbs: &[update("Removes the member from the cluster.", serve!(remove_peer).journaled())
+        verbs: &[update("Removes the member from the cluster.", serve!(remove_peer))
+            .journaled()
             .risky("The node stops serving. It can join again after you move its data directory aside.")
             .for_dr_operators()],
     },
@@ -80,13 +83,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "storage/raft/promote",
         about: "Promotion of a non-voter to a voter.",
         fields: MEMBER,
-        verbs: &[update("Makes the member a voter.", serve!(promote).journaled()).for_dr_operators()],
+        verbs: &[update("Makes the member a voter.", serve!(promote)).journaled().for_dr_operators()],
     },
     Endpoint {
         path: "storage/raft/demote",
         about: "Demotion of a voter: it keeps all data and serves requests, but the quorum does not depend on it.",
         fields: MEMBER,
-        verbs: &[update("Makes the member a non-voter.", serve!(demote).journaled()).for_dr_operators()],
+        verbs: &[update("Makes the member a non-voter.", serve!(demote)).journaled().for_dr_operators()],
     },
 ];
 

@@ -39,15 +39,13 @@ pub(super) static ENDPOINTS: &[Endpoint] =
             path: "internal/ui/feature-flags",
             about: "Flags that change the behaviour of a user interface. This server sets none.",
             fields: &[],
-            verbs: &[read(
-                "Returns null for the flags.",
-                serve!(anonymous = read_feature_flags).scope(RowScope::IgnoresNamespace),
-            )
-            .on_secondary()
-            .with_audit_mode(AuditMode::Silent)
-            .with_response_fields(&[Field::new("feature_flags", FieldKind::List, "Names of the flags, or null.")])
-            .without_authentication()
-            .without_envelope()],
+            verbs: &[read("Returns null for the flags.", serve!(anonymous = read_feature_flags))
+                .scope(RowScope::IgnoresNamespace)
+                .on_secondary()
+                .with_audit_mode(AuditMode::Silent)
+                .with_response_fields(&[Field::new("feature_flags", FieldKind::List, "Names of the flags, or null.")])
+                .without_authentication()
+                .without_envelope()],
         },
     ];
 

@@ -53,14 +53,18 @@ const fn attempt_operations(
 ) -> [OperationHandler<HandlerFunctions>; 3] {
     [
         read("Returns the state of the attempt.", show).with_response_fields(STATUS),
-        update("Starts an attempt to create a root token.", begin.journaled().in_rehearsal())
+        update("Starts an attempt to create a root token.", begin)
+            .journaled()
+            .in_rehearsal()
             .allows_large_body()
             .with_response_fields(STATUS),
-        delete("Cancels the attempt.", end.journaled().in_rehearsal()),
+        delete("Cancels the attempt.", end).journaled().in_rehearsal(),
     ]
 }
 const fn share_operations(give: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
-    [update("Adds an unseal share; the last required share returns the token.", give.journaled().in_rehearsal())
+    [update("Adds an unseal share; the last required share returns the token.", give)
+        .journaled()
+        .in_rehearsal()
         .with_response_fields(STATUS)]
 }
 const OPEN_ATTEMPT: &[OperationHandler<HandlerFunctions>] = &without_token_or_envelope(attempt_operations(
@@ -133,12 +137,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .on_secondary(),
             update(
                 "Starts an attempt to create the token.",
-                serve!(anonymous = start_attempt_without_token, value(TokenPurpose::Operation)).journaled(),
+                serve!(anonymous = start_attempt_without_token, value(TokenPurpose::Operation)),
             )
+            .journaled()
             .allows_large_body()
             .with_response_fields(STATUS)
             .on_secondary(),
-            delete("Cancels the attempt.", serve!(anonymous = cancel_dr_attempt).journaled()).on_secondary(),
+            delete("Cancels the attempt.", serve!(anonymous = cancel_dr_attempt)).journaled().on_secondary(),
         ]),
     },
     Endpoint {

@@ -46,7 +46,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("undo_file", FieldKind::Text, "Instead of `time`: the name of an undo file on any node."),
             FORCE,
         ],
-        verbs: &[update("Begins to load this state beside the live data.", serve!(load).journaled()).sudo().with_response_fields(STATUS)],
+        verbs: &[update("Begins to load this state beside the live data.", serve!(load)).journaled().sudo().with_response_fields(STATUS)],
     },
     Endpoint {
         path: "storage/raft/history/restore",
@@ -56,7 +56,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("dry_run", FieldKind::Flag, "Whether to return only what the restore would change."),
             FORCE,
         ],
-        verbs: &[update("Saves the present data in an undo file, and replaces the whole state.", serve!(restore).journaled())
+        verbs: &[update("Saves the present data in an undo file, and replaces the whole state.", serve!(restore)).journaled()
             .sudo()
             .risky("All changes since the snapshot remain only in the undo file.")
             .with_response_fields(REPORT)],

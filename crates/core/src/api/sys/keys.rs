@@ -36,10 +36,10 @@ const SCHEDULE_SHOWN: &[Field] = &[
 ];
 const SCHEDULE_VERBS: &[OperationHandler<HandlerFunctions>] = &[
     read("Returns the schedule of key rotation.", serve!(read_schedule)).with_response_fields(SCHEDULE_SHOWN),
-    update("Changes the given settings of the schedule.", serve!(write_schedule).journaled()),
+    update("Changes the given settings of the schedule.", serve!(write_schedule)).journaled(),
 ];
 const ROTATE: &[OperationHandler<HandlerFunctions>] =
-    &[update("Adds an encryption key, which encrypts all new writes.", serve!(rotate_encryption_key).journaled())];
+    &[update("Adds an encryption key, which encrypts all new writes.", serve!(rotate_encryption_key)).journaled()];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -60,7 +60,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rotate/batch-token-key",
         about: "Rotation of the key of batch tokens.",
         fields: &[],
-        verbs: &[update("Replaces the key, which ends all batch tokens.", serve!(rotate_batch_key).journaled())
+        verbs: &[update("Replaces the key, which ends all batch tokens.", serve!(rotate_batch_key))
+            .journaled()
             .risky("All batch tokens end at once.")],
     },
     Endpoint {

@@ -45,17 +45,19 @@ const WITH_CHILDREN: Field = Field::new(
     FieldKind::Flag,
     "Whether to include the namespaces below; in the root, also deleted ones.",
 );
-const RENEW: &[OperationHandler<HandlerFunctions>] =
-    &[update("Renews the lease.", serve!(renew_lease).in_namespaces().acts_on(Subject::Lease))
-        .renews()
-        .with_duration_metrics(&[Metric::LeaseRenew])];
-const REVOKE: &[OperationHandler<HandlerFunctions>] =
-    &[update("Revokes the lease.", serve!(revoke_lease).in_namespaces().acts_on(Subject::Lease))
-        .risky("The secret of the lease stops working.")
-        .frees_space()
-        .with_duration_metrics(&[Metric::LeaseRevoke])];
+const RENEW: &[OperationHandler<HandlerFunctions>] = &[update("Renews the lease.", serve!(renew_lease))
+    .in_namespaces()
+    .acts_on(Subject::Lease)
+    .renews()
+    .with_duration_metrics(&[Metric::LeaseRenew])];
+const REVOKE: &[OperationHandler<HandlerFunctions>] = &[update("Revokes the lease.", serve!(revoke_lease))
+    .in_namespaces()
+    .acts_on(Subject::Lease)
+    .risky("The secret of the lease stops working.")
+    .frees_space()
+    .with_duration_metrics(&[Metric::LeaseRevoke])];
 const LIST: OperationHandler<HandlerFunctions> =
-    list("Lists the names directly below the prefix.", serve!(list_leases).in_namespaces()).with_response_fields(&[
+    list("Lists the names directly below the prefix.", serve!(list_leases)).in_namespaces().with_response_fields(&[
         Field::new("keys", FieldKind::List, "Names of leases and folders; names of folders end with a slash."),
     ]);
 
@@ -80,14 +82,18 @@ const fn prefix_revocation_endpoint(
 }
 
 const REVOKE_PREFIX: &[OperationHandler<HandlerFunctions>] =
-    &[update("Revokes all leases below the path.", serve!(revoke_prefix, value(false)).in_namespaces().journaled())
+    &[update("Revokes all leases below the path.", serve!(revoke_prefix, value(false)))
+        .in_namespaces()
+        .journaled()
         .risky("The secrets of all these leases stop working.")
         .frees_space()
         .with_duration_metrics(&[Metric::LeaseRevokePrefix])];
 const REVOKE_FORCE: &[OperationHandler<HandlerFunctions>] = &[update(
     "Revokes all leases below the path, even if the engine cannot delete the secrets.",
-    serve!(revoke_prefix, value(true)).in_namespaces().journaled(),
+    serve!(revoke_prefix, value(true)),
 )
+.in_namespaces()
+.journaled()
 .risky("Secrets that the engine cannot delete stay valid, and no lease names them.")
 .frees_space()
 .with_duration_metrics(&[Metric::LeaseRevokeForce])];
@@ -105,7 +111,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ),
             WITH_CHILDREN,
         ],
-        verbs: &[read("Returns the leases that could not be revoked.", serve!(list_irrevocable).in_namespaces())
+        verbs: &[read("Returns the leases that could not be revoked.", serve!(list_irrevocable))
+            .in_namespaces()
             .with_response_fields(&[
                 Field::new("lease_count", FieldKind::Integer, "Number of leases that could not be revoked."),
                 Field::new("leases", FieldKind::Any, "Id and last error of each lease."),
@@ -115,35 +122,33 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "leases/count",
         about: "Number of leases that could not be revoked.",
         fields: &[TYPE, WITH_CHILDREN],
-        verbs: &[read(
-            "Counts the leases that could not be revoked, by mount.",
-            serve!(count_irrevocable).in_namespaces(),
-        )
-        .with_response_fields(&[
-            Field::new("lease_count", FieldKind::Integer, "Number of leases that could not be revoked."),
-            Field::new("counts", FieldKind::Any, "Number of these leases by mount."),
-        ])],
+        verbs: &[read("Counts the leases that could not be revoked, by mount.", serve!(count_irrevocable))
+            .in_namespaces()
+            .with_response_fields(&[
+                Field::new("lease_count", FieldKind::Integer, "Number of leases that could not be revoked."),
+                Field::new("counts", FieldKind::Any, "Number of these leases by mount."),
+            ])],
     },
     Endpoint {
         path: "leases/lookup",
         about: "Details of a lease.",
         fields: &[LEASE_ID.required()],
         verbs: &[
-            update(
-                "Returns the times of the lease and whether it can be renewed.",
-                serve!(look_up_lease).in_namespaces().acts_on(Subject::Lease).read_only(),
-            )
-            .with_duration_metrics(&[Metric::LeaseFetch])
-            .with_response_fields(&[
-                Field::new("id", FieldKind::Text, "Id of the lease."),
-                Field::new("issue_time", FieldKind::Text, "When the lease was created."),
-                Field::new("expire_time", FieldKind::Moment, "When the lease expires; null for never."),
-                Field::new("last_renewal", FieldKind::Moment, "When the lease was last renewed; null for never."),
-                Field::new("namespace_path", FieldKind::Text, "Namespace of the lease, unless that is the root."),
-                Field::new("path", FieldKind::Text, "Path of the request that created the lease."),
-                Field::new("renewable", FieldKind::Flag, "Whether the lease can be renewed."),
-                Field::new("ttl", FieldKind::Integer, "Seconds until the lease expires."),
-            ]),
+            update("Returns the times of the lease and whether it can be renewed.", serve!(look_up_lease))
+                .in_namespaces()
+                .acts_on(Subject::Lease)
+                .read_only()
+                .with_duration_metrics(&[Metric::LeaseFetch])
+                .with_response_fields(&[
+                    Field::new("id", FieldKind::Text, "Id of the lease."),
+                    Field::new("issue_time", FieldKind::Text, "When the lease was created."),
+                    Field::new("expire_time", FieldKind::Moment, "When the lease expires; null for never."),
+                    Field::new("last_renewal", FieldKind::Moment, "When the lease was last renewed; null for never."),
+                    Field::new("namespace_path", FieldKind::Text, "Namespace of the lease, unless that is the root."),
+                    Field::new("path", FieldKind::Text, "Path of the request that created the lease."),
+                    Field::new("renewable", FieldKind::Flag, "Whether the lease can be renewed."),
+                    Field::new("ttl", FieldKind::Integer, "Seconds until the lease expires."),
+                ]),
             LIST,
         ],
     },
@@ -169,7 +174,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "leases/tidy",
         about: "Cleanup of orphaned leases. There are never any, so this does nothing.",
         fields: &[],
-        verbs: &[update("Does nothing: there are never orphaned leases.", serve!(tidy).in_namespaces())
+        verbs: &[update("Does nothing: there are never orphaned leases.", serve!(tidy))
+            .in_namespaces()
             .frees_space()
             .runs_in_background()],
     },

@@ -44,7 +44,8 @@ const READ: OperationHandler<HandlerFunctions> = read("Returns a challenge.", se
     .without_authentication();
 
 const fn redeem(function: HandlerFunctions) -> OperationHandler<HandlerFunctions> {
-    update("Checks the signatures and creates the token.", function.journaled())
+    update("Checks the signatures and creates the token.", function)
+        .journaled()
         .with_response_fields(NEW_TOKEN)
         .without_authentication()
 }

@@ -23,7 +23,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "locked-users",
         about: "Users who are locked for a while after too many failed logins.",
         fields: &[ACCESSOR],
-        verbs: &[read("Returns the locked users by mount.", serve!(list_locked_users).in_namespaces().uses_lockouts())
+        verbs: &[read("Returns the locked users by mount.", serve!(list_locked_users))
+            .in_namespaces()
+            .uses_lockouts()
             .with_response_fields(&[
                 Field::new("by_namespace", FieldKind::Any, "Locked users by namespace and mount."),
                 Field::new("total", FieldKind::Integer, "Number of locked users."),
@@ -33,10 +35,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "locked-users/{mount_accessor}/unlock/{alias_identifier...}",
         about: "Unlock of a user, or of a role id of `approle`.",
         fields: &[],
-        verbs: &[update(
-            "Unlocks the user. This succeeds even if the user is not locked.",
-            serve!(unlock).in_namespaces().uses_lockouts(),
-        )],
+        verbs: &[update("Unlocks the user. This succeeds even if the user is not locked.", serve!(unlock))
+            .in_namespaces()
+            .uses_lockouts()],
     },
 ];
 

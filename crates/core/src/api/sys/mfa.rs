@@ -15,11 +15,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
             .secret()
             .required(),
     ],
-    verbs: &[update(
-        "Checks the second factor and returns the token.",
-        serve!(validate).in_namespaces().in_rehearsal().uses_lockouts(),
-    )
-    .without_authentication()],
+    verbs: &[update("Checks the second factor and returns the token.", serve!(validate))
+        .in_namespaces()
+        .in_rehearsal()
+        .uses_lockouts()
+        .without_authentication()],
 }];
 
 async fn validate(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

@@ -48,7 +48,7 @@ mod ui;
 pub(crate) mod ui_headers;
 mod wrapping;
 
-pub use crate::api::marks::RowScope;
+pub use holdfast_backend::logical::marks::RowScope;
 
 use crate::api::endpoint::Endpoint;
 use holdfast_backend::logical::endpoint::EndpointInfo;

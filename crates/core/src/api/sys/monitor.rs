@@ -30,11 +30,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
             .one_of(&["standard", "json"]),
         Field::new("recent", FieldKind::Flag, "Begins with the last 128 KiB of the server's log."),
     ],
-    verbs: &[read(
-        "Streams log lines until the client disconnects or the node is sealed.",
-        serve!(follow_log).scope(RowScope::Administrative),
-    )
-    .this_node()],
+    verbs: &[read("Streams log lines until the client disconnects or the node is sealed.", serve!(follow_log))
+        .scope(RowScope::Administrative)
+        .this_node()],
 }];
 
 /// Interval between checks whether the node is sealed or the access has ended, while the log is quiet.

@@ -72,31 +72,30 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "mounts",
         about: "All mounts of secret engines.",
         fields: &[],
-        verbs: &[read(
-            "Returns all mounts of secret engines by path.",
-            serve!(list_mounts, value(MountClass::Secret)).in_namespaces(),
-        )
-        .with_response_fields(BY_PATH)
-        .with_top_level_data()],
+        verbs: &[read("Returns all mounts of secret engines by path.", serve!(list_mounts, value(MountClass::Secret)))
+            .in_namespaces()
+            .with_response_fields(BY_PATH)
+            .with_top_level_data()],
     },
     Endpoint {
         path: "mounts/{path...}",
         about: "One mount of a secret engine.",
         fields: ENABLE,
         verbs: &[
-            read("Returns the mount at the path.", serve!(read_mount, value(MountClass::Secret)).in_namespaces())
+            read("Returns the mount at the path.", serve!(read_mount, value(MountClass::Secret)))
+                .in_namespaces()
                 .with_response_fields(SHOWN)
                 .with_top_level_data(),
             // A recovered mount has all its secrets.
-            update(
-                "Enables a secret engine at the path.",
-                serve!(enable_mount, value(MountClass::Secret)).in_namespaces().recovers(Recovery::Mount),
-            )
-            .with_top_level_data(),
+            update("Enables a secret engine at the path.", serve!(enable_mount, value(MountClass::Secret)))
+                .in_namespaces()
+                .recovers(Recovery::Mount)
+                .with_top_level_data(),
             delete(
                 "Disables the mount at the path and deletes its data.",
-                serve!(disable_mount, value(MountClass::Secret)).in_namespaces(),
+                serve!(disable_mount, value(MountClass::Secret)),
             )
+            .in_namespaces()
             .risky("All data of the engine is deleted, and its leases are revoked.")
             .with_top_level_data(),
         ],
@@ -109,30 +108,28 @@ pub(super) static AUTH_ENDPOINTS: &[Endpoint] = &[
         path: "auth",
         about: "All mounts of auth methods.",
         fields: &[],
-        verbs: &[read(
-            "Returns all mounts of auth methods by path.",
-            serve!(list_mounts, value(MountClass::Auth)).in_namespaces(),
-        )
-        .with_response_fields(BY_PATH)
-        .with_top_level_data()],
+        verbs: &[read("Returns all mounts of auth methods by path.", serve!(list_mounts, value(MountClass::Auth)))
+            .in_namespaces()
+            .with_response_fields(BY_PATH)
+            .with_top_level_data()],
     },
     Endpoint {
         path: "auth/{path...}",
         about: "One mount of an auth method.",
         fields: ENABLE,
         verbs: &[
-            read("Returns the mount at the path.", serve!(read_mount, value(MountClass::Auth)).in_namespaces())
+            read("Returns the mount at the path.", serve!(read_mount, value(MountClass::Auth)))
+                .in_namespaces()
                 .with_response_fields(SHOWN)
                 .with_top_level_data(),
-            update(
-                "Enables an auth method at the path.",
-                serve!(enable_mount, value(MountClass::Auth)).in_namespaces(),
-            )
-            .with_top_level_data(),
+            update("Enables an auth method at the path.", serve!(enable_mount, value(MountClass::Auth)))
+                .in_namespaces()
+                .with_top_level_data(),
             delete(
                 "Disables the mount at the path and deletes its data.",
-                serve!(disable_mount, value(MountClass::Auth)).in_namespaces(),
+                serve!(disable_mount, value(MountClass::Auth)),
             )
+            .in_namespaces()
             .risky("All users and roles of the auth method are deleted, and its tokens are revoked.")
             .with_top_level_data(),
         ],

@@ -23,17 +23,19 @@ const NO_KEY: &str = "(not set)";
 const PATH: Field = Field::new("path", FieldKind::Text, "Path of a namespace below that of the request.");
 const KEY: Field = Field::new("unlock_key", FieldKind::Text, "The key that the lock has returned.").secret();
 
-const LOCK: &[OperationHandler<HandlerFunctions>] =
-    &[update("Locks the namespace.", serve!(lock).in_namespaces().urgent())
-        .risky("All requests to the namespace and those below it fail.")
-        .frees_space()
-        .with_response_fields(&[KEY])];
+const LOCK: &[OperationHandler<HandlerFunctions>] = &[update("Locks the namespace.", serve!(lock))
+    .in_namespaces()
+    .urgent()
+    .risky("All requests to the namespace and those below it fail.")
+    .frees_space()
+    .with_response_fields(&[KEY])];
 
-const UNLOCK: &[OperationHandler<HandlerFunctions>] = &[update(
-    "Unlocks the namespace. A token from above with sudo needs no key.",
-    serve!(unlock).in_namespaces().while_locked().urgent(),
-)
-.frees_space()];
+const UNLOCK: &[OperationHandler<HandlerFunctions>] =
+    &[update("Unlocks the namespace. A token from above with sudo needs no key.", serve!(unlock))
+        .in_namespaces()
+        .while_locked()
+        .urgent()
+        .frees_space()];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint { path: "namespaces/api-lock/lock", about: "Lock of the request's namespace.", fields: &[], verbs: LOCK },

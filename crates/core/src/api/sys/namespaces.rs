@@ -49,8 +49,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Namespaces below that of the request.",
         fields: &[fields::AFTER, fields::LIMIT],
         verbs: &[
-            list("Lists the children.", serve!(list_namespaces).in_namespaces()).with_response_fields(LISTED),
-            scan("Lists the namespaces of all levels.", serve!(list_namespaces).in_namespaces())
+            list("Lists the children.", serve!(list_namespaces)).in_namespaces().with_response_fields(LISTED),
+            scan("Lists the namespaces of all levels.", serve!(list_namespaces))
+                .in_namespaces()
                 .with_response_fields(LISTED),
         ],
     },
@@ -63,12 +64,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::unsupported("seal", "a namespace cannot have a seal of its own"),
         ],
         verbs: &[
-            read("Returns the namespace.", serve!(read_namespace).in_namespaces()).with_response_fields(SHOWN),
-            update("Creates the namespace, or replaces its metadata.", serve!(write_namespace).in_namespaces())
+            read("Returns the namespace.", serve!(read_namespace)).in_namespaces().with_response_fields(SHOWN),
+            update("Creates the namespace, or replaces its metadata.", serve!(write_namespace))
+                .in_namespaces()
                 .with_response_fields(SHOWN),
-            patch("Changes single keys of the metadata.", serve!(patch_namespace).in_namespaces())
+            patch("Changes single keys of the metadata.", serve!(patch_namespace))
+                .in_namespaces()
                 .with_response_fields(SHOWN),
-            delete("Deletes the namespace, which must have no children.", serve!(delete_namespace).in_namespaces())
+            delete("Deletes the namespace, which must have no children.", serve!(delete_namespace))
+                .in_namespaces()
                 .risky("All data of the namespace is deleted, and its tokens and leases are revoked.")
                 .with_response_fields(&[Field::new(
                     "status",

@@ -81,7 +81,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "version-history",
         about: "Server versions that have been active in the cluster.",
         fields: &[],
-        verbs: &[list("Lists the versions, the oldest first.", serve!(version_history).in_namespaces())
+        verbs: &[list("Lists the versions, the oldest first.", serve!(version_history))
+            .in_namespaces()
             .with_response_fields(&[
                 Field::new("keys", FieldKind::List, "The versions."),
                 Field::new(
@@ -110,15 +111,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "internal/counters/tokens",
         about: "Number of service tokens.",
         fields: &[],
-        verbs: &[
-            read("Counts the service tokens.", serve!(count_tokens).in_namespaces()).with_response_fields(COUNTERS)
-        ],
+        verbs: &[read("Counts the service tokens.", serve!(count_tokens))
+            .in_namespaces()
+            .with_response_fields(COUNTERS)],
     },
     Endpoint {
         path: "internal/counters/entities",
         about: "Number of entities.",
         fields: &[],
-        verbs: &[read("Counts the entities.", serve!(count_entities).in_namespaces()).with_response_fields(COUNTERS)],
+        verbs: &[read("Counts the entities.", serve!(count_entities)).in_namespaces().with_response_fields(COUNTERS)],
     },
     Endpoint {
         path: "internal/counters/requests",

@@ -36,16 +36,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
         Field::new("context", FieldKind::Text, "Ignored: the document is always the same."),
     ],
     verbs: &[
-        read(
-            "Returns the OpenAPI document.",
-            serve!(read_document, anonymous(WithoutToken) = read_public_document).in_namespaces(),
-        )
-        .without_authentication(),
-        update(
-            "Returns the OpenAPI document.",
-            serve!(read_document, anonymous(WithoutToken) = read_public_document).in_namespaces().read_only(),
-        )
-        .without_authentication(),
+        read("Returns the OpenAPI document.", serve!(read_document, anonymous(WithoutToken) = read_public_document))
+            .in_namespaces()
+            .without_authentication(),
+        update("Returns the OpenAPI document.", serve!(read_document, anonymous(WithoutToken) = read_public_document))
+            .in_namespaces()
+            .read_only()
+            .without_authentication(),
     ],
 }];
 

@@ -31,14 +31,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "policies/password",
         about: "Names of all password policies.",
         fields: &[],
-        verbs: &[list("Lists the names of the password policies.", serve!(list_names).in_namespaces())
+        verbs: &[list("Lists the names of the password policies.", serve!(list_names))
+            .in_namespaces()
             .with_response_fields(&[fields::KEYS])],
     },
     Endpoint {
         path: "policies/password/{name...}/generate",
         about: "A new password that follows the policy.",
         fields: &[NAME],
-        verbs: &[read("Returns a new password, which is not stored.", serve!(generate_password).in_namespaces())
+        verbs: &[read("Returns a new password, which is not stored.", serve!(generate_password))
+            .in_namespaces()
             .with_response_fields(&[Field::new("password", FieldKind::Text, "The password.").secret()])],
     },
     Endpoint {
@@ -46,16 +48,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "A password policy: rules for the passwords that engines generate for other systems.",
         fields: &[NAME, POLICY.required(), SOURCE],
         verbs: &[
-            read("Returns the password policy.", serve!(read_policy).in_namespaces())
+            read("Returns the password policy.", serve!(read_policy))
+                .in_namespaces()
                 .with_response_fields(&[POLICY, SOURCE]),
-            update(
-                "Writes the policy after a test that it can generate passwords.",
-                serve!(write_policy).in_namespaces(),
-            ),
+            update("Writes the policy after a test that it can generate passwords.", serve!(write_policy))
+                .in_namespaces(),
             delete(
                 "Deletes the policy. Engines that use it cannot generate passwords any more.",
-                serve!(delete_policy).in_namespaces(),
-            ),
+                serve!(delete_policy),
+            )
+            .in_namespaces(),
         ],
     },
 ];

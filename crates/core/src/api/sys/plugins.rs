@@ -18,7 +18,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "plugins/catalog",
         about: "All engines and auth methods that can be mounted.",
         fields: &[],
-        verbs: &[read("Returns all engines and auth methods by type.", serve!(list_all_plugins).in_namespaces())
+        verbs: &[read("Returns all engines and auth methods by type.", serve!(list_all_plugins))
+            .in_namespaces()
             .with_response_fields(&[
                 Field::new("auth", FieldKind::List, "Auth methods."),
                 Field::new("database", FieldKind::List, "Always empty: databases have no plugins of their own."),
@@ -30,7 +31,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "plugins/catalog/{type}",
         about: "Engines or auth methods of one type.",
         fields: &[TYPE],
-        verbs: &[list("Lists the names of the engines or auth methods.", serve!(list_plugins_of_type).in_namespaces())
+        verbs: &[list("Lists the names of the engines or auth methods.", serve!(list_plugins_of_type))
+            .in_namespaces()
             .with_response_fields(KEYS)],
     },
     Endpoint {
@@ -46,17 +48,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("env", FieldKind::List, "Not supported: external plugins cannot be added."),
         ],
         verbs: &[
-            read("Returns the engine or auth method.", serve!(read_plugin).in_namespaces()).with_response_fields(&[
+            read("Returns the engine or auth method.", serve!(read_plugin)).in_namespaces().with_response_fields(&[
                 NAME,
                 Field::new("builtin", FieldKind::Flag, "Always true."),
                 Field::new("version", FieldKind::Text, "Version of the server."),
                 Field::new("deprecation_status", FieldKind::Text, "Always `supported`."),
             ]),
-            update(
-                "Returns an error: external plugins are not supported.",
-                serve!(refuse_registration).in_namespaces(),
-            ),
-            delete("Does nothing: there are no external plugins to remove.", serve!(delete_plugin).in_namespaces()),
+            update("Returns an error: external plugins are not supported.", serve!(refuse_registration))
+                .in_namespaces(),
+            delete("Does nothing: there are no external plugins to remove.", serve!(delete_plugin)).in_namespaces(),
         ],
     },
     Endpoint {
@@ -67,7 +67,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("mounts", FieldKind::List, "Mounts of the plugin."),
             Field::new("scope", FieldKind::Text, "Scope of the reload: `global` or empty."),
         ],
-        verbs: &[update("Does nothing: there are no plugins to load.", serve!(reload_plugins).in_namespaces())
+        verbs: &[update("Does nothing: there are no plugins to load.", serve!(reload_plugins))
+            .in_namespaces()
             .with_response_fields(&[Field::new("reload_id", FieldKind::Text, "Id of the request.")])],
     },
 ];

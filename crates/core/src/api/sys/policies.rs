@@ -29,7 +29,9 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "policies/acl",
         about: "Names of all policies.",
         fields: &[],
-        verbs: &[list("Lists the names of the policies.", serve!(list_names).in_namespaces().reads_snapshots())
+        verbs: &[list("Lists the names of the policies.", serve!(list_names))
+            .in_namespaces()
+            .reads_snapshots()
             .with_duration_metrics(&[Metric::PolicyList])
             .with_response_fields(&[fields::KEYS])],
     },
@@ -38,34 +40,33 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "A policy, which grants capabilities to tokens.",
         fields: &[NAME, TEXT.required(), CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
         verbs: &[
-            read(READS, serve!(read_policy, value("policy")).in_namespaces().reads_snapshots())
+            read(READS, serve!(read_policy, value("policy")))
+                .in_namespaces()
+                .reads_snapshots()
                 .with_duration_metrics(&[Metric::PolicyGet])
                 .any_node()
                 .with_response_fields(SHOWN),
-            update(
-                "Writes the policy. It applies to all requests after the answer.",
-                serve!(write_policy).in_namespaces().recovers(Recovery::Policy),
-            )
-            .with_duration_metrics(&[Metric::PolicySet]),
-            patch("Changes the given fields of the policy.", serve!(patch_policy).in_namespaces()),
-            delete(
-                "Deletes the policy. Tokens lose the capabilities that it granted.",
-                serve!(delete_policy).in_namespaces(),
-            )
-            .with_duration_metrics(&[Metric::PolicyDelete]),
-            list(
-                "Lists the policies whose names begin with this name and a slash.",
-                serve!(list_by_prefix).in_namespaces().reads_snapshots(),
-            )
-            .with_duration_metrics(&[Metric::PolicyList])
-            .with_response_fields(&[fields::KEYS]),
+            update("Writes the policy. It applies to all requests after the answer.", serve!(write_policy))
+                .in_namespaces()
+                .recovers(Recovery::Policy)
+                .with_duration_metrics(&[Metric::PolicySet]),
+            patch("Changes the given fields of the policy.", serve!(patch_policy)).in_namespaces(),
+            delete("Deletes the policy. Tokens lose the capabilities that it granted.", serve!(delete_policy))
+                .in_namespaces()
+                .with_duration_metrics(&[Metric::PolicyDelete]),
+            list("Lists the policies whose names begin with this name and a slash.", serve!(list_by_prefix))
+                .in_namespaces()
+                .reads_snapshots()
+                .with_duration_metrics(&[Metric::PolicyList])
+                .with_response_fields(&[fields::KEYS]),
         ],
     },
     Endpoint {
         path: "policies/detailed/acl",
         about: "All policies with their details.",
         fields: &[],
-        verbs: &[list("Lists all policies with their details.", serve!(list_detailed).in_namespaces())
+        verbs: &[list("Lists all policies with their details.", serve!(list_detailed))
+            .in_namespaces()
             .with_response_fields(&[fields::KEYS, Field::new("key_info", FieldKind::Any, "Each policy by its name.")])],
     },
     Endpoint {
@@ -73,10 +74,12 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "Older form of `policies/acl`.",
         fields: &[],
         verbs: &[
-            read("Lists the names of the policies.", serve!(list_policies_legacy).in_namespaces())
+            read("Lists the names of the policies.", serve!(list_policies_legacy))
+                .in_namespaces()
                 .with_response_fields(&[fields::KEYS, NAMES])
                 .with_top_level_data(),
-            list("Lists the names of the policies.", serve!(list_policies_legacy).in_namespaces())
+            list("Lists the names of the policies.", serve!(list_policies_legacy))
+                .in_namespaces()
                 .with_response_fields(&[fields::KEYS, NAMES])
                 .with_top_level_data(),
         ],
@@ -86,24 +89,18 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "Older form of `policies/acl/{name}`.",
         fields: &[NAME, TEXT, RULES, CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
         verbs: &[
-            read(
-                "Returns the policy; its text is called \"rules\".",
-                serve!(read_policy, value("rules")).in_namespaces(),
-            )
-            .with_duration_metrics(&[Metric::PolicyGet])
-            .any_node()
-            .with_response_fields(OLD_SHOWN)
-            .with_top_level_data(),
-            update(
-                "Writes the policy. It applies to all requests after the answer.",
-                serve!(write_policy_legacy).in_namespaces(),
-            )
-            .with_duration_metrics(&[Metric::PolicySet]),
-            delete(
-                "Deletes the policy. Tokens lose the capabilities that it granted.",
-                serve!(delete_policy).in_namespaces(),
-            )
-            .with_duration_metrics(&[Metric::PolicyDelete]),
+            read("Returns the policy; its text is called \"rules\".", serve!(read_policy, value("rules")))
+                .in_namespaces()
+                .with_duration_metrics(&[Metric::PolicyGet])
+                .any_node()
+                .with_response_fields(OLD_SHOWN)
+                .with_top_level_data(),
+            update("Writes the policy. It applies to all requests after the answer.", serve!(write_policy_legacy))
+                .in_namespaces()
+                .with_duration_metrics(&[Metric::PolicySet]),
+            delete("Deletes the policy. Tokens lose the capabilities that it granted.", serve!(delete_policy))
+                .in_namespaces()
+                .with_duration_metrics(&[Metric::PolicyDelete]),
         ],
     },
 ];

@@ -53,63 +53,53 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 "HTTP status of a disaster recovery secondary; default 472.",
             ),
         ],
-        verbs: &[read(
-            "Returns the node's state.",
-            serve!(anonymous = health_placeholder).scope(RowScope::IgnoresNamespace),
-        )
-        .with_response_fields(HEALTH)
-        .without_authentication()
-        .without_envelope()],
+        verbs: &[read("Returns the node's state.", serve!(anonymous = health_placeholder))
+            .scope(RowScope::IgnoresNamespace)
+            .with_response_fields(HEALTH)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "health/live",
         about: "Whether the server process works. If not, restart it.",
         fields: &[],
-        verbs: &[read(
-            "Returns whether the server process works.",
-            serve!(anonymous = health_placeholder).scope(RowScope::IgnoresNamespace),
-        )
-        .with_response_fields(PROBED)
-        .without_authentication()
-        .without_envelope()],
+        verbs: &[read("Returns whether the server process works.", serve!(anonymous = health_placeholder))
+            .scope(RowScope::IgnoresNamespace)
+            .with_response_fields(PROBED)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "health/ready",
         about: "Whether the node serves requests, itself or through the active node.",
         fields: &[],
-        verbs: &[read(
-            "Returns whether the node serves requests.",
-            serve!(anonymous = health_placeholder).scope(RowScope::IgnoresNamespace),
-        )
-        .with_response_fields(PROBED)
-        .without_authentication()
-        .without_envelope()],
+        verbs: &[read("Returns whether the node serves requests.", serve!(anonymous = health_placeholder))
+            .scope(RowScope::IgnoresNamespace)
+            .with_response_fields(PROBED)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "health/write",
         about: "Whether the node accepts writes. It does not if the active node's disk is nearly full.",
         fields: &[],
-        verbs: &[read(
-            "Returns whether the node accepts writes.",
-            serve!(anonymous = health_placeholder).scope(RowScope::IgnoresNamespace),
-        )
-        .with_response_fields(PROBED)
-        .without_authentication()
-        .without_envelope()],
+        verbs: &[read("Returns whether the node accepts writes.", serve!(anonymous = health_placeholder))
+            .scope(RowScope::IgnoresNamespace)
+            .with_response_fields(PROBED)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "seal-status",
         about: "Whether the node is sealed, and the progress of an unseal.",
         fields: &[],
-        verbs: &[read(
-            "Returns the state of the seal.",
-            serve!(anonymous = read_seal_status).scope(RowScope::IgnoresNamespace),
-        )
-        .on_secondary()
-        .with_audit_mode(AuditMode::Silent)
-        .with_response_fields(SEAL_STATUS)
-        .without_authentication()
-        .without_envelope()],
+        verbs: &[read("Returns the state of the seal.", serve!(anonymous = read_seal_status))
+            .scope(RowScope::IgnoresNamespace)
+            .on_secondary()
+            .with_audit_mode(AuditMode::Silent)
+            .with_response_fields(SEAL_STATUS)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "init",
@@ -144,8 +134,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .without_envelope(),
             update(
                 "Initializes a cluster with this node. Only this answer contains the shares.",
-                serve!(anonymous = init).journaled(),
+                serve!(anonymous = init),
             )
+            .journaled()
             .on_secondary()
             .with_audit_mode(AuditMode::AnswerLater)
             .this_node()
@@ -163,30 +154,26 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("reset", FieldKind::Flag, "Whether to discard the shares received so far."),
             Field::new("migrate", FieldKind::Flag, "Whether to migrate to the seal in this node's configuration."),
         ],
-        verbs: &[update(
-            "Adds the share and returns the progress of the unseal.",
-            serve!(anonymous = unseal).journaled(),
-        )
-        .on_secondary()
-        .with_audit_mode(AuditMode::Later)
-        .this_node()
-        .with_response_fields(SEAL_STATUS)
-        .without_authentication()
-        .without_envelope()],
+        verbs: &[update("Adds the share and returns the progress of the unseal.", serve!(anonymous = unseal))
+            .journaled()
+            .on_secondary()
+            .with_audit_mode(AuditMode::Later)
+            .this_node()
+            .with_response_fields(SEAL_STATUS)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "leader",
         about: "The active node.",
         fields: &[],
-        verbs: &[read(
-            "Returns the addresses of the active node.",
-            serve!(anonymous = read_leader).scope(RowScope::IgnoresNamespace),
-        )
-        .on_secondary()
-        .with_audit_mode(AuditMode::Silent)
-        .with_response_fields(LEADER)
-        .without_authentication()
-        .without_envelope()],
+        verbs: &[read("Returns the addresses of the active node.", serve!(anonymous = read_leader))
+            .scope(RowScope::IgnoresNamespace)
+            .on_secondary()
+            .with_audit_mode(AuditMode::Silent)
+            .with_response_fields(LEADER)
+            .without_authentication()
+            .without_envelope()],
     },
     Endpoint {
         path: "seal-backend-status",
@@ -240,7 +227,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("non_voter", FieldKind::Flag, "Whether the node joins without a vote."),
             Field::new("auto_join", FieldKind::Text, "Refused: name the nodes by leader_api_addr."),
         ],
-        verbs: &[update("Joins the cluster of the given member.", serve!(anonymous = join).journaled())
+        verbs: &[update("Joins the cluster of the given member.", serve!(anonymous = join))
+            .journaled()
             .on_secondary()
             .this_node()
             .with_response_fields(JOINED)

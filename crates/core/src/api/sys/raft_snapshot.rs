@@ -80,14 +80,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .with_file_response("application/gzip")
                 .this_node()
                 .for_dr_operators(),
-            update(
-                "Replaces the whole state by an archive of this cluster.",
-                serve!(restore, value(false)).journaled(),
-            )
-            .risky("All changes since the archive was made are lost.")
-            .with_response_fields(REPORT)
-            .this_node()
-            .with_streamed_body(),
+            update("Replaces the whole state by an archive of this cluster.", serve!(restore, value(false)))
+                .journaled()
+                .risky("All changes since the archive was made are lost.")
+                .with_response_fields(REPORT)
+                .this_node()
+                .with_streamed_body(),
         ],
     },
     Endpoint {
@@ -96,8 +94,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: OPTIONS,
         verbs: &[update(
             "Replaces the whole state. If the archive has other unseal keys, all nodes are sealed and need those.",
-            serve!(restore, value(true)).journaled(),
+            serve!(restore, value(true)),
         )
+        .journaled()
         .risky("All changes since the archive was made are lost.")
         .with_response_fields(REPORT)
         .this_node()

@@ -99,10 +99,11 @@ const fn attempt_operations(
 ) -> [OperationHandler<HandlerFunctions>; 3] {
     [
         read("Returns the state of the attempt.", show).with_response_fields(STATUS),
-        update("Starts an attempt to replace the shares.", begin.journaled())
+        update("Starts an attempt to replace the shares.", begin)
+            .journaled()
             .allows_large_body()
             .with_response_fields(STATUS),
-        delete("Cancels the attempt.", end.journaled()),
+        delete("Cancels the attempt.", end).journaled(),
     ]
 }
 
@@ -114,7 +115,8 @@ const fn defer_response_audit(
 }
 
 const fn old_share_operations(give: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 1] {
-    [update("Adds an old share; the last required share returns the new shares.", give.journaled())
+    [update("Adds an old share; the last required share returns the new shares.", give)
+        .journaled()
         .with_response_fields(DONE)
         .with_audit_mode(AuditMode::AnswerLater)]
 }
@@ -126,9 +128,11 @@ const fn verification_operations(
 ) -> [OperationHandler<HandlerFunctions>; 3] {
     [
         read("Returns the state of the verification.", show).with_response_fields(VERIFICATION),
-        update("Adds a new share; the last required share makes the new shares valid.", give.journaled())
+        update("Adds a new share; the last required share makes the new shares valid.", give)
+            .journaled()
             .with_response_fields(VERIFICATION),
-        delete("Discards the new shares received so far and restarts the verification.", restart.journaled())
+        delete("Discards the new shares received so far and restarts the verification.", restart)
+            .journaled()
             .with_response_fields(VERIFICATION),
     ]
 }
@@ -299,7 +303,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rotate/root",
         about: "Rotation of the seal key, if a KMS unseals the cluster. Otherwise use `rotate/root/init`.",
         fields: &[],
-        verbs: &[update("Replaces the seal key.", serve!(rotate_root).journaled())],
+        verbs: &[update("Replaces the seal key.", serve!(rotate_root)).journaled()],
     },
 ];
 

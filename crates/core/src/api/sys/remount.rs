@@ -33,8 +33,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[update(
             "Moves the mount. Within one namespace, the move is complete when the answer arrives.",
-            serve!(remount).in_namespaces().journaled(),
+            serve!(remount),
         )
+        .in_namespaces()
+        .journaled()
         .risky("All leases of the mount are revoked, and policies still name the old path.")
         .with_response_fields(&[Field::new("migration_id", FieldKind::Text, "Id of the move.")])
         .with_top_level_data()],
@@ -43,7 +45,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "remount/status/{migration_id}",
         about: "Status of a move. Only the last move of each mount is stored.",
         fields: &[Field::new("migration_id", FieldKind::Text, "Id from the answer to the move.")],
-        verbs: &[read("Returns the status of the move.", serve!(read_remount_status).in_namespaces())
+        verbs: &[read("Returns the status of the move.", serve!(read_remount_status))
+            .in_namespaces()
             .with_response_fields(&[
                 Field::new("migration_id", FieldKind::Text, "Id of the move."),
                 Field::new("migration_info", FieldKind::Any, "Object with source_mount, target_mount and status."),

@@ -20,13 +20,13 @@ const VERBS: &[OperationHandler<HandlerFunctions>] = &[
     read("Returns the backup of the new unseal shares.", serve!(read_backup))
         .with_response_fields(BACKUP)
         .with_top_level_data(),
-    delete("Deletes the backup of the new unseal shares.", serve!(delete_backup).journaled()),
+    delete("Deletes the backup of the new unseal shares.", serve!(delete_backup)).journaled(),
 ];
 const RECOVERY_VERBS: &[OperationHandler<HandlerFunctions>] = &[
     read("Returns the backup of the new recovery shares.", serve!(read_recovery_backup))
         .with_response_fields(BACKUP)
         .with_top_level_data(),
-    delete("Deletes the backup of the new recovery shares.", serve!(delete_recovery_backup).journaled()),
+    delete("Deletes the backup of the new recovery shares.", serve!(delete_recovery_backup)).journaled(),
 ];
 
 const fn unseal_backup_endpoint(pattern: &'static str) -> Endpoint {

@@ -129,8 +129,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         ],
         verbs: &[
             read("Returns the schedule.", serve!(read_schedule)).with_response_fields(FIELDS),
-            update("Writes the schedule.", serve!(write_schedule).journaled()),
-            delete("Deletes the schedule and keeps its snapshots.", serve!(delete_schedule).journaled()),
+            update("Writes the schedule.", serve!(write_schedule)).journaled(),
+            delete("Deletes the schedule and keeps its snapshots.", serve!(delete_schedule)).journaled(),
         ],
     },
     Endpoint {
@@ -201,7 +201,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("timeline", FieldKind::Text, "Name of the timeline, if several have that time."),
             FORCE,
         ],
-        verbs: &[update("Begins to load this state beside the live data.", serve!(load_snapshot).journaled())
+        verbs: &[update("Begins to load this state beside the live data.", serve!(load_snapshot))
+            .journaled()
             .with_response_fields(super::snapshot_load::STATUS)],
     },
     Endpoint {
@@ -211,7 +212,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("name", FieldKind::Text, "Name of the schedule."),
             Field::new("dry_run", FieldKind::Flag, "Whether to return only the names of these snapshots."),
         ],
-        verbs: &[update("Lets the schedule treat these snapshots as its own.", serve!(adopt_snapshots).journaled())
+        verbs: &[update("Lets the schedule treat these snapshots as its own.", serve!(adopt_snapshots))
+            .journaled()
             .risky("The next snapshot deletes those beyond the schedule's limits, and replaces `latest.snap`.")
             .with_response_fields(&[Field::new("snapshots", FieldKind::List, "Names of the snapshots.")])],
     },

@@ -43,7 +43,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "A snapshot beside the live data, from which secrets, policies and mounts can be recovered.",
         fields: &[FORCE],
         verbs: &[
-            update("Loads an archive of this cluster. The live data does not change.", serve!(load).journaled())
+            update("Loads an archive of this cluster. The live data does not change.", serve!(load))
+                .journaled()
                 .sudo()
                 .with_response_fields(STATUS)
                 .with_streamed_body(),
@@ -56,7 +57,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[ID, Field::new("force", FieldKind::Flag, "In the query: whether to cancel the recovery of a mount.")],
         verbs: &[
             read("Returns the status of the snapshot.", serve!(read_status)).with_response_fields(STATUS),
-            delete("Unloads the snapshot, or cancels its load.", serve!(unload).journaled()).sudo(),
+            delete("Unloads the snapshot, or cancels its load.", serve!(unload)).journaled().sudo(),
         ],
     },
     Endpoint {

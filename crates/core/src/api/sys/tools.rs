@@ -8,10 +8,11 @@ use holdfast_backend::logical::{Response, Result};
 use holdfast_backend::tools::{self, ALGORITHM, BYTES, COUNT, FORMAT, HASHED, RANDOM, SOURCE, SUM};
 
 const HASH: OperationHandler<HandlerFunctions> =
-    update("Returns the hash of the input.", serve!(hash_input).in_namespaces().read_only()).with_response_fields(SUM);
-const DRAW: OperationHandler<HandlerFunctions> =
-    update("Returns random bytes.", serve!(generate_random_bytes).in_namespaces().read_only())
-        .with_response_fields(RANDOM);
+    update("Returns the hash of the input.", serve!(hash_input)).in_namespaces().read_only().with_response_fields(SUM);
+const DRAW: OperationHandler<HandlerFunctions> = update("Returns random bytes.", serve!(generate_random_bytes))
+    .in_namespaces()
+    .read_only()
+    .with_response_fields(RANDOM);
 
 const ALGORITHM_IN_PATH: Field = Field { name: "urlalgorithm", default: None, ..ALGORITHM };
 

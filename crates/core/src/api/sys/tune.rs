@@ -71,8 +71,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Settings of a mount of a secret engine.",
         fields: CONFIG,
         verbs: &tune_operations(
-            serve!(read_tune, value(MountClass::Secret)).in_namespaces(),
-            serve!(write_tune, value(MountClass::Secret)).in_namespaces(),
+            serve!(read_tune, value(MountClass::Secret)),
+            serve!(write_tune, value(MountClass::Secret)),
         ),
     },
     Endpoint {
@@ -80,8 +80,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Settings of a mount of an auth method.",
         fields: CONFIG,
         verbs: &tune_operations(
-            serve!(read_tune, value(MountClass::Auth)).in_namespaces(),
-            serve!(write_tune, value(MountClass::Auth)).in_namespaces(),
+            serve!(read_tune, value(MountClass::Auth)),
+            serve!(write_tune, value(MountClass::Auth)),
         ),
     },
 ];
@@ -89,9 +89,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 const fn tune_operations(show: HandlerFunctions, change: HandlerFunctions) -> [OperationHandler<HandlerFunctions>; 2] {
     [
         read("Returns the settings. A TTL that is not set has the server's value.", show)
+            .in_namespaces()
             .with_response_fields(CONFIG)
             .with_top_level_data(),
-        update("Changes the given settings of the mount.", change).with_top_level_data(),
+        update("Changes the given settings of the mount.", change).in_namespaces().with_top_level_data(),
     ]
 }
 

@@ -25,18 +25,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "internal/ui/mounts",
         about: "Mounts that the caller may use, and mounts that are visible to everybody.",
         fields: &[],
-        verbs: &[read(
-            "Returns the mounts.",
-            serve!(list_mounts, anonymous(WithoutToken) = list_public_mounts).in_namespaces(),
-        )
-        .with_response_fields(TABLES)
-        .without_authentication()],
+        verbs: &[read("Returns the mounts.", serve!(list_mounts, anonymous(WithoutToken) = list_public_mounts))
+            .in_namespaces()
+            .with_response_fields(TABLES)
+            .without_authentication()],
     },
     Endpoint {
         path: "internal/ui/mounts/{path...}",
         about: "The mount that serves a path, if the caller may use it.",
         fields: &[Field::new("path", FieldKind::Text, "Any path that the mount serves.")],
-        verbs: &[read("Returns the mount.", serve!(read_mount).in_namespaces().acts_on(Subject::Mount))
+        verbs: &[read("Returns the mount.", serve!(read_mount))
+            .in_namespaces()
+            .acts_on(Subject::Mount)
             .with_response_fields(PLACED)
             .any_token()
             .any_node()],
@@ -45,7 +45,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "internal/ui/resultant-acl",
         about: "Combined capabilities from all policies of the caller's token.",
         fields: &[],
-        verbs: &[read("Returns the paths and their capabilities.", serve!(resultant_acl).in_namespaces())
+        verbs: &[read("Returns the paths and their capabilities.", serve!(resultant_acl))
+            .in_namespaces()
             .with_response_fields(ACL)
             .any_node()],
     },
@@ -53,7 +54,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "internal/ui/namespaces",
         about: "Child namespaces in which the caller may do something.",
         fields: &[],
-        verbs: &[read("Returns their names in `keys`, if there are any.", serve!(list_namespaces).in_namespaces())
+        verbs: &[read("Returns their names in `keys`, if there are any.", serve!(list_namespaces))
+            .in_namespaces()
             .any_token()],
     },
     Endpoint {

@@ -16,8 +16,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[fields::FREE],
         verbs: &[update(
             "Wraps the body and returns a wrapping token with the TTL in the header X-Vault-Wrap-TTL.",
-            serve!(wrap).in_namespaces().in_rehearsal(),
+            serve!(wrap),
         )
+        .in_namespaces()
+        .in_rehearsal()
         .daily("Wrap")],
     },
     Endpoint {
@@ -25,20 +27,19 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Details of a wrapping token. No other token is needed.",
         fields: &[TOKEN],
         verbs: &[
-            update(
-                "Returns the origin and TTL of the wrapping token.",
-                serve!(anonymous = look_up_wrapping_token)
-                    .in_namespaces()
-                    .in_rehearsal()
-                    .acts_on(Subject::WrappingCaller),
-            )
-            .daily("Look up a wrapping token")
-            .with_response_fields(LOOKED_UP)
-            .without_authentication(),
+            update("Returns the origin and TTL of the wrapping token.", serve!(anonymous = look_up_wrapping_token))
+                .in_namespaces()
+                .in_rehearsal()
+                .acts_on(Subject::WrappingCaller)
+                .daily("Look up a wrapping token")
+                .with_response_fields(LOOKED_UP)
+                .without_authentication(),
             read(
                 "Returns the origin and TTL of the wrapping token that the caller uses as its token.",
-                serve!(anonymous = look_up_wrapping_token).in_namespaces().acts_on(Subject::WrappingCaller),
+                serve!(anonymous = look_up_wrapping_token),
             )
+            .in_namespaces()
+            .acts_on(Subject::WrappingCaller)
             .with_response_fields(LOOKED_UP)
             .without_authentication(),
         ],
@@ -47,23 +48,23 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "wrapping/unwrap",
         about: "Unwrapping of an answer, which is possible only once: it ends the wrapping token.",
         fields: &[TOKEN],
-        verbs: &[update(
-            "Returns the wrapped answer.",
-            serve!(unwrap).in_namespaces().in_rehearsal().acts_on(Subject::WrappingCaller),
-        )
-        .daily("Unwrap")
-        .ends_wrapping(WrappingUse::Unwraps)],
+        verbs: &[update("Returns the wrapped answer.", serve!(unwrap))
+            .in_namespaces()
+            .in_rehearsal()
+            .acts_on(Subject::WrappingCaller)
+            .daily("Unwrap")
+            .ends_wrapping(WrappingUse::Unwraps)],
     },
     Endpoint {
         path: "wrapping/rewrap",
         about: "Move of a wrapped answer to a new wrapping token with the same TTL.",
         fields: &[TOKEN],
-        verbs: &[update(
-            "Returns the new wrapping token; the old one ends.",
-            serve!(rewrap).in_namespaces().in_rehearsal().acts_on(Subject::WrappingCaller),
-        )
-        .daily("Rewrap")
-        .ends_wrapping(WrappingUse::Rewraps)],
+        verbs: &[update("Returns the new wrapping token; the old one ends.", serve!(rewrap))
+            .in_namespaces()
+            .in_rehearsal()
+            .acts_on(Subject::WrappingCaller)
+            .daily("Rewrap")
+            .ends_wrapping(WrappingUse::Rewraps)],
     },
 ];
 

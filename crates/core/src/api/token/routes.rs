@@ -203,26 +203,25 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "create",
         about: "Creation of a token that is a child of the caller's token.",
         fields: CREATE,
-        verbs: &[update(
-            "Creates a child of the caller's token.",
-            serve!(create::create, value(false)).in_rehearsal().inline(),
-        )
-        .daily("Create a token")],
+        verbs: &[update("Creates a child of the caller's token.", serve!(create::create, value(false)))
+            .in_rehearsal()
+            .inline()
+            .daily("Create a token")],
     },
     Endpoint {
         path: "create-orphan",
         about: "Creation of a token without a parent, which stays valid after the end of the caller's token.",
         fields: CREATE,
-        verbs: &[update(
-            "Creates a token without a parent.",
-            serve!(create::create, value(true)).in_rehearsal().inline(),
-        )],
+        verbs: &[update("Creates a token without a parent.", serve!(create::create, value(true)))
+            .in_rehearsal()
+            .inline()],
     },
     Endpoint {
         path: "create/{role_name}",
         about: "Creation of a token with the properties of a role.",
         fields: joined![&[ROLE_NAME], CREATE],
-        verbs: &[update("Creates a token with the role.", serve!(create::create, value(false)).in_rehearsal())
+        verbs: &[update("Creates a token with the role.", serve!(create::create, value(false)))
+            .in_rehearsal()
             .daily("Create a token with a role")],
     },
     Endpoint {
@@ -230,11 +229,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Properties of a token; by default of the caller's token.",
         fields: &[TOKEN],
         verbs: &[
-            read("Returns the properties of the token.", serve!(lookup::lookup).acts_on(Subject::Token))
+            read("Returns the properties of the token.", serve!(lookup::lookup))
+                .acts_on(Subject::Token)
                 .with_response_fields(SHOWN)
                 .with_duration_metrics(LOOKUP)
                 .any_node(),
-            update("Returns the properties of the token.", serve!(lookup::lookup).acts_on(Subject::Token))
+            update("Returns the properties of the token.", serve!(lookup::lookup))
+                .acts_on(Subject::Token)
                 .with_response_fields(SHOWN)
                 .with_duration_metrics(LOOKUP)
                 .any_node(),
@@ -245,11 +246,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Like `lookup`, but with the token in the path, which other systems may log.",
         fields: &[],
         verbs: &[
-            read("Returns the properties of the token.", serve!(lookup::lookup).acts_on(Subject::Token))
+            read("Returns the properties of the token.", serve!(lookup::lookup))
+                .acts_on(Subject::Token)
                 .with_response_fields(SHOWN)
                 .with_duration_metrics(LOOKUP)
                 .any_node(),
-            update("Returns the properties of the token.", serve!(lookup::lookup).acts_on(Subject::Token))
+            update("Returns the properties of the token.", serve!(lookup::lookup))
+                .acts_on(Subject::Token)
                 .with_response_fields(SHOWN)
                 .with_duration_metrics(LOOKUP)
                 .any_node(),
@@ -260,20 +263,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Properties of the caller's token.",
         fields: &[TOKEN],
         verbs: &[
-            read(
-                "Returns the properties of the caller's token.",
-                serve!(lookup::lookup_self).acts_on(Subject::OwnToken).inline(),
-            )
-            .with_response_fields(SHOWN)
-            .with_duration_metrics(LOOKUP)
-            .any_node(),
-            update(
-                "Returns the properties of the caller's token.",
-                serve!(lookup::lookup_self).acts_on(Subject::OwnToken),
-            )
-            .with_response_fields(SHOWN)
-            .with_duration_metrics(LOOKUP)
-            .any_node(),
+            read("Returns the properties of the caller's token.", serve!(lookup::lookup_self))
+                .acts_on(Subject::OwnToken)
+                .inline()
+                .with_response_fields(SHOWN)
+                .with_duration_metrics(LOOKUP)
+                .any_node(),
+            update("Returns the properties of the caller's token.", serve!(lookup::lookup_self))
+                .acts_on(Subject::OwnToken)
+                .with_response_fields(SHOWN)
+                .with_duration_metrics(LOOKUP)
+                .any_node(),
         ],
     },
     Endpoint {
@@ -298,7 +298,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "renew",
         about: "Renewal of a token.",
         fields: &[TOKEN.required(), INCREMENT],
-        verbs: &[update("Renews the token.", serve!(renew::renew).acts_on(Subject::Token))
+        verbs: &[update("Renews the token.", serve!(renew::renew))
+            .acts_on(Subject::Token)
             .renews()
             .with_duration_metrics(&[Metric::LeaseRenewToken])],
     },
@@ -306,7 +307,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "renew/{token}",
         about: "Like `renew`, but with the token in the path, which other systems may log.",
         fields: &[INCREMENT],
-        verbs: &[update("Renews the token.", serve!(renew::renew).acts_on(Subject::Token))
+        verbs: &[update("Renews the token.", serve!(renew::renew))
+            .acts_on(Subject::Token)
             .renews()
             .with_duration_metrics(&[Metric::LeaseRenewToken])],
     },
@@ -314,12 +316,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "renew-self",
         about: "Renewal of the caller's token.",
         fields: &[Field::new("token", FieldKind::Text, "Ignored."), INCREMENT],
-        verbs: &[update(
-            "Renews the caller's token.",
-            serve!(renew::renew_self).in_rehearsal().acts_on(Subject::OwnToken),
-        )
-        .renews()
-        .with_duration_metrics(&[Metric::LeaseRenewToken])],
+        verbs: &[update("Renews the caller's token.", serve!(renew::renew_self))
+            .in_rehearsal()
+            .acts_on(Subject::OwnToken)
+            .renews()
+            .with_duration_metrics(&[Metric::LeaseRenewToken])],
     },
     Endpoint {
         path: "renew-accessor",
@@ -333,85 +334,77 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke",
         about: "Revocation of a token and its descendants.",
         fields: &[TOKEN.required()],
-        verbs: &[update(
-            "Revokes the token and its descendants.",
-            serve!(revoke::revoke).acts_on(Subject::Token).urgent(),
-        )
-        .risky(ENDS_TREE)
-        .frees_space()
-        .with_duration_metrics(REVOKE)],
+        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke))
+            .acts_on(Subject::Token)
+            .urgent()
+            .risky(ENDS_TREE)
+            .frees_space()
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke/{token}",
         about: "Like `revoke`, but with the token in the path, which other systems may log.",
         fields: &[],
-        verbs: &[update(
-            "Revokes the token and its descendants.",
-            serve!(revoke::revoke).acts_on(Subject::Token).urgent(),
-        )
-        .risky(ENDS_TREE)
-        .frees_space()
-        .with_duration_metrics(REVOKE)],
+        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke))
+            .acts_on(Subject::Token)
+            .urgent()
+            .risky(ENDS_TREE)
+            .frees_space()
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-self",
         about: "Revocation of the caller's token and its descendants.",
         fields: &[],
-        verbs: &[update(
-            "Revokes the caller's token and its descendants.",
-            serve!(revoke::revoke_self).in_rehearsal().acts_on(Subject::OwnToken).urgent(),
-        )
-        .risky(ENDS_TREE)
-        .frees_space()
-        .with_duration_metrics(REVOKE)],
+        verbs: &[update("Revokes the caller's token and its descendants.", serve!(revoke::revoke_self))
+            .in_rehearsal()
+            .acts_on(Subject::OwnToken)
+            .urgent()
+            .risky(ENDS_TREE)
+            .frees_space()
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-accessor",
         about: "Revocation of the token with an accessor, and its descendants.",
         fields: &[ACCESSOR],
-        verbs: &[update(
-            "Revokes the token with this accessor, and its descendants.",
-            serve!(revoke::revoke_accessor).urgent(),
-        )
-        .risky(ENDS_TREE)
-        .frees_space()
-        .with_duration_metrics(REVOKE)],
+        verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke::revoke_accessor))
+            .urgent()
+            .risky(ENDS_TREE)
+            .frees_space()
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-accessor/{accessor}",
         about: "Like `revoke-accessor`, but with the accessor in the path.",
         fields: &[],
-        verbs: &[update(
-            "Revokes the token with this accessor, and its descendants.",
-            serve!(revoke::revoke_accessor).urgent(),
-        )
-        .risky(ENDS_TREE)
-        .frees_space()
-        .with_duration_metrics(REVOKE)],
+        verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke::revoke_accessor))
+            .urgent()
+            .risky(ENDS_TREE)
+            .frees_space()
+            .with_duration_metrics(REVOKE)],
     },
     Endpoint {
         path: "revoke-orphan",
         about: "Revocation of a token without its children, which become orphans. Needs sudo.",
         fields: &[TOKEN.required()],
-        verbs: &[update(
-            "Revokes the token without its children.",
-            serve!(revoke::revoke_orphan).acts_on(Subject::Token).urgent(),
-        )
-        .risky(ENDS_TOKEN)
-        .frees_space()
-        .with_duration_metrics(REVOKE_ORPHAN)],
+        verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan))
+            .acts_on(Subject::Token)
+            .urgent()
+            .risky(ENDS_TOKEN)
+            .frees_space()
+            .with_duration_metrics(REVOKE_ORPHAN)],
     },
     Endpoint {
         path: "revoke-orphan/{token}",
         about: "Like `revoke-orphan`, but with the token in the path, which other systems may log.",
         fields: &[],
-        verbs: &[update(
-            "Revokes the token without its children.",
-            serve!(revoke::revoke_orphan).acts_on(Subject::Token).urgent(),
-        )
-        .risky(ENDS_TOKEN)
-        .frees_space()
-        .with_duration_metrics(REVOKE_ORPHAN)],
+        verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan))
+            .acts_on(Subject::Token)
+            .urgent()
+            .risky(ENDS_TOKEN)
+            .frees_space()
+            .with_duration_metrics(REVOKE_ORPHAN)],
     },
     Endpoint {
         path: "accessors",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::Core;
 use crate::api::BuiltinEndpoint;
-use crate::api::marks::Subject;
+use crate::api::endpoint::Subject;
 use crate::journal::event::{LoginRefusal, RefusalReason};
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::target::Target;
@@ -67,9 +67,8 @@ pub(super) fn record_command(
             }
             Some(format!("sys/{}", row.path))
         }
-        // The rows of backends have no marks.
-        (_, Some(row)) if row.path.trim_start_matches("config/").starts_with("rotate-root") => {
-            Some("rotate-root".into())
+        (_, Some(row)) if target.marks().is_journaled => {
+            row.path.rsplit('/').find(|segment| !segment.starts_with('{')).map(String::from)
         }
         _ => None,
     };

@@ -140,7 +140,7 @@ impl Dispatch<'_> {
             }
             (None, Some(row)) => {
                 let effect = self.call_backend(row).await?;
-                self.check_effect_in_rehearsal(row, &effect)?;
+                self.check_effect_in_rehearsal(&effect)?;
                 match effect {
                     Effect::Answer(response) => NextStep::Respond(response),
                     _ if !authorized.source.is_live() => return Err(recovery::unsupported_error(None)),

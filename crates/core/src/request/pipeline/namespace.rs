@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use crate::Core;
 use crate::api::endpoint::needs_no_token;
+use crate::api::marks::is_in_scope;
 use crate::api::sys::{self, RowScope};
 use crate::request::authorize::{Caller, missing_caller_error};
 use crate::request::pipeline::progress::RequestState;
@@ -116,11 +117,11 @@ fn find_refusal(core: &Core, namespace: &Namespace, path: &str) -> Option<Namesp
         return None;
     }
     let row = path.strip_prefix("sys/").and_then(sys::find_endpoint);
-    let unlocks = row.is_some_and(|row| row.verbs.iter().all(|served| served.serve.marks.while_locked));
+    let unlocks = row.is_some_and(|row| row.verbs.iter().all(|served| served.while_locked));
     if namespace.locked_by().is_some() && !unlocks {
         return Some(NamespaceRefusal::Locked);
     }
-    (!RowScope::of(row?).includes(core, namespace)).then_some(NamespaceRefusal::RootOnly)
+    (!is_in_scope(core, namespace, RowScope::of(row?))).then_some(NamespaceRefusal::RootOnly)
 }
 
 /// Returns the namespace of a request as this node knows it, and the request within it.

@@ -3,7 +3,7 @@
 use serde_json::{Map, json};
 
 use crate::Core;
-use crate::api::marks::Recovery;
+use crate::api::endpoint::Recovery;
 use crate::api::snapshot_rows::{is_readable, is_recoverable, recovers_whole_mounts};
 use crate::api::sys::{mounts, policies};
 use crate::api::{path_case, recovery_needs_sudo};
@@ -77,7 +77,7 @@ impl Dispatch<'_> {
     /// Begins the transaction in which the function of the row reads the snapshot `id`.
     pub(super) async fn begin_in_snapshot(&mut self, id: &str) -> Result<Box<BarrierTxn>> {
         let Dispatch { core, state: RequestState { target, .. }, unsealed, authorized, .. } = *self;
-        if !is_readable(core, &authorized.mount, target.endpoint, target.backend_endpoint, authorized.operation) {
+        if !is_readable(target.endpoint, target.backend_endpoint, authorized.operation) {
             return Err(unsupported_error(Some(&authorized.mount)));
         }
         begin_in_mount(core, unsealed, authorized, &*loaded::find(core, id)?).await.map(Box::new)
@@ -102,7 +102,7 @@ impl Dispatch<'_> {
         let (mount, path) = (&authorized.mount, authorized.rest.as_str());
         let (source, is_mount) =
             (source_in_mount(authorized, request)?, target.marks().recovery == Some(Recovery::Mount));
-        let is_supported = is_recoverable(core, mount, target.endpoint, target.backend_endpoint);
+        let is_supported = is_recoverable(mount, target.operation_spec);
         if !is_supported || request.operation != Operation::Update {
             return Err(unsupported_error(Some(mount)));
         }

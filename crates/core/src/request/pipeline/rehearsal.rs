@@ -5,13 +5,9 @@
 use crate::request::pipeline::consistency::is_read;
 use crate::request::pipeline::dispatch::Dispatch;
 use holdfast_backend::Effect;
-use holdfast_backend::endpoint::Endpoint;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_node::REHEARSAL;
 use holdfast_node::mounts::table::MountClass;
-
-/// `migrate compare` tells transit keys apart by the HMAC of this text, in base64. That is no proof for another service.
-const KEY_COMPARISON_INPUT: &str = "Y29tcGFyZQ==";
 
 impl Dispatch<'_> {
     /// Checks a request before its built-in endpoint runs, since such an endpoint may commit by itself.
@@ -22,29 +18,24 @@ impl Dispatch<'_> {
     }
 
     /// Checks the result of a backend's row before the commit.
-    pub(super) fn check_effect_in_rehearsal(&self, row: &Endpoint, effect: &Effect) -> Result<()> {
+    pub(super) fn check_effect_in_rehearsal(&self, effect: &Effect) -> Result<()> {
         if !self.core.runtime.is_rehearsal() {
             return Ok(());
         }
         let is_auth = self.authorized.mount.class == MountClass::Auth;
-        let backend = self.core.mounts.backend(&self.authorized.mount).ok_or_else(Error::unsupported_path)?;
+        let (marks, data) = (self.state.target.marks(), &self.request.data);
+        let is_only_field =
+            |(name, value): (&str, &str)| data.len() == 1 && data.get(name).is_some_and(|it| it == value);
         self.allow_in_rehearsal_if(match effect {
             Effect::Login(_) | Effect::Refuse { .. } | Effect::RefuseUnknown { .. } => true,
             Effect::Ask(_) => is_auth,
             Effect::Answer(_) if is_auth && self.state.target.is_login() => true,
             // Even a read may store what it has signed, such as a new CRL that lacks the later revocations.
             Effect::Answer(_) if !self.txn.is_read_only() => false,
-            Effect::Answer(_) if is_read(self.request) => !backend.issuing_reads().contains(&row.path),
-            Effect::Answer(_) if self.is_key_comparison(row) => true,
-            Effect::Answer(_) => backend.harmless_writes().contains(&row.path),
+            Effect::Answer(_) if is_read(self.request) => !marks.issues_credential,
+            Effect::Answer(_) => marks.in_rehearsal || marks.rehearsal_field.is_some_and(is_only_field),
             Effect::Act(_) | Effect::Lease(..) => false,
         })
-    }
-
-    fn is_key_comparison(&self, row: &Endpoint) -> bool {
-        let data = &self.request.data;
-        let has_only_the_text = data.len() == 1 && data.get("input").is_some_and(|input| input == KEY_COMPARISON_INPUT);
-        self.authorized.mount.kind == "transit" && row.path == "hmac/{name}" && has_only_the_text
     }
 
     fn allow_in_rehearsal_if(&self, is_allowed: bool) -> Result<()> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::Core;
-use crate::api::{self, marks::Subject};
+use crate::api::{self, endpoint::Subject};
 use crate::request::namespaces::namespace_suffix;
 use crate::request::wrap;
 use holdfast_backend::logical::{Operation, Request, Result};
@@ -42,7 +42,7 @@ impl<'a> RequestSubject<'a> {
         let bare = path.trim_end_matches('/');
         let rest = bare.strip_prefix("sys/").or_else(|| bare.strip_prefix("auth/token/"))?;
         let row = api::find_endpoint(bare)?.endpoint()?;
-        let kind = row.verbs.iter().find_map(|served| served.serve.marks.subject)?;
+        let kind = row.verbs.iter().find_map(|served| served.subject)?;
         // A list has no subject.
         if bare != path && row.find_handler(Operation::List).is_some() {
             return None;

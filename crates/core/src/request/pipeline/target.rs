@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use crate::Core;
 use crate::api::endpoint::{AnonymousHandler, HandlerFunctions, needs_no_token};
-use crate::api::marks::Marks;
 use crate::api::{self, BuiltinEndpoint};
 use crate::request::authorize::RouteMatch;
 use crate::request::source::Source;
@@ -51,7 +50,7 @@ impl Target {
             operation_spec: verb,
             handler,
             is_for_secondary,
-            is_inline: handler.is_some_and(|handler| handler.marks.is_inline),
+            is_inline: verb.is_some_and(|verb| verb.is_inline),
             is_alone,
             ..Target::without_endpoint(request)
         }
@@ -69,9 +68,9 @@ impl Target {
         self.mount = Some(Arc::clone(&routed.mount));
         let Some(backend) = core.mounts.backend(&routed.mount) else { return };
         self.backend_endpoint = backend.find(&routed.rest);
-        self.is_inline = self.backend_endpoint.is_none_or(|row| backend.inline_rows().contains(&row.path));
         self.operation_spec =
             self.backend_endpoint.and_then(|row| row.find_handler(operation)).map(|served| &served.verb);
+        self.is_inline = self.backend_endpoint.is_none() || self.marks().is_inline;
     }
 
     /// Returns whether the node that gets the request must serve it, even if it is not the active one.
@@ -93,9 +92,9 @@ impl Target {
         self.endpoint.map_or(self.backend_endpoint.map(|row| row.contract()), BuiltinEndpoint::contract)
     }
 
-    /// Returns the marks of the operation. The rows of backends have none.
-    pub(super) fn marks(&self) -> Marks {
-        self.handler.map_or(Marks::NONE, |handler| handler.marks)
+    /// Returns the marks of the operation. An operation that the path lacks has none.
+    pub(super) fn marks(&self) -> &'static OperationSpec {
+        self.operation_spec.unwrap_or(&OperationSpec::UNMARKED)
     }
 
     /// Returns whether the request reads information that only this node has.

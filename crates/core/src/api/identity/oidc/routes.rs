@@ -105,7 +105,8 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/token/{name}",
         about: "A signed token that proves the caller's identity to other systems.",
         fields: &[],
-        verbs: &[read("Returns a new signed token.", serve!(tokens::sign_token).issues_credential())
+        verbs: &[read("Returns a new signed token.", serve!(tokens::sign_token))
+            .issues_credential()
             .with_response_fields(&[
                 Field::new("token", FieldKind::Text, "The token (JWT).").secret(),
                 Field::new("client_id", FieldKind::Text, "Client id in the `aud` claim of the token."),
@@ -119,7 +120,8 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             Field::new("token", FieldKind::Text, "The token.").required(),
             Field::new("client_id", FieldKind::Text, "Client id that the token must have in its `aud` claim."),
         ],
-        verbs: &[update("Returns whether the token is valid.", serve!(tokens::introspect).read_only())
+        verbs: &[update("Returns whether the token is valid.", serve!(tokens::introspect))
+            .read_only()
             .with_response_fields(&[
                 Field::new("active", FieldKind::Flag, "Whether the token is valid."),
                 Field::new("error", FieldKind::Text, "Why the token is not valid."),

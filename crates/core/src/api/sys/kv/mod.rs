@@ -32,7 +32,8 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             AFTER,
             Field::new("limit", FieldKind::Integer, "Maximum number of matches; at most and by default 1000."),
         ],
-        verbs: &[read("Searches the next part of the folder.", serve!(search::search).in_namespaces())
+        verbs: &[read("Searches the next part of the folder.", serve!(search::search))
+            .in_namespaces()
             .checks_each_object()
             .with_response_fields(&[
                 Field::new("keys", FieldKind::List, "Names of the matching secrets, relative to the folder."),
@@ -47,8 +48,9 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         fields: TRANSFER,
         verbs: &[update(
             "Moves the secret, or the next part of the folder, in one commit.",
-            serve!(transfer::run, value(true)).in_namespaces(),
+            serve!(transfer::run, value(true)),
         )
+        .in_namespaces()
         .checks_each_object()
         .with_response_fields(TRANSFERRED)],
     },
@@ -59,8 +61,9 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         fields: TRANSFER,
         verbs: &[update(
             "Copies the secret, or the next part of the folder, in one commit.",
-            serve!(transfer::run, value(false)).in_namespaces(),
+            serve!(transfer::run, value(false)),
         )
+        .in_namespaces()
         .checks_each_object()
         .with_response_fields(TRANSFERRED)],
     },

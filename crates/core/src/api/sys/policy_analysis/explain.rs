@@ -61,7 +61,7 @@ pub(super) async fn explain(core: &Core, context: &mut EndpointContext<'_>) -> R
     if spans_namespaces && token.subject.has_hidden_parts {
         warnings.push("The policies and groups of other namespaces count as hidden.".into());
     }
-    if action == RECOVER && inner.may_see_mount(&target).await? && !target.is_recoverable(core) {
+    if action == RECOVER && inner.may_see_mount(&target).await? && !target.is_recoverable() {
         warnings.push("This path cannot be recovered from a snapshot.".into());
     }
     if token.has_bound_cidrs {

@@ -38,25 +38,28 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
                 .multiline()
                 .user_data(),
         ],
-        verbs: &[update(
-            "Explains the decision. The request is not carried out.",
-            serve!(explain::explain).in_namespaces().read_only(),
-        )
-        .with_response_fields(&[
-            Field::new("allowed", FieldKind::Any, "The decision; null if it depends on objects that are hidden."),
-            COMPLETE,
-            Field::new("conditional", FieldKind::Flag, "Whether the deciding rule restricts parameters or wrapping."),
-            Field::new("path", FieldKind::Text, "The path as the policies see it."),
-            Field::new("operation", FieldKind::Text, "The operation as the policies see it."),
-            Field::new("reason", FieldKind::Text, "The reason as a word, such as no_rule."),
-            Field::new("message", FieldKind::Text, "The reason as a sentence."),
-            Field::new(
-                "rules",
-                FieldKind::Any,
-                "The rules that decided, with their policies and the sources of those.",
-            ),
-            Field::new("close_rules", FieldKind::Any, "Rules that almost allow a denied request, with the reason."),
-        ])],
+        verbs: &[update("Explains the decision. The request is not carried out.", serve!(explain::explain))
+            .in_namespaces()
+            .read_only()
+            .with_response_fields(&[
+                Field::new("allowed", FieldKind::Any, "The decision; null if it depends on objects that are hidden."),
+                COMPLETE,
+                Field::new(
+                    "conditional",
+                    FieldKind::Flag,
+                    "Whether the deciding rule restricts parameters or wrapping.",
+                ),
+                Field::new("path", FieldKind::Text, "The path as the policies see it."),
+                Field::new("operation", FieldKind::Text, "The operation as the policies see it."),
+                Field::new("reason", FieldKind::Text, "The reason as a word, such as no_rule."),
+                Field::new("message", FieldKind::Text, "The reason as a sentence."),
+                Field::new(
+                    "rules",
+                    FieldKind::Any,
+                    "The rules that decided, with their policies and the sources of those.",
+                ),
+                Field::new("close_rules", FieldKind::Any, "Rules that almost allow a denied request, with the reason."),
+            ])],
     },
     Endpoint {
         path: "policies/who",
@@ -71,15 +74,14 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             Field::new("after", FieldKind::Text, "The field `next` of the previous page."),
             Field::new("limit", FieldKind::Integer, "Number of objects to examine, at most and by default 500."),
         ],
-        verbs: &[update(
-            "Examines one page of objects, and returns those with access.",
-            serve!(who::who).in_namespaces().read_only(),
-        )
-        .with_response_fields(&[
-            Field::new("holders", FieldKind::Any, "The objects with their operations and the granting policies."),
-            Field::new("next", FieldKind::Text, "The `after` of the next page; empty on the last page."),
-            COMPLETE,
-        ])],
+        verbs: &[update("Examines one page of objects, and returns those with access.", serve!(who::who))
+            .in_namespaces()
+            .read_only()
+            .with_response_fields(&[
+                Field::new("holders", FieldKind::Any, "The objects with their operations and the granting policies."),
+                Field::new("next", FieldKind::Text, "The `after` of the next page; empty on the last page."),
+                COMPLETE,
+            ])],
     },
 ];
 

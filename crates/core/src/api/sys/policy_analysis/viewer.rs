@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
+use crate::api::marks::is_in_scope;
 use crate::api::path_target::PathTarget;
 use crate::api::sys::{RowScope, find_endpoint};
 use crate::request::authorize::Caller;
@@ -137,7 +138,7 @@ impl<'a> Viewer<'a> {
     pub async fn path_warning(&mut self, target: &PathTarget) -> Result<Option<String>> {
         let scope = target.path.strip_prefix("sys/").and_then(find_endpoint).map(RowScope::of);
         if scope.is_some_and(|scope| {
-            scope != RowScope::IgnoresNamespace && !scope.includes(self.core, &self.path_namespace)
+            scope != RowScope::IgnoresNamespace && !is_in_scope(self.core, &self.path_namespace, scope)
         }) {
             return Ok(Some("Only the root namespace serves this path.".to_string()));
         }

@@ -108,7 +108,7 @@ async fn find_questions(
         }
         let target = viewer.target_behind(prefix, &requested_path(request, action.operation)?).await?;
         let is_served = match action {
-            RECOVER => target.is_recoverable(viewer.core),
+            RECOVER => target.is_recoverable(),
             CREATE => target.distinguishes_create(),
             _ => target.operation_spec(action.operation).is_some(),
         };

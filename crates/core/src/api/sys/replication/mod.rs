@@ -148,7 +148,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "replication/dr/primary/enable",
         about: "Start of disaster-recovery replication, with this cluster as the primary.",
         fields: &[CLUSTER_ADDR],
-        verbs: &[update("Makes this cluster the primary of a new set.", serve!(enable_primary).journaled())],
+        verbs: &[update("Makes this cluster the primary of a new set.", serve!(enable_primary)).journaled()],
     },
     Endpoint {
         path: "replication/dr/primary/disable",
@@ -156,18 +156,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[update(
             "Cuts all secondaries off; the cluster keeps serving.",
-            serve!(disable_replication, value(Mode::Primary)).journaled(),
-        )],
+            serve!(disable_replication, value(Mode::Primary)),
+        )
+        .journaled()],
     },
     Endpoint {
         path: "replication/dr/primary/demote",
         about: "Demotion of the primary, before a secondary is promoted.",
         fields: &[],
-        verbs: &[update(
-            "Makes this cluster a secondary without a primary: it stops serving.",
-            serve!(demote).journaled(),
-        )
-        .with_response_fields(&[LAST_WAL, IN_STEP, LAGGING])],
+        verbs: &[update("Makes this cluster a secondary without a primary: it stops serving.", serve!(demote))
+            .journaled()
+            .with_response_fields(&[LAST_WAL, IN_STEP, LAGGING])],
     },
     Endpoint {
         path: "replication/dr/primary/secondary-token",
@@ -177,25 +176,21 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("ttl", FieldKind::Duration, "Time in which the token must be used; 30 minutes by default."),
             Field::new("secondary_public_key", FieldKind::Text, "Not supported: must be empty."),
         ],
-        verbs: &[update("Returns the token in `wrap_info`.", serve!(create_secondary_token).journaled()).sudo()],
+        verbs: &[update("Returns the token in `wrap_info`.", serve!(create_secondary_token)).journaled().sudo()],
     },
     Endpoint {
         path: "replication/dr/primary/revoke-secondary",
         about: "Revocation of a secondary, or of its unused activation token.",
         fields: &[ID],
-        verbs: &[update(
-            "Disconnects the secondary, which keeps the data that it has.",
-            serve!(revoke_secondary).journaled(),
-        )],
+        verbs: &[update("Disconnects the secondary, which keeps the data that it has.", serve!(revoke_secondary))
+            .journaled()],
     },
     Endpoint {
         path: "replication/dr/secondary/enable",
         about: "Start of disaster-recovery replication, with this cluster as a secondary.",
         fields: &[TOKEN.required(), API_ADDR, CA_FILE, CA_PATH],
-        verbs: &[update(
-            "Replaces all data of this cluster by a copy of the primary's.",
-            serve!(enable_secondary).journaled(),
-        )],
+        verbs: &[update("Replaces all data of this cluster by a copy of the primary's.", serve!(enable_secondary))
+            .journaled()],
     },
     Endpoint {
         path: "replication/dr/secondary/promote",
@@ -209,7 +204,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 "Whether to promote although another site may serve, or writes are known to be missing.",
             ),
         ],
-        verbs: &[update("Makes this cluster the primary: it begins to serve.", serve!(promote).journaled())
+        verbs: &[update("Makes this cluster the primary: it begins to serve.", serve!(promote))
+            .journaled()
             .for_dr_operators()],
     },
     Endpoint {
@@ -227,11 +223,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             CA_FILE,
             CA_PATH,
         ],
-        verbs: &[update(
-            "Follows the token's primary, or none if `token` is empty.",
-            serve!(update_primary).journaled(),
-        )
-        .for_dr_operators()],
+        verbs: &[update("Follows the token's primary, or none if `token` is empty.", serve!(update_primary))
+            .journaled()
+            .for_dr_operators()],
     },
     Endpoint {
         path: "replication/dr/secondary/disable",
@@ -239,17 +233,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[OPERATION_TOKEN],
         verbs: &[update(
             "Leaves the set; the cluster then serves its copy.",
-            serve!(disable_replication, value(Mode::Secondary)).journaled(),
+            serve!(disable_replication, value(Mode::Secondary)),
         )
+        .journaled()
         .for_dr_operators()],
     },
     Endpoint {
         path: "replication/dr/secondary/operation-token/delete",
         about: "Deletion of a DR operation token that was made from shares.",
         fields: &[OPERATION_TOKEN],
-        verbs: &[
-            update("Deletes the token of this request.", serve!(delete_operation_token).journaled()).for_dr_operators()
-        ],
+        verbs: &[update("Deletes the token of this request.", serve!(delete_operation_token))
+            .journaled()
+            .for_dr_operators()],
     },
 ];
 
