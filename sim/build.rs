@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
+const BACKENDS: &str = "../tests/backends";
+
 fn main() -> io::Result<()> {
     // The library has the same check, but it is compiled last, many minutes later.
     if env::var_os("CARGO_CFG_TOKIO_UNSTABLE").is_none() {
@@ -16,8 +18,13 @@ fn main() -> io::Result<()> {
         return Ok(());
     }
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
-    fs::write(out.join("scenarios.rs"), generate_file_list("../scenarios", "toml")?)?;
-    fs::write(out.join("scripts.rs"), generate_file_list("../scenarios/scripts", "txt")?)?;
+    let mut scenarios = [watched_files("../scenarios", "toml")?, watched_files(BACKENDS, "toml")?].concat();
+    scenarios.retain(|path| path.iter().any(|folder| folder == "scenarios"));
+    fs::write(out.join("scenarios.rs"), generate_file_list(scenarios)?)?;
+    let mut scripts = watched_files(BACKENDS, "txt")?;
+    scripts.retain(|path| path.ends_with("script.txt") || path.ends_with("unchecked-reads.txt"));
+    scripts.extend(watched_files("../scenarios/scripts", "txt")?);
+    fs::write(out.join("scripts.rs"), generate_file_list(scripts)?)?;
     fs::write(out.join("mutants.rs"), generate_name_list(&["plant!(", "mutant("])?)?;
     fs::write(out.join("marks.rs"), generate_name_list(&["mark(", "mark_if("])?)?;
     fs::write(out.join("hold_points.rs"), generate_name_list(&["hold_point("])?)?;
@@ -25,10 +32,10 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
-/// Returns Rust code for a list with the path and the text of each file with this extension.
-fn generate_file_list(folder: &str, extension: &str) -> io::Result<String> {
+/// Returns Rust code for a list with the path and the text of each file.
+fn generate_file_list(files: Vec<PathBuf>) -> io::Result<String> {
     let mut code = String::from("&[\n");
-    for path in watched_files(folder, extension)? {
+    for path in files {
         let name = path.strip_prefix("..").unwrap_or(&path);
         code += &format!("({name:?}, {:?}),\n", fs::read_to_string(&path)?);
     }

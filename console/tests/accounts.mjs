@@ -1,7 +1,8 @@
-// The forms for LDAP, RabbitMQ and MongoDB. `VAULT_ADDR` is a development server, and `LDAP_URL` the directory of
-// tests/it/logins/openldap.rs. tests/accounts checks the other two services themselves.
+// The forms for LDAP and MongoDB, and the cases in the folders of tests/backends. `VAULT_ADDR` is a development server, and
+// `LDAP_URL` the directory of tests/it/logins/openldap.rs. tests/accounts checks the other services themselves.
 
 import assert from "node:assert/strict";
+import { existsSync, readdirSync } from "node:fs";
 import { check, copied, create, enable, field, follow, open, read, runCases, submit, tab, text } from "./user.mjs";
 
 const DN = "dn: cn={{.Username}},ou=people,dc=shop";
@@ -11,7 +12,13 @@ async function enableEngine(page, type) {
   await enable(page, "Enable a secrets engine", type);
 }
 
+const BACKENDS = new URL("../../tests/backends/", import.meta.url);
+const files = readdirSync(BACKENDS).map((name) => new URL(`${name}/console.mjs`, BACKENDS));
+const modules = await Promise.all(files.filter((file) => existsSync(file)).map((file) => import(file)));
+
 await runCases({
+  ...Object.assign({}, ...modules.map((module) => module.default)),
+
   async "an LDAP account is created, and a shared one is lent"(page) {
     await enableEngine(page, "ldap");
     await follow(page, "Directory");
@@ -37,14 +44,6 @@ await runCases({
     await submit(page, "Check out");
     assert.ok(await copied(page, "Password"));
     assert.equal((await read("ldap/library/pool/status")).Bob.available, false);
-  },
-
-  async "a RabbitMQ role gets its virtual hosts"(page) {
-    const vhosts = { "/": { configure: "", write: "^orders$", read: ".*" } };
-    await enableEngine(page, "rabbitmq");
-    await create(page, "Roles", { Name: "app", Vhosts: JSON.stringify(vhosts) });
-    await follow(page, "Get credentials");
-    assert.deepEqual((await read("rabbitmq/roles/app")).vhosts, vhosts);
   },
 
   async "a connection can be one to MongoDB"(page) {

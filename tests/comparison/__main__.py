@@ -24,6 +24,7 @@ from blanks import blank_cases
 from callers import Callers
 from cases import Case
 from compare import Comparison, Difference
+from fixtures import FOLDER
 from grants import GrantComparison, compare_grants
 from metrics import compare_metrics
 from move import compare_move
@@ -32,7 +33,7 @@ from reads import ReadCase, read_cases
 from report import Report
 from rows import Row, fetch_document, mount_origins, shared_rows, unmounted_types
 from runner import Recording, Runner
-from samples import FOLDER, MOUNTS, Sample, matches, parse_steps, reason_to_omit, samples_of, select_scope
+from samples import MOUNTS, Sample, matches, parse_steps, reason_to_omit, samples_of, select_scope
 from servers import Server, isolate_network
 from subjects import read_subjects
 

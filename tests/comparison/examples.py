@@ -6,7 +6,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import tomllib
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -16,13 +15,14 @@ import functions
 import material
 import mocks
 from cases import Case
+from fixtures import FOLDER, read_merged
 from rows import Row, body_fields, fetch_document, mount_origins
 from runner import Runner
-from samples import FIXTURE, FOLDER, MOUNTS, matches, mount_of, mount_steps, parse_steps, samples_of, select_scope
+from samples import FIXTURE, MOUNTS, matches, mount_of, mount_steps, parse_steps, samples_of, select_scope
 from servers import Json, Server, isolate_network
 
 ROOT = FOLDER.parents[1]
-SETTINGS = tomllib.loads((FOLDER / "examples.toml").read_text())
+SETTINGS = read_merged(FOLDER / "examples.toml")
 TEXT_LENGTH, LIST_LENGTH = 120, 3
 # Some responses repeat their data beside these fields, for old clients.
 ENVELOPE = ("lease_id", "renewable", "lease_duration", "data", "wrap_info", "warnings", "auth")
@@ -127,7 +127,8 @@ class Examples:
                 self.collect()
 
     def run_scripts(self) -> None:
-        for script in SETTINGS["script"]:
+        # The scripts of `sys` change the whole server.
+        for script in sorted(SETTINGS["script"], key=lambda script: script["mount"] == "sys"):
             scope = self.runner.material | {"unseal_key": self.server.unseal_key, "folder": str(self.server.folder)}
             for step in mount_steps(Row(f"{script['mount']}/", {}, False, False, True)) + parse_steps(script["steps"]):
                 answer = self.runner.send(step, scope)

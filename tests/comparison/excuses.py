@@ -1,10 +1,10 @@
 """Reads the deliberate differences from excuses.toml. README.md describes the format."""
 
 import re
-import tomllib
 from dataclasses import dataclass, field
 
-from samples import FOLDER, matches
+from fixtures import FOLDER, read_merged
+from samples import matches
 from servers import Json
 
 KINDS = ("field", "blank", "grant", "audit", "metric", "command", "request")
@@ -89,7 +89,7 @@ def changes_verdict(entry: Json) -> bool:
 
 def read() -> list[Excuse]:
     """Leaves out the kind `request`, which the tests of tests/differential/ check."""
-    entries = tomllib.loads((FOLDER / "excuses.toml").read_text())["difference"]
+    entries = read_merged(FOLDER / "excuses.toml")["difference"]
     silent = [entry["why"] for entry in entries if changes_verdict(entry) and not (entry.get("allows") or entry.get("refuses"))]
     if silent:
         raise ValueError("each of these entries must say what it `allows` or `refuses`:\n" + "\n".join(silent))

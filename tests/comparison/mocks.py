@@ -1,4 +1,4 @@
-"""Stands in for GitHub, Kubernetes, AWS, RabbitMQ and an OpenID provider, with fixed answers unless a case sets another."""
+"""Stands in for AWS, an OpenID provider and the services of mock.toml, with fixed answers unless a case sets another."""
 
 import json
 import threading
@@ -7,6 +7,7 @@ from fnmatch import fnmatchcase
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs
 
+from fixtures import FOLDER, read_merged
 from servers import Json
 
 PORT = 8100
@@ -19,17 +20,7 @@ AWS_RESULTS = {
     "AssumeRole": f"<Credentials>{KEY}<SessionToken>session</SessionToken><Expiration>EXPIRY</Expiration></Credentials>"
     "<AssumedRoleUser><Arn>arn:aws:sts::123456789012:assumed-role/a/ann</Arn><AssumedRoleId>AROAA:ann</AssumedRoleId></AssumedRoleUser>",
 }
-SERVICE_ACCOUNT = {"username": "system:serviceaccount:alpha:alpha", "uid": "7"}
-DOCUMENTS = {
-    "/user": {"id": 1, "login": "Ann"},
-    "/orgs/shop": {"id": 7, "login": "shop"},
-    "/user/orgs": [{"id": 7, "login": "shop"}],
-    "/user/teams": [{"name": "Web", "slug": "web", "organization": {"id": 7}}],
-    "/apis/authentication.k8s.io/v1/tokenreviews": {"status": {"authenticated": True, "user": SERVICE_ACCOUNT, "audiences": ["alpha"]}},
-    "/api/v1/namespaces/alpha": {"metadata": {"labels": {"team": "alpha"}}},
-    "/userinfo": {"sub": "ann"},
-    "/api/users/": [],
-    "/api/users/admin": {"name": "admin"},
+DOCUMENTS = read_merged(FOLDER / "mock.toml")["documents"] | {
     "/.well-known/openid-configuration": {
         "issuer": URL,
         "jwks_uri": f"{URL}/keys",

@@ -2,17 +2,15 @@
 
 import json
 import re
-import tomllib
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from pathlib import Path
 
+from fixtures import FOLDER, read_merged
 from rows import Row, mount_endpoint
 from servers import Json
 
-FOLDER = Path(__file__).parent
-FIXTURE = tomllib.loads((FOLDER.parent / "it/fixtures/row-samples.toml").read_text())
-MOUNTS = tomllib.loads((FOLDER / "mounts.toml").read_text())
+FIXTURE = read_merged(FOLDER.parent / "it/fixtures/row-samples.toml")
+MOUNTS = read_merged(FOLDER / "mounts.toml")
 STEP = re.compile(r"(\w+): ([A-Z]+) (\S+)( at vault)?(?: as (\S+))?(?: (.*))?", re.DOTALL)
 
 

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from blanks import blanks_for
-from samples import FOLDER, matches
+from fixtures import BACKENDS, FOLDER
+from samples import matches
 from servers import Json
 
 # The values of a case that differ from the subject's base, by `GROUP.FIELD`.
@@ -65,7 +66,8 @@ def merge(shared: Json, own: Json) -> Json:
 
 
 def read_subjects() -> Iterator[Subject]:
-    tables = {file.stem: tomllib.loads(file.read_text()) for file in sorted((FOLDER / "subjects").glob("*.toml"))}
+    files = sorted([*FOLDER.glob("subjects/*.toml"), *BACKENDS.glob("*/subjects/*.toml")], key=lambda file: file.name)
+    tables = {file.stem: tomllib.loads(file.read_text()) for file in files}
     shared = tables.pop("every-login")
     for name, table in tables.items():
         if "login" in table:

@@ -2,13 +2,13 @@
 
 import json
 import re
-import tomllib
 
+from fixtures import FOLDER, read_merged
 from rows import Field
-from samples import FOLDER, Sample, matches
+from samples import Sample, matches
 from servers import Json
 
-TABLE = tomllib.loads((FOLDER / "values.toml").read_text())
+TABLE = read_merged(FOLDER / "values.toml")
 EMPTY: dict[str, Json] = {"boolean": False, "integer": 0, "number": 0, "duration": 0, "array": [], "object": {}, "string": ""}
 KEYWORD = re.compile(r"""["'`]([A-Za-z][\w-]{1,30})["'`]|^\* ([\w-]+)$""", re.MULTILINE)
 

@@ -66,7 +66,7 @@ fn a_user_gets_and_revokes_aws_keys() {
 }
 
 #[test]
-fn a_user_sets_up_ldap_rabbitmq_and_mongodb() {
+fn a_user_sets_up_engines_with_accounts() {
     needs!("slapd");
     let directory = crate::logins::openldap::Directory::start();
     run("tests/accounts.mjs", "-dev", &[("LDAP_URL", directory.url())]);

@@ -86,3 +86,8 @@ resource "vault_quota_config" "quotas" {
   rate_limit_exempt_paths            = ["sys/health", "sys/seal-status"]
   absolute_rate_limit_exempt_paths   = ["sys/health"]
 }
+
+# Not imported: vault_audit_request_header
+# Not imported: vault_quota_config
+# Not imported: vault_quota_rate_limit.all
+# Not imported: vault_raft_snapshot_agent_config.bucket

@@ -147,3 +147,17 @@ resource "vault_identity_mfa_login_enforcement" "staff" {
   auth_method_accessors = [vault_auth_backend.cert.accessor]
   identity_group_ids    = [vault_identity_group.staff.id]
 }
+
+# Not imported: vault_identity_entity.bob
+# Not imported: vault_identity_entity_alias
+# Not imported: vault_identity_entity_policies
+# Not imported: vault_identity_group.everybody
+# Not imported: vault_identity_group_alias
+# Not imported: vault_identity_group_member_entity_ids
+# Not imported: vault_identity_group_member_group_ids
+# Not imported: vault_identity_group_policies
+# Not imported: vault_identity_oidc
+# Not imported: vault_identity_oidc_assignment
+# Not imported: vault_identity_oidc_client
+# Not imported: vault_identity_oidc_key_allowed_client_id
+# Not imported: vault_identity_oidc_provider

@@ -38,3 +38,8 @@ variable "folder" {
 variable "address" {
   type = string
 }
+
+# URL of an OpenLDAP server.
+variable "directory_url" {
+  type = string
+}

@@ -18,3 +18,7 @@ resource "vault_mount" "of_stage" {
   path      = "kv"
   type      = "kv"
 }
+
+# An import takes its namespace only from the environment.
+# Not imported: vault_mount.of_stage
+# Not imported: vault_namespace.stage

@@ -70,3 +70,6 @@ resource "vault_generic_endpoint" "login" {
   disable_delete = true
   data_json      = jsonencode({ password = "changeme" })
 }
+
+# Not imported: vault_generic_endpoint
+# Not imported: vault_token

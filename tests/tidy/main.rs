@@ -235,12 +235,13 @@ fn secrets_are_compared_in_constant_time() {
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
-/// A name runs a scenario, whatever its folder. The tools look for scenarios only in the folders of the topics.
+/// A name runs a scenario, whatever its folder. The tools look for scenarios only in the folders of topics and backends.
 #[test]
 fn every_scenario_is_in_the_folder_of_a_topic_and_has_its_own_name() {
     let list = |folder: &Path| fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
     let mut names = std::collections::BTreeSet::new();
-    for topic in list(&root().join("scenarios")) {
+    let backends = list(&root().join("tests/backends")).map(|folder| folder.join("scenarios"));
+    for topic in list(&root().join("scenarios")).chain(backends) {
         assert!(topic.extension().is_none_or(|end| end != "toml"), "move {} into a folder", topic.display());
         for file in topic.is_dir().then(|| list(&topic)).into_iter().flatten() {
             assert!(file.is_file(), "{}: a topic has no folders", file.display());

@@ -32,11 +32,12 @@ impl fmt::Display for Check {
     }
 }
 
-/// Returns the names of the scenarios in all folders of `scenarios/` except `negative/`.
+/// Returns the names of the scenarios in all folders of `scenarios/` except `negative/`, and in those of the backends.
 fn scenario_names(copy: &Path) -> std::io::Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
-    for topic in fs::read_dir(copy.join("scenarios"))? {
-        let topic = topic?.path();
+    let backends = fs::read_dir(copy.join("tests/backends"))?.map(|entry| entry.map(|it| it.path().join("scenarios")));
+    for topic in fs::read_dir(copy.join("scenarios"))?.map(|entry| entry.map(|it| it.path())).chain(backends) {
+        let topic = topic?;
         if topic.is_dir() && !topic.ends_with("negative") {
             for file in fs::read_dir(topic)? {
                 names.extend(file?.file_name().to_string_lossy().strip_suffix(".toml").map(String::from));

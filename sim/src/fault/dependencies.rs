@@ -180,12 +180,16 @@ mod tests {
 
     #[test]
     fn each_connection_and_each_configured_path_has_a_row_or_a_reason() {
-        let list: toml::Table = include_str!("dependencies.toml").parse().unwrap();
+        let (root, mut users) = (Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap(), Vec::new());
+        let mut list: toml::Table = include_str!("dependencies.toml").parse().unwrap();
+        for folder in crate::base::files::backend_folders(root) {
+            let text = std::fs::read_to_string(folder.join("dependencies.toml")).unwrap_or_default();
+            list.extend(text.parse::<toml::Table>().unwrap());
+        }
         for (user, row) in &list {
             let row = row.as_str().unwrap();
             assert!(row.starts_with("none: ") || Dependency::find(row).is_some(), "{user}: there is no row {row}");
         }
-        let (root, mut users) = (Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap(), Vec::new());
         for folder in ["crates", "src/server"] {
             crate::fault::damage::for_each_file(&root.join(folder), &mut |path, bytes| {
                 let (path, text) =
@@ -204,6 +208,6 @@ mod tests {
         }
         assert!(users.len() > 20, "{users:?}");
         users.retain(|user| !list.keys().any(|key| key == user || key.ends_with('/') && user.starts_with(key)));
-        assert!(users.is_empty(), "add these to sim/src/fault/dependencies.toml: {users:?}");
+        assert!(users.is_empty(), "add these to dependencies.toml, here or in tests/backends/: {users:?}");
     }
 }

@@ -116,6 +116,9 @@ fn built_in_files() -> impl Iterator<Item = ScenarioFile> {
 fn list_files() -> Vec<ScenarioFile> {
     let mut files = Vec::new();
     collect_toml_files(&user_scenario_folder(), &mut files);
+    for folder in crate::base::files::backend_folders(Path::new("")) {
+        collect_toml_files(&folder.join("scenarios"), &mut files);
+    }
     files.sort();
     let mut sources: Vec<ScenarioFile> = files.into_iter().map(|path| ScenarioFile { path, built_in: None }).collect();
     let replaced: BTreeSet<String> = sources.iter().map(ScenarioFile::name).collect();

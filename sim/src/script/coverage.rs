@@ -180,7 +180,10 @@ fn each_writing_row_has_a_script_or_a_reason() {
     let uncalled = uncalled_routes(&(&scripted_requests() | &acme_requests()));
     let mut exempt: Vec<&str> = WITHOUT_SCRIPT.iter().flat_map(|(_, rows)| rows.iter().copied()).collect();
     let missing = Vec::from_iter(uncalled.iter().filter(|route| !exempt.iter().any(|row| matches_pattern(row, route))));
-    assert!(missing.is_empty(), "add these to a script in scenarios/scripts/, or give them a reason: {missing:#?}");
+    assert!(
+        missing.is_empty(),
+        "add these to a script in scenarios/scripts/ or tests/backends/, or give them a reason: {missing:#?}"
+    );
     exempt.retain(|row| !uncalled.iter().any(|route| matches_pattern(row, route)));
     assert!(exempt.is_empty(), "remove the reasons of these: {exempt:#?}");
 }

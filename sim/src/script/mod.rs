@@ -1,4 +1,4 @@
-//! Scripts: lists of requests without expected answers (`scenarios/scripts/`). The server is its own model: a run with a
+//! Scripts: lists of requests without expected answers (`scenarios/scripts/`, `tests/backends/`). The server is its own model: a run with a
 //! disturbance in the middle of a request must end like a run with that disturbance before or after the request.
 //!
 //! | file | purpose |

@@ -1,5 +1,5 @@
 //! The rule `complete-read-set`: a commit checks all that its request or job has read for it. The exceptions have their
-//! reasons in `scenarios/scripts/unchecked-reads.txt`.
+//! reasons in the files `unchecked-reads.txt`.
 
 use holdfast_base::records::namespace::{is_registry_key, split_namespace};
 use holdfast_base::records::schema::{Kind, NAMES, prefix_end};

@@ -401,10 +401,7 @@ async fn the_server_describes_itself() {
     assert_eq!(said(&node, Read, "sys/audit", json!({})).await, "{}");
     assert_eq!(said(&node, Read, "sys/config/cors", json!({})).await, "{\"enabled\":false}");
     let catalog = data(&node, Read, "sys/plugins/catalog", json!({})).await;
-    assert_eq!(
-        catalog["secret"],
-        json!(["aws", "database", "kv", "ldap", "pki", "rabbitmq", "ssh", "totp", "transit"])
-    );
+    assert_eq!(catalog["secret"], json!(holdfast::catalog::KINDS));
     let modes = data(&node, Read, "sys/replication/status", json!({})).await;
     assert_eq!(modes["dr"]["mode"], "disabled");
     let versions = history(Arc::clone(&node)).await;

@@ -1,4 +1,4 @@
-//! Terraform's Vault provider against a server. `tests/terraform/` has its resources.
+//! Terraform's Vault provider against a server. `tests/terraform/` and the folders of `tests/backends/` have its resources.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,69 +10,12 @@ use crate::engines::database::Postgres;
 use crate::logins::openldap::Directory;
 use crate::support::cloud::Moto;
 use crate::support::ports::Ports;
-use crate::support::root;
 use crate::support::tls::TestCa;
-use crate::support::{Node, assert_contains_all, find_program, poll_until};
+use crate::support::{Node, assert_contains_all, backends, find_program, poll_until, root};
 
-/// Resources that the provider cannot import, or that it changes after each import, also at Vault: their secrets and
-/// some settings are not in the server's answers, or they refer to such a resource. An entry is a type or a resource.
-const NOT_IMPORTED: &[&str] = &[
-    "vault_approle_auth_backend_login",
-    "vault_approle_auth_backend_role_secret_id",
-    "vault_audit_request_header",
-    "vault_auth_backend.userpass",
-    "vault_aws_auth_backend_client",
-    "vault_azure_auth_backend_config.with_secret",
-    "vault_cert_auth_backend_role",
-    "vault_database_secret_backend_connection",
-    "vault_database_secrets_mount",
-    "vault_gcp_auth_backend.with_key",
-    "vault_generic_endpoint",
-    "vault_generic_secret.versioned",
-    "vault_identity_entity.bob",
-    "vault_identity_entity_alias",
-    "vault_identity_entity_policies",
-    "vault_identity_group.everybody",
-    "vault_identity_group_alias",
-    "vault_identity_group_member_entity_ids",
-    "vault_identity_group_member_group_ids",
-    "vault_identity_group_policies",
-    "vault_identity_oidc",
-    "vault_identity_oidc_assignment",
-    "vault_identity_oidc_client",
-    "vault_identity_oidc_key_allowed_client_id",
-    "vault_identity_oidc_provider",
-    "vault_jwt_auth_backend",
-    "vault_kubernetes_auth_backend_config",
-    "vault_kv_secret_v2",
-    "vault_ldap_auth_backend.ldap",
-    "vault_ldap_secret_backend",
-    "vault_ldap_secret_backend_dynamic_role",
-    "vault_ldap_secret_backend_library_set",
-    "vault_ldap_secret_backend_static_role",
-    "vault_mount.kv2",
-    // An import takes its namespace only from the environment.
-    "vault_mount.of_stage",
-    "vault_namespace.stage",
-    "vault_pki_secret_backend_acme_eab",
-    "vault_pki_secret_backend_cert",
-    "vault_pki_secret_backend_config_ca",
-    "vault_pki_secret_backend_crl_config",
-    "vault_pki_secret_backend_intermediate_cert_request",
-    "vault_pki_secret_backend_intermediate_set_signed",
-    "vault_pki_secret_backend_issuer",
-    "vault_pki_secret_backend_key",
-    "vault_pki_secret_backend_root_cert",
-    "vault_pki_secret_backend_root_sign_intermediate",
-    "vault_pki_secret_backend_sign",
-    "vault_quota_config",
-    "vault_quota_rate_limit.all",
-    "vault_rabbitmq_secret_backend",
-    "vault_raft_snapshot_agent_config.bucket",
-    "vault_ssh_secret_backend_ca",
-    "vault_token",
-    "vault_transit_secret_cache_config",
-];
+/// Begins a line of a file that names a type or a resource which the provider cannot import, or changes after each import,
+/// also at Vault: its secrets and some settings are not in the server's answers, or it refers to such a resource.
+const NOT_IMPORTED: &str = "# Not imported: ";
 
 struct Terraform<'a> {
     program: PathBuf,
@@ -102,12 +45,22 @@ impl Terraform<'_> {
     }
 }
 
+/// Returns the name and the text of each file of the module.
+fn read_module() -> Vec<(PathBuf, String)> {
+    let name = |path: &Path| Path::new(path.file_name().expect("a name")).with_extension("tf");
+    let shared = backends::list(&root().join("tests/terraform")).into_iter().map(|file| (name(&file), file));
+    let own = backends::find_all("resources.tf").into_iter().map(|file| (name(file.parent().expect("a folder")), file));
+    shared.chain(own).map(|(name, file)| (name, std::fs::read_to_string(file).expect("a file"))).collect()
+}
+
 /// Returns `import` blocks for the resources in Terraform's state, and their number.
 fn imports(state: &Value) -> (String, usize) {
-    let (mut text, mut count) = (String::new(), 0);
+    let (mut text, mut count, module) = (String::new(), 0, read_module());
+    let lines = module.iter().flat_map(|(_, text)| text.lines());
+    let left_out: Vec<&str> = lines.filter_map(|line| line.strip_prefix(NOT_IMPORTED)).collect();
     for resource in state["resources"].as_array().expect("resources") {
         let (kind, name) = (resource["type"].as_str().expect("a type"), resource["name"].as_str().expect("a name"));
-        if NOT_IMPORTED.contains(&kind) || NOT_IMPORTED.contains(&format!("{kind}.{name}").as_str()) {
+        if left_out.contains(&kind) || left_out.contains(&format!("{kind}.{name}").as_str()) {
             continue;
         }
         for instance in resource["instances"].as_array().expect("instances") {
@@ -195,9 +148,8 @@ fn apply_and_destroy(namespace: Option<&str>) {
     let prepared = |name: &str| {
         let home = folder.path().join(name);
         std::fs::create_dir(&home).expect("a folder");
-        for file in std::fs::read_dir(root().join("tests/terraform")).expect("the modules") {
-            let file = file.expect("a file");
-            std::fs::copy(file.path(), home.join(file.file_name())).expect("a copy");
+        for (file, text) in read_module() {
+            std::fs::write(home.join(file), text).expect("a file");
         }
         if namespace.is_some() {
             std::fs::remove_file(home.join("cluster.tf")).expect("a file");

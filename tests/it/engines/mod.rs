@@ -9,7 +9,7 @@ mod key_secrecy;
 mod kv;
 mod kv_moves;
 mod kv_trees;
-mod ldap_and_rabbitmq;
+mod ldap;
 mod pki_leases;
 mod ssh;
 mod transit_unseal;

@@ -7,6 +7,7 @@ pub mod network;
 
 pub mod agent;
 pub mod audit;
+pub mod backends;
 pub mod bao;
 pub mod bucket;
 pub mod clock;

@@ -1,5 +1,6 @@
 //! The providers that speak HTTP: an OpenID issuer, Kubernetes, GitHub, Google, Azure, AWS, and a CA's distribution point.
-//! A user's opaque token is the user's name. The same server stands in for RabbitMQ.
+//! A user's opaque token is the user's name. Below `accounts/`, the same server stands in for any service with a REST API for
+//! its users.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -42,7 +43,7 @@ async fn handle_request(
         (["github", ..], true) => (403, json!({ "message": "API rate limit exceeded" }).to_string()),
         (_, true) => (429, "{}".to_string()),
         ([""], false) => aws::answer(&accounts, authorization, &parse_form(&body), now),
-        (["rabbitmq", "api", path @ ..], false) => answer_rabbitmq(&accounts, &head.method, path),
+        (["accounts", path @ ..], false) => answer_for_accounts(&accounts, &head.method, path),
         // The first user's certificate is revoked once the owner of the list has left.
         (["crl", owner], false) => {
             let revoked = if accounts.providers().has_user(owner) { "nobody" } else { USERS[0] };
@@ -65,12 +66,13 @@ async fn handle_request(
     Response::builder().status(status).body(Full::new(Bytes::from(text))).map_err(io::Error::other)
 }
 
-fn answer_rabbitmq(accounts: &Accounts, method: &Method, path: &[&str]) -> (u16, String) {
+/// A path that ends with `users/NAME` is an account. Each other `PUT`, such as that of a permission, succeeds.
+fn answer_for_accounts(accounts: &Accounts, method: &Method, path: &[&str]) -> (u16, String) {
     match (method.as_str(), path) {
-        ("GET", ["users", name]) => return (200, json!({ "name": name }).to_string()),
-        ("PUT", ["users", name]) => accounts.create(name, ""),
-        ("DELETE", ["users", name]) => accounts.remove(name),
-        ("PUT", ["permissions", _, _]) => {}
+        ("GET", [.., "users", name]) => return (200, json!({ "name": name }).to_string()),
+        ("PUT", [.., "users", name]) => accounts.create(name, ""),
+        ("DELETE", [.., "users", name]) => accounts.remove(name),
+        ("PUT", _) => {}
         _ => return (404, String::new()),
     }
     (204, String::new())

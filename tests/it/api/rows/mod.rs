@@ -1,5 +1,5 @@
 //! Tests that are made from the rows of all endpoints, so that a new endpoint gets them without a line of its own.
-//! `tests/it/fixtures/row-samples.toml` has the values that their requests need.
+//! `row-samples.toml`, in `tests/it/fixtures/` and in the folders of `tests/backends/`, has the values that their requests need.
 
 mod aliases;
 mod costs;
@@ -144,8 +144,7 @@ fn list_mounted_endpoints() -> Vec<MountedEndpoint> {
 }
 
 fn fixture(name: &str) -> Value {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/fixtures").join(name);
-    toml::from_str(&std::fs::read_to_string(file).expect("the fixture")).expect("TOML")
+    crate::support::backends::read_merged(&format!("tests/it/fixtures/{name}"))
 }
 
 /// Returns whether a list of a fixture has this text.

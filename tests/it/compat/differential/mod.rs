@@ -3,12 +3,13 @@
 //! others differ, Holdfast answers like Vault, unless there is a reason.
 //!
 //! `tests/differential/AREA.toml` has the requests of an area, and `endpoints.toml` the endpoints that need a test. The
-//! tests read these files when they run: a new request needs no build. `docs/compatibility.md` is written from the same
-//! files:
+//! folders of `tests/backends/` have further areas, endpoints and excuses. The tests read these files when they run: a new
+//! request needs no build. `docs/compatibility.md` is written from the same files:
 //!
 //!     HOLDFAST_WRITE_DOCS=1 cargo nextest run differential
 //!
-//! With `HOLDFAST_SHOW=1` and `--no-capture`, the tests print every request with both answers.
+//! With `HOLDFAST_SHOW=1` and `--no-capture`, the tests print every request with both answers. `HOLDFAST_AREA=pki`
+//! compares only this area.
 
 mod cloud;
 mod compare;
@@ -22,22 +23,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::compare::Observed;
 use self::document::Document;
 use self::pair::Pair;
-use self::table::{AREAS, Area, Book, Difference, Endpoint, Peer, Request};
+use self::table::{Area, Book, Difference, Endpoint, Peer, Request};
 
-/// Each area is a separate test, so that areas run in parallel and fail by name.
+/// Each shared area is a separate test, so that areas run in parallel and fail by name.
 macro_rules! areas {
     ($($name:ident)*) => {
-        $(#[test] fn $name() { run(&stringify!($name).replace('_', "-")); })*
+        $(#[test] fn $name() { run(|area| area.name == stringify!($name).replace('_', "-")); })*
 
         #[test]
         fn every_area_has_a_test() {
-            let tested: Vec<String> = [$(stringify!($name)),*].iter().map(|name| name.replace('_', "-")).collect();
-            assert_eq!(tested, AREAS);
+            let tested = BTreeSet::from([$(stringify!($name).replace('_', "-")),*]);
+            let shared = Book::read().areas.into_iter().filter(|area| !area.is_of_backend);
+            assert_eq!(tested, shared.map(|area| area.name).collect());
         }
     };
 }
 
-areas! { tokens roles policies kv1 kv2 trees cubbyhole wrapping mounts auth_mounts logins github gcp azure identity quotas database aws transit totp pki ssh sys init health_seal shares namespaces headers errors help }
+areas! { tokens roles policies wrapping mounts auth_mounts logins identity quotas sys init health_seal shares namespaces headers errors help }
+
+#[test]
+fn backends() {
+    run(|area| area.is_of_backend && area.only_vault.is_none());
+}
+
+#[test]
+fn backends_that_only_vault_has() {
+    in_own_network!();
+    run(|area| area.is_of_backend && area.only_vault.is_some());
+}
 
 #[test]
 fn every_endpoint_has_a_request() {
@@ -56,7 +69,7 @@ fn every_endpoint_has_a_request() {
             }
         }
     }
-    assert!(silent.is_empty(), "no request in tests/differential/ goes to\n{}", silent.join("\n"));
+    assert!(silent.is_empty(), "no request of an area goes to\n{}", silent.join("\n"));
 }
 
 /// A reason for all fields of an answer would also hide the next fault there.
@@ -123,14 +136,26 @@ fn the_report_is_current() {
     );
 }
 
-/// Sends the requests of an area to both servers and compares the answers.
-fn run(name: &str) {
+/// Compares the chosen areas. `HOLDFAST_AREA` leaves out all others.
+fn run(is_chosen: impl Fn(&Area) -> bool) {
     needs!("bao");
-    let book = Book::read();
-    let area = book.areas.iter().find(|area| area.name == name).expect("the area's file");
-    if area.only_vault.is_some() {
-        in_own_network!();
+    let (book, only) = (Book::read(), std::env::var("HOLDFAST_AREA").ok());
+    let mut areas: Vec<&Area> = book.areas.iter().filter(|area| is_chosen(area)).collect();
+    assert!(!areas.is_empty(), "no area has a file");
+    assert!(only.as_ref().is_none_or(|only| book.areas.iter().any(|area| area.name == *only)), "no area is {only:?}");
+    areas.retain(|area| only.as_ref().is_none_or(|only| area.name == *only));
+    let mut problems = String::new();
+    for area in areas {
+        println!("the area {} has {} requests", area.name, area.requests.len());
+        compare_area(&book, area, &mut problems);
     }
+    assert!(problems.is_empty(), "\n{problems}");
+}
+
+/// Sends the requests of an area to both servers and compares the answers.
+fn compare_area(book: &Book, area: &Area, problems: &mut String) {
+    let name = area.name.as_str();
+    assert!(area.only_vault.is_none() || crate::support::network::is_isolated(), "{name}: Vault would call a cloud");
     let mut pair = match (area.new, &area.without_vault) {
         _ if area.only_vault.is_some() => {
             let Some(vault) = crate::support::find_program("vault") else { return };
@@ -145,20 +170,18 @@ fn run(name: &str) {
     }
     let _moto = area.moto.then(|| cloud::start_moto(&mut pair));
     let all = exchange(area, pair);
-    let mut problems = String::new();
     for (request, outcome) in area.requests.iter().zip(&all) {
         for (peer, differences) in &outcome.differences {
-            problems.push_str(&judge(&book, name, request, *peer, differences));
+            problems.push_str(&judge(book, name, request, *peer, differences));
         }
         let lines: String = outcome.undocumented.iter().map(|line| format!("    the document: {line}\n")).collect();
         if !lines.is_empty() {
             problems.push_str(&format!("{}\n{lines}", request.shown()));
         }
     }
-    for problem in stale(&book, area, &all) {
+    for problem in stale(book, area, &all) {
         problems.push_str(&problem);
     }
-    assert!(problems.is_empty(), "\n{problems}");
 }
 
 /// Results of a request.
@@ -217,7 +240,7 @@ fn judge(book: &Book, area: &str, request: &Request, peer: Peer, observed: &[Obs
         return String::new();
     }
     let lines: String = unlisted.iter().map(|observed| format!("    {observed}\n")).collect();
-    format!("{} ({peer:?})\n{lines}", request.shown())
+    format!("{area}: {} ({peer:?})\n{lines}", request.shown())
 }
 
 /// Reports listed differences that no longer exist.

@@ -211,16 +211,17 @@ const FIELDS: &str = "
 ## Differences in single fields
 
 `ci/compare` varies the fields that both Vault and Holdfast have, and compares the answers and their effects. These differences are
-deliberate; `tests/comparison/excuses.toml` has their exact inputs.
+deliberate; the excuses in `tests/comparison/` and `tests/backends/` have their exact inputs.
 
 ";
 
 const INTRODUCTION: &str = "\
 # Compatibility
 
-`tests/it/compat/differential/mod.rs` writes this page; do not edit it. The test sends each request of `tests/differential/*.toml` to OpenBao
-2.7.2 (`bao`) and to Holdfast, both newly started, in the same order. It compares status, headers, the fields of the body, values,
-warnings and error texts. `tests/comparison/excuses.toml` lists the differences and their reasons. The tests fail for any
+`tests/it/compat/differential/mod.rs` writes this page; do not edit it. The test sends each request of `tests/differential/` and
+`tests/backends/` to OpenBao 2.7.2 (`bao`) and to Holdfast, both newly started, in the same order. It compares status, headers, the fields
+of the body, values, warnings and error texts. `tests/comparison/excuses.toml` and the backends' files of that name list the differences
+and their reasons. The tests fail for any
 difference that is not listed, and for any that is listed but does not exist. Sections about types that OpenBao lacks say
 \"compared with Vault\": there, Vault 2.0.1 takes its place.
 

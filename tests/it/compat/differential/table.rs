@@ -1,45 +1,12 @@
-//! Reads the files of `tests/differential/`: requests and endpoints. Also reads the list of intended differences.
+//! Reads the requests and endpoints of `tests/differential/` and of the backends, and the list of intended differences.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use serde::Deserialize;
 
 use super::compare::Observed;
-use crate::support::root;
-
-/// The areas, each with its own file, in the order of the report.
-pub const AREAS: [&str; 30] = [
-    "tokens",
-    "roles",
-    "policies",
-    "kv1",
-    "kv2",
-    "trees",
-    "cubbyhole",
-    "wrapping",
-    "mounts",
-    "auth-mounts",
-    "logins",
-    "github",
-    "gcp",
-    "azure",
-    "identity",
-    "quotas",
-    "database",
-    "aws",
-    "transit",
-    "totp",
-    "pki",
-    "ssh",
-    "sys",
-    "init",
-    "health-seal",
-    "shares",
-    "namespaces",
-    "headers",
-    "errors",
-    "help",
-];
+use crate::support::{backends, root};
 
 /// Contents of all files.
 pub struct Book {
@@ -57,6 +24,8 @@ pub struct Book {
 pub struct Area {
     #[serde(skip)]
     pub name: String,
+    #[serde(skip)]
+    pub is_of_backend: bool,
     /// Whether the servers start without initialisation, instead of in development mode.
     #[serde(default)]
     pub new: bool,
@@ -132,7 +101,7 @@ pub struct Endpoint {
     pub extra: Option<String>,
 }
 
-/// An entry of `tests/comparison/excuses.toml`. The `README.md` beside that file describes the keys.
+/// An entry of `excuses.toml`. `tests/comparison/README.md` describes the keys.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Difference {
@@ -194,12 +163,18 @@ impl Book {
             #[serde(default)]
             difference: Vec<Difference>,
         }
-        let area = |name: &&str| Area { name: name.to_string(), ..file::<Area>(name) };
-        let all = file::<Differences>("../comparison/excuses").difference;
+        let shared = root().join("tests/differential");
+        let area = |file: PathBuf| {
+            let name = file.file_stem().expect("a name").to_string_lossy().into_owned();
+            Area { name, is_of_backend: !file.starts_with(&shared), ..backends::read_toml(&file) }
+        };
+        let folders = [shared.clone()].into_iter().chain(backends::find_all("differential"));
+        let files = folders.flat_map(|folder| backends::list(&folder)).filter(|file| !file.ends_with("endpoints.toml"));
+        let all = merged::<Differences>("tests/comparison/excuses.toml").difference;
         let (differences, generated) = all.into_iter().partition(|known| known.kind == Output::Request);
         Book {
-            areas: AREAS.iter().map(area).collect(),
-            groups: file::<Endpoints>("endpoints").group,
+            areas: files.map(area).collect(),
+            groups: merged::<Endpoints>("tests/differential/endpoints.toml").group,
             differences,
             generated,
         }
@@ -326,10 +301,8 @@ pub fn glob(pattern: &str, text: &str) -> bool {
     text.ends_with(rest)
 }
 
-fn file<T: serde::de::DeserializeOwned>(name: &str) -> T {
-    let path = root().join("tests/differential").join(format!("{name}.toml"));
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    toml::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+fn merged<T: serde::de::DeserializeOwned>(shared: &str) -> T {
+    serde_json::from_value(backends::read_merged(shared)).unwrap_or_else(|error| panic!("{shared}: {error}"))
 }
 
 fn any_input() -> Vec<String> {

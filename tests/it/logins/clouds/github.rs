@@ -53,7 +53,7 @@ fn answer(state: &mut GitHub, asked: &ReceivedRequest) -> Answer {
     (200, if page * size < all.len() { link } else { String::new() }, json!(entries).to_string())
 }
 
-/// Starts the stand-in for `tests/differential/github.toml`, and returns its address as `github`.
+/// Starts the stand-in for `tests/backends/auth-github/differential/github.toml`, and returns its address as `github`.
 pub fn differential_values() -> BTreeMap<String, String> {
     [("github".to_string(), start().url)].into()
 }
