@@ -1,6 +1,6 @@
 //! All integration tests. They are one program, because each program would link RocksDB. `support/` has the servers and
-//! clients that they share, and `fixtures/` their data. A test that runs a program of another project begins with
-//! `needs!("NAME")`.
+//! clients that they share, and `fixtures/` and `tests/backends/` their data. A test that runs a program of another project
+//! begins with `needs!("NAME")`.
 //!
 //! | topic | what it tests |
 //! |---|---|

@@ -1,5 +1,6 @@
 # All resources of Terraform's Vault provider whose engine or auth method exists in Holdfast, with as many settings as
 # possible. `tests/it/compat/terraform.rs` applies them, expects that a second plan is empty, imports them, and destroys them.
+# The files `resources.tf` in tests/backends/ belong to this module too.
 terraform {
   required_providers {
     vault = {

@@ -335,6 +335,7 @@ fn documents_name_files_that_exist() {
         .iter()
         .map(|from| root().join(from))
         .chain(crate_folders().iter().map(|folder| folder.join("src")))
+        .chain(fs::read_dir(root().join("tests/backends")).expect("a folder").map(|it| it.expect("an entry").path()))
         .collect();
     let (mut named, mut lost) = (0, Vec::new());
     for page in &pages {

@@ -1,4 +1,4 @@
-//! The secret engines PKI, SSH, transit, database, AWS, LDAP and RabbitMQ.
+//! The secret engines that use cryptography or call another service, each in its own module.
 #![forbid(unsafe_code)]
 
 pub mod aws;

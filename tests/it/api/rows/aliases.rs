@@ -1,5 +1,5 @@
 //! A row that reaches the object of another row names that row's path, and a `deny` there holds.
-//! `tests/it/fixtures/independent-rows.toml` has the reasons for the rows that name none.
+//! The files `independent-rows.toml` have the reasons for the rows that name none.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -32,7 +32,7 @@ fn shared<'a>(document: &'a Value, places: &'a [MountedEndpoint]) -> Vec<(&'a st
     shared
 }
 
-/// A row honours or refuses the field, or `tests/it/fixtures/ignored-fields.toml` says why ignoring it is harmless.
+/// A row honours or refuses the field, or an `ignored-fields.toml` says why ignoring it is harmless.
 #[test]
 fn no_field_of_vault_is_dropped_in_silence() {
     needs!("bao");

@@ -1,5 +1,5 @@
 //! A tenant fills each row to the small limits, and must not cost more than the meter and the quotas allow. So these tests
-//! find a costly endpoint or job that nobody has thought of. `tests/it/fixtures/row-costs.toml` lists the accepted costs.
+//! find a costly endpoint or job that nobody has thought of. The files `row-costs.toml` list the accepted costs.
 //!
 //! They do not flake: bytes are equal in each run, and a time counts only if it is too long in three runs.
 
