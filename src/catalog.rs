@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn audit_knows_all_secret_fields() {
         let of_backends = all_backends().flat_map(|found| found.rows());
-        let rows = of_backends.chain(api::builtin_endpoint_rows().into_iter().flat_map(|(_, rows)| rows));
+        let rows = of_backends.chain(crate::features::builtin_rows().by_mount().into_iter().flat_map(|(_, rows)| rows));
         let secret: BTreeSet<&str> =
             rows.flat_map(|row| row.fields).filter(|field| field.secret).map(|field| field.name).collect();
         let missing: Vec<_> = secret.iter().filter(|name| !SECRET_FIELDS.contains(name)).collect();

@@ -19,7 +19,7 @@
 //! | [`agent`] | runs beside an application: logs in for it, forwards its requests, writes secrets to files |
 //! | [`server`] | starts a node from its configuration and runtime |
 //! | [`client`] | a typed client for the HTTP API |
-//! | [`catalog`] | the list of all engines and auth methods, by the type of a mount |
+//! | [`catalog`], [`features`] | the list of all engines and auth methods, by the type of a mount; the features of the core |
 //! -->
 #![forbid(unsafe_code)]
 
@@ -35,6 +35,8 @@ pub mod cli;
 #[doc(hidden)]
 pub mod client;
 pub mod extension;
+#[doc(hidden)]
+pub mod features;
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub mod server;

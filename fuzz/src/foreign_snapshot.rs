@@ -4,7 +4,7 @@ use holdfast_backend::import::Object;
 use holdfast_backend::token::Salt;
 use holdfast_base::archive::{Meta, Writer};
 use holdfast_base::runtime::UnixTime;
-use holdfast_core::migration::SnapshotReader;
+use holdfast_migration::SnapshotReader;
 use holdfast_node::seal::foreign::SealedBlob;
 use holdfast_node::token_store::imported::ImportedKeys;
 

@@ -1,6 +1,6 @@
 //! The target for segments of the log archive.
 
-use holdfast_core::snapshots::log_archive::segment::Segment;
+use holdfast_backup::log_archive::segment::Segment;
 use holdfast_raft::version::KNOWN;
 
 /// The bytes as a whole file, and as the body behind the checksum, which random bytes never pass.

@@ -11,6 +11,7 @@ use super::process::{
 };
 use super::{Environment, Node, ServerArgs, Tuning};
 use holdfast_backend::logical::{Client, Operation, Request, Response};
+use holdfast_backup::note_memory_disk;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::secret::Secret;
@@ -20,7 +21,6 @@ use holdfast_config::listener::Tls;
 use holdfast_config::storage::Pem;
 use holdfast_core::Core;
 use holdfast_core::request::pipeline;
-use holdfast_core::snapshots::note_memory_disk;
 use holdfast_raft::state::EngineKind;
 
 // The files of `-dev-tls`, with the names that scripts expect.

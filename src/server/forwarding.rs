@@ -10,7 +10,6 @@ use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_base::limits;
 use holdfast_base::telemetry::{Metric, Metrics};
 use holdfast_core::Core;
-use holdfast_core::api;
 use holdfast_core::journal::counters::AnswerCounters;
 use holdfast_core::request::cors::Cors;
 use holdfast_core::request::pipeline::{self, ElectionWait};
@@ -81,7 +80,7 @@ impl Handler for CoreHandler {
     }
 
     fn takes_upload(&self, path: &str, operation: Operation) -> bool {
-        api::sys::find_operation_spec(path, operation).is_some_and(|verb| verb.has_streamed_body)
+        self.core.rows.operation_spec(path, operation).is_some_and(|verb| verb.has_streamed_body)
     }
 
     fn health(&self) -> HealthStatus {

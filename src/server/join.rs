@@ -13,12 +13,12 @@ use serde_json::Map;
 
 use crate::client::{ApiRequest, Client, ClientConfig, ClientError};
 use holdfast_backend::logical::Error;
+use holdfast_backup::startup_restore::{StartupOutcome, restore_or_join};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::telemetry::LogThrottle;
 use holdfast_config::HostPort;
 use holdfast_config::storage::RetryJoin;
 use holdfast_core::Core;
-use holdfast_core::snapshots::startup_restore::{StartupOutcome, restore_or_join};
 use holdfast_node::Node;
 use holdfast_node::admit::JoinReply;
 use holdfast_node::discovery::{JoinTargets, load_pem};

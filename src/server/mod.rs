@@ -30,15 +30,15 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, OptionFuture};
 
 use holdfast_backend::logical::Error;
+use holdfast_backup::log_archive::flush::{FormerWriter, flush_before_exit, flush_before_handover};
+use holdfast_backup::startup_restore::StartupOutcome;
+use holdfast_backup::undo::expire_undo_files;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::mem_disk::MemDisk;
 use holdfast_base::telemetry::Metrics;
 use holdfast_config::{Config, StorageKind};
 use holdfast_core::Core;
 use holdfast_core::journal::JournalTasks;
-use holdfast_core::snapshots::log_archive::flush::{FormerWriter, flush_before_exit, flush_before_handover};
-use holdfast_core::snapshots::startup_restore::StartupOutcome;
-use holdfast_core::snapshots::undo::expire_undo_files;
 use holdfast_http::Handler;
 use holdfast_node::discovery::JoinTargets;
 use holdfast_raft::Raft;
@@ -175,10 +175,17 @@ impl Node {
         let raft = Raft::start(&data, setup).await?;
         let mut settings = build::core_settings(&config);
         settings.audit.stand_in = audit_override::load_device(&config, &data).await;
-        let core =
-            Core::new(&crate::catalog::ALL, runtime.clone(), settings, raft.clone(), Barrier::new(), metrics.clone());
+        let core = Core::new(
+            &crate::catalog::ALL,
+            crate::features::all(),
+            runtime.clone(),
+            settings,
+            raft.clone(),
+            Barrier::new(),
+            metrics.clone(),
+        );
         if config.storage.kind == StorageKind::Inmem {
-            holdfast_core::snapshots::note_memory_disk(&core);
+            holdfast_backup::note_memory_disk(&core);
         }
         let (syncs, recorder) = (metrics.clone(), Arc::clone(&core.journal));
         raft.observe_syncs(move |took| {

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use futures_util::TryStreamExt;
 use sha2::{Digest, Sha256};
 
+use holdfast_backup::log_archive::startup::{BackupChoices, is_url};
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_config::Config;
-use holdfast_core::snapshots::log_archive::startup::{BackupChoices, is_url};
 use holdfast_node::audit::EmergencyDevice;
 use holdfast_raft::identity::IDENTITY_FILE;
 

@@ -5,34 +5,29 @@
 //!
 //! | module | what it is |
 //! |---|---|
-//! | [`migration`] | converts a snapshot of Vault or OpenBao to one of Holdfast |
 //! | [`request::pipeline`] | takes a request through its steps to its endpoint |
-//! | [`api`] | the endpoints that the server serves itself |
-//! | `restore` | restores in place: replaces the present state by a backup, and reports the changes |
+//! | [`api`], [`feature`] | the endpoints that the server serves itself; the trait by which crates above add rows and jobs |
 //! | [`jobs`] | background jobs of the active node: expiry, revocation, rotation |
 //! | [`request`] | the steps of a request: permissions, the audit log, limits, logins, leases |
-//! | [`snapshots`] | saving, restoring and scheduling snapshots |
 //! | [`journal`] | the flight recorder of this node, and the bundles of `operator incident` |
 //!
 //! All of them work on a [`Core`], which holds the parts of the server and connects them.
 #![forbid(unsafe_code)]
 
 pub mod api;
+pub mod feature;
 pub mod jobs;
 pub mod journal;
-#[cfg(not(madsim))]
-pub mod migration;
 pub mod request;
-mod restore;
-pub mod snapshots;
 
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
+use crate::api::BuiltinRows;
+use crate::feature::Feature;
 use crate::request::authorize::AccessControl;
 use crate::request::lease::LeaseState;
 use crate::request::limits::ClientLimits;
@@ -49,7 +44,6 @@ use holdfast_node::replication::{self, Replication, SnapshotSaver};
 use holdfast_node::state::SharedState;
 use holdfast_raft::Raft;
 use holdfast_raft::barrier::Barrier;
-use holdfast_raft::restore::OrderHandler;
 
 pub use crate::request::audit_devices::AuditSettings;
 
@@ -86,10 +80,10 @@ pub struct Core(Arc<CoreInner>);
 /// The parts that all clones of a [`Core`] share.
 pub struct CoreInner {
     pub runtime: Runtime,
-    pub(crate) settings: Arc<Settings>,
+    pub settings: Arc<Settings>,
     pub raft: Raft,
     pub metrics: holdfast_base::telemetry::Metrics,
-    pub(crate) state: SharedState,
+    pub state: SharedState,
     pub mounts: Arc<Mounts>,
     /// This node in its cluster: its seal, its role, and the other members.
     pub node: Node,
@@ -98,16 +92,14 @@ pub struct CoreInner {
     pub(crate) leases: LeaseState,
     pub(crate) job_signals: jobs::signals::JobSignals,
     pub(crate) backlogs: jobs::backlog::Backlogs,
-    pub(crate) log_archive: snapshots::log_archive::ArchiveState,
     pub access: AccessControl,
     pub(crate) limits: ClientLimits,
-    pub(crate) loaded_snapshot: snapshots::loaded::SnapshotSlot,
     pub(crate) auditing: audit_devices::AuditDevices,
+    features: Vec<Box<dyn Feature>>,
+    pub rows: BuiltinRows,
     pub(crate) traffic: RequestTracking,
     /// The canonical `administrative_namespace_path`.
     pub(crate) administrative_namespace: OnceLock<String>,
-    /// See [`snapshots::note_memory_disk`].
-    pub(crate) has_memory_disk: AtomicBool,
     pub journal: Arc<journal::recorder::Recorder>,
 }
 
@@ -123,6 +115,7 @@ impl Core {
     /// Creates the core on top of a running Raft. It serves mounts with the backends of `catalog`.
     pub fn new(
         catalog: &'static Catalog,
+        features: Vec<Box<dyn Feature>>,
         runtime: Runtime,
         settings: Settings,
         raft: Raft,
@@ -171,18 +164,17 @@ impl Core {
                 leases: LeaseState::default(),
                 job_signals: jobs::signals::JobSignals::default(),
                 backlogs: jobs::backlog::Backlogs::default(),
-                log_archive: snapshots::log_archive::ArchiveState::default(),
                 access,
                 limits,
-                loaded_snapshot: snapshots::loaded::SnapshotSlot::default(),
+                rows: BuiltinRows::new(&features),
+                features,
                 traffic: RequestTracking::default(),
                 administrative_namespace: OnceLock::new(),
-                has_memory_disk: AtomicBool::new(false),
                 journal,
             }
         });
         let core = Core(inner);
-        core.raft.set_restore_order_handler(order_hook(Arc::downgrade(&core.0)));
+        core.features.iter().for_each(|feature| feature.start(&core));
         let weak = Arc::downgrade(&core.0);
         core.raft.state().on_change(Arc::new(move |key: Option<&[u8]>| {
             if let Some(inner) = weak.upgrade() {
@@ -190,6 +182,19 @@ impl Core {
             }
         }));
         core
+    }
+
+    pub fn downgrade(&self) -> WeakCore {
+        WeakCore(Arc::downgrade(&self.0))
+    }
+}
+
+/// A reference that does not keep the core alive.
+pub struct WeakCore(Weak<CoreInner>);
+
+impl WeakCore {
+    pub fn upgrade(&self) -> Option<Core> {
+        self.0.upgrade().map(Core)
     }
 }
 
@@ -204,19 +209,10 @@ impl CoreInner {
         // The job for leases must find its work when the next call wakes it.
         self.job_signals.on_write(key);
         self.leases.on_write(key);
-        self.log_archive.on_write(key, self.raft.state().observed_index());
+        let index = self.raft.state().observed_index();
+        self.features.iter().for_each(|feature| feature.on_write(key, index));
         self.node.on_write(key);
     }
-}
-
-/// Returns the function with which the leader carries out the restores of all members.
-fn order_hook(core: Weak<CoreInner>) -> OrderHandler {
-    Box::new(move |order| {
-        let core = core.upgrade().map(Core);
-        Box::pin(
-            async move { restore::handle_order(&core.ok_or(holdfast_raft::ProposeError::NotLeader)?, order).await },
-        )
-    })
 }
 
 /// Returns the function with which `replication` writes a snapshot before a failback.
@@ -224,7 +220,10 @@ fn failback_snapshot_hook(core: &Weak<CoreInner>) -> SnapshotSaver {
     let core = Weak::clone(core);
     Box::new(move |path| {
         let core = core.upgrade().map(Core);
-        Box::pin(async move { snapshots::undo::save_before_failback(&core.ok_or(Error::Sealed)?, &path).await })
+        Box::pin(async move {
+            let core = core.ok_or(Error::Sealed)?;
+            core.snapshots()?.save_state(&core, &path).await
+        })
     })
 }
 
@@ -271,7 +270,7 @@ impl holdfast_node::NodeHooks for CoreNodeHooks {
         if let Some(core) = self.0.upgrade() {
             core.access.clear_caches();
             core.mounts.clear_tables();
-            core.loaded_snapshot.unload(None, "the node was sealed");
+            core.features.iter().for_each(|feature| feature.on_seal());
         }
     }
 }

@@ -32,7 +32,7 @@ const PLANTED: &[&str] = &[
     "crates/node/src/mounts/",
     "crates/node/src/state/",
     "crates/base/src/archive/",
-    "crates/core/src/snapshots/",
+    "crates/backup/src/",
 ];
 
 /// Code that chooses addresses outside the tests, such as the metadata service of a cloud. A bug there could send requests
@@ -46,7 +46,7 @@ const UNTOUCHED: &[&str] = &[
     "crates/node/src/seal/kms/aws",
     "crates/node/src/seal/kms/google",
     "crates/node/src/seal/kms/azure",
-    "crates/core/src/snapshots/records.rs",
+    "crates/backup/src/records.rs",
 ];
 
 /// Returns all places of the repository in `root` where a bug can be planted.

@@ -123,7 +123,7 @@ fn in_registry<'a>(key: &'a [u8], folder: &str) -> Option<&'a [u8]> {
 /// Returns the key of the record without which `key` has no use. Both are keys within one namespace.
 fn owner_key(key: &[u8]) -> Option<Vec<u8>> {
     let is = |kind: Kind| key.first() == Some(&(kind as u8));
-    if is(Kind::Data) && key != holdfast_core::snapshots::log_archive::point::KEY {
+    if is(Kind::Data) && key != holdfast_backup::log_archive::point::KEY {
         // A token's cubbyhole is a folder with the name of its hash. In a lower namespace, a dot and the mount follow.
         let folder = key.get(21..85).filter(|_| matches!(key.get(85), Some(b'/' | b'.')));
         let hash = folder.and_then(|hex| hex::decode(hex).ok()).and_then(|hash| hash.try_into().ok());

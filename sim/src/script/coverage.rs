@@ -88,7 +88,7 @@ fn all_rows() -> Vec<(String, Vec<EndpointInfo>)> {
         let options = BTreeMap::from([("version".to_string(), version.to_string())]);
         catalog::find_backend(kind, is_auth, &options).expect("a built-in type").rows()
     };
-    let mut all = Vec::from(holdfast_core::api::builtin_endpoint_rows().map(|(path, rows)| (path.to_string(), rows)));
+    let mut all = Vec::from(holdfast::features::builtin_rows().by_mount().map(|(path, rows)| (path.to_string(), rows)));
     all.extend(catalog::KINDS.iter().map(|kind| (format!("{kind}/"), rows(kind, false, "1"))));
     all.extend(catalog::AUTH_KINDS.iter().map(|kind| (format!("auth/{kind}/"), rows(kind, true, "1"))));
     all.push(("kv-v2/".to_string(), rows("kv", false, "2")));

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_backup::log_archive::segment::Segment;
 use holdfast_base::archive::{ArchivePart, Reader};
 use holdfast_base::runtime::net::Peer;
 use holdfast_base::runtime::{Runtime, Trace};
-use holdfast_core::snapshots::log_archive::segment::Segment;
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;

@@ -15,7 +15,6 @@ use holdfast_backend::logical::route::Field;
 use holdfast_backend::policy::{name, path};
 use holdfast_base::runtime::Runtime;
 use holdfast_config::initialize::{Expression, InitRequest};
-use holdfast_core::api::builtin_endpoint_rows;
 
 /// Returns the warnings that can be found without carrying out a request.
 pub(in crate::server) async fn lint_plan(
@@ -28,7 +27,7 @@ pub(in crate::server) async fn lint_plan(
 
 /// Returns a warning for each field that its endpoint does not know or honour, and each policy that no request creates.
 pub(super) async fn lint_requests(values: &Evaluator<'_>, requests: &[InitRequest]) -> Vec<String> {
-    let builtin = builtin_endpoint_rows();
+    let builtin = crate::features::builtin_rows().by_mount();
     let mut mounts: Vec<(String, &'static dyn Backend)> = Vec::new();
     let mut namespaces: BTreeSet<String> = BTreeSet::new();
     // Each policy has the path of its namespace.

@@ -27,6 +27,9 @@ pub const SUMS: &str = "SHA256SUMS";
 /// File with the encrypted sums. They prove that the writer had the cluster's keys.
 pub const SEALED_SUMS: &str = "SHA256SUMS.sealed";
 
+/// Context for the encryption of the sums.
+pub const SUMS_CONTEXT: &[u8] = b"snapshot checksums";
+
 /// Format of `state.bin` that this build writes.
 pub const FORMAT: u32 = WITH_TEXT_KEYS;
 

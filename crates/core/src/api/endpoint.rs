@@ -23,16 +23,16 @@ use holdfast_node::mounts::view::{MountView, within_tenant};
 use holdfast_node::state::UnsealedKeys;
 use holdfast_raft::barrier::BarrierTxn;
 
-pub(crate) use holdfast_backend::logical::endpoint::{delete, list, patch, read, update};
-pub(crate) use holdfast_backend::logical::marks::{Recovery, RowScope, Subject};
+pub use holdfast_backend::logical::endpoint::{delete, list, patch, read, update};
+pub use holdfast_backend::logical::marks::{Recovery, RowScope, Subject};
 use holdfast_backend::logical::route::{AccessRule, Params};
 
 /// One of the server's own paths, with the functions that serve it.
-pub(crate) type Endpoint = endpoint::Endpoint<HandlerFunctions>;
+pub type Endpoint = endpoint::Endpoint<HandlerFunctions>;
 
 /// The functions that serve an operation. [`serve`] creates this value.
 #[derive(Clone, Copy)]
-pub(crate) struct HandlerFunctions {
+pub struct HandlerFunctions {
     /// Serves a request after its token and policies were checked.
     pub checked: Option<AuthorizedHandler>,
     /// Serves a request without a check of its token.
@@ -40,12 +40,11 @@ pub(crate) struct HandlerFunctions {
 }
 
 /// A function that serves a request in the request's transaction.
-pub(crate) type AuthorizedHandler =
-    for<'a, 'b> fn(&'a Core, &'a mut EndpointContext<'b>) -> BoxFuture<'a, Result<Response>>;
+pub type AuthorizedHandler = for<'a, 'b> fn(&'a Core, &'a mut EndpointContext<'b>) -> BoxFuture<'a, Result<Response>>;
 
 /// A function that also works if the node is sealed or has no cluster.
 #[derive(Clone, Copy)]
-pub(crate) struct AnonymousHandler {
+pub struct AnonymousHandler {
     /// The requests that the function serves.
     pub access: AnonymousAccess,
     /// The function. It returns `None` if the request needs a token after all.
@@ -54,7 +53,7 @@ pub(crate) struct AnonymousHandler {
 
 /// The requests that are served without a check of their token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AnonymousAccess {
+pub enum AnonymousAccess {
     /// All requests.
     Always,
     /// All requests, but the function may decide that a token is needed.
@@ -67,7 +66,12 @@ pub(crate) enum AnonymousAccess {
 
 impl AnonymousHandler {
     /// Runs the function with the fields that its endpoint declares.
-    pub async fn run(self, endpoint: Option<&Endpoint>, core: &Core, request: &Request) -> Result<Option<Response>> {
+    pub(crate) async fn run(
+        self,
+        endpoint: Option<&Endpoint>,
+        core: &Core,
+        request: &Request,
+    ) -> Result<Option<Response>> {
         let endpoint = endpoint.filter(|row| request.namespace().is_empty() || RowScope::of(row) == RowScope::All);
         let contract = endpoint.ok_or_else(Error::unsupported_path)?.contract();
         let admitted = contract.filter_request(request)?;
@@ -85,7 +89,7 @@ impl AnonymousHandler {
 }
 
 /// An authorized request to one of the server's own endpoints, with all that is needed to serve it.
-pub(crate) struct EndpointContext<'a> {
+pub struct EndpointContext<'a> {
     pub unsealed: &'a UnsealedKeys,
     pub txn: &'a mut BarrierTxn,
     /// The caller and the permissions from its policies.
@@ -138,7 +142,8 @@ impl<'a> EndpointContext<'a> {
 ///   this [`AnonymousAccess`].
 /// - `serve!(cancel, anonymous(HandlerDecides) = cancel_own)`: `cancel_own(core, request)` returns `None` if the
 ///   request needs a token.
-macro_rules! serve {
+#[macro_export]
+macro_rules! serve_builtin {
     (@checked $checked:path $(, $more:expr)*) => {
         Some(|core, context| {
             let name = concat!(module_path!(), "::", stringify!($checked));
@@ -179,7 +184,7 @@ macro_rules! serve {
         }
     };
 }
-pub(crate) use serve;
+pub use serve_builtin as serve;
 
 /// Serves an authorized request to one of the server's own mounts within the request's transaction.
 ///

@@ -1,7 +1,7 @@
 //! Finds the segments of a path whose case its endpoint ignores, so that policies decide on the object that the
 //! endpoint will use.
 
-use crate::api;
+use crate::Core;
 use holdfast_backend::logical::Result;
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_node::mounts::Mounts;
@@ -10,10 +10,10 @@ use holdfast_node::mounts::view::MountView;
 use holdfast_raft::barrier::BarrierTxn;
 
 /// Returns the row for the whole `path`. `rest` is the part of the path behind its mount.
-pub(crate) fn find_contract(mounts: &Mounts, path: &str, mount: &Mount, rest: &str) -> Option<EndpointContract> {
-    match api::find_endpoint(path) {
+pub(crate) fn find_contract(core: &Core, path: &str, mount: &Mount, rest: &str) -> Option<EndpointContract> {
+    match core.rows.find(path) {
         Some(found) => found.contract(),
-        None => Some(mounts.backend(mount)?.find(rest)?.contract()),
+        None => Some(core.mounts.backend(mount)?.find(rest)?.contract()),
     }
 }
 

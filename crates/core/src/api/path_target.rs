@@ -2,7 +2,7 @@
 
 use crate::Core;
 use crate::api::endpoint::AnonymousAccess;
-use crate::api::{self, BuiltinEndpoint, identity, path_case, snapshot_rows, token};
+use crate::api::{BuiltinEndpoint, identity, path_case, snapshot_rows, token};
 use crate::request::authorize::{Caller, RouteMatch, mount_aliases, mount_type};
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::route::{AccessRule, Field, OperationSpec};
@@ -28,15 +28,19 @@ pub(crate) struct PathTarget {
 impl PathTarget {
     pub async fn find(core: &Core, unsealed: &UnsealedKeys, txn: &mut BarrierTxn, path: &str) -> Result<PathTarget> {
         let routed = core.mounts.route_in(unsealed, txn.namespace(), &Request::internal(path)).await?;
-        let builtin = api::find_endpoint(path);
+        let builtin = core.rows.find(path);
         let (mut row, mut contract, mut caseless) = (None, None, Vec::new());
         if let Some(RouteMatch { mount, rest, .. }) = &routed {
             row = core.mounts.backend(mount).filter(|_| builtin.is_none()).and_then(|backend| backend.find(rest));
-            contract = path_case::find_contract(&core.mounts, path, mount, rest);
+            contract = path_case::find_contract(core, path, mount, rest);
             caseless = path_case::caseless_segments(&core.mounts, txn, contract, mount, rest).await?;
         }
         let aliases = routed.as_ref().map(|routed| mount_aliases(&core.mounts, &routed.mount)).unwrap_or_default();
         Ok(PathTarget { path: path.to_string(), routed, builtin, row, contract, caseless, aliases })
+    }
+
+    pub fn recovery_needs_sudo(&self) -> bool {
+        self.builtin.is_some_and(BuiltinEndpoint::recovery_needs_sudo)
     }
 
     pub fn has_endpoint(&self) -> bool {

@@ -273,7 +273,7 @@ impl NameFilter {
         };
         let (router, mut caseless) = (core.mounts.table_of(unsealed, self.namespace).await?, Vec::new());
         if let Some((found, rest)) = router.route(&path)
-            && let Some(contract) = path_case::find_contract(&core.mounts, &path, &found.record, rest)
+            && let Some(contract) = path_case::find_contract(core, &path, &found.record, rest)
             && contract.fields.iter().any(|field| field.ignores_case)
         {
             let mut txn = core.state.begin_in(unsealed, self.namespace);

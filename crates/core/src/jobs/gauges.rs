@@ -16,12 +16,9 @@ pub fn update_gauges(core: &Core) {
     if !core.node.is_active() {
         // Only the active node reports these metrics.
         crate::jobs::usage::FIGURES.iter().for_each(|figure| metrics.clear(*figure));
-        metrics.clear(Metric::SnapshotsForeign);
-        metrics.clear(Metric::SnapshotLatestStale);
         metrics.clear(Metric::CleanupOverdue);
         metrics.clear(Metric::LockedUsers);
         metrics.clear(Metric::Policies);
-        crate::snapshots::self_check::update_gauges(core, &[]);
     } else {
         metrics.replace_series(Metric::CleanupOverdue, core.backlogs.overdue_series());
         metrics.set(Metric::LockedUsers, core.limits.count_locked_users() as f64);
@@ -47,6 +44,7 @@ pub fn update_gauges(core: &Core) {
     metrics.set(Metric::RaftAppliedIndex, applied as f64);
     metrics.set(Metric::RaftPeers, core.raft.members().len() as f64);
     update_peer_gauges(core);
+    core.features.iter().for_each(|feature| feature.update_gauges(core));
     core.node.update_copy_gauges();
     core.replication.update_gauges(core.auditing.broker.can_audit());
     metrics.set(Metric::RaftLogBytes, core.raft.log_bytes() as f64);

@@ -63,11 +63,11 @@ pub(crate) async fn rotate_if_due(core: &Core, unsealed: &UnsealedKeys, term: u6
 
 /// Schedule for the replacement of the encryption key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Schedule {
-    pub(crate) enabled: bool,
+pub struct Schedule {
+    pub enabled: bool,
     /// Maximum age of a key; zero means no limit.
-    pub(crate) interval: Duration,
-    pub(crate) max_operations: u64,
+    pub interval: Duration,
+    pub max_operations: u64,
 }
 
 impl Record for Schedule {
@@ -113,9 +113,9 @@ pub(crate) const INTERVAL_MIN: Duration = Duration::from_secs(24 * 3600);
 
 /// Allowed values of `max_operations`, as in Vault. Above [`limits::KEY_USES`] they have no effect, because
 /// that limit is reached first.
-pub(crate) const OPERATIONS: std::ops::RangeInclusive<u64> = 1_000_000..=3_865_470_566;
+pub const OPERATIONS: std::ops::RangeInclusive<u64> = 1_000_000..=3_865_470_566;
 
-pub(crate) const SETTING: &str = "rotate";
+pub const SETTING: &str = "rotate";
 
 /// Reads the schedule in a transaction.
 pub(crate) async fn load_schedule(txn: &mut BarrierTxn) -> Result<Schedule> {

@@ -9,10 +9,10 @@ mod child_tokens;
 mod children;
 mod expiry_index;
 pub mod gauges;
-pub(crate) mod key_rotation;
+pub mod key_rotation;
 pub(crate) mod leases;
 mod memberships;
-pub(crate) mod mount_recovery;
+pub mod mount_recovery;
 pub(crate) mod mount_transfer;
 pub(crate) mod mounts;
 pub(crate) mod namespaces;
@@ -44,8 +44,6 @@ use crate::jobs::rollback::undo_unfinished_changes;
 use crate::jobs::tokens::{expire_tokens, finish_orphaning, finish_revocations, finish_tidying};
 use crate::jobs::usage::{count_usage_periodically, track_lease_counts};
 use crate::jobs::versions::record_version;
-use crate::snapshots::log_archive::job::run_archive;
-use crate::snapshots::schedule::run_schedules;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::failpoint::{mark, plant};
@@ -122,28 +120,17 @@ async fn run_all_jobs(core: &Core, term: u64) {
     if let Ok(unsealed) = core.node.require_unsealed().await {
         let _ = core.node.record_history(&unsealed, term).await;
     }
-    // The futures are boxed: the compiler cannot prove that all of them in one future are `Send`.
-    let through: BoxFuture<'_, ()> = Box::pin(run_rounds(core, term, JobScope::All));
-    let leases: BoxFuture<'_, ()> = Box::pin(revoke_due_leases(core, term));
-    let leftovers: BoxFuture<'_, ()> = Box::pin(undo_unfinished_changes(core, term));
-    let children: BoxFuture<'_, ()> = Box::pin(run_child_tasks(core, term));
-    let child_tokens: BoxFuture<'_, ()> = Box::pin(remove_child_tokens(core, term));
-    let usage: BoxFuture<'_, ()> = Box::pin(count_usage_periodically(core));
-    let lease_counts: BoxFuture<'_, ()> = Box::pin(track_lease_counts(core));
-    let snapshots: BoxFuture<'_, ()> = Box::pin(run_schedules(core, term));
-    let archive: BoxFuture<'_, ()> = Box::pin(run_archive(core, term));
-    tokio::select! {
-        biased;
-        () = through => {}
-        () = leases => {}
-        () = leftovers => {}
-        () = children => {}
-        () = child_tokens => {}
-        () = usage => {}
-        () = lease_counts => {}
-        () = snapshots => {}
-        () = archive => {}
-    }
+    let mut jobs: Vec<BoxFuture<'_, ()>> = vec![
+        Box::pin(run_rounds(core, term, JobScope::All)),
+        Box::pin(revoke_due_leases(core, term)),
+        Box::pin(undo_unfinished_changes(core, term)),
+        Box::pin(run_child_tasks(core, term)),
+        Box::pin(remove_child_tokens(core, term)),
+        Box::pin(count_usage_periodically(core)),
+        Box::pin(track_lease_counts(core)),
+    ];
+    jobs.extend(core.features.iter().flat_map(|feature| feature.jobs(core, term)));
+    futures_util::future::select_all(jobs).await;
 }
 
 fn log_failure(core: &Core, throttle: &LogThrottle, error: &Error) {

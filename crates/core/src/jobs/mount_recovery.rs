@@ -9,7 +9,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::Core;
-use crate::snapshots::loaded;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_base::limits::MOUNTS_MAX;
 use holdfast_base::records::codec::{self, Record};
@@ -24,15 +23,15 @@ use holdfast_raft::barrier::BarrierTxn;
 
 /// The mark of the one mount that is being recovered.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct MountRecovery {
-    pub(crate) snapshot_id: String,
+pub struct MountRecovery {
+    pub snapshot_id: String,
     /// UUID of the mount in the snapshot.
     source: [u8; 16],
     /// The encoded record of the new mount, which has formats of its own.
     mount: Vec<u8>,
     /// The next key to copy, relative to the mount.
     position: Vec<u8>,
-    pub(crate) copied_records: u64,
+    pub copied_records: u64,
 }
 
 impl Record for MountRecovery {
@@ -53,12 +52,12 @@ impl MountRecovery {
         Ok(())
     }
 
-    pub(crate) async fn load(txn: &mut BarrierTxn) -> Result<Option<MountRecovery>> {
+    pub async fn load(txn: &mut BarrierTxn) -> Result<Option<MountRecovery>> {
         let key = mark_key();
         Ok(txn.get(&key).await?.map(|stored| codec::decode(&key, &stored)).transpose()?)
     }
 
-    pub(crate) fn mount(&self) -> Result<Mount> {
+    pub fn mount(&self) -> Result<Mount> {
         Ok(Mount::decode(&mark_key(), &self.mount)?)
     }
 }
@@ -110,8 +109,8 @@ pub(crate) async fn continue_recovery(core: &Core, unsealed: &UnsealedKeys, term
         outcome => return outcome.map(|()| true),
     };
     mark("mount-recovery-abandoned");
-    if let Ok(loaded) = loaded::find(core, &recovery.snapshot_id) {
-        *loaded.mount_error.lock() = Some(error.to_string());
+    if let Ok(loaded) = core.loaded_snapshot(&recovery.snapshot_id) {
+        loaded.set_mount_error(&error);
     }
     ending.raw_txn().allow_disk_reserve();
     ending.delete(mark_key());
@@ -131,7 +130,7 @@ async fn copy_page(
     mount: &Mount,
     page: usize,
 ) -> Result<()> {
-    let mut old = loaded::find(core, &recovery.snapshot_id)?.begin(core, unsealed, txn.namespace())?;
+    let mut old = core.loaded_snapshot(&recovery.snapshot_id)?.begin(core, unsealed, txn.namespace())?;
     // The index has only the mounts of child namespaces.
     let key = namespace::keys::mount(&recovery.source);
     let indexed: Option<IndexedMount> = old.get(&key).await?.map(|stored| codec::decode(&key, &stored)).transpose()?;

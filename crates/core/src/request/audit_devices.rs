@@ -39,26 +39,26 @@ impl AuditSettings {
 }
 
 /// Name of the setting with the devices that the API enabled.
-pub(crate) const DEVICES: &str = "audit-devices";
+pub const DEVICES: &str = "audit-devices";
 
 /// Name of the setting with the request headers to log.
-pub(crate) const HEADERS: &str = "audit-headers";
+pub const HEADERS: &str = "audit-headers";
 
 /// Devices that the API enabled, in one record.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct StoredDevices(pub Vec<Definition>);
+pub struct StoredDevices(pub Vec<Definition>);
 
 impl Record for StoredDevices {
     const NAME: &'static str = "setting";
 }
 
 /// Name of the setting with the [`ImportedSalts`].
-pub(crate) const IMPORTED_SALTS: &str = "imported-audit-salts";
+pub const IMPORTED_SALTS: &str = "imported-audit-salts";
 
 /// The salts that devices had in Vault or OpenBao, by [`Definition::salt_id`]. With them old and new logs have the same
 /// hashes.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct ImportedSalts(pub BTreeMap<[u8; 16], String>);
+pub struct ImportedSalts(pub BTreeMap<[u8; 16], String>);
 
 impl Record for ImportedSalts {
     const NAME: &'static str = "setting";
@@ -72,7 +72,7 @@ impl std::fmt::Debug for ImportedSalts {
 
 /// Request headers to log, by name in lower case, and whether each is hashed. All are in one record.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct StoredHeaders(pub BTreeMap<String, bool>);
+pub struct StoredHeaders(pub BTreeMap<String, bool>);
 
 impl Record for StoredHeaders {
     const NAME: &'static str = "setting";

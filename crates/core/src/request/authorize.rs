@@ -52,7 +52,7 @@ pub(super) const MOUNT_RECOVERY_IN_CHILD: &str =
 
 /// The valid token of a request.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub struct Caller {
     /// Id of the token, for responses that contain it.
     pub id: Arc<holdfast_base::secret::Secret>,
     /// Hash of the id, which storage keys contain.
@@ -120,7 +120,7 @@ impl Caller {
 
 /// Proof that the policies allow the request.
 #[derive(Clone)]
-pub(crate) struct AuthorizedRequest {
+pub struct AuthorizedRequest {
     /// `None` for a path that needs no token.
     pub caller: Option<Caller>,
     /// Namespace in which the request acts.
@@ -171,7 +171,7 @@ pub(crate) struct AccessRequest<'a> {
 pub struct AccessControl {
     pub(in crate::request) runtime: Runtime,
     pub(in crate::request) state: SharedState,
-    pub(crate) time: ClusterTime,
+    pub time: ClusterTime,
     pub(crate) entities: Arc<EntityCache>,
     tokens: View<Entry>,
     pub(crate) policies: View<PolicyRecord>,

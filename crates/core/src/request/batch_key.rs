@@ -20,10 +20,10 @@ use holdfast_node::token_store::batch::{self, BatchToken};
 use holdfast_raft::barrier::BarrierTxn;
 
 /// Name of the setting.
-pub(crate) const NAME: &str = "batch-token-key";
+pub const NAME: &str = "batch-token-key";
 
 /// Name of the setting with the [`RestoredIssuers`].
-pub(crate) const ISSUERS: &str = "batch-token-issuers";
+pub const ISSUERS: &str = "batch-token-issuers";
 
 const COPY_CONTEXT: &str = "holdfast 1: batch tokens of a restored cluster";
 const REHEARSAL_CONTEXT: &str = "holdfast 1: batch tokens of a rehearsal";

@@ -26,7 +26,7 @@ const OWN_HEADERS: [&str; 10] = [
 ];
 
 /// Name of the setting.
-pub(crate) const NAME: &str = "cors";
+pub const NAME: &str = "cors";
 
 /// Settings for requests from other web sites (CORS).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -39,7 +39,7 @@ const HANDED_ON_EVERY: Duration = Duration::from_secs(10);
 const TIDY_EVERY: Duration = Duration::from_secs(10);
 
 /// Name of the setting that holds the locked names.
-pub(crate) const SETTING: &str = "lockouts";
+pub const SETTING: &str = "lockouts";
 
 /// Failed logins by the [`scoped_accessor`] of the mount and the user name. Names of users that do not exist are counted too.
 pub(crate) struct Lockouts(Mutex<LockoutState>);
@@ -125,20 +125,20 @@ impl LockoutState {
 
 /// Locked names at the time `at`, each with the remaining time of its lockout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StoredLockouts {
+pub struct StoredLockouts {
     at: UnixTime,
     names: Vec<(String, String, Duration)>,
 }
 
 #[cfg_attr(madsim, expect(dead_code, reason = "madsim's build has no migration"))]
 impl StoredLockouts {
-    pub(crate) fn new(at: UnixTime) -> StoredLockouts {
+    pub fn new(at: UnixTime) -> StoredLockouts {
         StoredLockouts { at, names: Vec::new() }
     }
 
     /// Adds a name that another server has locked out at `since`, unless its lockout has ended. Returns false if the
     /// list has no room for it.
-    pub(crate) fn add_in(
+    pub fn add_in(
         &mut self,
         namespace: Option<&NamespaceRecord>,
         mount: &Mount,

@@ -5,9 +5,9 @@
 //! [`crate`] has the table of these layers.
 
 pub(crate) mod audit;
-pub(crate) mod audit_devices;
+pub mod audit_devices;
 pub(crate) mod authorize;
-pub(crate) mod batch_key;
+pub mod batch_key;
 pub mod cors;
 pub(crate) mod counted_reads;
 pub(crate) mod external;
@@ -18,7 +18,7 @@ pub(crate) mod issued_token;
 pub(crate) mod lease;
 pub(crate) mod lease_counts;
 pub(crate) mod limits;
-pub(crate) mod lockout;
+pub mod lockout;
 pub(crate) mod login;
 pub(crate) mod memberships;
 pub(crate) mod metrics;
@@ -27,12 +27,12 @@ pub(crate) mod openapi_budget;
 pub(crate) mod operation_token;
 pub mod pipeline;
 pub(crate) mod policies;
-pub(crate) mod rate_limits;
+pub mod rate_limits;
 pub(crate) mod record_sizes;
 pub(crate) mod related_paths;
 pub(crate) mod restrictions;
 pub(crate) mod revocations;
-pub(crate) mod second_factor;
+pub mod second_factor;
 pub(crate) mod slow_log;
 pub(crate) mod source;
 pub(crate) mod source_entities;

@@ -31,11 +31,11 @@ use holdfast_raft::barrier::BarrierTxn;
 pub(crate) const RULES: &str = "rate-limit/";
 
 /// Name of the setting that holds the options for all rules.
-pub(crate) const COMMON: &str = "quotas";
+pub const COMMON: &str = "quotas";
 
 /// A rate limit.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct RateLimit {
+pub struct RateLimit {
     pub name: String,
     /// From the root namespace: a namespace, a mount, a path, or the beginning of paths followed by `*`. Empty matches
     /// all requests in all namespaces.
@@ -57,7 +57,7 @@ impl Record for RateLimit {
 
 /// Options for all rules.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct QuotaConfig {
+pub struct QuotaConfig {
     /// Requests to these paths are not counted. A path that was given as absolute begins with a slash.
     pub exempt_paths: Vec<String>,
     /// Whether responses have headers with the remaining number of requests.
@@ -533,7 +533,7 @@ fn mount_path(routed: Option<&RouteMatch>) -> &str {
 }
 
 /// Returns the storage key of a rule.
-pub(crate) fn rule_key(name: &str) -> bytes::Bytes {
+pub fn rule_key(name: &str) -> bytes::Bytes {
     key(Kind::Setting, format!("{RULES}{name}").as_bytes())
 }
 

@@ -448,24 +448,24 @@ fn parse_mfa_payload(request: &Request) -> Result<BTreeMap<String, String>> {
     given.iter().map(|(method, value)| Ok((method.clone(), code(value).ok_or_else(unfit)?))).collect()
 }
 
-pub(crate) const METHODS: &str = "mfa/method/";
+pub const METHODS: &str = "mfa/method/";
 
 /// All enforcements are in one record, because each login reads them.
-pub(crate) const ENFORCEMENTS: &str = "mfa/enforcements";
+pub const ENFORCEMENTS: &str = "mfa/enforcements";
 
 /// Settings of an MFA method, which define its codes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct MfaMethod {
-    pub(crate) name: String,
-    pub(crate) issuer: String,
-    pub(crate) period: u64,
-    pub(crate) key_size: usize,
-    pub(crate) qr_size: u32,
-    pub(crate) algorithm: String,
-    pub(crate) digits: u32,
-    pub(crate) skew: u64,
-    pub(crate) max_validation_attempts: u64,
+pub struct MfaMethod {
+    pub name: String,
+    pub issuer: String,
+    pub period: u64,
+    pub key_size: usize,
+    pub qr_size: u32,
+    pub algorithm: String,
+    pub digits: u32,
+    pub skew: u64,
+    pub max_validation_attempts: u64,
 }
 
 impl Default for MfaMethod {
@@ -507,14 +507,14 @@ impl MfaMethod {
 /// A rule that requires a second factor for some logins: those that match any of the lists.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Enforcement {
-    pub(crate) id: String,
+pub struct Enforcement {
+    pub id: String,
     /// Accepted methods; a code of one of them is enough.
-    pub(crate) mfa_method_ids: Vec<String>,
-    pub(crate) auth_method_accessors: Vec<String>,
-    pub(crate) auth_method_types: Vec<String>,
-    pub(crate) identity_group_ids: Vec<String>,
-    pub(crate) identity_entity_ids: Vec<String>,
+    pub mfa_method_ids: Vec<String>,
+    pub auth_method_accessors: Vec<String>,
+    pub auth_method_types: Vec<String>,
+    pub identity_group_ids: Vec<String>,
+    pub identity_entity_ids: Vec<String>,
 }
 
 impl Enforcement {
@@ -540,7 +540,7 @@ impl Enforcement {
 }
 
 /// Returns the storage key of the secret that an entity has for a method.
-pub(crate) fn secret_key(method: &str, entity: &str) -> String {
+pub fn secret_key(method: &str, entity: &str) -> String {
     format!("mfa/secret/{method}/{entity}")
 }
 

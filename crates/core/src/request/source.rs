@@ -3,7 +3,7 @@
 use holdfast_backend::logical::{Request, snapshot};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Source {
+pub enum Source {
     #[default]
     Live,
     /// A read or a list in the loaded snapshot with this id.

@@ -21,7 +21,7 @@ const PREFIX: &str = "Source ";
 
 /// The sources of a token: at most one for each namespace above its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SourceEntities(Vec<(NamespaceId, String)>);
+pub struct SourceEntities(Vec<(NamespaceId, String)>);
 
 impl SourceEntities {
     /// Returns the sources that a token's own record names.

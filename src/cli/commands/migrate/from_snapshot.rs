@@ -16,7 +16,7 @@ use holdfast_base::runtime::Pool;
 use holdfast_base::runtime::disk::FileOptions;
 use holdfast_base::secret::Secret;
 use holdfast_config::Config;
-use holdfast_core::migration::{ConvertOptions, ForeignSnapshot, OpenSnapshot, ProgressFn, Summary, Workspace};
+use holdfast_migration::{ConvertOptions, ForeignSnapshot, OpenSnapshot, ProgressFn, Summary, Workspace};
 use holdfast_node::seal::kms::create_kms;
 use holdfast_node::unseal::auto_unseal::{CheckSchedule, Seal};
 
@@ -97,8 +97,13 @@ pub async fn run(context: &Context, args: FromSnapshot) -> Outcome {
     let user_lockout = config.as_ref().map(|config| config.user_lockout.clone()).unwrap_or_default();
     let consequences = config.as_ref().map(|config| config.consequences.clone()).unwrap_or_default();
     let max_lease_ttl = config.map_or(holdfast_config::DEFAULT_LEASE_TTL, |config| config.max_lease_ttl);
-    let options =
-        ConvertOptions { catalog: &crate::catalog::ALL, max_lease_ttl, user_lockout, dry_run: output.is_none() };
+    let options = ConvertOptions {
+        catalog: &crate::catalog::ALL,
+        builtin_rows: crate::features::builtin_rows(),
+        max_lease_ttl,
+        user_lockout,
+        dry_run: output.is_none(),
+    };
     let convert = move |progress: ProgressFn<'_>| {
         opened.unseal_namespaces(namespace_shares)?;
         opened.convert(&options, progress)

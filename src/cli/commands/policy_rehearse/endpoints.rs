@@ -10,7 +10,6 @@ use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_backend::logical::route::{Field, OperationSpec};
 use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::{EndpointTerms, MountType};
-use holdfast_core::api::builtin_endpoint_rows;
 
 pub(super) struct Endpoints {
     builtin: [(&'static str, Vec<EndpointInfo>); 3],
@@ -27,7 +26,7 @@ pub(super) struct LoggedEndpoint<'a> {
 
 impl Endpoints {
     pub fn new() -> Endpoints {
-        Endpoints { builtin: builtin_endpoint_rows() }
+        Endpoints { builtin: crate::features::builtin_rows().by_mount() }
     }
 
     pub fn find<'a>(&self, request: &'a LoggedRequest, operation: Operation) -> LoggedEndpoint<'a> {

@@ -7,7 +7,6 @@ use holdfast_backend::policy::aliases::MountAliases;
 use holdfast_backend::policy::explanation::Explanation;
 use holdfast_backend::policy::parameters::{Parameters, names_of_field};
 use holdfast_backend::policy::{AclRequest, EndpointTerms};
-use holdfast_core::api::recovery_needs_sudo;
 
 /// The effect of the new text on a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +79,12 @@ pub(super) fn compare(
     was_denied: bool,
 ) -> (Change, [Explanation; 2]) {
     let [present, new] = [&rules.present.acl, &rules.new.acl].map(|acl| match is_recovery {
-        true => acl.explain_recovery(request, terms, recovery_needs_sudo(request.path), aliases),
+        true => acl.explain_recovery(
+            request,
+            terms,
+            crate::features::builtin_rows().recovery_needs_sudo(request.path),
+            aliases,
+        ),
         false => acl.explain_with_fields(request, terms, fields, aliases),
     });
     let change = match (to_decision(&present, request, fields), to_decision(&new, request, fields)) {

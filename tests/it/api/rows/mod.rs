@@ -34,7 +34,7 @@ use holdfast_base::runtime::net::{NetworkSource, SocketFile};
 use holdfast_base::runtime::{Listener, Network, Runtime, Stream};
 use holdfast_base::secret::Secret;
 use holdfast_config::Config;
-use holdfast_core::api::sys::{RowScope, row_scope};
+use holdfast_core::api::sys::RowScope;
 use holdfast_core::request::pipeline::process_request;
 use holdfast_raft::state::EngineKind;
 use serde_json::{Map, Value, json};
@@ -83,7 +83,9 @@ impl MountedEndpoint {
     }
 
     fn scope(&self) -> RowScope {
-        if self.mount == "sys/" { row_scope(self.row.path) } else { RowScope::All }
+        let rows = holdfast::features::builtin_rows();
+        let row = rows.system().find(|row| self.mount == "sys/" && row.path == self.row.path);
+        row.map_or(RowScope::All, RowScope::of)
     }
 
     fn has(&self, operation: Operation) -> bool {
@@ -123,7 +125,8 @@ fn enabling(mount: &str) -> String {
 }
 
 fn list_mounted_endpoints() -> Vec<MountedEndpoint> {
-    let mut all: Vec<(String, Vec<EndpointInfo>, MountAliases)> = holdfast_core::api::builtin_endpoint_rows()
+    let mut all: Vec<(String, Vec<EndpointInfo>, MountAliases)> = holdfast::features::builtin_rows()
+        .by_mount()
         .map(|(mount, rows)| (mount.to_string(), rows, MountAliases::builtin(mount)))
         .into();
     for (mount, body) in mounts().into_iter().chain([("cubbyhole/".to_string(), json!({ "type": "cubbyhole" }))]) {

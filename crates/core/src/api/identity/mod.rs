@@ -4,7 +4,7 @@ mod aliases;
 mod entities;
 mod groups;
 pub(crate) mod mfa;
-pub(crate) mod oidc;
+pub mod oidc;
 pub(super) mod records;
 mod routes;
 mod upper_members;

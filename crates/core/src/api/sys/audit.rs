@@ -107,7 +107,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 const HEADERS_MAX: usize = 100;
 
 /// Headers that are never logged.
-pub(crate) const SECRET_HEADERS: [&str; 3] = ["x-vault-token", "authorization", "cookie"];
+pub const SECRET_HEADERS: [&str; 3] = ["x-vault-token", "authorization", "cookie"];
 
 async fn list_devices(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let health = core.auditing.broker.health();

@@ -130,7 +130,7 @@ fn update_config(before: Config, request: &Request) -> Result<Config> {
     Ok(config)
 }
 
-pub(crate) fn check_config(config: &Config) -> Result<()> {
+pub fn check_config(config: &Config) -> Result<()> {
     if config.cleanup_dead_servers && config.min_quorum < QUORUM_MIN {
         return Err(Error::invalid(format!(
             "min_quorum must be set when cleanup_dead_servers is set and it should at least be {QUORUM_MIN}; \

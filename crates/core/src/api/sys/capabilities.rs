@@ -132,7 +132,7 @@ async fn build_response(
         let router = core.mounts.table_of(unsealed, namespace.id()).await?;
         let (caseless, aliases) = match router.route(path) {
             Some((found, rest)) => {
-                let contract = path_case::find_contract(&core.mounts, path, &found.record, rest);
+                let contract = path_case::find_contract(core, path, &found.record, rest);
                 let caseless = path_case::caseless_segments(&core.mounts, txn, contract, &found.record, rest).await?;
                 (caseless, mount_aliases(&core.mounts, &found.record))
             }

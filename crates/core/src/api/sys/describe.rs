@@ -1,5 +1,6 @@
 //! Endpoints and descriptions of mounts, for help and the OpenAPI document.
 
+use crate::Core;
 use crate::api::endpoint::{Endpoint, RowScope};
 use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_base::records::namespace::NamespaceId;
@@ -7,15 +8,15 @@ use holdfast_node::mounts::Mounts;
 use holdfast_node::mounts::table::Mount;
 
 /// Returns all endpoints of a mount.
-pub(super) fn endpoint_rows(mounts: &Mounts, mount: &Mount) -> Vec<EndpointInfo> {
+pub(super) fn endpoint_rows(core: &Core, mount: &Mount) -> Vec<EndpointInfo> {
     match mount.kind.as_str() {
-        "system" if NamespaceId::new(mount.namespace).is_root() => crate::api::sys::endpoint_rows().collect(),
+        "system" if NamespaceId::new(mount.namespace).is_root() => core.rows.system().map(Endpoint::to_info).collect(),
         "system" => {
-            crate::api::sys::rows().filter(|row| RowScope::of(row) == RowScope::All).map(Endpoint::to_info).collect()
+            core.rows.system().filter(|row| RowScope::of(row) == RowScope::All).map(Endpoint::to_info).collect()
         }
         "token" => crate::api::token::endpoint_rows().collect(),
         "identity" => crate::api::identity::endpoint_rows().collect(),
-        _ => mounts.backend(mount).map_or_else(Vec::new, |backend| backend.rows()),
+        _ => core.mounts.backend(mount).map_or_else(Vec::new, |backend| backend.rows()),
     }
 }
 

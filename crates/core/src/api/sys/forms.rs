@@ -7,22 +7,22 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
+use crate::Core;
 use crate::api::sys::{describe, openapi};
 use holdfast_backend::catalog::Catalog;
 use holdfast_backend::logical::endpoint::EndpointInfo;
 use holdfast_backend::logical::route::{Field, FieldKind, OperationSpec, Prominence, TextForm};
 use holdfast_backend::logical::{Operation, pattern};
-use holdfast_node::mounts::Mounts;
 use holdfast_node::mounts::table::Mount;
 
 /// Returns the document. Its paths are relative to the mount.
-pub(super) fn describe_mount(mounts: &Mounts, mount: &Mount) -> Value {
-    let rows = describe::endpoint_rows(mounts, mount);
+pub(super) fn describe_mount(core: &Core, mount: &Mount) -> Value {
+    let rows = describe::endpoint_rows(core, mount);
     let mut document = openapi::describe_endpoints(mount, &rows);
-    document["info"]["description"] = describe::mount_description(mounts, mount).into();
+    document["info"]["description"] = describe::mount_description(&core.mounts, mount).into();
     document["servers"] = json!([{ "url": format!("/v1/{}", mount.path.trim_end_matches('/')) }]);
     if mount.kind == "system" {
-        document["x-holdfast-mountTypes"] = mount_types(mounts.catalog).into();
+        document["x-holdfast-mountTypes"] = mount_types(&core.mounts.catalog).into();
     }
     for (order, row) in rows.iter().enumerate() {
         let mut item = document["paths"][document_path(row.path)].take();

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::Core;
 use crate::api::sys::describe;
 use crate::api::sys::openapi;
 use crate::api::sys::unsupported_path;
@@ -14,11 +15,14 @@ use holdfast_node::mounts::table::Mount;
 use holdfast_node::unseal::response_without_envelope;
 
 /// Returns help on a path, or on the whole mount if the request has only the mount's path.
-pub(crate) fn help(mounts: &Mounts, authorized: &AuthorizedRequest) -> Result<Response> {
+pub(crate) fn help(core: &Core, authorized: &AuthorizedRequest) -> Result<Response> {
     let (mount, path) = (&authorized.mount, authorized.rest.as_str());
-    let rows = describe::endpoint_rows(mounts, mount);
+    let rows = describe::endpoint_rows(core, mount);
     if path.is_empty() {
-        return Ok(build_response(format_mount_help(mounts, mount, &rows), openapi::describe_endpoints(mount, &rows)));
+        return Ok(build_response(
+            format_mount_help(&core.mounts, mount, &rows),
+            openapi::describe_endpoints(mount, &rows),
+        ));
     }
     match rows.iter().find(|row| row.matches_path(path)) {
         Some(row) => Ok(build_response(
@@ -27,7 +31,7 @@ pub(crate) fn help(mounts: &Mounts, authorized: &AuthorizedRequest) -> Result<Re
         )),
         // For an unknown path, KV version 2 returns the help of the mount.
         None if mount.is_versioned_kv() => {
-            Ok(build_response(format_mount_help(mounts, mount, &rows), openapi::describe_endpoints(mount, &[])))
+            Ok(build_response(format_mount_help(&core.mounts, mount, &rows), openapi::describe_endpoints(mount, &[])))
         }
         None => Err(unsupported_path()),
     }
@@ -100,7 +104,7 @@ mod tests {
 
     #[test]
     fn help_shows_the_route() {
-        let row = crate::api::sys::endpoint_rows().find(|row| row.path == "capabilities-self");
+        let row = crate::api::sys::tests::endpoint_rows().find(|row| row.path == "capabilities-self");
         let text = format_endpoint_help(&row.expect("a row"), "x");
         assert!(text.starts_with("Request:        x\nMatching Route: ^"), "{text}");
         assert!(text.contains("## DESCRIPTION"), "{text}");

@@ -1,8 +1,8 @@
 //! `sys/*`: the server's own endpoints, one file for each area. Each area has a table of its endpoints with the
 //! functions that serve them; help, the OpenAPI document, audit and forwarding read the same tables.
 
-pub(crate) mod audit;
-pub(crate) mod autopilot;
+pub mod audit;
+pub mod autopilot;
 mod capabilities;
 mod cluster;
 mod cors;
@@ -12,7 +12,6 @@ mod forms;
 mod generate_root;
 mod group_policies;
 pub(crate) mod help;
-mod history;
 mod host;
 mod keys;
 mod kv;
@@ -33,27 +32,21 @@ mod policy_analysis;
 mod policy_defaults;
 mod public;
 pub(super) mod quotas;
-pub(crate) mod raft_snapshot;
 mod rekey;
 mod remount;
 mod replication;
 mod share_backup;
-pub(crate) mod snapshot_auto;
-mod snapshot_export;
-mod snapshot_load;
 mod tenants;
 mod tools;
-pub(crate) mod tune;
+pub mod tune;
 mod ui;
-pub(crate) mod ui_headers;
+pub mod ui_headers;
 mod wrapping;
 
 pub use holdfast_backend::logical::marks::RowScope;
 
 use crate::api::endpoint::Endpoint;
-use holdfast_backend::logical::endpoint::EndpointInfo;
-use holdfast_backend::logical::route::OperationSpec;
-use holdfast_backend::logical::{Error, Operation};
+use holdfast_backend::logical::Error;
 
 /// Tables of endpoints, one for each area.
 static TABLES: &[&[Endpoint]] = &[
@@ -71,10 +64,6 @@ static TABLES: &[&[Endpoint]] = &[
     keys::ENDPOINTS,
     cluster::ENDPOINTS,
     autopilot::ENDPOINTS,
-    raft_snapshot::ENDPOINTS,
-    snapshot_load::ENDPOINTS,
-    snapshot_auto::ENDPOINTS,
-    history::ENDPOINTS,
     leases::ENDPOINTS,
     remount::ENDPOINTS,
     kv::ENDPOINTS,
@@ -103,32 +92,9 @@ static TABLES: &[&[Endpoint]] = &[
     public::ENDPOINTS,
 ];
 
-pub(crate) fn rows() -> impl Iterator<Item = &'static Endpoint> {
+/// Returns the rows of the core itself. [`crate::api::BuiltinRows`] adds those of the features.
+pub(super) fn rows() -> impl Iterator<Item = &'static Endpoint> {
     TABLES.iter().copied().flatten()
-}
-
-/// Returns the scope of the row with this pattern, without `sys/`.
-pub fn row_scope(pattern: &str) -> RowScope {
-    rows().find(|row| row.path == pattern).map_or(RowScope::Root, RowScope::of)
-}
-
-/// Returns all endpoints of the system mount, without their functions.
-pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
-    rows().map(Endpoint::to_info)
-}
-
-/// Returns the properties of an operation on a path of the system mount (with `sys/`).
-pub fn find_operation_spec(path: &str, operation: Operation) -> Option<&'static OperationSpec> {
-    Some(&find_endpoint(path.strip_prefix("sys/")?)?.find_handler(operation)?.verb)
-}
-
-/// Finds the endpoint for a path within the system mount (without `sys/`).
-pub(crate) fn find_endpoint(path: &str) -> Option<&'static Endpoint> {
-    let (endpoint, params) = Endpoint::find(rows(), path)?;
-    // The path `mounts/` names no mount. It is not the endpoint `mounts` either: a policy that denies `mounts` does not
-    // deny `mounts/`.
-    let is_named = params.first() != Some(&"") || endpoint.find_handler(Operation::List).is_some();
-    is_named.then_some(endpoint)
 }
 
 pub(crate) fn unsupported_path() -> Error {
@@ -138,8 +104,14 @@ pub(crate) fn unsupported_path() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_backend::logical::Request;
+    use crate::api::BuiltinRows;
+    use holdfast_backend::logical::endpoint::EndpointInfo;
     use holdfast_backend::logical::route::AuditMode;
+    use holdfast_backend::logical::{Operation, Request};
+
+    pub(super) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
+        rows().map(Endpoint::to_info)
+    }
 
     pub(super) fn request(path: &str) -> Request {
         Request::internal(path)
@@ -159,7 +131,7 @@ mod tests {
         let all: Vec<EndpointInfo> = endpoint_rows().collect();
         for row in &all {
             let path = row.path.replace("...}", "}").replace(['{', '}'], "");
-            assert_eq!(find_endpoint(&path).map(|found| found.path), Some(row.path), "{path}");
+            assert_eq!(BuiltinRows::new(&[]).find_system(&path).map(|found| found.path), Some(row.path), "{path}");
             assert_eq!(all.iter().filter(|other| other.path == row.path).count(), 1, "{}", row.path);
         }
     }

@@ -83,7 +83,7 @@ async fn read_document(core: &Core, context: &mut EndpointContext<'_>) -> Result
     let turn = core.traffic.documents.acquire_turn(&context.authorized.namespace).await?;
     let mut share = core.traffic.documents.acquire_permit().await?;
     let text = match mount {
-        Some(mount) => forms::describe_mount(&core.mounts, &mount).to_string().into_bytes(),
+        Some(mount) => forms::describe_mount(core, &mount).to_string().into_bytes(),
         None => build_document(core, &router, Some(context.authorized), context.request).await?,
     };
     drop(share.split(limits::OPENAPI_BYTES.saturating_sub(text.len())));
@@ -163,11 +163,11 @@ async fn build_document(
     let visible: Vec<_> = all.filter(|mount| is_described(mount, who)).collect();
     let mut document = Document::default();
     for mount in visible {
-        let mounts = Arc::clone(&core.mounts);
+        let core = core.clone();
         let add = move || {
             let place =
                 if generic { MountLocation::with_generic_path(&mount) } else { MountLocation::from_mount(&mount) };
-            describe::endpoint_rows(&mounts, &mount).iter().for_each(|row| document.add_endpoint(&place, row));
+            describe::endpoint_rows(&core, &mount).iter().for_each(|row| document.add_endpoint(&place, row));
             document
         };
         document = offload.run(Pool::Compute, add).await;

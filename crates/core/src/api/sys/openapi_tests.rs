@@ -12,7 +12,7 @@ fn system_document() -> Value {
         is_system: true,
         path: "sys/".into(),
     };
-    crate::api::sys::endpoint_rows().for_each(|row| document.add_endpoint(&place, &row));
+    crate::api::sys::tests::endpoint_rows().for_each(|row| document.add_endpoint(&place, &row));
     document.finish(holdfast_base::VERSION)
 }
 
@@ -32,7 +32,7 @@ fn operations(document: &Value) -> Vec<(String, String, Value)> {
 #[test]
 fn all_operations_are_described() {
     let document = system_document();
-    for row in crate::api::sys::endpoint_rows() {
+    for row in crate::api::sys::tests::endpoint_rows() {
         assert!(row.about.ends_with('.'), "{}: {:?}", row.path, row.about);
         assert!(!row.verbs.is_empty(), "{}", row.path);
         let path = format!("/sys/{}", row.path.replace("...}", "}"));

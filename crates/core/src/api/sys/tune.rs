@@ -16,7 +16,7 @@ use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_node::mounts::table::{Mount, MountClass, TuneValue};
 
-pub(crate) const TRIM_SLASHES: &str = "trim_request_trailing_slashes";
+pub const TRIM_SLASHES: &str = "trim_request_trailing_slashes";
 
 const CONFIG: &[Field] = &[
     Field::new(
@@ -313,7 +313,7 @@ fn tune_lockout(mount: &mut Mount, lockout: &Map<String, Value>) -> Result<()> {
     Ok(())
 }
 
-pub(crate) const LISTS: [&str; 4] = [
+pub const LISTS: [&str; 4] = [
     "audit_non_hmac_request_keys",
     "audit_non_hmac_response_keys",
     "passthrough_request_headers",

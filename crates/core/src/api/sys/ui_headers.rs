@@ -45,14 +45,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-pub(crate) const UI_HEADERS: &str = "ui-headers";
+pub const UI_HEADERS: &str = "ui-headers";
 
 /// Maximum number of headers. All headers are in one record.
 const UI_HEADERS_MAX: usize = 100;
 
 /// Original name and values of each header, by its lower-case name.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct UiHeaders(pub BTreeMap<String, (String, Vec<String>)>);
+pub struct UiHeaders(pub BTreeMap<String, (String, Vec<String>)>);
 
 impl Record for UiHeaders {
     const NAME: &'static str = "setting";

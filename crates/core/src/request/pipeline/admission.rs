@@ -8,7 +8,6 @@ use std::pin::pin;
 use futures_util::future::BoxFuture;
 
 use crate::Core;
-use crate::api;
 use crate::request::authorize::Caller;
 use crate::request::pipeline::election::linearize_after_election;
 use crate::request::pipeline::namespace::locate;
@@ -121,7 +120,7 @@ async fn body_limit(core: &Core, request: &Request) -> Option<BodyLimit> {
 }
 
 async fn find_operation_spec(core: &Core, request: &Request) -> Option<&'static OperationSpec> {
-    if let Some(endpoint) = api::find_endpoint(&request.path) {
+    if let Some(endpoint) = core.rows.find(&request.path) {
         return endpoint.operation_spec(request.operation);
     }
     let unsealed = core.node.require_unsealed().await.ok()?;

@@ -110,7 +110,7 @@ impl Dispatch<'_> {
         let mut snapshot_txn;
         match &self.authorized.source {
             _ if self.request.operation == Operation::Help => {
-                return help(&self.core.mounts, self.authorized).map(NextStep::Respond);
+                return help(self.core, self.authorized).map(NextStep::Respond);
             }
             Source::Recovery(id) => return Box::pin(self.recover(id)).await.map(NextStep::Respond),
             Source::Snapshot(id) => snapshot_txn = Some(Box::pin(self.begin_in_snapshot(id)).await?),

@@ -19,7 +19,6 @@ use crate::request::pipeline::dispatch::Dispatch;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::tenants::slot_owner;
 use crate::request::upgrades::upgrading_error;
-use crate::snapshots::loaded;
 use holdfast_backend::endpoint::{self, Endpoint};
 use holdfast_backend::logical::contract::EndpointContract;
 use holdfast_backend::logical::list_page::POSITION;
@@ -331,7 +330,7 @@ impl ListSource {
     async fn read(&self, unsealed: &UnsealedKeys, txn: Option<&mut BarrierTxn>, cursor: &mut Cursor) -> Result<Page> {
         cursor.prepare_request();
         let mut own = match self.authorized.source.snapshot_id() {
-            Some(id) => loaded::find(&self.core, id)?.begin(&self.core, unsealed, self.authorized.namespace.id())?,
+            Some(id) => self.core.loaded_snapshot(id)?.begin(&self.core, unsealed, self.authorized.namespace.id())?,
             None => self.core.state.begin_in(unsealed, self.authorized.namespace.id()),
         };
         hold_point("list-page").await;

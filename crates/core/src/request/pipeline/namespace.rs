@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use crate::Core;
 use crate::api::endpoint::needs_no_token;
 use crate::api::marks::is_in_scope;
-use crate::api::sys::{self, RowScope};
+use crate::api::sys::RowScope;
 use crate::request::authorize::{Caller, missing_caller_error};
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::subject::{NamespaceSource, RequestSubject};
@@ -46,7 +46,7 @@ pub(super) fn is_for_root(core: &Core, request: &Request) -> bool {
     request.resolved_namespace.is_none()
         && !request.headers.contains_key(HEADER)
         && match path.split_once('/') {
-            Some((first, _)) if is_reserved(first) => RequestSubject::of_path(path).is_none(),
+            Some((first, _)) if is_reserved(first) => RequestSubject::of_path(core, path).is_none(),
             Some(_) => core.mounts.is_root_path(path),
             None => true,
         }
@@ -58,11 +58,11 @@ pub(super) fn is_for_root(core: &Core, request: &Request) -> bool {
 /// If the request has a header, and this node serves no namespaces now. Such a request must not be forwarded.
 pub(super) async fn resolve(core: &Core, request: &Request, path: &str) -> Result<Resolution> {
     let header = request.headers.get(HEADER).map(|text| parse_path(text)).transpose()?.unwrap_or_default();
-    let row = path.strip_prefix("sys/").and_then(sys::find_endpoint);
+    let row = path.strip_prefix("sys/").and_then(|rest| core.rows.find_system(rest));
     let scope = row.map(RowScope::of);
     let in_root = || Ok(Resolution { namespace: Namespace::ROOT, path: path.to_string(), refusal: None });
     if header.is_empty() || scope == Some(RowScope::IgnoresNamespace) {
-        let stays = row.is_some() && RequestSubject::of_path(path).is_none();
+        let stays = row.is_some() && RequestSubject::of_path(core, path).is_none();
         if stays || !core.replication.is_serving() || matches!(core.mounts.namespaces.is_empty().await, Ok(true)) {
             return in_root();
         }
@@ -93,7 +93,7 @@ async fn resolve_names(
         "" => core.mounts.split_path(unsealed, top, path).await?,
         _ => (top, path),
     };
-    let elsewhere = match RequestSubject::of_path(inner) {
+    let elsewhere = match RequestSubject::of_path(core, inner) {
         Some(subject) if !unknown.is_empty() => subject.find(core, unsealed, request, NamespaceSource::Unknown).await?,
         Some(subject) if inner == path => {
             subject.find(core, unsealed, request, NamespaceSource::Header(&named)).await?
@@ -116,7 +116,7 @@ fn find_refusal(core: &Core, namespace: &Namespace, path: &str) -> Option<Namesp
     if namespace.is_root() {
         return None;
     }
-    let row = path.strip_prefix("sys/").and_then(sys::find_endpoint);
+    let row = path.strip_prefix("sys/").and_then(|rest| core.rows.find_system(rest));
     let unlocks = row.is_some_and(|row| row.verbs.iter().all(|served| served.while_locked));
     if namespace.locked_by().is_some() && !unlocks {
         return Some(NamespaceRefusal::Locked);

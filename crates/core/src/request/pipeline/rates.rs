@@ -67,7 +67,7 @@ impl Attempt<'_> {
         // Most requests do not come here, so their future need not have room for these calls.
         let (txn, mut caseless) = (&mut self.txn, Vec::new());
         if let Some(RouteMatch { mount, rest, .. }) = routed {
-            let contract = path_case::find_contract(&core.mounts, &request.path, mount, rest);
+            let contract = path_case::find_contract(core, &request.path, mount, rest);
             caseless = box_in_place(|| path_case::caseless_segments(&core.mounts, txn, contract, mount, rest)).await?;
         }
         box_in_place(|| core.limits.find_rules(all, unsealed, txn, request, routed, &caseless)).await

@@ -4,15 +4,15 @@ use serde_json::{Map, json};
 
 use crate::Core;
 use crate::api::endpoint::Recovery;
+use crate::api::path_case;
 use crate::api::snapshot_rows::{is_readable, is_recoverable, recovers_whole_mounts};
 use crate::api::sys::{mounts, policies};
-use crate::api::{path_case, recovery_needs_sudo};
+use crate::feature::SnapshotView;
 use crate::request::authorize::{AuthorizedRequest, MOUNT_RECOVERY_IN_CHILD, mount_aliases, mount_type};
 use crate::request::pipeline::dispatch::Dispatch;
 use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::target::Target;
 use crate::request::upgrades::upgrading_error;
-use crate::snapshots::loaded::{self, LoadedSnapshot};
 use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result, snapshot};
 use holdfast_backend::policy::aliases::MountAliases;
@@ -40,8 +40,8 @@ pub(super) async fn authorize(
         (authorized, target.marks().recovery == Some(Recovery::Mount));
     let Some(path) = snapshot::recovery_source(request) else { return Ok(()) };
     let rest = source_in_mount(authorized, request)?;
-    let contract = path_case::find_contract(&core.mounts, path, mount, rest);
-    let own_contract = path_case::find_contract(&core.mounts, &request.path, mount, &authorized.rest);
+    let contract = path_case::find_contract(core, path, mount, rest);
+    let own_contract = path_case::find_contract(core, &request.path, mount, &authorized.rest);
     if contract.map(|row| row.path) != own_contract.map(|row| row.path) {
         return Err(Error::invalid("the source of a recovery must be the same kind of object as its destination"));
     }
@@ -55,7 +55,7 @@ pub(super) async fn authorize(
     if is_mount {
         // `read` covers only the settings of a mount, but its copy has all secrets, under other policies.
         let recovery = AclRequest { operation: Operation::Update, data: &request.data, ..read };
-        is_allowed &= acl.decide_recovery(&recovery, &terms, recovery_needs_sudo(path), aliases).allowed;
+        is_allowed &= acl.decide_recovery(&recovery, &terms, core.rows.recovery_needs_sudo(path), aliases).allowed;
     }
     if is_allowed { Ok(()) } else { Err(Error::Denied(vec!["the policies do not allow the source path".into()])) }
 }
@@ -80,7 +80,7 @@ impl Dispatch<'_> {
         if !is_readable(target.endpoint, target.backend_endpoint, authorized.operation) {
             return Err(unsupported_error(Some(&authorized.mount)));
         }
-        begin_in_mount(core, unsealed, authorized, &*loaded::find(core, id)?).await.map(Box::new)
+        begin_in_mount(core, unsealed, authorized, &*core.loaded_snapshot(id)?).await.map(Box::new)
     }
 
     /// Serves a recovery from the snapshot `id`, without the commit.
@@ -119,8 +119,8 @@ impl Dispatch<'_> {
                 "a request recovers one object: for a folder, use `holdfast recover -recursive`",
             ));
         }
-        let (loaded, overwrite) = (loaded::find(core, id)?, request.flag(snapshot::OVERWRITE)?);
-        let mut old = begin_in_mount(core, unsealed, authorized, &loaded).await?;
+        let (loaded, overwrite) = (core.loaded_snapshot(id)?, request.flag(snapshot::OVERWRITE)?);
+        let mut old = begin_in_mount(core, unsealed, authorized, &*loaded).await?;
         let exists = match overwrite {
             Some(_) if !is_mount => has_live_object(core, txn, authorized, request, target).await?,
             _ => false,
@@ -184,7 +184,7 @@ async fn begin_in_mount(
     core: &Core,
     unsealed: &UnsealedKeys,
     authorized: &AuthorizedRequest,
-    loaded: &LoadedSnapshot,
+    loaded: &dyn SnapshotView,
 ) -> Result<BarrierTxn> {
     let mount = &authorized.mount;
     let mut txn = loaded.begin(core, unsealed, authorized.namespace.id())?;

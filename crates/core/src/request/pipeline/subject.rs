@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::Core;
-use crate::api::{self, endpoint::Subject};
+use crate::api::endpoint::Subject;
 use crate::request::namespaces::namespace_suffix;
 use crate::request::wrap;
 use holdfast_backend::logical::{Operation, Request, Result};
@@ -37,11 +37,11 @@ pub(super) enum NamespaceSource<'a> {
 
 impl<'a> RequestSubject<'a> {
     /// Returns the subject for a path within a namespace.
-    pub(super) fn of_path(path: &'a str) -> Option<RequestSubject<'a>> {
+    pub(super) fn of_path(core: &Core, path: &'a str) -> Option<RequestSubject<'a>> {
         // The mount may trim a slash at the end, which happens after the namespace is chosen.
         let bare = path.trim_end_matches('/');
         let rest = bare.strip_prefix("sys/").or_else(|| bare.strip_prefix("auth/token/"))?;
-        let row = api::find_endpoint(bare)?.endpoint()?;
+        let row = core.rows.find(bare)?.endpoint()?;
         let kind = row.verbs.iter().find_map(|served| served.subject)?;
         // A list has no subject.
         if bare != path && row.find_handler(Operation::List).is_some() {
@@ -149,7 +149,11 @@ mod tests {
             ("auth/token/revoke-accessor/t", None),
             ("sys/capabilities-self", None),
         ] {
-            assert_eq!(RequestSubject::of_path(path).map(|found| (found.kind, found.parameter)), subject, "{path}");
+            assert_eq!(
+                RequestSubject::of_path(core, path).map(|found| (found.kind, found.parameter)),
+                subject,
+                "{path}"
+            );
         }
         assert_eq!([namespace_suffix("db/1.a"), namespace_suffix("db.a/1")], [Some("a"), None]);
     }

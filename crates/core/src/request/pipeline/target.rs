@@ -39,7 +39,7 @@ pub(super) struct Target {
 impl Target {
     /// Finds the endpoint of a request to the server's own mounts. [`Target::resolve_backend_endpoint`] finds that of a backend.
     pub(super) fn from_request(core: &Core, request: &Request) -> Target {
-        let endpoint = api::find_endpoint(&request.path);
+        let endpoint = core.rows.find(&request.path);
         let served = endpoint.and_then(|builtin| builtin.endpoint()?.find_handler(request.operation));
         let (verb, handler) = (served.map(|served| &served.verb), served.map(|served| &served.serve));
         let is_alone = verb.is_some_and(|verb| verb.without_quorum) && core.node.quorum_loss_reason().is_some();

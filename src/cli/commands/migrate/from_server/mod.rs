@@ -29,7 +29,7 @@ use crate::cli::context::Context;
 use crate::cli::{Failure, Outcome};
 use crate::client::ApiRequest;
 use holdfast_base::sync::Mutex;
-use holdfast_core::migration::ExtensionRows;
+use holdfast_migration::ExtensionRows;
 
 /// The paths of all logins begin with this.
 const ALL_LOGINS: &str = "auth/";
@@ -95,7 +95,7 @@ pub async fn run(context: &Context, args: FromServer) -> Outcome {
         overwrite: args.overwrite,
         ids: Arc::default(),
         report: Report::default(),
-        extensions: ExtensionRows::default(),
+        extensions: ExtensionRows::new(crate::features::builtin_rows()),
         lost_accessors: Arc::default(),
         login_blockers: Arc::default(),
         blockers: Mutex::default(),

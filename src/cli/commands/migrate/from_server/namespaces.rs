@@ -16,7 +16,7 @@ use crate::cli::commands::migrate::servers::server::RequestError;
 use crate::cli::commands::migrate::servers::{Data, text};
 use crate::client::ApiRequest;
 use holdfast_base::sync::Mutex;
-use holdfast_core::migration::ExtensionRows;
+use holdfast_migration::ExtensionRows;
 
 const GROUP_MODE: &str = "sys/config/group-policy-application";
 
@@ -111,7 +111,7 @@ impl Copier {
             overwrite: self.overwrite,
             ids: Arc::clone(&self.ids),
             report: self.report.child(name),
-            extensions: ExtensionRows::default(),
+            extensions: ExtensionRows::new(crate::features::builtin_rows()),
             lost_accessors: Arc::clone(&self.lost_accessors),
             login_blockers: Arc::clone(&self.login_blockers),
             blockers: Mutex::default(),

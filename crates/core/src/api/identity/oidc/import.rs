@@ -23,7 +23,7 @@ const CURVES: [(&str, &[u8]); 3] = [
     ("P-521", &[6, 5, 0x2b, 0x81, 4, 0, 0x23]),
 ];
 
-pub(crate) fn import_records(import: &mut Import<'_>) -> ImportResult<()> {
+pub fn import_records(import: &mut Import<'_>) -> ImportResult<()> {
     for_each_object(import, "oidc_tokens/config/", CONFIG, |import, _, old| {
         import.put_json(CONFIG, &Config { issuer: parse_issuer(&old.text("issuer")?)? })
     })?;

@@ -2,7 +2,7 @@
 //! verify them.
 
 #[cfg(not(madsim))]
-pub(crate) mod import;
+pub mod import;
 mod keys;
 mod provider;
 mod routes;

@@ -10,7 +10,6 @@ mod who;
 
 use crate::api::endpoint::{Endpoint, serve, update};
 use crate::api::path_target::PathTarget;
-use crate::api::recovery_needs_sudo;
 use holdfast_backend::logical::route::{Field, FieldKind};
 use holdfast_backend::logical::{Error, Operation, Request, Result};
 use holdfast_backend::policy::explanation::Explanation;
@@ -129,7 +128,7 @@ impl Action {
     fn explain(self, acl: &Acl, request: &AclRequest<'_>, target: &PathTarget) -> Explanation {
         let terms = target.terms(self.operation);
         match self {
-            RECOVER => acl.explain_recovery(request, &terms, recovery_needs_sudo(&target.path), target.aliases),
+            RECOVER => acl.explain_recovery(request, &terms, target.recovery_needs_sudo(), target.aliases),
             _ => acl.explain_with_fields(request, &terms, target.fields(), target.aliases),
         }
     }

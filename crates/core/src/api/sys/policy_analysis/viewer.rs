@@ -10,7 +10,7 @@ use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::marks::is_in_scope;
 use crate::api::path_target::PathTarget;
-use crate::api::sys::{RowScope, find_endpoint};
+use crate::api::sys::RowScope;
 use crate::request::authorize::Caller;
 use crate::request::policies::PolicyBudget;
 use holdfast_backend::logical::{Error, Operation, Result};
@@ -136,7 +136,8 @@ impl<'a> Viewer<'a> {
 
     /// Returns a warning if no endpoint has the path. Policies may allow such a path, but a request would fail.
     pub async fn path_warning(&mut self, target: &PathTarget) -> Result<Option<String>> {
-        let scope = target.path.strip_prefix("sys/").and_then(find_endpoint).map(RowScope::of);
+        let scope =
+            target.path.strip_prefix("sys/").and_then(|rest| self.core.rows.find_system(rest)).map(RowScope::of);
         if scope.is_some_and(|scope| {
             scope != RowScope::IgnoresNamespace && !is_in_scope(self.core, &self.path_namespace, scope)
         }) {

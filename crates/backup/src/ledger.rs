@@ -1,0 +1,142 @@
+//! The record of the snapshots that this cluster has uploaded or adopted. The server may lack the right to read
+//! objects, so only this record tells them from those of another cluster (protocol.md, "Rules of recovery").
+//!
+//! Its kind stays when the cluster restores its own snapshot, and is not sent to a second site. Its key has the
+//! cluster's id, so a cluster that starts from the snapshot of another one owns nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::records::Schedule;
+use holdfast_backend::logical::Result;
+use holdfast_base::records::codec::{self, Record};
+use holdfast_base::records::schema::{self, Kind};
+use holdfast_base::runtime::UnixTime;
+use holdfast_node::state::UnsealedKeys;
+use holdfast_raft::barrier::BarrierTxn;
+
+/// Under `Kind::ClusterSecret`: the start of the keys of [`Ledger`].
+const PREFIX: &str = "backups/";
+
+/// Maximum number of recorded snapshots in one folder, at nine bytes each. Older ones are kept and reported.
+const SNAPSHOTS_MAX: usize = 50_000;
+
+/// Number of snapshots that stay recorded although the store does not list them: the upload of a former active node may
+/// still arrive.
+const UNLISTED_MAX: usize = 16;
+
+/// This cluster's snapshots in one folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Ledger {
+    /// The times in the snapshots' names, by `file_prefix`.
+    snapshots: BTreeMap<String, BTreeSet<i64>>,
+    /// Sizes that this cluster's `latest.snap` may have: before and after the last upload.
+    pub(super) latest_sizes: Vec<u64>,
+    /// ETag of this cluster's `latest.snap`. It is unknown from the start of an upload until the commit after it.
+    pub(super) latest_etag: Option<String>,
+    #[serde(skip)]
+    uploads: UploadSizes,
+}
+
+/// The sizes of the uploads that the store has not yet listed whole, by their times. Release 0.3.0 reads the ledger, so
+/// they have a record of their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct UploadSizes(BTreeMap<i64, u64>);
+
+impl Record for UploadSizes {
+    const NAME: &'static str = "record of unconfirmed uploads";
+}
+
+fn uploads_key(ledger: &[u8]) -> Bytes {
+    [ledger, b"/uploads"].concat().into()
+}
+
+impl Record for Ledger {
+    const NAME: &'static str = "record of this cluster's snapshots";
+}
+
+impl Ledger {
+    pub(super) fn key(unsealed: &UnsealedKeys, schedule: &Schedule) -> Bytes {
+        let [kind, bucket, folder, _] = schedule.destination();
+        // Two stores may have buckets of the same name.
+        let store = ["aws_s3_endpoint", "google_endpoint", "azure_endpoint", "azure_account_name"]
+            .map(|name| schedule.settings.get(name).map_or("", String::as_str));
+        let place = blake3::hash([kind, store.join("\0").as_str(), bucket, folder].join("\0").as_bytes());
+        let name = format!("{PREFIX}{}/{}", unsealed.secrets.cluster.cluster_id, place.to_hex());
+        schema::key(Kind::ClusterSecret, name.as_bytes())
+    }
+
+    pub(super) async fn load(txn: &mut BarrierTxn, key: &[u8]) -> Result<Ledger> {
+        let uploads = load_or_default(txn, &uploads_key(key)).await?;
+        Ok(Ledger { uploads, ..load_or_default(txn, key).await? })
+    }
+
+    /// Stores the ledger with an upload that begins. `listed` has the sizes in the store, by time.
+    pub(super) fn store_with_upload(
+        &mut self,
+        txn: &mut BarrierTxn,
+        key: &Bytes,
+        (taken_at, size): (UnixTime, u64),
+        listed: &BTreeMap<i64, u64>,
+    ) {
+        let is_recorded = |time: &i64| self.snapshots.values().any(|times| times.contains(time));
+        self.uploads.0.retain(|time, size| listed.get(time) != Some(&*size) && is_recorded(time));
+        self.uploads.0.insert(taken_at.0, size);
+        txn.put_record(uploads_key(key), &self.uploads);
+        txn.put_record(key.clone(), &*self);
+    }
+
+    /// Returns whether the store has only a part of an upload.
+    pub(super) fn is_incomplete(&self, taken_at: UnixTime, listed_size: u64) -> bool {
+        self.uploads.0.get(&taken_at.0).is_some_and(|size| *size != listed_size)
+    }
+
+    pub(super) fn contains(&self, file_prefix: &str, taken_at: UnixTime) -> bool {
+        self.snapshots.get(file_prefix).is_some_and(|times| times.contains(&taken_at.0))
+    }
+
+    pub(super) fn insert(&mut self, file_prefix: &str, taken_at: UnixTime) {
+        let is_full = self.snapshots.values().map(BTreeSet::len).sum::<usize>() >= SNAPSHOTS_MAX;
+        let times = self.snapshots.entry(file_prefix.to_string()).or_default();
+        if times.insert(taken_at.0) && is_full {
+            times.pop_first();
+        }
+    }
+
+    /// Removes the snapshots that were deleted, or whose upload failed.
+    pub(super) fn remove_unlisted(&mut self, file_prefix: &str, listed: &BTreeMap<i64, u64>) {
+        let Some(times) = self.snapshots.get_mut(file_prefix) else { return };
+        let unlisted: Vec<i64> = times.iter().filter(|time| !listed.contains_key(time)).copied().collect();
+        for time in unlisted.iter().rev().skip(UNLISTED_MAX) {
+            times.remove(time);
+        }
+    }
+}
+
+async fn load_or_default<T: Record + Default>(txn: &mut BarrierTxn, key: &[u8]) -> Result<T> {
+    let stored = txn.get(key).await?;
+    Ok(stored.map(|bytes| codec::decode(key, &bytes)).transpose()?.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_bytes() {
+        let mut ledger = Ledger { latest_sizes: vec![7], latest_etag: Some("e".into()), ..Ledger::default() };
+        ledger.insert("a", UnixTime(3));
+        assert_eq!(hex::encode(codec::encode(&ledger)), "0101016101060107010165");
+    }
+
+    #[test]
+    fn the_record_is_bounded() {
+        let mut ledger = Ledger::default();
+        (0..=50_000).for_each(|time| ledger.insert("a", UnixTime(time)));
+        assert_eq!([0, 1].map(|time| ledger.contains("a", UnixTime(time))), [false, true]);
+        ledger.remove_unlisted("a", &BTreeMap::from([(5, 1)]));
+        assert!(ledger.snapshots["a"].iter().copied().eq([5].into_iter().chain(49_985..=50_000)));
+    }
+}
