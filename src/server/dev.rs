@@ -10,7 +10,7 @@ use super::process::{
     write_pid_file, write_private,
 };
 use super::{Environment, Node, ServerArgs, Tuning};
-use holdfast_backend::logical::{Client, Operation, Request, Response};
+use holdfast_backend::logical::{Operation, Request, Response};
 use holdfast_backup::note_memory_disk;
 use holdfast_base::runtime::Runtime;
 use holdfast_base::runtime::mem_disk::MemDisk;
@@ -231,16 +231,10 @@ async fn call_core(
     token: Option<&str>,
 ) -> Result<Value, String> {
     let request = Request {
-        id: String::new(),
         operation,
-        path: path.to_string(),
         data: body.as_object().cloned().unwrap_or_default(),
         token: token.map(Secret::from),
-        wrap_ttl: None,
-        client: Client::default(),
-        headers: Default::default(),
-        resolved_namespace: None,
-        upload: None,
+        ..Request::internal(path)
     };
     let response: Response =
         pipeline::process_request(core, &request).await.map_err(|error| format!("{path}: {error}"))?;

@@ -1,9 +1,12 @@
 //! The endpoints of secret engines and auth methods, as rows such as `Endpoint { path, about, fields, verbs:
 //! &[update("Writes a new version.", serve!(write, param(0)))] }`.
 
+use std::borrow::Cow;
+
 use futures_util::future::BoxFuture;
 
 use crate::logical::endpoint::{self, OperationHandler};
+use crate::logical::route::Field;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::policy::blanks::resolve_blanks;
 use crate::{Backend, Call, Effect};
@@ -92,12 +95,17 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
     }
     let params = endpoint.params(call.path).ok_or_else(Error::unsupported_path)?;
     let contract = endpoint.contract();
-    let mut admitted = contract.filter_request(request)?;
-    if served.refuses_unknown_fields {
-        refuse_dropped_fields(request, &admitted)?;
-    }
-    let is_stored = endpoint.find_handler(Operation::Read).is_some();
-    let warnings = if is_stored { resolve_blanks(endpoint.fields, &mut admitted)? } else { Vec::new() };
+    let target = match served.serve.exists {
+        _ if endpoint.find_handler(Operation::Read).is_none() => RequestTarget::Action,
+        Some(exists) if has_defaults(endpoint.fields) => {
+            match exists(Call { txn: &mut *call.txn, params: params.clone(), ..call }).await? {
+                true => RequestTarget::Object,
+                false => RequestTarget::NewObject,
+            }
+        }
+        _ => RequestTarget::Object,
+    };
+    let (admitted, warnings) = admit(endpoint, request, target)?;
     let warned = |response| warnings.into_iter().fold(endpoint.with_field_warnings(request, response), Response::warn);
     let call = Call { request: &admitted, txn: &mut *call.txn, params, ..call };
     Ok(match contract.run_with_field_check(&admitted, (served.serve.run)(call)).await? {
@@ -107,13 +115,43 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
     })
 }
 
+/// What a request acts on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RequestTarget {
+    /// Nothing that a read returns.
+    Action,
+    /// An object that the request creates.
+    NewObject,
+    /// An object that may exist. A write keeps the fields that it leaves out, unless its row says that it replaces them.
+    Object,
+}
+
+/// Applies all rules of a row. Returns the request for its function, and warnings for the response.
+///
 /// # Errors
-/// 400 if `request` has a field that its row has not admitted.
-pub fn refuse_dropped_fields(request: &Request, admitted: &Request) -> Result<()> {
-    match request.data.keys().find(|name| !admitted.data.contains_key(*name)) {
-        Some(name) => Err(Error::field(&format!("{name:.64}"), "is not a field of this path")),
-        None => Ok(()),
+/// 400 if the request breaks a rule.
+pub fn admit<'a, F>(
+    row: &'static endpoint::Endpoint<F>,
+    request: &'a Request,
+    target: RequestTarget,
+) -> Result<(Cow<'a, Request>, Vec<String>)> {
+    let served = row.find_handler(request.operation).ok_or(Error::Unsupported)?;
+    let mut admitted = row.contract().filter_request(request)?;
+    if served.refuses_unknown_fields
+        && let Some(name) = request.data.keys().chain(&request.misplaced).find(|it| !admitted.data.contains_key(*it))
+    {
+        return Err(Error::field(&format!("{name:.64}"), "is not a field of this path"));
     }
+    let is_action = target == RequestTarget::Action;
+    let warnings = if is_action { Vec::new() } else { resolve_blanks(row.fields, &mut admitted)? };
+    if (target != RequestTarget::Object || served.replaces) && has_defaults(row.fields) {
+        admitted.to_mut().defaults = row.fields;
+    }
+    Ok((admitted, warnings))
+}
+
+fn has_defaults(fields: &[Field]) -> bool {
+    fields.iter().any(|field| field.applied_default().is_some())
 }
 
 /// Returns whether the object that a write to an endpoint names exists; `None` if policies do not distinguish `create`
@@ -137,5 +175,34 @@ pub async fn handle<'a>(backend: &'a dyn Backend, call: Call<'a>) -> Result<Effe
     match backend.find(call.path) {
         Some(endpoint) => run(endpoint, call).await,
         None => backend.unknown_path(call.path, call.request.operation).map(Into::into),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::logical::route::FieldKind;
+    use crate::testing::request;
+
+    const FIELDS: &[Field] = &[Field::new("port", FieldKind::Integer, "").defaults_to("22")];
+    static CHANGES: endpoint::Endpoint<()> =
+        endpoint::Endpoint { path: "a", about: "", fields: FIELDS, verbs: &[endpoint::update("", ())] };
+    static REPLACES: endpoint::Endpoint<()> =
+        endpoint::Endpoint { verbs: &[endpoint::update("", ()).replaces_object()], ..CHANGES };
+
+    #[test]
+    fn only_a_partial_update_gets_no_defaults() {
+        let port = |row, target, data| {
+            admit(row, &request(Operation::Update, "a", data), target).unwrap().0.integer("port").unwrap()
+        };
+        for data in [json!({}), json!({ "port": null }), json!({ "port": "" })] {
+            assert_eq!(port(&CHANGES, RequestTarget::Object, data.clone()), None);
+            assert_eq!(port(&CHANGES, RequestTarget::NewObject, data.clone()), Some(22));
+            assert_eq!(port(&CHANGES, RequestTarget::Action, data.clone()), Some(22));
+            assert_eq!(port(&REPLACES, RequestTarget::Object, data), Some(22));
+        }
+        assert_eq!(port(&REPLACES, RequestTarget::Object, json!({ "port": 0 })), Some(0));
     }
 }

@@ -246,18 +246,7 @@ pub fn write_to_endpoint(endpoint: &'static Endpoint, path: &str, data: Value) -
 
 pub fn request(operation: Operation, path: &str, data: Value) -> Request {
     let Value::Object(data) = data else { panic!("a request's data is an object") };
-    Request {
-        id: String::new(),
-        operation,
-        path: path.to_string(),
-        data,
-        token: None,
-        wrap_ttl: None,
-        client: Client::default(),
-        headers: BTreeMap::new(),
-        resolved_namespace: None,
-        upload: None,
-    }
+    Request { operation, data, ..Request::internal(path) }
 }
 
 fn build_call<'a>(

@@ -73,6 +73,8 @@ pub const FIELDS: [Field; 11] = [
     .main(),
     Field::new("token_type", FieldKind::Text, "Type of the token; `default` for the type that the mount sets.")
         .one_of(&["default", "service", "batch", "default-service", "default-batch"])
+        .or_blank()
+        .refused_with("invalid 'token_type' value")
         .defaults_to("default"),
     Field::new(
         "token_strictly_bind_ip",
@@ -170,10 +172,7 @@ impl TokenParams {
             self.policies = trim_list(&policies);
         }
         if let Some(name) = request.text("token_type")? {
-            self.kind = match name.as_str() {
-                "" | "default" => None,
-                name => Some(TokenType::parse(name).ok_or_else(|| Error::invalid("invalid 'token_type' value"))?),
-            };
+            self.kind = TokenType::parse(&name);
         }
         self.check()
     }

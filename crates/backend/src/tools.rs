@@ -10,8 +10,12 @@ use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use holdfast_base::runtime::Entropy;
 
-pub const FORMAT: Field =
+const FORMAT: Field =
     Field::new("format", FieldKind::Text, "Encoding of the result: `hex` or `base64`.").one_of(&["hex", "base64"]);
+pub const HASH_FORMAT: Field =
+    FORMAT.defaults_to("hex").refused_with("unsupported encoding format {}; must be \"hex\" or \"base64\"");
+pub const RANDOM_FORMAT: Field =
+    FORMAT.defaults_to("base64").refused_with("unsupported encoding format {:?}; must be \"hex\" or \"base64\"");
 pub const BYTES: Field = Field::new("bytes", FieldKind::Integer, "Number of random bytes, at most 131072; default 32.")
     .defaults_to("32")
     .main();
@@ -26,6 +30,8 @@ pub const HASHED: Field =
 pub const ALGORITHM: Field = Field::new("algorithm", FieldKind::Text, "Hash algorithm; default `sha2-256`.")
     .one_of(&["sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"])
     .defaults_to(DEFAULT_HASH)
+    .or_blank()
+    .checked_by_function()
     .main();
 const DEFAULT_HASH: &str = "sha2-256";
 
@@ -42,9 +48,6 @@ pub fn hash(request: &Request, in_path: Option<&str>) -> Result<Response> {
     let input = request.text("input")?.unwrap_or_default();
     let input =
         decode_base64(&input).map_err(|error| Error::invalid(format!("unable to decode input as base64: {error}")))?;
-    let format = find_encoder(request, "hex", |format| {
-        format!("unsupported encoding format {format}; must be \"hex\" or \"base64\"")
-    })?;
     let sum = match algorithm.as_str() {
         "sha2-224" => sha2::Sha224::digest(&input).to_vec(),
         "sha2-256" => sha2::Sha256::digest(&input).to_vec(),
@@ -56,7 +59,7 @@ pub fn hash(request: &Request, in_path: Option<&str>) -> Result<Response> {
         "sha3-512" => sha3::Sha3_512::digest(&input).to_vec(),
         _ => return Err(Error::invalid(format!("unsupported algorithm {algorithm}"))),
     };
-    Ok(Response::data(json!({ "sum": format(&sum) })))
+    Ok(Response::data(json!({ "sum": encode(request, &sum)? })))
 }
 
 /// Decodes base64 as Go does: ignores line ends, and accepts any trailing bits.
@@ -96,11 +99,8 @@ pub fn random(request: &Request, in_path: &[&str], entropy: &Entropy) -> Result<
             let text = format!("error parsing url-set byte count: strconv.Atoi: parsing {count:?}: invalid syntax");
             Error::invalid(text)
         })?,
-        None => request.integer_or_default(&BYTES)?,
+        None => request.integer("bytes")?.unwrap_or_default(),
     };
-    let format = find_encoder(request, "base64", |format| {
-        format!("unsupported encoding format {format:?}; must be \"hex\" or \"base64\"")
-    })?;
     match bytes {
         ..1 => return Err(Error::invalid("'bytes' cannot be less than 1")),
         1..=RANDOM_MAX => {}
@@ -112,21 +112,15 @@ pub fn random(request: &Request, in_path: &[&str], entropy: &Entropy) -> Result<
     }
     let mut drawn = vec![0; usize::try_from(bytes).unwrap_or(0)];
     entropy.fill(&mut drawn);
-    let response = Response::data(json!({ "random_bytes": format(&drawn) }));
+    let response = Response::data(json!({ "random_bytes": encode(request, &drawn)? }));
     Ok(match source {
         Some("seal") => response.warn("no seal/entropy augmentation available, using platform entropy source"),
         _ => response,
     })
 }
 
-/// Returns the encoder that the field `format` names. The empty text is an unknown format.
-fn find_encoder(request: &Request, default: &str, unknown: impl Fn(&str) -> String) -> Result<fn(&[u8]) -> String> {
-    let format = request.text("format")?;
-    match format.as_deref().unwrap_or(default) {
-        "hex" => Ok(|bytes| hex::encode(bytes)),
-        "base64" => Ok(|bytes| STANDARD.encode(bytes)),
-        other => Err(Error::invalid(unknown(other))),
-    }
+fn encode(request: &Request, bytes: &[u8]) -> Result<String> {
+    Ok(if request.text("format")?.as_deref() == Some("hex") { hex::encode(bytes) } else { STANDARD.encode(bytes) })
 }
 
 #[cfg(test)]
@@ -135,15 +129,21 @@ mod tests {
 
     use super::*;
     use crate::logical::Operation;
+    use crate::logical::contract::EndpointContract;
 
-    fn request(data: Value) -> Request {
-        crate::testing::request(Operation::Update, "tools", data)
+    fn request(fields: &'static [Field], data: Value) -> Result<Request> {
+        let request = Request { defaults: fields, ..crate::testing::request(Operation::Update, "tools", data) };
+        EndpointContract { path: "tools", fields }.filter_request(&request).map(std::borrow::Cow::into_owned)
+    }
+
+    fn hashed(data: Value, in_path: Option<&str>) -> Result<Response> {
+        hash(&request(&[HASHED, ALGORITHM, HASH_FORMAT], data)?, in_path)
     }
 
     #[test]
     fn hashes_match_the_peer() {
         let sum = |algorithm: &str| {
-            let response = hash(&request(json!({ "input": "aGVsbG8=" })), Some(algorithm)).expect("a hash");
+            let response = hashed(json!({ "input": "aGVsbG8=" }), Some(algorithm)).expect("a hash");
             response.data.expect("data")["sum"].as_str().expect("a sum").to_string()
         };
         for (algorithm, begins, length) in [
@@ -159,11 +159,11 @@ mod tests {
             let sum = sum(algorithm);
             assert!(sum.starts_with(begins) && sum.len() == length, "{algorithm}: {sum}");
         }
-        let refused = |data| hash(&request(data), None).expect_err("an error").to_string();
+        let refused = |data| hashed(data, None).expect_err("an error").to_string();
         assert_eq!(refused(json!({ "algorithm": "md5" })), "unsupported algorithm md5");
         assert!(refused(json!({ "input": "a" })).starts_with("unable to decode input as base64"));
         assert!(refused(json!({ "format": "foo" })).starts_with("unsupported encoding format foo"));
-        assert!(hash(&request(json!({})), None).is_ok());
+        assert!(hashed(json!({}), None).is_ok());
     }
 
     const UNKNOWN_SOURCE: &str =
@@ -172,7 +172,8 @@ mod tests {
     #[test]
     fn random_bytes_have_the_requested_length() {
         let entropy = Entropy::seeded_u64(1);
-        let drawn = |path: &[&str], data: Value| match random(&request(data), path, &entropy) {
+        let draw = |path: &[&str], data| random(&request(&[BYTES, RANDOM_FORMAT], data)?, path, &entropy);
+        let drawn = |path: &[&str], data: Value| match draw(path, data) {
             Ok(response) => {
                 let text = response.data.expect("data")["random_bytes"].as_str().expect("bytes").to_string();
                 format!("{} {}", text.len(), response.warnings.len())

@@ -82,6 +82,9 @@ impl From<Request> for ForwardedRequest {
                 request.client.certificates.iter().map(|one| STANDARD.encode(one)).collect();
             headers.insert(CERTIFICATES.into(), certificates.join(","));
         }
+        if !request.misplaced.is_empty() {
+            headers.insert(MISPLACED.into(), serde_json::Value::from(request.misplaced).to_string());
+        }
         ForwardedRequest(Message {
             id: request.id,
             operation: request.operation,
@@ -124,11 +127,14 @@ fn decode_head(bytes: &[u8]) -> Result<(Request, &[u8]), Error> {
         forwarded.client.certificates = decoded
             .map_err(|_| Error::Internal("malformed forwarded request: its certificates cannot be read".to_string()))?;
     }
+    let misplaced = forwarded.headers.remove(MISPLACED).and_then(|names| serde_json::from_str(&names).ok());
     let request = Request {
         id: forwarded.id,
         operation: forwarded.operation,
         path: forwarded.path,
         data: Map::new(),
+        misplaced: misplaced.unwrap_or_default(),
+        defaults: &[],
         token: forwarded.token.map(|token| Secret::new(token.0)),
         wrap_ttl: forwarded.wrap_ttl,
         client: forwarded.client,
@@ -254,6 +260,9 @@ const VERSION: u8 = 1;
 /// Name under which the client's certificates are forwarded among the headers. HTTP has no header of this name.
 const CERTIFICATES: &str = ":client-certificates";
 
+/// The same for [`Request::misplaced`].
+const MISPLACED: &str = ":misplaced";
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -270,6 +279,8 @@ mod tests {
             operation: Operation::Update,
             path: "auth/cert/login".into(),
             data: data.clone(),
+            misplaced: vec!["n".into()],
+            defaults: &[],
             token: Some(Secret::from("hvs.x")),
             wrap_ttl: Some(Duration::from_secs(60)),
             client: Client {
@@ -288,6 +299,7 @@ mod tests {
             (back.id, back.operation, back.path, back.data, back.wrap_ttl, back.client, back.headers),
             (request.id, request.operation, request.path, data, request.wrap_ttl, request.client, request.headers)
         );
+        assert_eq!(back.misplaced, ["n"]);
         assert!(back.token.unwrap().constant_time_eq(b"hvs.x"));
         assert!(
             !format!("{:?}", ForwardedRequest::from(Request { token: Some(Secret::from("hvs.x")), ..blank_request() }))
@@ -296,18 +308,7 @@ mod tests {
     }
 
     fn blank_request() -> Request {
-        Request {
-            id: String::new(),
-            operation: Operation::Read,
-            path: String::new(),
-            data: Map::new(),
-            token: None,
-            wrap_ttl: None,
-            client: Client::default(),
-            headers: BTreeMap::new(),
-            resolved_namespace: None,
-            upload: None,
-        }
+        Request { operation: Operation::Read, ..Request::internal("") }
     }
 
     #[test]

@@ -387,8 +387,7 @@ fn sample_read_request() -> Request {
         wrap_ttl: None,
         client: Client::default(),
         headers: std::collections::BTreeMap::new(),
-        resolved_namespace: None,
-        upload: None,
+        ..Request::internal("")
     }
 }
 

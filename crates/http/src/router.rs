@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, Method};
 use serde_json::{Map, Value};
 
-use holdfast_backend::logical::contract::is_dry_run;
+use holdfast_backend::logical::options::{is_option, join_misplaced};
 use holdfast_backend::logical::snapshot::{RECOVER_HEADER, RECOVER_PARAMETER, SOURCE_HEADER};
 use holdfast_backend::logical::{Client, Operation, Request, namespace};
 use holdfast_backend::policy::path;
@@ -37,6 +37,9 @@ pub struct RequestHead {
     /// Whether the method is HEAD or GET, even if the query chose another operation.
     pub is_get: bool,
 }
+
+/// [`Request::data`] and [`Request::misplaced`].
+pub(crate) type ParsedFields = (Map<String, Value>, Vec<String>);
 
 /// Reads the head of a request.
 pub fn parse_head(parts: &Parts) -> Result<RequestHead, Refusal> {
@@ -76,7 +79,7 @@ pub fn parse_head(parts: &Parts) -> Result<RequestHead, Refusal> {
 }
 
 impl RequestHead {
-    /// Adds the fields of the body, or of the query if the method has no body.
+    /// Adds the fields of the body and the query.
     ///
     /// # Errors
     /// If the body is not a JSON object.
@@ -87,37 +90,31 @@ impl RequestHead {
         body: &[u8],
         client: Client,
     ) -> Result<Request, Refusal> {
-        Ok(Request { data: self.parse_fields(headers, body)?, ..self.request_without_fields(id, headers, client) })
+        let (data, misplaced) = self.parse_fields(headers, body)?;
+        Ok(Request { data, misplaced, ..self.request_without_fields(id, headers, client) })
     }
 
-    /// Returns the fields of the body, or of the query if the method has no body.
-    pub(crate) fn parse_fields(&self, headers: &HeaderMap, body: &[u8]) -> Result<Map<String, Value>, Refusal> {
+    /// Returns the fields: those of a write's body, or of another operation's query.
+    pub(crate) fn parse_fields(&self, headers: &HeaderMap, body: &[u8]) -> Result<ParsedFields, Refusal> {
+        let mut query = fields::from_pairs(self.query.clone());
+        let (mut data, misplaced) = match self.operation {
+            Operation::Help => return Ok(ParsedFields::default()),
+            Operation::Create | Operation::Update | Operation::Patch => {
+                query.retain(|name, _| self.operation == Operation::Patch || name != RECOVER_PARAMETER);
+                (self.parse_write_body(headers, body)?, query)
+            }
+            // Broken JSON may contain an option.
+            Operation::Delete if body.starts_with(b"{") => (query, fields::parse_body(body, self.is_form)?),
+            _ => (query, fields::parse_body(body, self.is_form).unwrap_or_default()),
+        };
+        // A recovery takes its fields in both places.
+        let recovers = !misplaced.is_empty() && snapshot_params::parse_recovery(&self.query, headers)?.is_some();
+        let misplaced = join_misplaced(&mut data, misplaced, |name| recovers || is_option(name))?;
+        Ok((data, if recovers { Vec::new() } else { misplaced }))
+    }
+
+    fn parse_write_body(&self, headers: &HeaderMap, body: &[u8]) -> Result<Map<String, Value>, Refusal> {
         Ok(match self.operation {
-            // `sys/seal?scope=node`: if the scope were ignored, the whole cluster would be sealed.
-            Operation::Update if self.path == "sys/seal" => {
-                let mut data = fields::from_pairs(self.query.clone());
-                data.extend(fields::parse_body(body, self.is_form)?);
-                data
-            }
-            // If `dry_run` in the query were ignored, the recovery would write.
-            Operation::Update if snapshot_params::parse_recovery(&self.query, headers)?.is_some() => {
-                let mut data = fields::from_pairs(self.query.clone());
-                data.remove(RECOVER_PARAMETER);
-                data.extend(fields::parse_body(body, self.is_form)?);
-                data
-            }
-            Operation::Update | Operation::Patch
-                if self.query.iter().any(|(name, _)| is_dry_run(name))
-                    && self.path.split('/').any(|segment| segment == "sys") =>
-            {
-                let mut data = fields::parse_body(body, self.is_form)?;
-                for (name, value) in self.query.iter().filter(|(name, _)| is_dry_run(name)) {
-                    if data.insert(name.clone(), value.as_str().into()).is_some() {
-                        return Err(Refusal::invalid(format!("{name}: give it only once")));
-                    }
-                }
-                data
-            }
             Operation::Update if header_text(headers, &CONTENT_TYPE) == Some("application/ocsp-request") => {
                 Map::from_iter([("req".to_string(), STANDARD.encode(body).into())])
             }
@@ -134,11 +131,7 @@ impl RequestHead {
                 }
                 data
             }
-            Operation::Create | Operation::Update | Operation::Patch => fields::parse_body(body, self.is_form)?,
-            Operation::Read | Operation::List | Operation::Scan | Operation::Delete => {
-                fields::from_pairs(self.query.clone())
-            }
-            Operation::Help => Map::new(),
+            _ => fields::parse_body(body, self.is_form)?,
         })
     }
 
@@ -158,6 +151,8 @@ impl RequestHead {
             operation: self.operation,
             path: self.path.clone(),
             data: Map::new(),
+            misplaced: Vec::new(),
+            defaults: &[],
             token: self.token.clone(),
             wrap_ttl: self.wrap_ttl,
             client,
@@ -387,6 +382,10 @@ mod tests {
             ("SCAN", "/v1/secret/metadata", "", "Scan secret/metadata/ {}"),
             ("POST", "/v1/a/b?x=y", "{\"k\":1.10}", "Update a/b {\"k\":1.10}"),
             ("PUT", "/v1/a/b", "", "Update a/b {}"),
+            ("PUT", "/v1/a/b?cas=1", "{\"cas\":1}", "Update a/b {\"cas\":1}"),
+            ("PUT", "/v1/a/b?dry-run", "", "Update a/b {\"dry-run\":\"\"}"),
+            ("DELETE", "/v1/a/b", "{\"dry_run\":true,\"a\":1}", "Delete a/b {\"dry_run\":true}"),
+            ("GET", "/v1/a/b", "no JSON", "Read a/b {}"),
             ("PUT", "/v1/sys/rekey/init", "{\"Backup\":true}", "Update sys/rekey/init {\"backup\":true}"),
             ("PATCH", "/v1/a/b", "{\"k\":null}", "Patch a/b {\"k\":null}"),
             ("DELETE", "/v1/a/b?versions=1&versions=2", "", "Delete a/b {\"versions\":[\"1\",\"2\"]}"),

@@ -10,7 +10,7 @@ use axum::body::Body;
 use futures_util::FutureExt;
 use http::request::Parts;
 use hyper::body::Body as _;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
 
@@ -238,7 +238,7 @@ impl Service {
             Ok(body) => Arc::new(body?.with_permit(place)),
             Err(_) => return Err(Refusal::SlowBody),
         };
-        request.data = match self.parse_fields(&head, &parts.headers, &body, &client).await {
+        (request.data, request.misplaced) = match self.parse_fields(&head, &parts.headers, &body, &client).await {
             Err(Refusal::Core(error)) => return Err(self.handler.refuse(&request, error).await.into()),
             fields => fields?,
         };
@@ -327,9 +327,8 @@ impl Service {
         let pieces = crate::body::stream_body(body, &parts.headers);
         // The body contains no fields.
         let data = fields::from_pairs(head.query.clone());
-        let mut request = head.into_request(id.to_string(), &parts.headers, b"", client)?;
-        request.data = data;
-        request.upload = Some(Upload::new(pieces));
+        let request = head.request_without_fields(id.to_string(), &parts.headers, client);
+        let request = Request { data, upload: Some(Upload::new(pieces)), ..request };
         let held = Arc::new(BufferedBody::default().with_permit(place));
         match run_handler(&self.handler, &self.metrics, request, Some(held)).await {
             Err(HandlerPanic) => Ok(error::panic_reply(id).into()),
@@ -386,7 +385,7 @@ impl Service {
         headers: &http::HeaderMap,
         body: &Arc<BufferedBody>,
         client: &Client,
-    ) -> Result<Map<String, Value>, Refusal> {
+    ) -> Result<router::ParsedFields, Refusal> {
         if Offload::is_small_input(body.bytes.len()) {
             return head.parse_fields(headers, &body.bytes);
         }
@@ -412,9 +411,10 @@ impl Service {
         }
         // Builds the request again from its parts, so that requests on the active node need no copy.
         let head = router::parse_head(parts)?;
-        let data = self.parse_fields(&head, &parts.headers, body, &client).await?;
+        let (data, misplaced) = self.parse_fields(&head, &parts.headers, body, &client).await?;
         let offload = self.offload.for_client(&client.address);
-        let request = Request { data, ..head.request_without_fields(id.to_string(), &parts.headers, client) };
+        let request =
+            Request { data, misplaced, ..head.request_without_fields(id.to_string(), &parts.headers, client) };
         let request = offload.compute(body.bytes.len(), move || request.into()).await;
         let (handler, held) = (Arc::clone(&self.handler), Arc::clone(body));
         let forwarded = tokio::spawn(async move {

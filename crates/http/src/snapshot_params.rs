@@ -31,6 +31,8 @@ pub(crate) fn check(parts: &Parts, query: &[(String, String)], operation: Operat
                 || query_values(query, RECOVER_PARAMETER).next().is_some());
     if means_recovery && !recovers {
         Err(missing_id())
+    } else if !reads && query_values(query, READ_PARAMETER).next().is_some() {
+        Err(Refusal::invalid(format!("{READ_PARAMETER}: must not be blank")))
     } else if recovers && operation != Operation::Update {
         Err(Refusal::invalid("a recovery from a loaded snapshot needs the method PUT, POST or RECOVER"))
     } else if reads && operation != Operation::Read && !operation.lists() {

@@ -138,16 +138,11 @@ impl ConnectionSettings {
             return Err(Error::field("url", "expected an address such as ldaps://ldap.example"));
         }
         let given = |field: &str| request.data.contains_key(field);
-        if given("tls_min_version") || given("tls_max_version") {
-            self.check_tls_versions()?;
+        // The names are in the order of the versions.
+        if (given("tls_min_version") || given("tls_max_version")) && self.tls_min_version > self.tls_max_version {
+            return Err(Error::field("tls_max_version", "must be greater than or equal to tls_min_version"));
         }
         if let Some(highest) = request.text("tls_max_version")? {
-            if ["tls10", "tls11"].contains(&highest.as_str()) {
-                return Err(Error::field(
-                    "tls_max_version",
-                    "expected tls12 or tls13: older versions are not supported",
-                ));
-            }
             self.excludes_tls13 = highest == "tls12";
         }
         if (given("client_tls_cert") || given("client_tls_key"))
@@ -172,20 +167,6 @@ impl ConnectionSettings {
             ("request_timeout", json!(self.request_timeout.as_secs())),
         ];
         data.extend(fields.map(|(field, value)| (field.to_string(), value)));
-    }
-
-    /// # Errors
-    /// 400 for an unknown version, or a lowest version above the highest.
-    fn check_tls_versions(&self) -> Result<()> {
-        let number = |field: &str, name: &str| {
-            let number = TLS_VERSIONS.iter().position(|known| *known == name);
-            number.ok_or_else(|| Error::field(field, &format!("expected one of {}", TLS_VERSIONS.join(", "))))
-        };
-        let lowest = number("tls_min_version", &self.tls_min_version)?;
-        match lowest <= number("tls_max_version", &self.tls_max_version)? {
-            true => Ok(()),
-            false => Err(Error::field("tls_max_version", "must be greater than or equal to tls_min_version")),
-        }
     }
 }
 

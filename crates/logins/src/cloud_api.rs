@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use holdfast_backend::import::{Import, Object};
 use holdfast_backend::logical::route::{Field, FieldKind};
-use holdfast_backend::logical::{self, Error, Result};
+use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Effect, RenewalLimits, jws};
 use holdfast_base::runtime::UnixTime;
 use holdfast_outbound::{TransportError, percent_encode};
@@ -90,12 +90,6 @@ pub(crate) fn without_enterprise_settings(import: &mut Import<'_>, config: Objec
         import.note_change("config", "identity_token_audience has no effect: the server uses its own identity");
     }
     import.without_root_rotation("config", config).without(&[WORKLOAD_IDENTITY.name, "identity_token_ttl"])
-}
-
-/// Returns a field that must not be empty.
-pub(crate) fn required_text(request: &logical::Request, field: &str) -> Result<String> {
-    let given = request.text(field)?.map(|text| text.trim().to_string()).filter(|text| !text.is_empty());
-    given.ok_or_else(|| Error::invalid(format!("{field} is required")))
 }
 
 /// Returns a text of a JSON object; empty if it is missing.

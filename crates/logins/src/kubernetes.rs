@@ -35,7 +35,7 @@ const OWN_CA: &str = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt";
 const CONFIG_FIELDS: &[Field] = &[
     Field::new("kubernetes_host", FieldKind::Text, "The URL of the API server.")
         .with_example("https://kubernetes.default.svc")
-        .required(),
+        .required_with(NO_HOST),
     Field::new(
         "kubernetes_ca_cert",
         FieldKind::Text,
@@ -119,7 +119,9 @@ const OWN_ROLE_FIELDS: &[Field] = &[
         "The name of the caller's alias; `serviceaccount_uid` by default.",
     )
     .defaults_to(BY_UID)
-    .one_of(&[BY_UID, BY_NAME]),
+    .one_of(&[BY_UID, BY_NAME])
+    .or_blank()
+    .refused_with("invalid 'alias_name_source': {}"),
     Field::new(
         "bound_service_account_namespace_selector",
         FieldKind::Text,
@@ -252,12 +254,12 @@ async fn write_config(call: Call<'_>) -> Result<Response> {
         token_reviewer_jwt: text("token_reviewer_jwt")?.trim().to_string(),
         pem_keys: given_keys.iter().filter(|key| !key.is_empty()).cloned().collect(),
         disable_local_ca_jwt: request.flag("disable_local_ca_jwt")?.unwrap_or(false),
-        disable_iss_validation: request.flag("disable_iss_validation")?.unwrap_or(true),
+        disable_iss_validation: request.flag("disable_iss_validation")?.unwrap_or_default(),
         issuer: text("issuer")?,
         use_annotations_as_alias_metadata: request.flag("use_annotations_as_alias_metadata")?.unwrap_or(false),
     };
     if config.host().is_empty() {
-        return Err(Error::invalid("no host provided"));
+        return Err(Error::invalid(NO_HOST));
     }
     let has_only_blanks = config.pem_keys.is_empty() && !given_keys.is_empty();
     if has_only_blanks || !config.pem_keys.iter().all(|pem| crate::jwt::is_public_key_pem(pem)) {
@@ -270,6 +272,7 @@ async fn write_config(call: Call<'_>) -> Result<Response> {
 const NO_AUDIENCE: &str =
     "the role has no audience: tokens that service accounts have for other services can log in, too";
 
+const NO_HOST: &str = "no host provided";
 const BY_NAME: &str = "serviceaccount_name";
 const BY_UID: &str = "serviceaccount_uid";
 
@@ -322,12 +325,7 @@ fn apply_role_fields(role: &mut Role, request: &Request) -> Result<()> {
     if let Some(audience) = request.text("audience")? {
         role.audience = audience;
     }
-    match request.text("alias_name_source")?.as_deref() {
-        None => {}
-        Some("" | BY_UID) => role.by_name = false,
-        Some(BY_NAME) => role.by_name = true,
-        Some(other) => return Err(Error::invalid(format!("invalid 'alias_name_source': {other}"))),
-    }
+    role.by_name = request.text("alias_name_source")?.map_or(role.by_name, |source| source == BY_NAME);
     for (field, list) in [
         ("bound_service_account_names", &role.bound_service_account_names),
         ("bound_service_account_namespaces", &role.bound_service_account_namespaces),
@@ -344,7 +342,7 @@ fn apply_role_fields(role: &mut Role, request: &Request) -> Result<()> {
 
 async fn log_in(call: Call<'_>) -> Result<Effect> {
     let request = call.request;
-    let wanted = |field: &str| required_text(request, field);
+    let wanted = |field: &str| request.required_text(field).map(|text| text.trim().to_string());
     let (name, jwt) = (wanted("role")?.to_lowercase(), wanted("jwt")?);
     jws::check_size("jwt", &jwt)?;
     let role: Option<Role> = roles::get(call.txn, &name).await?;
@@ -421,11 +419,6 @@ fn annotations_to_metadata(annotations: &Value) -> BTreeMap<String, String> {
         Some((key.strip_prefix(ANNOTATION)?.to_string(), value.as_str()?.to_string()))
     };
     annotations.as_object().into_iter().flatten().filter_map(metadata).collect()
-}
-
-fn required_text(request: &Request, field: &str) -> Result<String> {
-    let given = request.text(field)?.map(|text| text.trim().to_string()).filter(|text| !text.is_empty());
-    given.ok_or_else(|| Error::invalid(format!("missing {field}")))
 }
 
 /// Sends the token to the API server for a review, and returns the `status` of the review.

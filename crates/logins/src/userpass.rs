@@ -197,7 +197,7 @@ fn missing_password_error() -> Error {
 
 async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     let name = name.to_lowercase();
-    let password = parse_password(call.request)?.ok_or_else(missing_password_error)?;
+    let password = Zeroizing::new(call.request.required_text("password")?);
     let user: Option<User> = roles::get(call.txn, &name).await?;
     let user = user.filter(|user| {
         let is_usable = is_within_cost_limits(&user.password_hash, STORED_HASH_FACTOR);

@@ -136,10 +136,7 @@ impl Node {
 
     /// Serves `sys/storage/raft/promote` and `demote`.
     pub async fn set_voter_status(&self, unsealed: &UnsealedKeys, request: &Request, votes: bool) -> Result<Response> {
-        let label = match request.text("server_id")? {
-            Some(label) if !label.is_empty() => label,
-            _ => return Err(Error::invalid("no server id provided")),
-        };
+        let label = request.required_text("server_id")?;
         let one_at_a_time = self.members.lock().await;
         let members = self.raft.members();
         let member = members.iter().find(|member| member.label == label);

@@ -105,8 +105,7 @@ pub fn build_request(operation: Operation, path: &str, token: Option<&str>, body
         wrap_ttl: None,
         client: Client::default(),
         headers: BTreeMap::new(),
-        resolved_namespace: None,
-        upload: None,
+        ..Request::internal("")
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
+use super::policy_explain::print_warnings;
 use super::{clean_path, exact_args};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
@@ -249,7 +250,7 @@ pub async fn disable(context: &Context, kind: MountKind, disable: PathArg) -> Ou
     let done = context.send(&client, ApiRequest::delete(format!("{}/{path}", kind.api_path()))).await;
     let done =
         done.map_err(|failure| failure.context(format!("Error disabling {} at {path}/", kind.display_name())))?;
-    print_consequences(context, done.secret().unwrap_or_default().warnings());
+    print_warnings(context, done.secret().unwrap_or_default().warnings());
     output::print_line(&format!("Success! Disabled the {} (if it existed) at: {path}/", kind.display_name()));
     Ok(0)
 }
@@ -285,11 +286,9 @@ async fn send_tune(context: &Context, kind: MountKind, path: &str, body: Value) 
     Ok(0)
 }
 
-/// Prints the warnings about a change, except those that only report its progress or a field that this client always sends.
+/// Prints the warnings about a move or an upgrade. The first one only says that the work has begun.
 fn print_consequences(context: &Context, warnings: &[String]) {
-    const ROUTINE: [&str; 3] = ["Mount move has been queued", "Upgrading mount from", "Endpoint ignored"];
-    let shown = warnings.iter().filter(|warning| !ROUTINE.iter().any(|start| warning.starts_with(start)));
-    super::policy_explain::print_warnings(context, &Vec::from_iter(shown.cloned()));
+    print_warnings(context, warnings.get(1..).unwrap_or_default());
 }
 
 /// Moves a mount and waits until the move is complete.

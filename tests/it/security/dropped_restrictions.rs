@@ -50,16 +50,74 @@ fn requests_for_a_snapshot_do_not_reach_live_data() {
     ] {
         assert!(answer.status == 400 && answer.text().contains("loaded snapshot"), "{}", answer.status_and_body());
     }
-    assert_eq!(server.get("cubbyhole/a?read_snapshot_id=").ok()["data"]["v"], "live");
+    assert_eq!(server.get("cubbyhole/a?read_snapshot_id=").status, 400);
+    assert_eq!(server.get("cubbyhole/a").ok()["data"]["v"], "live");
 }
 
 #[test]
 fn a_mistyped_scope_seals_nothing() {
     let server = DevServer::holdfast();
-    for (path, body) in [("sys/seal?scope=Node", ""), ("sys/seal", r#"{"scope": "nodes"}"#)] {
+    for (path, body) in [
+        ("sys/seal?scope=Node", ""),
+        ("sys/seal", r#"{"scope": "nodes"}"#),
+        ("sys/seal?scope=", ""),
+        ("sys/seal", r#"{"scope": ""}"#),
+        ("sys/seal?scopes=node", ""),
+        ("sys/seal", r#"{"scopes": "node"}"#),
+    ] {
         let answer = server.request("PUT", path, "root", body);
         assert!(answer.status == 400 && answer.text().contains("scope"), "{}", answer.status_and_body());
         assert_eq!(server.get("sys/seal-status").ok()["sealed"], false);
+    }
+}
+
+#[test]
+fn an_option_in_the_wrong_place_changes_nothing() {
+    let server = DevServer::holdfast();
+    server.post("sys/mounts/sys-kv/sys", json!({ "type": "kv" }));
+    server.post("sys-kv/sys/a", json!({ "dry_run": true, "version": "" }));
+    for value in 1..=2 {
+        server.post("secret/data/a", json!({ "data": { "v": value } }));
+    }
+    for (method, path, body) in [
+        ("PUT", "sys-kv/sys/a?dry_run=true", r#"{"v": 3}"#),
+        ("DELETE", "sys-kv/sys/a?dry_run=true", ""),
+        ("DELETE", "secret/metadata/a", r#"{"dry_run": true}"#),
+        ("DELETE", "secret/metadata/a", "{dry_run: true}"),
+        ("DELETE", "secret/data/a?version=1", ""),
+        ("PUT", "secret/data/a?cas=1", r#"{"data": {"v": 3}}"#),
+        ("PUT", "secret/data/a", r#"{"data": {"v": 3}, "cas": 1}"#),
+        ("PUT", "secret/data/a?recover_snapshot_id=a&dry_run=", ""),
+        ("PUT", "auth/token/create?num_uses=1", ""),
+        ("GET", "secret/data/a?version=", ""),
+    ] {
+        assert_eq!(server.request(method, path, "root", body).status, 400, "{method} {path} {body}");
+    }
+    assert_eq!(server.get("sys-kv/sys/a").ok()["data"], json!({ "dry_run": true, "version": "" }));
+    assert_eq!(server.get("secret/data/a").ok()["data"]["data"]["v"], 2);
+    assert_eq!(server.request("GET", "secret/data/a", "root", r#"{"version": 1}"#).ok()["data"]["data"]["v"], 1);
+    let of_terraform = r#"{"data": {"v": 3}, "cas": 1, "options": {}}"#;
+    let written = server.request("PUT", "secret/data/a", "root", of_terraform).ok();
+    assert_eq!(written["warnings"], json!(["Endpoint ignored these unrecognized parameters: [cas]"]));
+}
+
+#[test]
+fn rules_judge_an_option_in_the_wrong_place_and_the_default_of_a_blank() {
+    let server = DevServer::holdfast();
+    server.post("sys/auth/approle", json!({ "type": "approle" }));
+    server.post("secret/data/a", json!({ "data": { "v": 1 } }));
+    let policy = r#"path "secret/data/a" { capabilities = ["read"] denied_parameters { version = [] } }
+        path "auth/approle/role/a" { capabilities = ["create"] denied_parameters { token_type = ["default"] } }"#;
+    server.post("sys/policies/acl/limited", json!({ "policy": policy }));
+    let made = server.request("POST", "auth/token/create", "root", r#"{"policies": ["limited"]}"#).ok();
+    let token = made["auth"]["client_token"].as_str().expect("a token");
+    for (method, path, body, status) in [
+        ("GET", "secret/data/a", "", 200),
+        ("GET", "secret/data/a", r#"{"version": 1}"#, 403),
+        ("PUT", "auth/approle/role/a", r#"{"token_type": ""}"#, 403),
+        ("PUT", "auth/approle/role/a", r#"{"token_type": "service"}"#, 204),
+    ] {
+        assert_eq!(server.request(method, path, token, body).status, status, "{method} {path} {body}");
     }
 }
 

@@ -316,7 +316,6 @@ fn build_request(operation: Operation, path: &str, token: &str, data: Value) -> 
         wrap_ttl: None,
         client: Client::default(),
         headers: Default::default(),
-        resolved_namespace: None,
-        upload: None,
+        ..Request::internal("")
     }
 }

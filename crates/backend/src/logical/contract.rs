@@ -1,5 +1,5 @@
 //! The part of a row that the pipeline enforces for every endpoint: how its path may be spelled, which fields its
-//! function sees, and how large they may be.
+//! function sees and needs, and which values they may have.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -9,8 +9,7 @@ use std::pin::pin;
 use serde_json::Value;
 
 use super::route::{Field, FieldKind, SELECTORS};
-use super::snapshot::DRY_RUN;
-use super::{Error, Operation, Request, Result};
+use super::{Error, Operation, Request, Result, options, pattern};
 use holdfast_base::limits::fields::{self as limits, Size};
 
 /// The path and the fields of a row.
@@ -53,9 +52,11 @@ impl EndpointContract {
     /// Returns the request as the function may see it: without the fields that the row does not declare.
     ///
     /// # Errors
-    /// 400 if a field exceeds the limit of its kind, or if a write sets a field that is not supported.
+    /// 400 if a field exceeds the limit of its kind or has a value that it does not list, if an update lacks a required field,
+    /// if a write sets a field that is not supported, or for an [option](options) that would be ignored.
     pub fn filter_request(self, request: &Request) -> Result<Cow<'_, Request>> {
-        if request.data.is_empty() || self.field("*").is_some() {
+        options::check(self, request)?;
+        if self.field("*").is_some() {
             return Ok(Cow::Borrowed(request));
         }
         let mut has_others = false;
@@ -68,12 +69,20 @@ impl EndpointContract {
                 }
                 Some(field) => check_size(field, value, field.kind.limit())?,
                 None if self.declares_field(name) => {}
-                None if is_dry_run(name) && request.operation != Operation::Read => {
-                    let reason =
-                        if self.declares_field(DRY_RUN) { "expected dry_run" } else { "this endpoint has no dry run" };
-                    return Err(Error::field(name, reason));
-                }
                 None => has_others = true,
+            }
+        }
+        let updates = matches!(request.operation, Operation::Create | Operation::Update);
+        let has_rule = |field: &&Field| field.required && updates || !field.values.is_empty();
+        for field in self.fields.iter().filter(has_rule) {
+            if field.is_checked_by_function || self.is_parameter(field.name) {
+                continue;
+            }
+            if field.required && updates {
+                field.check_present(request)?;
+            }
+            if !field.values.is_empty() {
+                field.check_value(request)?;
             }
         }
         if !has_others {
@@ -106,18 +115,22 @@ impl EndpointContract {
         .await
     }
 
-    fn field(self, name: &str) -> Option<&'static Field> {
+    fn is_parameter(self, name: &str) -> bool {
+        self.path.contains('{') && pattern::param_names(self.path).any(|parameter| parameter == name)
+    }
+
+    /// Returns a field that is no parameter of the path.
+    pub(super) fn body_field(self, name: &str) -> Option<&'static Field> {
+        self.field(name).filter(|_| !self.is_parameter(name))
+    }
+
+    pub(super) fn field(self, name: &str) -> Option<&'static Field> {
         self.fields.iter().find(|field| field.name == name)
     }
 
     fn declares_field(self, name: &str) -> bool {
         self.field(name).or_else(|| self.field("*")).is_some() || SELECTORS.contains(&name)
     }
-}
-
-/// Returns whether a name is a spelling of `dry_run`. A warning about such a field would come after the damage.
-pub fn is_dry_run(name: &str) -> bool {
-    name.len() <= DRY_RUN.len() && name.replace(['-', '_'], "").eq_ignore_ascii_case("dryrun")
 }
 
 thread_local! {

@@ -278,7 +278,7 @@ impl<F> Endpoint<F> {
 
     /// Adds the warnings about the request's fields.
     pub fn with_field_warnings(&self, request: &Request, response: Response) -> Response {
-        super::route::add_field_warnings(self.path, self.fields, request, response)
+        super::route::add_field_warnings(self.contract(), request, response)
     }
 }
 

@@ -3,14 +3,15 @@
 
 pub mod contract;
 pub mod data_text;
-mod defaults;
 pub mod endpoint;
 pub mod envelope;
+mod field_rules;
 pub mod list_page;
 pub mod marks;
 pub mod metadata;
 pub mod namespace;
 pub mod no_effect;
+pub mod options;
 pub mod pattern;
 pub(crate) mod printable;
 pub mod probe;

@@ -15,6 +15,7 @@ use holdfast_base::text::split_list;
 
 use super::Upload;
 use super::namespace::ResolvedNamespace;
+use super::route::Field;
 
 /// The operation of a request. The engine decides whether a write creates or updates, by checking whether the data
 /// exists.
@@ -81,8 +82,13 @@ pub struct Request {
     pub operation: Operation,
     /// The canonical path without `/v1/`, as returned by [`crate::policy::path`].
     pub path: String,
-    /// The fields of the body, or the query parameters of a read or list.
+    /// The fields of a write's body, or the query parameters of another operation.
     pub data: Map<String, Value>,
+    /// Names of the fields in the wrong place: in the query of a write, or in the body of another operation. Only the
+    /// [options](super::options) among them are in `data`.
+    pub misplaced: Vec<String>,
+    /// The fields whose defaults the functions below return in place of `None`. Only the pipeline sets this.
+    pub defaults: &'static [Field],
     /// The client's token; `None` if it sent none.
     pub token: Option<Secret>,
     /// The value of `X-Vault-Wrap-TTL`.
@@ -104,6 +110,8 @@ impl Request {
             operation: Operation::Update,
             path: path.to_string(),
             data: Map::new(),
+            misplaced: Vec::new(),
+            defaults: &[],
             token: None,
             wrap_ttl: None,
             client: Client::default(),
@@ -120,6 +128,8 @@ impl Request {
             operation: self.operation,
             path: self.path.clone(),
             data,
+            misplaced: self.misplaced.clone(),
+            defaults: self.defaults,
             token: self.token.clone(),
             wrap_ttl: self.wrap_ttl,
             client: self.client.clone(),
@@ -133,6 +143,10 @@ impl Request {
     pub fn field(&self, name: &str) -> Option<&Value> {
         super::contract::report_undeclared_field(self, name);
         self.data.get(name)
+    }
+
+    fn default_of(&self, name: &str) -> Option<&'static str> {
+        self.defaults.iter().find(|field| field.name == name)?.applied_default()
     }
 
     /// Returns a request of the server itself that has only these fields of this request.
@@ -152,12 +166,20 @@ impl Request {
     /// If the field is neither a string nor a number or boolean. The error names the field.
     pub fn text(&self, field: &str) -> Result<Option<String>, super::Error> {
         match self.field(field) {
-            None | Some(Value::Null) => Ok(None),
+            None | Some(Value::Null) => Ok(self.default_of(field).map(String::from)),
             Some(Value::String(text)) => Ok(Some(text.clone())),
             Some(Value::Number(number)) => Ok(Some(number.to_string())),
             Some(Value::Bool(value)) => Ok(Some(value.to_string())),
             Some(_) => Err(super::Error::field(field, "expected a string")),
         }
+    }
+
+    /// Like [`Request::text`], for a field that the function cannot do without.
+    ///
+    /// # Errors
+    /// Also if the field is missing or empty.
+    pub fn required_text(&self, field: &str) -> Result<String, super::Error> {
+        self.text(field)?.filter(|text| !text.is_empty()).ok_or_else(|| super::field_rules::missing_error(field))
     }
 
     /// Returns a boolean field of the body. Also accepts the strings and numbers that Go's `ParseBool` accepts. As in
@@ -167,15 +189,14 @@ impl Request {
     /// If the value is of another kind. The error names the field.
     pub fn flag(&self, field: &str) -> Result<Option<bool>, super::Error> {
         let text = match self.field(field) {
-            None | Some(Value::Null) => return Ok(None),
+            None | Some(Value::Null) => return Ok(self.default_of(field).map(|text| text == "true")),
             Some(Value::Bool(value)) => return Ok(Some(*value)),
             Some(Value::String(text)) => text.clone(),
             Some(Value::Number(number)) => number.to_string(),
             Some(_) => return Err(super::Error::field(field, "expected a boolean")),
         };
         match holdfast_base::flag::parse(&text) {
-            // A client that sends `?dry_run` without a value does not want the real change.
-            None if text.is_empty() && field != super::snapshot::DRY_RUN => Ok(Some(false)),
+            None if text.is_empty() => Ok(Some(false)),
             None => Err(super::Error::field(field, "expected a boolean")),
             flag => Ok(flag),
         }
@@ -186,9 +207,10 @@ impl Request {
     /// # Errors
     /// If the value is of another kind. The error names the field.
     pub fn integer(&self, field: &str) -> Result<Option<i64>, super::Error> {
+        let default = || Ok(self.default_of(field).and_then(|text| text.parse().ok()));
         let text = match self.field(field) {
-            None | Some(Value::Null) => return Ok(None),
-            Some(Value::String(text)) if text.is_empty() => return Ok(None),
+            None | Some(Value::Null) => return default(),
+            Some(Value::String(text)) if text.is_empty() => return default(),
             Some(Value::String(text)) => text.clone(),
             Some(Value::Number(number)) => number.to_string(),
             Some(_) => return Err(super::Error::field(field, "expected a whole number")),
@@ -204,7 +226,7 @@ impl Request {
     pub fn duration(&self, field: &str) -> Result<Option<Duration>, super::Error> {
         match self.text(field)? {
             None => Ok(None),
-            Some(text) if text.is_empty() => Ok(None),
+            Some(text) if text.is_empty() => Ok(self.default_of(field).and_then(holdfast_base::duration::parse)),
             Some(text) => holdfast_base::duration::parse(&text)
                 .map(Some)
                 .ok_or_else(|| super::Error::field(field, "expected a duration such as 300, \"300s\" or \"1h\"")),
@@ -217,7 +239,9 @@ impl Request {
     /// If the value is of another kind. The error names the field.
     pub fn list(&self, field: &str) -> Result<Option<Vec<String>>, super::Error> {
         match self.field(field) {
-            None | Some(Value::Null) => Ok(None),
+            None | Some(Value::Null) => {
+                Ok(self.default_of(field).map(|text| split_list(text).map(String::from).collect()))
+            }
             Some(Value::Number(number)) => Ok(Some(vec![number.to_string()])),
             Some(Value::String(text)) if text.split(',').nth(JSON_VALUES).is_some() => {
                 Err(super::Error::field(field, &format!("exceeds the limit of {JSON_VALUES} entries")))

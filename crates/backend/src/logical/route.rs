@@ -3,6 +3,7 @@
 
 use holdfast_base::telemetry::Metric;
 
+use super::contract::EndpointContract;
 use super::marks::{Recovery, RowScope, Subject};
 use super::pattern;
 use super::{Operation, Request, Response};
@@ -151,10 +152,20 @@ pub struct Field {
     pub about: &'static str,
     /// Whether each create or update needs the field. A field that only the first write needs is not required.
     pub required: bool,
+    /// The refusal of a missing field, if that is not `missing NAME`.
+    pub missing: Option<&'static str>,
     /// Whether the field is a secret, so that forms hide the input.
     pub secret: bool,
     /// The allowed values; empty if there is no fixed list.
     pub values: &'static [&'static str],
+    /// The refusal of another value, if it does not name the allowed ones.
+    pub refusal: Option<&'static str>,
+    /// Whether the function gets an empty text, although the field has a list of values or is an option.
+    pub takes_blank: bool,
+    /// Whether `required` and `values` only describe the field.
+    pub is_checked_by_function: bool,
+    /// Whether upper and lower case are the same in the allowed values.
+    pub takes_any_case: bool,
     /// Whether upper and lower case are the same in the parameter of the path that has this name.
     pub ignores_case: bool,
     /// Whether the field carries the user's data, so that the limit of its kind does not apply.
@@ -273,8 +284,13 @@ impl Field {
             kind,
             about,
             required: false,
+            missing: None,
             secret: false,
             values: &[],
+            refusal: None,
+            takes_blank: false,
+            takes_any_case: false,
+            is_checked_by_function: false,
             ignores_case: false,
             user_data: false,
             unsupported: None,
@@ -306,10 +322,16 @@ impl Field {
         self
     }
 
-    /// Makes the field required for each create or update.
+    /// Refuses each create or update that lacks the field, or gives it `null` or an empty value.
     pub const fn required(mut self) -> Field {
         self.required = true;
         self
+    }
+
+    /// Like [`Field::required`], with Vault's words for the refusal.
+    pub const fn required_with(mut self, refusal: &'static str) -> Field {
+        self.missing = Some(refusal);
+        self.required()
     }
 
     /// Marks the field as a secret.
@@ -330,14 +352,38 @@ impl Field {
         self
     }
 
-    /// Sets the allowed values.
+    /// Refuses all other values, including the empty text.
     pub const fn one_of(mut self, values: &'static [&'static str]) -> Field {
         self.values = values;
         self
     }
 
-    /// States the default, such as `true`, `2048`, `72h` or, for a list, `a,b`. A default that is empty, false or 0 needs
-    /// no statement. The pipeline does not add the value to requests, because an update keeps the fields that it leaves out.
+    /// Sets Vault's words for the refusal of a value that is not listed. `{}` stands for the value, and `{:?}` quotes it.
+    pub const fn refused_with(mut self, refusal: &'static str) -> Field {
+        self.refusal = Some(refusal);
+        self
+    }
+
+    /// Also allows the empty text, which stock clients send for a field that their user has left out.
+    pub const fn or_blank(mut self) -> Field {
+        self.takes_blank = true;
+        self
+    }
+
+    /// Also allows the listed values in another case. The function gets the client's spelling.
+    pub const fn in_any_case(mut self) -> Field {
+        self.takes_any_case = true;
+        self
+    }
+
+    /// Leaves the checks to the function: a standard prescribes its refusal, or the rule depends on more than the field.
+    pub const fn checked_by_function(mut self) -> Field {
+        self.is_checked_by_function = true;
+        self
+    }
+
+    /// Sets the default, such as `true`, `2048`, `72h` or, for a list, `a,b`. A default that is empty, false or 0 needs no
+    /// statement. It applies to an action, and to a write that creates or replaces its object: see [`Request::defaults`].
     pub const fn defaults_to(mut self, value: &'static str) -> Field {
         self.default = Some(value);
         self
@@ -432,12 +478,8 @@ pub const fn join_fields<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
 
 /// Adds the warnings about fields that the endpoint ignores, and about fields that the path replaces. An empty answer
 /// gets no warnings.
-pub(super) fn add_field_warnings(
-    path: &'static str,
-    fields: &[Field],
-    request: &Request,
-    mut response: Response,
-) -> Response {
+pub(super) fn add_field_warnings(row: EndpointContract, request: &Request, mut response: Response) -> Response {
+    let EndpointContract { path, fields } = row;
     let warned = response.warnings.iter().any(|warning| warning.starts_with("Endpoint "));
     if warned || is_empty_response(&response) {
         return response;
@@ -446,6 +488,10 @@ pub(super) fn add_field_warnings(
         field_names(request).filter(|name| pattern::param_names(path).any(|it| it == *name)).collect();
     let known = |name: &str| fields.iter().any(|field| [name, "*"].contains(&field.name));
     response = add_unknown_fields_warning(request, response, |name| replaced.contains(&name) || known(name));
+    let is_ignored = |name: &&String| !request.data.contains_key(*name) && row.body_field(name).is_some();
+    for name in request.misplaced.iter().filter(is_ignored) {
+        response = response.warn(format!("Endpoint ignored {name} in the body: it belongs in the query"));
+    }
     if !replaced.is_empty() {
         let text = "Endpoint replaced the value of these parameters with the values captured from the endpoint's path";
         response = response.warn(format!("{text}: [{}]", replaced.join(" ")));

@@ -3,6 +3,8 @@
 
 use serde_json::{Map, Value};
 
+use super::contract::EndpointContract;
+use super::route::{Field, FieldKind};
 use super::{Operation, Request};
 
 pub const READ_PARAMETER: &str = "read_snapshot_id";
@@ -20,6 +22,16 @@ pub const DRY_RUN: &str = "dry_run";
 pub const FORCE: &str = "force";
 pub const OVERWRITE: &str = "overwrite";
 
+/// A recovery has these fields in place of those of its row.
+pub const RECOVERY: EndpointContract = EndpointContract {
+    path: "",
+    fields: &[
+        Field::new(DRY_RUN, FieldKind::Flag, ""),
+        Field::new(FORCE, FieldKind::Flag, ""),
+        Field::new(OVERWRITE, FieldKind::Flag, ""),
+    ],
+};
+
 /// Returns the id of the snapshot that a read, list or scan is for. A value that is no text matches no snapshot.
 pub fn read_id(request: &Request) -> Option<&str> {
     let reads = request.operation == Operation::Read || request.operation.lists();
@@ -27,7 +39,7 @@ pub fn read_id(request: &Request) -> Option<&str> {
 }
 
 pub(crate) fn read_parameter(data: &Map<String, Value>) -> Option<&Value> {
-    data.get(READ_PARAMETER).filter(|id| id.as_str() != Some(""))
+    data.get(READ_PARAMETER)
 }
 
 /// Returns the id of the snapshot, if the request is a recovery.

@@ -8,7 +8,6 @@ use serde_json::{Map, Value};
 
 use super::parameters::names_of_field;
 use crate::logical::route::{Field, FieldKind};
-use crate::logical::snapshot::DRY_RUN;
 use crate::logical::{Error, Operation, Request, Result};
 
 /// The objects that restrict access. Vault refuses a blank text for every object, but released programs may clear the
@@ -54,7 +53,6 @@ pub fn resolve_blanks(fields: &[Field], request: &mut Cow<'_, Request>) -> Resul
 /// Returns the value that the endpoint gets instead of `given`; `None` if it gets `given` itself.
 pub(super) fn meaning_of_blank(field: &Field, given: &Value, fields: &[Field]) -> Option<Value> {
     match field.kind {
-        _ if field.name == DRY_RUN => None,
         // A list whose default is `*` cannot be empty.
         FieldKind::List if given.is_null() && field.default != Some("*") => Some(Value::Array(Vec::new())),
         FieldKind::Map if given.is_null() => Some(Value::Object(Map::new())),

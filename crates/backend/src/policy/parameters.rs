@@ -136,7 +136,8 @@ impl Parameters {
             return Some(false);
         }
         let field = fields.iter().find(|field| field.name == name);
-        let meant = field.and_then(|field| meaning_of_blank(field, value, fields));
+        let default = field.filter(|field| field.takes_blank && value == "").and_then(Field::default_as_json);
+        let meant = default.or_else(|| meaning_of_blank(field?, value, fields));
         // A rule may forbid one name of a field in order to limit the values under the other name.
         let has_own_limit = is_named || self.denied.contains_key(name);
         for key in names_of_field(name, fields) {

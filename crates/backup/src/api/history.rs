@@ -52,8 +52,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "storage/raft/history/restore",
         about: "Restore of the loaded snapshot.",
         fields: &[
-            Field::new("snapshot_id", FieldKind::Text, "Id of the loaded snapshot."),
-            Field::new("dry_run", FieldKind::Flag, "Whether to return only what the restore would change."),
+            Field::new("snapshot_id", FieldKind::Text, "Id of the loaded snapshot.").required(),
+Field::new("dry_run", FieldKind::Flag, "Whether to return only what the restore would change."),
             FORCE,
         ],
         verbs: &[update("Saves the present data in an undo file, and replaces the whole state.", serve!(restore)).journaled()
@@ -145,7 +145,7 @@ async fn find_backup(core: &Core, target: RestoreTarget, progress: &LoadProgress
 async fn restore(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let flag = |name| context.request.flag(name).map(Option::unwrap_or_default);
     let (is_dry_run, force) = (flag("dry_run")?, flag(FORCE.name)?);
-    let id = context.request.text("snapshot_id")?.ok_or_else(|| Error::field("snapshot_id", "is required"))?;
+    let id = context.request.required_text("snapshot_id")?;
     if force {
         let (data, wrap_ttl) = (&Map::new(), context.request.wrap_ttl);
         let forced = AclRequest { operation: Operation::Update, path: FORCED_RESTORE, data, wrap_ttl };

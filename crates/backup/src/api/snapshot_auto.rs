@@ -66,7 +66,7 @@ pub(crate) const FIELDS: &[Field] = &[
         "Whether to store the newest snapshot also as `latest.snap`; only in object stores.",
     ),
     Field::new("storage_type", FieldKind::Text, "Type of the storage: `local`, `aws-s3`, `google-gcs` or `azure-blob`.")
-        .one_of(&["local", "aws-s3", "google-gcs", "azure-blob"])
+        .one_of(&["local", "aws-s3", "google-gcs", "azure-blob"]).checked_by_function()
         .main(),
     Field::new("local_max_space", FieldKind::Integer, "Maximum size of all snapshots together, in bytes; 0 for no limit, which `archive_interval` needs.")
         .main(),
@@ -104,7 +104,7 @@ pub(crate) const FIELDS: &[Field] = &[
         FieldKind::Text,
         "Source of the credentials: `shared` (the default if there is an account key), `managed` or `environment`.",
     )
-    .one_of(&["shared", "managed", "environment"]),
+    .one_of(&["shared", "managed", "environment"]).or_blank(),
     Field::new("azure_client_id", FieldKind::Text, "Managed identity for `managed`, if the machine has several."),
     Field::new("azure_blob_environment", FieldKind::Text, "Name of the Azure cloud; `AZUREPUBLICCLOUD` by default."),
     Field::new("azure_endpoint", FieldKind::Text, "Address to use instead of Azure's host."),

@@ -67,7 +67,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[ID],
         verbs: &[read("Returns the archive. It needs today's unseal keys.", serve!(export))
             .sudo()
-            .with_file_response("application/gzip")],
+            .with_file_response("application/gzip")
+            .refusing_unknown_fields()],
     },
 ];
 

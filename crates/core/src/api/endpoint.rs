@@ -11,11 +11,10 @@ use crate::api::BuiltinEndpoint;
 use crate::api::marks::is_in_scope;
 use crate::request::authorize::AuthorizedRequest;
 use crate::request::external::NextStep;
-use holdfast_backend::endpoint::refuse_dropped_fields;
+use holdfast_backend::endpoint::{RequestTarget, admit};
 use holdfast_backend::logical::endpoint::{self, OperationHandler};
 use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
 use holdfast_backend::policy::aliases::find_denial;
-use holdfast_backend::policy::blanks::resolve_blanks;
 use holdfast_base::records::namespace::NamespaceId;
 use holdfast_base::runtime::UnixTime;
 use holdfast_node::mounts::table::Mount;
@@ -68,14 +67,14 @@ impl AnonymousHandler {
     /// Runs the function with the fields that its endpoint declares.
     pub(crate) async fn run(
         self,
-        endpoint: Option<&Endpoint>,
+        endpoint: Option<&'static Endpoint>,
         core: &Core,
         request: &Request,
     ) -> Result<Option<Response>> {
         let endpoint = endpoint.filter(|row| request.namespace().is_empty() || RowScope::of(row) == RowScope::All);
-        let contract = endpoint.ok_or_else(Error::unsupported_path)?.contract();
-        let admitted = contract.filter_request(request)?;
-        contract.run_with_field_check(&admitted, (self.serve)(core, &admitted)).await
+        let endpoint = endpoint.ok_or_else(Error::unsupported_path)?;
+        let (admitted, _) = admit(endpoint, request, RequestTarget::Action)?;
+        endpoint.contract().run_with_field_check(&admitted, (self.serve)(core, &admitted)).await
     }
 
     /// Returns whether the function serves the request.
@@ -218,13 +217,14 @@ pub(crate) async fn call_builtin(
     let params = endpoint.params(path).ok_or_else(Error::unsupported_path)?;
     let serve = served.serve.checked.ok_or(Error::Unsupported)?;
     let now = core.access.time.for_access();
-    let mut admitted = endpoint.contract().filter_request(request)?;
-    if served.refuses_unknown_fields {
-        refuse_dropped_fields(request, &admitted)?;
-    }
     // Identity also changes its objects at paths without a read, by an id in the body.
     let is_stored = endpoint.find_handler(Operation::Read).is_some() || matches!(found, BuiltinEndpoint::Identity(_));
-    let warnings = if is_stored { resolve_blanks(endpoint.fields, &mut admitted)? } else { Vec::new() };
+    let target = match operation {
+        _ if !is_stored => RequestTarget::Action,
+        Operation::Create if served.creates => RequestTarget::NewObject,
+        _ => RequestTarget::Object,
+    };
+    let (admitted, warnings) = admit(endpoint, request, target)?;
     let mut context = EndpointContext {
         unsealed,
         txn,

@@ -308,8 +308,7 @@ impl Core {
         txn: &mut BarrierTxn,
         request: &Request,
     ) -> Result<Response> {
-        let id = request.text("mfa_request_id")?.filter(|id| !id.is_empty());
-        let id = id.ok_or_else(|| Error::invalid("missing mfa_request_id"))?;
+        let id = request.required_text("mfa_request_id")?;
         let given = parse_mfa_payload(request)?;
         let identity = self.identity_mount(unsealed, txn.namespace()).await?;
         let mut data = MountView::new(txn, identity.namespace, &identity.uuid);

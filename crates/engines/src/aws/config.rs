@@ -216,10 +216,8 @@ pub(super) async fn read_lease(call: Call<'_>) -> Result<Response> {
 }
 
 pub(super) async fn write_lease(call: Call<'_>) -> Result<Response> {
-    let required = |field: &str| {
-        call.request.duration(field)?.ok_or_else(|| Error::invalid(format!("'{field}' is a required parameter")))
-    };
-    let lease = LeaseConfig { ttl: required("lease")?, max_ttl: required("lease_max")? };
+    let given = |field: &str| call.request.duration(field).map(Option::unwrap_or_default);
+    let lease = LeaseConfig { ttl: given("lease")?, max_ttl: given("lease_max")? };
     record::put(call.txn, LEASE, &lease);
     Ok(Response::empty())
 }

@@ -114,8 +114,7 @@ pub(super) async fn delete(call: Call<'_>, name: &str) -> Result<Response> {
 impl Role {
     fn updated(old: Option<Role>, request: &Request) -> Result<Role> {
         let expected = || Error::field("credential_type", &format!("expected one of {}", TYPE_NAMES.join(", ")));
-        let given = request.text("credential_type")?.map(|name| CredentialType::parse(&name).ok_or_else(expected));
-        let given = given.transpose()?;
+        let given = request.text("credential_type")?.and_then(|name| CredentialType::parse(&name));
         let credential_type = given.or(old.as_ref().map(|old| old.credential_type)).ok_or_else(expected)?;
         let old = old.unwrap_or_default();
         let policy_document = match request.text("policy_document")? {

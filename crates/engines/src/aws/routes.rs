@@ -206,9 +206,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "config/lease",
         about: "The lifetime of IAM users.",
         fields: &[
-            Field::new("lease", FieldKind::Duration, "Duration of a lease; 0 for the mount's.").required(),
+            Field::new("lease", FieldKind::Duration, "Duration of a lease; 0 for the mount's.")
+                .required_with("'lease' is a required parameter"),
             Field::new("lease_max", FieldKind::Duration, "Maximum duration with renewals; 0 for the mount's.")
-                .required(),
+                .required_with("'lease_max' is a required parameter"),
         ],
         verbs: &[
             read("Returns both durations.", serve!(config::read_lease)).with_response_fields(SETTINGS),

@@ -265,12 +265,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     {
         return Err(Error::field(LIFETIME, "expected a duration such as 30s"));
     }
-    let hashes_passwords = match request.text(AUTHENTICATION)?.as_deref() {
-        None => before.hashes_passwords,
-        Some("" | "password") => false,
-        Some(HASHED) => true,
-        Some(_) => return Err(Error::field(AUTHENTICATION, "expected password or scram-sha-256")),
-    };
+    let hashes_passwords = request.text(AUTHENTICATION)?.map_or(before.hashes_passwords, |form| form == HASHED);
     if let Some(given) = request.data.get(AUTHENTICATION) {
         other.insert(AUTHENTICATION.to_string(), given.clone());
     }

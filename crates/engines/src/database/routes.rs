@@ -39,7 +39,8 @@ const DB_NAME: Field =
 const CREDENTIAL_TYPE: Field =
     Field::new("credential_type", FieldKind::Text, "`password`, the only type that the supported databases can use.")
         .defaults_to("password")
-        .one_of(&["password"]);
+        .one_of(&["password"])
+        .or_blank();
 const CREDENTIAL_CONFIG: Field = Field::new(
     "credential_config",
     FieldKind::Map,
@@ -71,7 +72,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                     "mysql-rds-database-plugin",
                     "mysql-legacy-database-plugin",
                     "mongodb-database-plugin",
-                ]),
+                ]).checked_by_function(),
             no_effect!("plugin_version", Text, "there is only one version"),
             Field::new("connection_url", FieldKind::Text, "URL or keywords, with `{{username}}` and `{{password}}`.")
                 .main()
@@ -118,7 +119,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 FieldKind::Text,
                 "`scram-sha-256` to send hashes of passwords to PostgreSQL, or `password`, the default.",
             )
-            .one_of(&["password", "scram-sha-256"]),
+            .one_of(&["password", "scram-sha-256"]).or_blank(),
             Field::new(
                 "username_template",
                 FieldKind::Text,
@@ -234,7 +235,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 "Maximum duration of a lease, with renewals; default: the mount's.",
             )
             .main(),
-            CREDENTIAL_TYPE,
+            // A role for keys is stored with a warning.
+            CREDENTIAL_TYPE.checked_by_function(),
             CREDENTIAL_CONFIG,
         ],
         verbs: &crud_operations(

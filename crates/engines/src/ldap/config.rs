@@ -93,11 +93,7 @@ impl Config {
         if !is_attribute_name(self.user_attribute()) {
             return Err(Error::field("userattr", "expected the name of an attribute, such as uid"));
         }
-        self.is_active_directory = match request.text("schema")?.as_deref() {
-            None => self.is_active_directory,
-            Some(schema @ ("openldap" | "ad")) => schema == "ad",
-            Some(_) => return Err(Error::field("schema", "expected openldap or ad")),
-        };
+        self.is_active_directory = request.text("schema")?.map_or(self.is_active_directory, |schema| schema == "ad");
         if let Some(length) = request.integer("length")? {
             let length = usize::try_from(length).ok().filter(|length| *length <= PASSWORD_LENGTH_MAX);
             self.length =

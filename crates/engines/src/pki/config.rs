@@ -4,7 +4,6 @@ use serde_json::{Map, Value, json};
 
 use super::authority::Authority;
 use super::issuers::update_urls;
-use super::request_fields::NEXT_ISSUER;
 use super::role::merge_request_fields;
 use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Operation, Response, Result};
@@ -12,7 +11,7 @@ use holdfast_base::limits;
 
 /// Changes the default issuer to the given one, or else to the issuer named `next`.
 pub(super) async fn replace_default_issuer(call: Call<'_>) -> Result<Response> {
-    let reference = call.request.text_or_default(&NEXT_ISSUER)?;
+    let reference = call.request.text("default")?.unwrap_or_default();
     let mut authority = Authority::load(call.txn).await?;
     authority.default_issuer = authority.issuer(&reference)?.0.to_string();
     authority.store(call.txn);

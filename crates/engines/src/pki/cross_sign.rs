@@ -19,7 +19,6 @@ use super::crl;
 use super::encoded::{self, CERTIFICATE_ISSUER, CERTIFICATE_SUBJECT, OriginalDer};
 use super::issuers::find_signing_issuer;
 use super::key_pair::{self, RsaSignatureForm, pem_body};
-use super::request_fields::{LIST_FORMAT, NEXT};
 use crate::transit::encode_pem;
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::{Call, der};
@@ -139,10 +138,7 @@ fn sign_crl(
     more: Vec<Extension>,
 ) -> Result<Response> {
     let request: &Request = call.request;
-    let form = request.text_or_default(&LIST_FORMAT)?.to_lowercase();
-    if !["pem", "der"].contains(&form.as_str()) {
-        return Err(Error::invalid(format!("unknown format value of {form}")));
-    }
+    let form = request.required_text("format")?.to_lowercase();
     let number = u64::try_from(request.integer("crl_number")?.unwrap_or(0));
     let number = number.map_err(|_| Error::invalid("crl_number parameter must be 0 or greater"))?;
     let base = match request.integer("delta_crl_base_number")? {
@@ -152,7 +148,7 @@ fn sign_crl(
             Some(base.map_err(|_| Error::invalid("delta_crl_base_number parameter must be -1 or greater"))?)
         }
     };
-    let life = request.duration_or_default(&NEXT)?;
+    let life = request.duration("next_update")?.unwrap_or_default();
     if life.is_zero() {
         return Err(Error::invalid("next_update parameter must be greater than 0"));
     }

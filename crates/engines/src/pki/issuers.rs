@@ -20,7 +20,6 @@ use super::constraints::{Constraints, remove_forbidden_names};
 use super::encoded::{self, CSR_SUBJECT, OriginalDer};
 use super::key_pair::{self, PkiKeyPair, RsaSignatureForm, kind_name};
 use super::output::{OutputFormat, add_private_key};
-use super::request_fields::{KEY_TYPE, NOT_BEFORE_DURATION};
 use super::role::Role;
 use super::subject::{self, ValidityBounds, requested_validity};
 use super::{crl, csr_extensions, names, parse_csr_field, store};
@@ -325,15 +324,7 @@ pub(super) async fn update(call: Call<'_>, reference: &str, is_patch: bool) -> R
     let name = request.text("issuer_name")?;
     authority.check_issuer_name(name.as_deref().unwrap_or_default(), &id)?;
     let behavior = request.text("leaf_not_after_behavior")?;
-    if let Some(other) =
-        behavior.as_deref().filter(|known| !["err", "always_enforce_err", "truncate", "permit"].contains(known))
-    {
-        return Err(Error::invalid(format!("unknown value for field `leaf_not_after_behavior`: {other}")));
-    }
     let usage = request.list("usage")?;
-    if let Some(other) = usage.iter().flatten().find(|usage| !USAGES.contains(&usage.as_str())) {
-        return Err(Error::invalid(format!("unable to parse specified usages: unknown usage {other}")));
-    }
     let chain = parse_manual_chain(request, &authority, &id)?;
     let algorithm = parse_crl_algorithm(request, &authority, &id)?;
     let issuer = authority.issuers.get_mut(&id).ok_or(Error::Absent)?;
@@ -648,7 +639,7 @@ async fn find_or_generate_key(
     }
     let name = request.text("key_name")?.unwrap_or_default();
     authority.check_key_name(&name, "")?;
-    let kind = request.text_or_default(&KEY_TYPE)?;
+    let kind = request.text("key_type")?.unwrap_or_default();
     let kind = key_pair::parse_key_kind(&kind, request.integer("key_bits")?.unwrap_or(0))?;
     let pair = generate_key_pair(call, kind).await?;
     Ok((authority.add_key(call.entropy.uuid(), &name, pair.clone())?, pair))
@@ -717,7 +708,7 @@ fn parse_key_id(text: &str) -> Result<Vec<u8>> {
 }
 
 fn parse_not_before_duration(request: &Request) -> Result<Duration> {
-    request.duration_or_default(&NOT_BEFORE_DURATION)
+    Ok(request.duration("not_before_duration")?.unwrap_or_default())
 }
 
 /// Reads the requested signature form.

@@ -145,8 +145,7 @@ async fn delete_role(call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Reads the field `csr`. Its signature proves that the client has the private key.
 fn parse_csr_field(request: &Request) -> Result<OriginalDer<CertReq>> {
-    let text =
-        request.text("csr")?.filter(|text| !text.is_empty()).ok_or_else(|| Error::invalid("\"csr\" is empty"))?;
+    let text = request.required_text("csr")?;
     let block = pem::parse(text).map_err(|_| Error::invalid("csr contains no data"))?;
     verify_csr(block.contents())
 }

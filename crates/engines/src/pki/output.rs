@@ -7,9 +7,8 @@ use super::authority::{Issuer, format_serial};
 use super::encoded::OriginalDer;
 use super::issuers::authority_key_id;
 use super::key_pair::{PkiKeyPair, kind_name, pem_body};
-use super::request_fields::{FORMAT, PRIVATE_FORMAT};
 use crate::transit::encode_pem;
-use holdfast_backend::logical::{Error, Request, Result};
+use holdfast_backend::logical::{Request, Result};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OutputFormat {
@@ -22,12 +21,11 @@ pub(super) enum OutputFormat {
 
 impl OutputFormat {
     pub fn from_request(request: &Request) -> Result<OutputFormat> {
-        match request.text_or_default(&FORMAT)?.as_str() {
-            "pem" => Ok(OutputFormat::Pem),
-            "der" => Ok(OutputFormat::Der),
-            "pem_bundle" => Ok(OutputFormat::PemBundle),
-            _ => Err(Error::invalid("the \"format\" path parameter must be \"pem\", \"der\", or \"pem_bundle\"")),
-        }
+        Ok(match request.text("format")?.as_deref() {
+            Some("der") => OutputFormat::Der,
+            Some("pem_bundle") => OutputFormat::PemBundle,
+            _ => OutputFormat::Pem,
+        })
     }
 
     pub fn encode(self, label: &str, der: &[u8]) -> String {
@@ -57,10 +55,7 @@ impl OutputFormat {
 
 /// Adds a private key to a response that has a certificate or a CSR.
 pub(super) fn add_private_key(answer: &mut Map<String, Value>, request: &Request, pair: &PkiKeyPair) -> Result<()> {
-    let form = request.text_or_default(&PRIVATE_FORMAT)?;
-    if !["der", "pem", "pkcs8", ""].contains(&form.as_str()) {
-        return Err(Error::field(PRIVATE_FORMAT.name, "expected der, pem or pkcs8"));
-    }
+    let form = request.text("private_key_format")?.unwrap_or_default();
     let format = OutputFormat::from_request(request)?;
     let key = pair.export_private_key(form == "pkcs8", format == OutputFormat::Der)?;
     for field in ["certificate", "csr"] {

@@ -22,7 +22,9 @@ pub(super) const KEY_NAME: Field = Field::new("key_name", FieldKind::Text, "Name
 pub(super) const KEY_TYPE: Field =
     Field::new("key_type", FieldKind::Text, "Type of the key: rsa (the default), ec or ed25519.")
         .defaults_to("rsa")
-        .one_of(&["rsa", "ec", "ed25519"]);
+        .one_of(&["rsa", "ec", "ed25519"])
+        .or_blank()
+        .checked_by_function();
 pub(super) const KEY_BITS: Field =
     Field::new("key_bits", FieldKind::Integer, "2048, 3072 or 4096 for rsa; 256, 384 or 521 for ec.");
 pub(super) const ISSUING_URLS: Field =
@@ -43,17 +45,19 @@ const CA_TTL: Field =
         .main();
 const NOT_AFTER: Field = Field::new("not_after", FieldKind::Text, "End time (RFC 3339), instead of ttl.");
 const NOT_BEFORE: Field = Field::new("not_before", FieldKind::Text, "Start time (RFC 3339).");
-pub(super) const FORMAT: Field =
+const FORMAT: Field =
     Field::new("format", FieldKind::Text, "Format of the certificate: pem (the default), der or pem_bundle.")
         .defaults_to("pem")
-        .one_of(&["pem", "der", "pem_bundle"]);
-pub(super) const PRIVATE_FORMAT: Field = Field::new(
+        .one_of(&["pem", "der", "pem_bundle"])
+        .refused_with("the \"format\" path parameter must be \"pem\", \"der\", or \"pem_bundle\"");
+const PRIVATE_FORMAT: Field = Field::new(
     "private_key_format",
     FieldKind::Text,
     "Format of the private key: pkcs8, or that of its type (der, the default, or pem).",
 )
 .defaults_to("der")
-.one_of(&["der", "pem", "pkcs8"]);
+.one_of(&["der", "pem", "pkcs8"])
+.or_blank();
 const EXCLUDE: Field = Field::new(
     "exclude_cn_from_sans",
     FieldKind::Flag,
@@ -64,7 +68,7 @@ const SERIAL: Field =
 const USER_IDS: Field = Field::new("user_ids", FieldKind::List, "User ids of the subject.");
 const WITHOUT_ROOTS: Field =
     Field::new("remove_roots_from_chain", FieldKind::Flag, "Whether to leave root certificates out of the chain.");
-const CSR: Field = Field::new("csr", FieldKind::Text, "The CSR, PEM.").multiline().required();
+const CSR: Field = Field::new("csr", FieldKind::Text, "The CSR, PEM.").multiline().required_with("\"csr\" is empty");
 pub(super) const ISSUER_REF: Field =
     Field::new("issuer_ref", FieldKind::Text, "Issuer that signs, if the path has none.").names_from("issuers");
 pub(super) const SIGNATURE_BITS: Field =
@@ -174,7 +178,9 @@ pub(super) const NEXT: Field =
 pub(super) const LIST_FORMAT: Field =
     Field::new("format", FieldKind::Text, "Format of the CRL: pem (the default), or der in base64.")
         .defaults_to("pem")
-        .one_of(&["pem", "der"]);
+        .one_of(&["pem", "der"])
+        .in_any_case()
+        .refused_with("unknown format value of {}");
 pub(super) const SIGNING_AUTHORITY: &[Field] = joined![
     &[
         CSR,
@@ -264,7 +270,7 @@ pub(super) const SIGNING: &[Field] = &[
         "For sign-verbatim: whether the certificate states that it is no CA.",
     ),
 ];
-pub(super) const NOT_BEFORE_DURATION: Field =
+const NOT_BEFORE_DURATION: Field =
     Field::new("not_before_duration", FieldKind::Duration, "How long before now the validity starts; default 30s.")
         .defaults_to("30s");
 pub(super) const NEXT_ISSUER: Field =

@@ -374,14 +374,16 @@ const OWN: &[Endpoint] = &[
                  always_enforce_err, which also refuses CAs and ACME orders.",
             )
             .main()
-            .one_of(&["err", "truncate", "permit", "always_enforce_err"]),
+            .one_of(&["err", "truncate", "permit", "always_enforce_err"])
+            .refused_with("unknown value for field `leaf_not_after_behavior`: {}"),
             Field::new(
                 "usage",
                 FieldKind::List,
                 "Allowed uses: read-only, issuing-certificates, crl-signing, ocsp-signing.",
             )
             .main()
-            .one_of(&USAGES),
+            .one_of(&USAGES)
+            .refused_with("unable to parse specified usages: unknown usage {}"),
             Field::new(
                 "manual_chain",
                 FieldKind::List,
@@ -644,7 +646,7 @@ const OWN: &[Endpoint] = &[
                 .multiline(),
             Field::new("private_key", FieldKind::Text, "Private key of the certificate, PEM.")
                 .multiline()
-                .required()
+                .required_with("Must have private key to revoke via the /revoke-with-key path.")
                 .secret(),
         ],
         verbs: &operations_for_revocation(serve!(store::revoke, value(true))),

@@ -77,6 +77,8 @@ const ROLE_RULES: &[Field] = &[
         .defaults_to("true"),
     Field::new("key_type", FieldKind::Text, "Type of the keys: rsa (the default), ec, ed25519 or any.")
         .one_of(&["rsa", "ec", "ed25519", "any"])
+        .or_blank()
+        .refused_with("unknown key type {}")
         .defaults_to("rsa"),
     Field::new("key_bits", FieldKind::Integer, "Size of the keys; 0 for the default of their type."),
     SIGNATURE_BITS,

@@ -40,12 +40,11 @@ pub(super) async fn load_connection(txn: &mut dyn MountTxn) -> Result<Connection
 
 pub(super) async fn write_connection(call: Call<'_>) -> Result<Effect> {
     let optional = |field: &str| call.request.text(field).map(|text| text.filter(|text| !text.is_empty()));
-    let required = |field: &str| optional(field)?.ok_or_else(|| Error::invalid(format!("missing {field}")));
     let username_template = optional("username_template")?.unwrap_or_else(|| DEFAULT_USERNAME_TEMPLATE.into());
     let connection = Connection {
-        url: required("connection_uri")?.trim_end_matches('/').to_string(),
-        username: required("username")?,
-        password: required("password")?,
+        url: call.request.required_text("connection_uri")?.trim_end_matches('/').to_string(),
+        username: call.request.required_text("username")?,
+        password: call.request.required_text("password")?,
         password_policy: optional("password_policy")?.unwrap_or_default(),
         username_template,
     };

@@ -11,7 +11,6 @@ use ssh_key::{EcdsaCurve, HashAlg, LineEnding, PrivateKey, PublicKey};
 
 use super::authority::{Authority, public_key_data};
 use super::role::{Role, parse_string_map};
-use super::routes::TYPE;
 use super::{ROLES, generate_key, parse_key_kind};
 use crate::transit::{KeyKind, KeyVersion, encode_ecdsa_private, read_pem};
 use holdfast_backend::lifetime::limit_lifetime;
@@ -28,8 +27,7 @@ pub(super) const SHA1_WARNING: &str =
 /// Issues a certificate for the client's public key.
 pub(super) async fn sign(mut call: Call<'_>, role: &str) -> Result<Response> {
     let role = load_role(&mut call, role).await?;
-    let text = call.request.text("public_key")?.filter(|text| !text.is_empty());
-    let text = text.ok_or_else(|| Error::invalid("missing public_key"))?;
+    let text = call.request.required_text("public_key")?;
     // Some clients send only the second word of the key's line.
     let key = match holdfast_backend::tools::decode_base64(text.trim()) {
         Ok(bytes) => PublicKey::from_bytes(&bytes),
@@ -114,11 +112,8 @@ fn check_key(role: &Role, key: &KeyData) -> Result<()> {
 /// Issues the certificate, if the role allows the requested content.
 async fn build_certificate(call: &mut Call<'_>, role: &Role, key: KeyData) -> Result<Response> {
     let request = call.request;
-    let (cert_type, is_host) = match request.text_or_default(&TYPE)?.as_str() {
-        "user" => (CertType::User, false),
-        "host" => (CertType::Host, true),
-        _ => return Err(Error::invalid("cert_type must be either 'user' or 'host'")),
-    };
+    let is_host = request.required_text("cert_type")? == "host";
+    let cert_type = if is_host { CertType::Host } else { CertType::User };
     if !(if is_host { role.allow_host_certificates } else { role.allow_user_certificates }) {
         let name = if is_host { "host" } else { "user" };
         return Err(Error::invalid(format!("cert_type '{name}' is not allowed by role")));

@@ -31,7 +31,7 @@ pub(super) struct Password {
 /// Creates a one-time password. It is valid until its lease ends or until it is used.
 pub(super) async fn create(call: Call<'_>, name: &str) -> Result<(Response, NewLease)> {
     let request = call.request;
-    let ip = request.text("ip")?.filter(|ip| !ip.is_empty()).ok_or_else(|| Error::invalid("Missing ip"))?;
+    let ip = request.required_text("ip")?;
     let address: IpAddr = ip.parse().map_err(|_| Error::invalid(format!("Invalid IP {ip:?}")))?;
     // The host compares this text with its own addresses.
     let ip = address.to_canonical().to_string();
@@ -101,9 +101,6 @@ pub(super) async fn read_zero_address(call: Call<'_>) -> Result<Response> {
 
 pub(super) async fn write_zero_address(call: Call<'_>) -> Result<Response> {
     let roles = call.request.list("roles")?.unwrap_or_default();
-    if roles.is_empty() {
-        return Err(Error::invalid("Missing roles"));
-    }
     for name in &roles {
         if call.txn.get(&format!("{ROLES}{name}")).await?.is_none() {
             return Err(Error::invalid(format!("Role {name:?} does not exist")));
@@ -130,7 +127,7 @@ pub(super) async fn remove_zero_address_role(txn: &mut dyn MountTxn, name: &str)
 
 /// Lists the roles that create passwords for a host.
 pub(super) async fn list_roles_for_host(call: Call<'_>) -> Result<Response> {
-    let ip = call.request.text("ip")?.filter(|ip| !ip.is_empty()).ok_or_else(|| Error::invalid("Missing ip"))?;
+    let ip = call.request.required_text("ip")?;
     let address: IpAddr = ip.parse().map_err(|_| Error::invalid(format!("Invalid IP {ip:?}")))?;
     let for_all = zero_address_roles(call.txn).await?;
     let mut serving = Vec::new();

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::routes::PORT;
 use holdfast_backend::Call;
 use holdfast_backend::logical::{Error, Request, Result};
 use holdfast_backend::policy::template::{self, AllowedChars, TemplateBudget};
@@ -88,10 +87,7 @@ impl Role {
             allowed_users: listed("allowed_users")?,
             cidr_list: listed("cidr_list")?,
             exclude_cidr_list: listed("exclude_cidr_list")?,
-            port: match request.integer_or_default(&PORT)? {
-                0 => 22,
-                port => port,
-            },
+            port: request.integer("port")?.filter(|port| *port != 0).unwrap_or(22),
             algorithm_signer,
             allow_bare_domains: flag("allow_bare_domains")?,
             allow_commas_in_identity_templates: flag("allow_commas_in_identity_templates")?,
@@ -130,7 +126,6 @@ impl Role {
             Cidr::parse(block).map_err(|error| Error::field("exclude_cidr_list", &error.to_string()))?;
         }
         match role.key_type.as_str() {
-            "" => Err(Error::invalid("missing key type")),
             "otp" if role.default_user.is_empty() => Err(Error::invalid("missing default user")),
             "ca" if !role.allow_user_certificates && !role.allow_host_certificates => Err(Error::invalid(
                 "Either 'allow_user_certificates' or 'allow_host_certificates' must be set to 'true'",
@@ -138,8 +133,7 @@ impl Role {
             "ca" if role.ttl > 0 && role.max_ttl > 0 && role.ttl > role.max_ttl => {
                 Err(Error::invalid("\"ttl\" value must be less than \"max_ttl\" when both are specified"))
             }
-            "otp" | "ca" => Ok(role),
-            other => Err(Error::invalid(format!("invalid key type {other:?}, expected otp or ca"))),
+            _ => Ok(role),
         }
     }
 

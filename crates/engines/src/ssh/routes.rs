@@ -80,7 +80,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "config/zeroaddress",
         about: "Roles that create passwords for all hosts, regardless of their address ranges.",
-        fields: &[ROLES.required()],
+        fields: &[ROLES.required_with("Missing roles")],
         verbs: &[
             read("Returns the names of the roles.", serve!(otp::read_zero_address)).with_response_fields(&[ROLES]),
             update("Replaces the list of roles.", serve!(otp::write_zero_address)),
@@ -150,7 +150,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "creds/{role}",
         about: "One-time passwords for a login on a host.",
-        fields: &[ROLE_IN_PATH, IP.required(), USER],
+        fields: &[ROLE_IN_PATH, IP.required_with("Missing ip"), USER],
         verbs: &[update("Creates a one-time password with a lease.", serve!(super::issue_otp, param(0)))
             .with_response_fields(&[
                 Field::new("key", FieldKind::Text, "The one-time password.").secret(),
@@ -164,7 +164,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "lookup",
         about: "Finds roles by host.",
-        fields: &[IP.required()],
+        fields: &[IP.required_with("Missing ip")],
         verbs: &[update("Lists the roles that create passwords for the host.", serve!(otp::list_roles_for_host))
             .in_rehearsal()
             .with_response_fields(&[ROLES])],
@@ -230,10 +230,10 @@ const DEFAULT: Field =
 const KEY_TYPE: Field =
     Field::new("key_type", FieldKind::Text, "Type of the key: ssh-rsa (the default), ec or ed25519.");
 const KEY_BITS: Field = Field::new("key_bits", FieldKind::Integer, "Length of the key, for RSA and EC.");
-pub(super) const TYPE: Field =
-    Field::new("cert_type", FieldKind::Text, "Type of the certificate: user (the default) or host.")
-        .defaults_to("user")
-        .one_of(&["user", "host"]);
+const TYPE: Field = Field::new("cert_type", FieldKind::Text, "Type of the certificate: user (the default) or host.")
+    .defaults_to("user")
+    .one_of(&["user", "host"])
+    .refused_with("cert_type must be either 'user' or 'host'");
 const ID: Field =
     Field::new("key_id", FieldKind::Text, "Name of the certificate in the host's log, if the role allows setting it.");
 const PRINCIPALS: Field =
@@ -256,7 +256,10 @@ const ROLE: &[Field] = &[
         "`ca` for certificates, or `otp` for one-time passwords. Each write needs this.",
     )
     .main()
-    .one_of(&["ca", "otp"]),
+    .one_of(&["ca", "otp"])
+    .in_any_case()
+    .required_with("missing key type")
+    .refused_with("invalid key type {:?}, expected otp or ca"),
     Field::new("default_user", FieldKind::Text, "User if the client names none.").splits_at_commas().main(),
     Field::new(
         "default_user_template",
@@ -327,7 +330,7 @@ const ROLE: &[Field] = &[
     Field::new("not_before_duration", FieldKind::Duration, "How long before now the validity starts; default 30s.")
         .defaults_to("30s"),
 ];
-pub(super) const PORT: Field =
+const PORT: Field =
     Field::new("port", FieldKind::Integer, "For `otp`: port of the hosts; default 22.").defaults_to("22");
 
 pub(super) const PATH_ALIASES: &[PathAlias] = &[

@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use super::key::{BackupInfo, Key, is_valid_name, storage_key};
 use super::key_cache;
 use super::kind::KeyKind;
-use super::routes::TARGET;
 use super::version::{KeyVersion, encode_ecdsa_private, encode_pem, signing_curve};
 use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_backend::tools::decode_base64;
@@ -24,13 +23,7 @@ use holdfast_base::secret::Secret;
 
 /// Returns a key as a backup text.
 pub(super) async fn backup(mut call: Call<'_>, name: &str) -> Result<Response> {
-    // Only a caller that names no target gets the warning below.
-    let target = call.request.text(TARGET.name)?.unwrap_or_default();
-    let for_openbao = match target.as_str() {
-        "" | "vault" => false,
-        "openbao" => true,
-        other => return Err(Error::field("target", &format!("{other:?} must be vault or openbao"))),
-    };
+    let for_openbao = call.request.text("target")?.as_deref() == Some("openbao");
     let found = key_cache::load(&mut call, name).await?;
     let mut key = Key::clone(&*found.ok_or_else(|| Error::invalid(format!("key {name:?} not found")))?);
     key.check_usable()?;
@@ -44,7 +37,7 @@ pub(super) async fn backup(mut call: Call<'_>, name: &str) -> Result<Response> {
     key.store(call.txn, name);
     let text = zeroize::Zeroizing::new(encode_backup(&key, name, for_openbao)?.to_string());
     let response = Response::data(json!({ "backup": STANDARD.encode(&*text) }));
-    if key.kind != KeyKind::Hmac || !target.is_empty() {
+    if key.kind != KeyKind::Hmac || call.request.field("target").is_some_and(|target| target != "") {
         return Ok(response);
     }
     Ok(response.warn(
@@ -55,8 +48,7 @@ pub(super) async fn backup(mut call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Creates a key from a backup, under its own name or another.
 pub(super) async fn restore(call: Call<'_>, name: Option<&str>) -> Result<Response> {
-    let text = call.request.text("backup")?.filter(|text| !text.is_empty());
-    let text = text.ok_or_else(|| Error::invalid("'backup' must be supplied"))?;
+    let text = call.request.required_text("backup")?;
     let text = zeroize::Zeroizing::new(decode_base64(&text)?);
     let backup = holdfast_base::text::json::parse(&text);
     let backup = backup.map_err(|error| Error::invalid(format!("invalid backup: {error}")))?;

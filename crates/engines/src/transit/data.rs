@@ -12,7 +12,7 @@ use super::items::{Item, ItemResult, Items};
 use super::key::{Key, Purpose};
 use super::key_cache;
 use super::kind::KeyKind;
-use super::routes::{BITS, NONCE};
+use super::routes::NONCE;
 use super::version::KeyVersion;
 use super::versioned_text::{self, TextKind};
 use holdfast_backend::Call;
@@ -72,7 +72,7 @@ pub(super) async fn generate_data_key(mut call: Call<'_>, form: &str, name: &str
     }
     let key = key_cache::load(&mut call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
     check_can_encrypt(&key, "encryption")?;
-    let length = match call.request.integer_or_default(&BITS)? {
+    let length = match call.request.integer("bits")?.unwrap_or_default() {
         128 => 16,
         256 => 32,
         512 => 64,

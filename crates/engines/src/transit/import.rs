@@ -11,7 +11,6 @@ use serde_json::json;
 
 use super::key::{Key, Purpose};
 use super::kind::KeyKind;
-use super::routes::{HASH_FUNCTION, TYPE};
 use super::version::KeyVersion;
 use super::{cipher, key_cache, keys};
 use holdfast_backend::logical::{Error, Request, Response, Result};
@@ -28,9 +27,7 @@ pub(super) async fn read_wrapping_key(mut call: Call<'_>) -> Result<Response> {
 
 pub(super) async fn import(mut call: Call<'_>, name: &str) -> Result<Response> {
     let request = call.request;
-    let text = request.text_or_default(&TYPE)?;
-    let kind = KeyKind::from_name(&text).ok_or_else(|| Error::invalid(format!("unknown key type: {text}")))?;
-    parse_oaep_hash(request)?;
+    let kind = keys::parse_key_kind(request, "type")?;
     if key_cache::load(&mut call, name).await?.is_some() {
         let text = "the import path cannot be used with an existing key; use import-version to rotate an existing \
                     imported key";
@@ -88,16 +85,8 @@ pub(super) async fn import_version(mut call: Call<'_>, name: &str) -> Result<Res
 /// Creates a key from an own ECDSA key and another party's public key (ECDH).
 pub(super) async fn derive_key(mut call: Call<'_>, name: &str) -> Result<Response> {
     let request = call.request;
-    match request.text("key_derivation_algorithm")?.as_deref() {
-        None | Some("ecdh") => {}
-        Some(other) => return Err(Error::invalid(format!("key derivation algorithm {other} not supported"))),
-    }
     let kind = keys::parse_key_kind(request, "derived_key_type")?;
-    if !kind.is_aead() {
-        return Err(Error::invalid(format!("unknown key type {}", kind.name())));
-    }
-    let peer = request.text("peer_public_key")?.filter(|key| !key.is_empty());
-    let peer = peer.ok_or_else(|| Error::invalid("peer public key not provided"))?;
+    let peer = request.required_text("peer_public_key")?;
     let base = key_cache::load(&mut call, &request.text("base_key_name")?.unwrap_or_default()).await?;
     let base = base.ok_or_else(|| Error::invalid("specified base key not found"))?;
     base.check_usable()?;
@@ -187,14 +176,12 @@ async fn load_wrapping_key(call: &mut Call<'_>) -> Result<KeyVersion> {
 
 /// Returns the OAEP hash function that the request names.
 fn parse_oaep_hash(request: &Request) -> Result<&'static OaepAlgorithm> {
-    let name = request.text_or_default(&HASH_FUNCTION)?;
-    match name.to_ascii_uppercase().as_str() {
-        "SHA256" | "" => Ok(&OAEP_SHA256_MGF1SHA256),
-        "SHA1" => Ok(&OAEP_SHA1_MGF1SHA1),
-        "SHA384" => Ok(&OAEP_SHA384_MGF1SHA384),
-        "SHA512" => Ok(&OAEP_SHA512_MGF1SHA512),
-        _ => Err(Error::invalid(format!("unknown hash function: {name}"))),
-    }
+    Ok(match request.text("hash_function")?.unwrap_or_default().to_ascii_uppercase().as_str() {
+        "SHA1" => &OAEP_SHA1_MGF1SHA1,
+        "SHA384" => &OAEP_SHA384_MGF1SHA384,
+        "SHA512" => &OAEP_SHA512_MGF1SHA512,
+        _ => &OAEP_SHA256_MGF1SHA256,
+    })
 }
 
 pub(super) const WRAPPING_KEY: &str = "wrapping-key";

@@ -165,8 +165,7 @@ pub(super) async fn rotate(mut call: Call<'_>, name: &str) -> Result<Response> {
 /// Deletes old versions of a key.
 pub(super) async fn trim(mut call: Call<'_>, name: &str) -> Result<Response> {
     let mut key = load_for_update(&mut call, name, || Error::invalid("invalid key name")).await?;
-    let asked = call.request.integer("min_available_version")?;
-    let asked = asked.ok_or_else(|| Error::invalid("missing min_available_version"))?;
+    let asked = call.request.integer("min_available_version")?.unwrap_or_default();
     let refuse = |why: &str| Err(Error::invalid(format!("minimum available version cannot be {why}")));
     let number = match u32::try_from(asked) {
         Err(_) if asked < 0 => return refuse("negative"),

@@ -93,7 +93,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "keys/{name}/import",
         about: "Imports a key.",
         fields: &[
-            TYPE,
+            TYPE.refused_with("unknown key type: {}"),
             WRAPPED,
             HASH_FUNCTION,
             PUBLIC_KEY,
@@ -166,11 +166,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("base_key_version", FieldKind::Integer, "Version of the own key; 0 for the latest."),
             Field::new("peer_public_key", FieldKind::Text, "Public key of the other party, PEM.")
                 .multiline()
-                .required(),
+                .required_with("peer public key not provided"),
             Field::new("derived_key_type", FieldKind::Text, "Type of the new key, which must be a cipher.")
-                .one_of(CIPHERS),
+                .one_of(CIPHERS)
+                .refused_with(UNKNOWN_TYPE),
             Field::new("key_derivation_algorithm", FieldKind::Text, "`ecdh`, the only supported algorithm.")
-                .one_of(&["ecdh"]),
+                .one_of(&["ecdh"])
+                .refused_with("key derivation algorithm {} not supported"),
         ],
         verbs: &[update("Creates the key from the keys of both parties.", serve!(import::derive_key, param(0)))],
     },
@@ -214,7 +216,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             CONTEXT,
             ASSOCIATED,
             VERSION,
-            Field::new("type", FieldKind::Text, "Type of the key, if it is created.").one_of(CIPHERS),
+            Field::new("type", FieldKind::Text, "Type of the key, if it is created.")
+                .one_of(CIPHERS)
+                .checked_by_function(),
             CONVERGENT,
             BATCH,
             PARTIAL,
@@ -318,31 +322,31 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "hash",
         about: "Computes the hash of an input.",
-        fields: &[tools::HASHED, tools::ALGORITHM, tools::FORMAT],
+        fields: &[tools::HASHED, tools::ALGORITHM, tools::HASH_FORMAT],
         verbs: HASHES,
     },
     Endpoint {
         path: "hash/{urlalgorithm}",
         about: "Computes the hash of an input, with the algorithm from the path.",
-        fields: &[tools::HASHED, tools::ALGORITHM, tools::FORMAT],
+        fields: &[tools::HASHED, tools::ALGORITHM, tools::HASH_FORMAT],
         verbs: HASHES,
     },
     Endpoint {
         path: "random",
         about: "Random bytes from the server.",
-        fields: &[tools::BYTES, tools::SOURCE, tools::FORMAT],
+        fields: &[tools::BYTES, tools::SOURCE, tools::RANDOM_FORMAT],
         verbs: DRAWS,
     },
     Endpoint {
         path: "random/{urlbytes}",
         about: "Random bytes from the server; the path has their number.",
-        fields: &[tools::BYTES, tools::SOURCE, tools::FORMAT],
+        fields: &[tools::BYTES, tools::SOURCE, tools::RANDOM_FORMAT],
         verbs: DRAWS,
     },
     Endpoint {
         path: "random/{source}/{urlbytes}",
         about: "Random bytes from the server; the path has their number.",
-        fields: &[tools::BYTES, tools::FORMAT],
+        fields: &[tools::BYTES, tools::RANDOM_FORMAT],
         verbs: DRAWS,
     },
     Endpoint {
@@ -356,14 +360,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "restore",
         about: "Restores a key from a backup.",
-        fields: &[BACKED_UP.required(), FORCE],
+        fields: &[BACKED_UP.required_with("'backup' must be supplied"), FORCE],
         verbs: &[update("Restores the key under its own name.", serve!(backup::restore, optional_param(0)))
             .risky(RESTORE_RISK)],
     },
     Endpoint {
         path: "restore/{name}",
         about: "Restores a key from a backup, under the name in the path.",
-        fields: &[BACKED_UP.required(), FORCE],
+        fields: &[BACKED_UP.required_with("'backup' must be supplied"), FORCE],
         verbs: &[update("Restores the key under the name in the path.", serve!(backup::restore, optional_param(0)))
             .risky(RESTORE_RISK)],
     },
@@ -454,6 +458,7 @@ const SHOWN: &[Field] = &[
     Field::new("*", FieldKind::Any, "Settings of the key."),
 ];
 
+const UNKNOWN_TYPE: &str = "unknown key type {}";
 const CIPHERS: &[&str] = &["aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "xchacha20-poly1305"];
 const TYPES: &[&str] = &[
     "aes128-gcm96",
@@ -471,7 +476,7 @@ const TYPES: &[&str] = &[
 ];
 const HASH_NAMES: &[&str] =
     &["none", "sha1", "sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"];
-pub(super) const TYPE: Field = Field::new(
+const TYPE: Field = Field::new(
     "type",
     FieldKind::Text,
     "Type of the key: aes128-gcm96, aes256-gcm96 (the default), chacha20-poly1305, xchacha20-poly1305, ed25519, \
@@ -479,7 +484,8 @@ pub(super) const TYPE: Field = Field::new(
 )
 .main()
 .defaults_to("aes256-gcm96")
-.one_of(TYPES);
+.one_of(TYPES)
+.refused_with(UNKNOWN_TYPE);
 const CONVERGENT: Field = Field::new(
     "convergent_encryption",
     FieldKind::Flag,
@@ -506,13 +512,16 @@ const WRAPPED: Field = Field::new(
 )
 .main()
 .user_data();
-pub(super) const HASH_FUNCTION: Field = Field::new(
+const HASH_FUNCTION: Field = Field::new(
     "hash_function",
     FieldKind::Text,
     "Hash function of RSA-OAEP: SHA1, SHA256 (the default), SHA384 or SHA512.",
 )
 .defaults_to("SHA256")
-.one_of(&["SHA1", "SHA256", "SHA384", "SHA512"]);
+.one_of(&["SHA1", "SHA256", "SHA384", "SHA512"])
+.or_blank()
+.in_any_case()
+.refused_with("unknown hash function: {}");
 const PUBLIC_KEY: Field = Field::new(
     "public_key",
     FieldKind::Text,
@@ -563,21 +572,29 @@ const HASH_ALGORITHM: Field = Field::new(
     "sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, or none; default sha2-256. RSA supports sha2-256 to \
      sha2-512.",
 )
-.one_of(HASH_NAMES);
-const OLD_ALGORITHM: Field = Field::new("algorithm", FieldKind::Text, "Old name of hash_algorithm.").one_of(HASH_NAMES);
+.one_of(HASH_NAMES)
+.or_blank()
+.checked_by_function();
+const OLD_ALGORITHM: Field = Field::new("algorithm", FieldKind::Text, "Old name of hash_algorithm.")
+    .one_of(HASH_NAMES)
+    .or_blank()
+    .checked_by_function();
 const PREHASHED: Field = Field::new("prehashed", FieldKind::Flag, "Whether the input is already a hash.");
-pub(super) const SIGNATURE_ALGORITHM: Field =
+const SIGNATURE_ALGORITHM: Field =
     Field::new("signature_algorithm", FieldKind::Text, "Padding of RSA signatures: `pss` (the default) or `pkcs1v15`.")
         .defaults_to("pss")
-        .one_of(&["pss", "pkcs1v15"]);
-pub(super) const MARSHALING: Field = Field::new(
+        .one_of(&["pss", "pkcs1v15"])
+        .or_blank()
+        .checked_by_function();
+const MARSHALING: Field = Field::new(
     "marshaling_algorithm",
     FieldKind::Text,
     "Format of the signature: `asn1` (the default) or `jws` (JSON Web Signature).",
 )
 .defaults_to("asn1")
-.one_of(&["asn1", "jws"]);
-pub(super) const SALT: Field = Field::new(
+.one_of(&["asn1", "jws"])
+.refused_with("invalid marshaling type {:?}");
+const SALT: Field = Field::new(
     "salt_length",
     FieldKind::Text,
     "Salt length of PSS: `auto` (the default), `hash` or a number of bytes.",
@@ -602,16 +619,17 @@ const UPSERT: Field = Field::new(
     "Whether encrypting with a missing key fails, instead of creating the key.",
 );
 const SIZE: Field = no_effect!("size", Integer, "the server chooses the size of its cache of keys");
-pub(super) const BITS: Field =
+const BITS: Field =
     Field::new("bits", FieldKind::Integer, "Length of the data key: 128, 256 (the default) or 512.").defaults_to("256");
 const RESTORE_RISK: &str = "With force, the backup replaces a key of that name, whose versions are then lost.";
-pub(super) const TARGET: Field = Field::new(
+const TARGET: Field = Field::new(
     "target",
     FieldKind::Text,
     "Server that will restore an HMAC key: `vault` (the default) or `openbao`. Holdfast reads both.",
 )
 .defaults_to("vault")
-.one_of(&["vault", "openbao"]);
+.one_of(&["vault", "openbao"])
+.or_blank();
 
 pub(super) const PATH_ALIASES: &[PathAlias] = &[
     alias("byok-export/{destination}/{source}/{version}", "byok-export/{destination}/{source}"),

@@ -11,7 +11,6 @@ use super::items::{Item, Items};
 use super::key::{Key, Purpose};
 use super::key_cache;
 use super::kind::KeyKind;
-use super::routes::{MARSHALING, SALT, SIGNATURE_ALGORITHM};
 use super::signature::{self, Marshaling, Padding, SaltLength, SignatureForm};
 use super::versioned_text::{self, TextKind};
 use holdfast_backend::Call;
@@ -157,12 +156,9 @@ fn requested_hash_name(request: &Request, in_path: Option<&str>, fields: &[&str]
 /// Returns the signature form that a request chooses.
 fn parse_signature_form(request: &Request, in_path: Option<&str>, kind: KeyKind) -> Result<SignatureForm> {
     let hash = Hash::from_name(&requested_hash_name(request, in_path, &["hash_algorithm", "algorithm"])?)?;
-    let marshaling = match request.text_or_default(&MARSHALING)?.as_str() {
-        "asn1" => Marshaling::Asn1,
-        "jws" => Marshaling::Jws,
-        other => return Err(Error::invalid(format!("invalid marshaling type {other:?}"))),
-    };
-    let salt = match request.text_or_default(&SALT)?.as_str() {
+    let is_jws = request.required_text("marshaling_algorithm")? == "jws";
+    let marshaling = if is_jws { Marshaling::Jws } else { Marshaling::Asn1 };
+    let salt = match request.text("salt_length")?.unwrap_or_default().as_str() {
         "" | "auto" => SaltLength::Auto,
         "hash" => SaltLength::Hash,
         text => match text.parse::<i64>() {
@@ -175,7 +171,7 @@ fn parse_signature_form(request: &Request, in_path: Option<&str>, kind: KeyKind)
             Ok(length) => SaltLength::Bytes(u16::try_from(length).unwrap_or(u16::MAX)),
         },
     };
-    let padding = match request.text_or_default(&SIGNATURE_ALGORITHM)?.as_str() {
+    let padding = match request.text("signature_algorithm")?.unwrap_or_default().as_str() {
         "" | "pss" => Padding::Pss(salt),
         "pkcs1v15" => Padding::Pkcs1,
         other if kind.is_rsa() => {

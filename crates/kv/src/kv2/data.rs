@@ -17,6 +17,8 @@ use holdfast_base::runtime::failpoint::plant;
 /// The usual metadata of a version fit into this many bytes of JSON.
 const METADATA_TEXT_BYTES: usize = 256;
 
+pub(super) const NO_DATA: &str = "no data provided";
+
 /// Returns a version. A deleted version is 404, with its metadata.
 pub(super) async fn read(call: Call<'_>, path: &str) -> Result<Response> {
     let path = strip_trailing_slash(path);
@@ -45,10 +47,9 @@ pub(super) async fn subkeys(call: Call<'_>, path: &str) -> Result<Response> {
 
 pub(super) async fn write(call: Call<'_>, path: &str) -> Result<Response> {
     let path = fields::check_write_path(path)?;
-    let data = match call.request.data.get("data") {
-        None => return Err(Error::invalid("no data provided")),
-        Some(data @ (Value::Null | Value::Object(_))) => Cow::Borrowed(data),
-        Some(data) => Cow::Owned(Value::Object(as_object(data).ok_or_else(|| not_object_error("data"))?.into_owned())),
+    let data = match call.request.data.get("data").unwrap_or(&Value::Null) {
+        data @ (Value::Null | Value::Object(_)) => Cow::Borrowed(data),
+        data => Cow::Owned(Value::Object(as_object(data).ok_or_else(|| not_object_error("data"))?.into_owned())),
     };
     let cas = parse_cas(call.request)?;
     let config = Config::load(call.txn).await?;
@@ -64,7 +65,7 @@ pub(super) async fn write(call: Call<'_>, path: &str) -> Result<Response> {
 pub(super) async fn patch(call: Call<'_>, path: &str) -> Result<Response> {
     let path = fields::check_write_path(path)?;
     let patch = match call.request.data.get("data") {
-        None => return Err(Error::invalid("no data provided")),
+        None => return Err(Error::invalid(NO_DATA)),
         Some(Value::Null) => None,
         Some(patch) => Some(as_object(patch).ok_or_else(|| not_object_error("data"))?.into_owned()),
     };

@@ -25,7 +25,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "data/{path...}",
         about: "Versions of a secret's data.",
         fields: &[
-            Field::new("data", FieldKind::Any, "The object to store, or the JSON merge patch.").user_data().required(),
+            Field::new("data", FieldKind::Any, "The object to store, or the JSON merge patch.")
+                .user_data()
+                .required_with(data::NO_DATA),
             Field::new(
                 "options",
                 FieldKind::Any,
@@ -69,7 +71,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "destroy/{path...}",
         about: "Destroys versions of a secret. They cannot be restored.",
-        fields: &[VERSIONS],
+        fields: &[VERSIONS.required_with("no version number provided")],
         verbs: &[update("Destroys the data of the given versions.", serve!(versions::destroy, param(0))).frees_space()],
     },
     Endpoint {
@@ -183,7 +185,8 @@ const CUSTOM: Field = Field::new(
 );
 const VERSION: Field =
     Field::new("version", FieldKind::Integer, "Number of the version to read; 0, the default, is the latest.");
-const VERSIONS: Field = Field::new("versions", FieldKind::List, "Numbers of the versions.").required();
+const VERSIONS: Field =
+    Field::new("versions", FieldKind::List, "Numbers of the versions.").required_with("No version number provided");
 const SECRET: Field = Field::new("data", FieldKind::Any, "The object; null if the version is deleted.");
 const VERSION_METADATA: Field = Field::new("metadata", FieldKind::Any, "Metadata of this version.");
 

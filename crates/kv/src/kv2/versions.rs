@@ -22,7 +22,7 @@ pub(super) async fn delete_latest(call: Call<'_>, path: &str) -> Result<Response
 /// Marks versions as deleted.
 pub(super) async fn delete(call: Call<'_>, path: &str) -> Result<Response> {
     let path = fields::check_write_path(path)?;
-    let numbers = parse_version_numbers(call.request, "No version number provided")?;
+    let numbers = parse_version_numbers(call.request)?;
     let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
     Ok(delete_versions(call, path, metadata, &numbers, "update"))
 }
@@ -30,7 +30,7 @@ pub(super) async fn delete(call: Call<'_>, path: &str) -> Result<Response> {
 /// Restores deleted versions. Their time to live starts again.
 pub(super) async fn undelete(call: Call<'_>, path: &str) -> Result<Response> {
     let path = fields::check_write_path(path)?;
-    let numbers = parse_version_numbers(call.request, "No version number provided")?;
+    let numbers = parse_version_numbers(call.request)?;
     let Some(mut metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
     let after = Config::load(call.txn).await?.version_lifetime(&metadata);
     let author = Author::of_call(&call, "undelete");
@@ -48,7 +48,7 @@ pub(super) async fn undelete(call: Call<'_>, path: &str) -> Result<Response> {
 /// Removes the data of versions. They cannot be restored.
 pub(super) async fn destroy(call: Call<'_>, path: &str) -> Result<Response> {
     let path = fields::check_write_path(path)?;
-    let numbers = parse_version_numbers(call.request, "no version number provided")?;
+    let numbers = parse_version_numbers(call.request)?;
     let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
     for number in numbers.iter().filter(|number| metadata.versions.contains_key(number)) {
         record::delete_data(call.txn, path, *number);
@@ -99,7 +99,7 @@ fn mark_deleted(version: &mut Version, now: UnixTime) {
 }
 
 /// Reads the field `versions`: an array, a text with commas, or one number. Ignores negative numbers.
-fn parse_version_numbers(request: &Request, if_none: &str) -> Result<BTreeSet<u64>> {
+fn parse_version_numbers(request: &Request) -> Result<BTreeSet<u64>> {
     let wrong = || Error::field("versions", "expected a list of version numbers");
     let numbers: Vec<i64> = match request.data.get("versions") {
         Some(Value::Number(number)) => vec![number.as_i64().ok_or_else(wrong)?],
@@ -107,8 +107,5 @@ fn parse_version_numbers(request: &Request, if_none: &str) -> Result<BTreeSet<u6
             .map(|text| text.parse().map_err(|_| wrong()))
             .collect::<Result<_>>()?,
     };
-    if numbers.is_empty() {
-        return Err(Error::invalid(if_none));
-    }
     Ok(numbers.into_iter().filter_map(|number| u64::try_from(number).ok()).collect())
 }

@@ -52,7 +52,7 @@ async fn create_key(call: Call<'_>, name: &str) -> Result<Response> {
         true if !given.is_empty() => return Err(Error::invalid("a key should not be passed if generate is true")),
         true if !url.is_empty() => return Err(Error::invalid("a url should not be passed if generate is true")),
         true => {
-            let size = request.integer_or_default(&KEY_SIZE)?;
+            let size = request.integer("key_size")?.unwrap_or_default();
             let size = usize::try_from(size).ok().filter(|size| *size > 0);
             let size = size.ok_or_else(|| Error::invalid("the key_size value must be greater than zero"))?;
             if size > KEY_BYTES {
@@ -78,22 +78,17 @@ async fn create_key(call: Call<'_>, name: &str) -> Result<Response> {
     let mut key = Key {
         issuer: if described.issuer.is_empty() { text("issuer")? } else { described.issuer },
         account: if described.account.is_empty() { text("account_name")? } else { described.account },
-        period: match described.period.or(request.duration("period")?) {
-            Some(period) if period.as_secs() == 0 => {
-                return Err(Error::invalid("the period value must be greater than zero"));
-            }
-            period => period.map_or(30, |period| period.as_secs()),
+        period: match described.period.or(request.duration("period")?).unwrap_or_default().as_secs() {
+            0 => return Err(Error::invalid("the period value must be greater than zero")),
+            seconds => seconds,
         },
         digits: match described.digits.or(request.integer("digits")?) {
-            None | Some(6) => 6,
+            Some(6) => 6,
             Some(8) => 8,
-            Some(_) => return Err(Error::invalid("the digits value can only be 6 or 8")),
+            _ => return Err(Error::invalid("the digits value can only be 6 or 8")),
         },
-        algorithm: match described.algorithm.or(request.text("algorithm")?) {
-            Some(name) => Algorithm::from_name(&name)?,
-            None => Algorithm::Sha1,
-        },
-        skew: match request.integer_or_default(&SKEW)? {
+        algorithm: Algorithm::from_name(&described.algorithm.unwrap_or(text("algorithm")?))?,
+        skew: match request.integer("skew")?.unwrap_or_default() {
             skew @ 0..=1 => skew.unsigned_abs(),
             _ => return Err(Error::invalid("the skew value must be 0 or 1")),
         },
@@ -116,12 +111,12 @@ fn export_new_key(request: &Request, key: &Key) -> Result<Option<Value>> {
     if key.issuer.is_empty() {
         return Err(Error::invalid("the issuer value is required for generated keys"));
     }
-    let size = request.integer_or_default(&QR_SIZE)?;
+    let size = request.integer("qr_size")?.unwrap_or_default();
     let size = u32::try_from(size).map_err(|_| {
         let text = if size < 0 { "greater than or equal to zero" } else { "smaller" };
         Error::invalid(format!("the qr_size value must be {text}"))
     })?;
-    if !request.flag_or_default(&EXPORTED)? {
+    if !request.flag("exported")?.unwrap_or_default() {
         return Ok(None);
     }
     let url = key.url();
@@ -146,8 +141,7 @@ async fn generate_code(call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Checks a code. A valid code is accepted once.
 async fn validate_code(call: Call<'_>, name: &str) -> Result<Response> {
-    let code = call.request.text("code")?.filter(|code| !code.is_empty());
-    let code = code.ok_or_else(|| Error::invalid("the code value is required"))?;
+    let code = call.request.required_text("code")?;
     let mut key: Key = json::get(call.txn, &storage_key(name)).await?.ok_or_else(|| unknown_key_error(name))?;
     let Some(step) = key.find_matching_step(&code, call.now) else {
         return Ok(Response::data(json!({ "valid": false })));
@@ -258,7 +252,7 @@ static ENDPOINTS: &[Endpoint] = &[
         about: "One-time passwords of a key.",
         fields: &[
             Field::new("name", FieldKind::Text, "Name of the key.").names_from("keys"),
-            Field::new("code", FieldKind::Text, "The code to check.").required(),
+            Field::new("code", FieldKind::Text, "The code to check.").required_with("the code value is required"),
         ],
         verbs: &[
             read("Returns the current code.", serve!(generate_code, param(0)))
@@ -286,7 +280,8 @@ const ISSUER: Field = Field::new("issuer", FieldKind::Text, "Service that asks f
 const ALGORITHM: Field =
     Field::new("algorithm", FieldKind::Text, "Hash algorithm: SHA1 (the default), SHA256 or SHA512.")
         .defaults_to("SHA1")
-        .one_of(&["SHA1", "SHA256", "SHA512"]);
+        .one_of(&["SHA1", "SHA256", "SHA512"])
+        .checked_by_function();
 const DIGITS: Field =
     Field::new("digits", FieldKind::Integer, "Number of digits in a code: 6 (the default) or 8.").defaults_to("6");
 const PERIOD: Field =

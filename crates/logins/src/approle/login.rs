@@ -14,8 +14,7 @@ fn invalid_credentials() -> Error {
 }
 
 pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
-    let role_id = call.request.text("role_id")?.filter(|id| !id.is_empty());
-    let role_id = role_id.ok_or_else(|| Error::invalid("missing role_id"))?;
+    let role_id = call.request.required_text("role_id")?;
     let Some((salt, name)) = find_role_name(call.txn, &role_id).await? else {
         return Ok(Effect::RefuseUnknown { name: role_id, error: invalid_credentials() });
     };

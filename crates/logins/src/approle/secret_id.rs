@@ -128,7 +128,7 @@ pub(super) async fn create(call: Call<'_>, name: &str) -> Result<Response> {
 
 pub(super) async fn create_custom(call: Call<'_>, name: &str) -> Result<Response> {
     let role = require_role(call.txn, name).await?;
-    let id = required_text(call.request, "secret_id")?;
+    let id = call.request.required_text("secret_id")?;
     if id.len() > CUSTOM_BYTES_MAX {
         return Err(Error::field("secret_id", "longer than 4096 bytes"));
     }
@@ -149,11 +149,6 @@ pub(super) async fn destroy(call: Call<'_>, name: &str, by: LookupBy) -> Result<
     Ok(Response::empty())
 }
 
-/// The text of a field that must not be missing or empty.
-fn required_text(request: &Request, field: &str) -> Result<String> {
-    request.text(field)?.filter(|id| !id.is_empty()).ok_or_else(|| Error::invalid(format!("missing {field}")))
-}
-
 /// The secret id that a request identifies; `None` if there is no such secret id.
 ///
 /// # Errors
@@ -166,14 +161,14 @@ async fn find<'a>(
 ) -> Result<Option<(SecretIdLocation<'a>, SecretId)>> {
     let hash = match by {
         LookupBy::SecretId => {
-            let id = required_text(request, "secret_id")?;
+            let id = request.required_text("secret_id")?;
             match Salt::get(txn).await? {
                 Some(salt) => Some(SecretIdLocation::of(txn, &salt, role, &id).await?.hash),
                 None => None,
             }
         }
         LookupBy::Accessor => {
-            let accessor = required_text(request, "secret_id_accessor")?;
+            let accessor = request.required_text("secret_id_accessor")?;
             // An accessor with a slash would be a key in another folder.
             let hash = match accessor.contains('/') {
                 true => None,

@@ -78,12 +78,6 @@ const METADATA: [&str; 9] = [
 /// The same for EC2 instances.
 const METADATA_OF_INSTANCES: [&str; 5] = ["account_id", "ami_id", "auth_type", "instance_id", "region"];
 
-/// Properties that can be the name of a caller's alias.
-pub(super) const ALIASES: &[&str] = &["role_id", "unique_id", "full_arn", "canonical_arn"];
-
-/// The same for EC2 instances.
-pub(super) const ALIASES_OF_INSTANCES: &[&str] = &["role_id", "instance_id", "image_id"];
-
 impl Config {
     /// The URL of STS.
     pub(super) fn sts_url(&self) -> &str {
@@ -208,18 +202,8 @@ pub(super) async fn read_identity_config(call: Call<'_>) -> Result<Response> {
 pub(super) async fn write_identity_config(call: Call<'_>) -> Result<Response> {
     let request = call.request;
     let mut config = load(call.txn).await?;
-    if let Some(alias) = request.text("iam_alias")? {
-        if !ALIASES.contains(&alias.as_str()) {
-            return Err(Error::field("iam_alias", &format!("expected one of {}", ALIASES.join(", "))));
-        }
-        config.iam_alias = alias;
-    }
-    if let Some(alias) = request.text("ec2_alias")? {
-        if !ALIASES_OF_INSTANCES.contains(&alias.as_str()) {
-            return Err(Error::field("ec2_alias", "expected role_id, instance_id or image_id"));
-        }
-        config.ec2_alias = alias;
-    }
+    config.iam_alias = request.text("iam_alias")?.unwrap_or(config.iam_alias);
+    config.ec2_alias = request.text("ec2_alias")?.unwrap_or(config.ec2_alias);
     for (field, known, names) in [
         ("ec2_metadata", &METADATA_OF_INSTANCES[..], &mut config.ec2_metadata),
         ("iam_metadata", &METADATA[..], &mut config.iam_metadata),

@@ -102,10 +102,6 @@ async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect
         resolve_aws_unique_ids: config.has_access_key(),
         ..Role::default()
     });
-    match request.text("auth_type")?.as_deref() {
-        None | Some("" | "iam") => {}
-        Some(_) => return Err(Error::field("auth_type", "only \"iam\" is supported")),
-    }
     match request.flag("resolve_aws_unique_ids")? {
         Some(false) if was_resolved => {
             return Err(Error::field(

@@ -60,7 +60,7 @@ const IDENTITY_FIELDS: &[Field] = &[
         "The name of the caller's alias; by default `role_id`, which all callers of a role share.",
     )
     .defaults_to("role_id")
-    .one_of(config::ALIASES),
+    .one_of(&["role_id", "unique_id", "full_arn", "canonical_arn"]),
     Field::new(
         "iam_metadata",
         FieldKind::List,
@@ -68,7 +68,7 @@ const IDENTITY_FIELDS: &[Field] = &[
     ),
     Field::new("ec2_alias", FieldKind::Text, "Not needed: EC2 instances cannot log in by their identity.")
         .deprecated()
-        .one_of(config::ALIASES_OF_INSTANCES),
+        .one_of(&["role_id", "instance_id", "image_id"]),
     Field::new("ec2_metadata", FieldKind::List, "Not needed: EC2 instances cannot log in by their identity.")
         .deprecated(),
 ];
@@ -81,7 +81,7 @@ const OWN_ROLE_FIELDS: &[Field] = &[
     )
     .main()
     .with_example("arn:aws:iam::123456789012:role/app"),
-    Field::new("auth_type", FieldKind::Text, "The type of the login.").defaults_to("iam").one_of(&["iam"]),
+    Field::new("auth_type", FieldKind::Text, "The type of the login.").defaults_to("iam").one_of(&["iam"]).or_blank(),
     Field::new(
         "resolve_aws_unique_ids",
         FieldKind::Flag,
@@ -134,7 +134,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("role", FieldKind::Text, "The name of the role; by default the name of the IAM user or role."),
             Field::new("iam_http_request_method", FieldKind::Text, "The method of the signed request.")
                 .one_of(&["POST", "GET"])
-                .required(),
+                .refused_with(UNKNOWN_METHOD)
+                .required_with(UNKNOWN_METHOD),
             Field::new("iam_request_url", FieldKind::Text, "The URL of the signed request, in base64.")
                 .required()
                 .secret(),
@@ -217,3 +218,5 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 ];
 
 pub(super) const PATH_ALIASES: &[PathAlias] = &[alias("roles", "role/")];
+
+const UNKNOWN_METHOD: &str = "invalid iam_http_request_method; only 'GET' and 'POST' are supported";

@@ -61,17 +61,12 @@ struct Signature {
 /// 400 if the request is not `GetCallerIdentity`, or was signed for another server.
 pub(super) fn build_sts_query(request: &Request, config: &Config) -> Result<Value> {
     let decoded = |field: &str| {
-        let text = request.text(field)?.filter(|text| !text.is_empty());
-        let text = text.ok_or_else(|| Error::invalid(format!("missing {field}")))?;
+        let text = request.required_text(field)?;
         let bytes = STANDARD.decode(text.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         bytes.ok_or_else(|| Error::field(field, "expected base64"))
     };
     let url = decoded("iam_request_url")?;
-    let is_get = match request.text("iam_http_request_method")?.as_deref() {
-        Some("GET") => true,
-        Some("POST") => false,
-        _ => return Err(Error::invalid("invalid iam_http_request_method; only 'GET' and 'POST' are supported")),
-    };
+    let is_get = request.required_text("iam_http_request_method")? == "GET";
     // Only this form is forwarded: the query of a GET, or the body of a POST.
     let (field, form, further) = match is_get {
         true => ("iam_request_url", url.split_once('?').map_or("", |(_, query)| query).to_string(), &IN_URL[..]),

@@ -8,14 +8,15 @@ use super::api::{Location, Question};
 use super::config;
 use super::place::{self, Place};
 use super::role::{NO_IDENTITIES, Role};
-use crate::cloud_api::{current_claims, read_reply, required_text, text};
+use crate::cloud_api::{current_claims, read_reply, text};
 use crate::roles;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Alias, Call, Effect, Login};
 
 pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     let request = call.request;
-    let (token, name) = (required_text(request, "jwt")?, required_text(request, "role")?.to_lowercase());
+    let token = request.required_text("jwt")?.trim().to_string();
+    let name = request.required_text("role")?.trim().to_lowercase();
     let role: Option<Role> = roles::get(call.txn, &name).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("invalid role name {name:?}")))?;
     if !role.names_identities() {

@@ -83,9 +83,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "login",
         about: "Logs an identity in. A role that restricts resources also needs the place where the caller runs.",
         fields: &[
-            Field::new("role", FieldKind::Text, "The name of the role.").required(),
+            Field::new("role", FieldKind::Text, "The name of the role.").required_with("role is required"),
             Field::new("jwt", FieldKind::Text, "An access token for the `resource` of the settings.")
-                .required()
+                .required_with("jwt is required")
                 .secret(),
             Field::new("subscription_id", FieldKind::Text, "The caller's subscription."),
             Field::new("resource_group_name", FieldKind::Text, "The caller's resource group."),

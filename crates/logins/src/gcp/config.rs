@@ -14,9 +14,6 @@ use holdfast_outbound::Address;
 
 const KEY: &str = "config";
 
-pub(super) const IAM_ALIASES: &[&str] = &["role_id", "unique_id"];
-pub(super) const GCE_ALIASES: &[&str] = &["role_id", "instance_id"];
-
 /// Properties of a service account that can become metadata.
 const IAM_METADATA: &[&str] = &["project_id", "role", "service_account_id", "service_account_email"];
 
@@ -148,16 +145,8 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
             config.credentials = AccountKey::parse(text).ok_or_else(refusal)?;
         }
     }
-    for (field, known, alias) in
-        [("iam_alias", IAM_ALIASES, &mut config.iam_alias), ("gce_alias", GCE_ALIASES, &mut config.gce_alias)]
-    {
-        if let Some(given) = request.text(field)? {
-            if !given.is_empty() && !known.contains(&given.as_str()) {
-                return Err(Error::field(field, &format!("expected {}", known.join(" or "))));
-            }
-            *alias = given;
-        }
-    }
+    config.iam_alias = request.text("iam_alias")?.unwrap_or(config.iam_alias);
+    config.gce_alias = request.text("gce_alias")?.unwrap_or(config.gce_alias);
     for (field, known, names) in [
         ("iam_metadata", IAM_METADATA, &mut config.iam_metadata),
         ("gce_metadata", GCE_METADATA, &mut config.gce_metadata),

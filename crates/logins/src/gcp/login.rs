@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::api::{Caller, Instance, Proof, Question};
 use super::config;
 use super::role::{self, Role};
-use crate::cloud_api::{SKEW, current_claims, entries, path_segment, read_reply, renewal_of, required_text, text};
+use crate::cloud_api::{SKEW, current_claims, entries, path_segment, read_reply, renewal_of, text};
 use crate::roles;
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Alias, Call, Effect, Login, RenewalLimits};
@@ -19,10 +19,10 @@ const GOOGLE: [&str; 2] = ["https://accounts.google.com", "accounts.google.com"]
 pub(super) const ACCOUNT_ID: &str = "service_account_id";
 
 pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
-    let name = required_text(call.request, "role")?.to_lowercase();
+    let name = call.request.required_text("role")?.trim().to_lowercase();
     let role: Option<Role> = roles::get(call.txn, &name).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("role {name:?} not found")))?;
-    let token = required_text(call.request, "jwt")?;
+    let token = call.request.required_text("jwt")?.trim().to_string();
     let (claims, lifetime) = current_claims(&token, call.now)?;
     check_audience(&claims["aud"], &name)?;
     let longest = if role.kind == role::IAM { role.max_jwt_exp.min(role::LIFETIME_MAX) } else { role::LIFETIME_MAX };

@@ -18,7 +18,8 @@ const SETTINGS: &[Field] = &[
         FieldKind::Text,
         "The name of a service account's alias; by default `role_id`, which all callers of a role share.",
     )
-    .one_of(config::IAM_ALIASES)
+    .one_of(&["role_id", "unique_id"])
+    .or_blank()
     .defaults_to("role_id")
     .main(),
     Field::new(
@@ -26,7 +27,8 @@ const SETTINGS: &[Field] = &[
         FieldKind::Text,
         "The name of an instance's alias; by default `role_id`, which all callers of a role share.",
     )
-    .one_of(config::GCE_ALIASES)
+    .one_of(&["role_id", "instance_id"])
+    .or_blank()
     .defaults_to("role_id")
     .main(),
     Field::new("iam_metadata", FieldKind::List, "Properties of a service account that become metadata.")
@@ -134,14 +136,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "login",
         about: "Logs a service account or an instance in.",
         fields: &[
-            Field::new("role", FieldKind::Text, "The name of the role.").required(),
+            Field::new("role", FieldKind::Text, "The name of the role.").required_with("role is required"),
             Field::new(
                 "jwt",
                 FieldKind::Text,
                 "A token that a service account has signed, or an identity token of Google. Its audience must end with \
                  `vault/ROLE`.",
             )
-            .required()
+            .required_with("jwt is required")
             .secret(),
         ],
         verbs: &[update("Returns a token.", serve!(login::log_in)).without_authentication()],

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::api::{Member, Question};
 use super::config::{self, Config};
 use super::mappings;
-use crate::cloud_api::{read_reply, renewal_of, required_text};
+use crate::cloud_api::{read_reply, renewal_of};
 use holdfast_backend::logical::{Error, Result};
 use holdfast_backend::{Alias, Call, Effect, Login, RenewalLimits, json as record};
 
@@ -18,8 +18,8 @@ pub(super) const TOKEN: &str = "token";
 const TOKEN_BYTES: usize = 4096;
 
 pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
-    let token = required_text(call.request, "token")?;
-    if token.len() > TOKEN_BYTES || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+    let token = call.request.required_text("token")?.trim().to_string();
+    if !(1..=TOKEN_BYTES).contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Error::field("token", &format!("expected at most {TOKEN_BYTES} visible ASCII characters")));
     }
     identify(call, token).await

@@ -52,7 +52,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "login",
         about: "Logs a member of the organization in.",
         fields: &[Field::new("token", FieldKind::Text, "A token of GitHub with the scope `read:org`.")
-            .required()
+            .required_with("token is required")
             .secret()],
         verbs: &[update("Returns a token.", serve!(login::log_in)).without_authentication()],
     },

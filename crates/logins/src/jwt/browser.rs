@@ -100,9 +100,6 @@ pub(super) async fn build_auth_url(mut call: Call<'_>) -> Result<Effect> {
     if name.is_empty() {
         return Err(Error::invalid("missing role"));
     }
-    if redirect_uri.is_empty() {
-        return Err(Error::invalid("missing redirect_uri"));
-    }
     let role = load_oidc_role(&mut call, &name).await?;
     let is_allowed = |uri: &str| role.allowed_redirect_uris.iter().any(|allowed| matches_redirect_uri(allowed, uri));
     let moved =

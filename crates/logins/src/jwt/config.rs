@@ -87,9 +87,6 @@ pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
     if !config.oidc_client_id.is_empty() && config.oidc_discovery_url.is_empty() {
         return Err(Error::field("oidc_client_id", "needs oidc_discovery_url"));
     }
-    if !["", "query", FORM_POST].contains(&config.oidc_response_mode.as_str()) {
-        return Err(Error::field("oidc_response_mode", "expected query or form_post"));
-    }
     let sources = [
         !config.jwks_url.is_empty(),
         !config.jwks_pairs.is_empty(),
@@ -110,11 +107,6 @@ pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
         }
     }
     config.check_provider()?;
-    for name in &config.jwt_supported_algs {
-        if !keys::ALGORITHMS.contains(&name.as_str()) {
-            return Err(Error::invalid(format!("unsupported signing algorithm {name:?}")));
-        }
-    }
     for pem in &config.jwt_validation_pubkeys {
         keys::parse_pem_key(pem).map_err(|error| Error::invalid(format!("error parsing public key: {error}")))?;
     }

@@ -25,8 +25,7 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     }
     let role: Option<Role> = roles::get(call.txn, &name).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("role {name:?} could not be found")))?;
-    let token = request.text("jwt")?.filter(|token| !token.is_empty());
-    let token = token.ok_or_else(|| Error::invalid("missing token"))?;
+    let token = request.required_text("jwt")?;
     jws::check_size("jwt", &token)?;
 
     if role.is_for_browsers() {

@@ -116,10 +116,8 @@ impl roles::Role for Role {
 }
 
 fn check(role: &mut Role) -> Result<()> {
-    match role.role_type.as_str() {
-        "jwt" | "oidc" => {}
-        "" => role.role_type = "oidc".into(),
-        other => return Err(Error::invalid(format!("invalid 'role_type': {other}"))),
+    if role.role_type.is_empty() {
+        role.role_type = "oidc".into();
     }
     if role.user_claim.is_empty() {
         return Err(Error::invalid("a user claim must be defined on the role"));
@@ -178,12 +176,7 @@ fn apply_fields(role: &mut Role, request: &Request) -> Result<()> {
             *flag = given;
         }
     }
-    match request.text("bound_claims_type")?.as_deref() {
-        None => {}
-        Some("" | "string") => role.globs = false,
-        Some("glob") => role.globs = true,
-        Some(other) => return Err(Error::invalid(format!("invalid 'bound_claims_type': {other}"))),
-    }
+    role.globs = request.text("bound_claims_type")?.map_or(role.globs, |kind| kind == "glob");
     if let Some(given) = request.text_map("claim_mappings")? {
         role.claim_mappings = given;
     }

@@ -46,7 +46,8 @@ const CONFIG_FIELDS: &[Field] = &[
         FieldKind::List,
         "Accepted algorithms of signatures; by default all algorithms with public keys.",
     )
-    .one_of(&keys::ALGORITHMS),
+    .one_of(&keys::ALGORITHMS)
+    .refused_with("unsupported signing algorithm {:?}"),
     Field::new("default_role", FieldKind::Text, "The role of logins that name none.").names_from("role").main(),
     Field::new("oidc_client_id", FieldKind::Text, "The id of this server at the provider, for logins by browser.")
         .main(),
@@ -58,7 +59,8 @@ const CONFIG_FIELDS: &[Field] = &[
         FieldKind::Text,
         "How the provider sends the browser back: by `query` (the default), or by `form_post`.",
     )
-    .one_of(&["query", config::FORM_POST]),
+    .one_of(&["query", config::FORM_POST])
+    .or_blank(),
     no_effect!("oidc_response_types", List, "logins by browser always use the response type `code`")
         .defaults_to("code"),
     Field::new(
@@ -83,7 +85,9 @@ const OWN_ROLE_FIELDS: &[Field] = &[
     Field::new("role_type", FieldKind::Text, "`oidc` for people with a browser (the default), or `jwt` for programs.")
         .defaults_to("oidc")
         .main()
-        .one_of(&["oidc", "jwt"]),
+        .one_of(&["oidc", "jwt"])
+        .or_blank()
+        .refused_with("invalid 'role_type': {}"),
     Field::new("user_claim", FieldKind::Text, "The claim with the name of the caller. A new role needs this.")
         .with_example("sub")
         .main(),
@@ -103,7 +107,9 @@ const OWN_ROLE_FIELDS: &[Field] = &[
          text.",
     )
     .defaults_to("string")
-    .one_of(&["string", "glob"]),
+    .one_of(&["string", "glob"])
+    .or_blank()
+    .refused_with("invalid 'bound_claims_type': {}"),
     Field::new(
         "claim_mappings",
         FieldKind::Map,
@@ -139,7 +145,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Logs a program in.",
         fields: &[
             Field::new("role", FieldKind::Text, "The name of the role; by default the configured default_role."),
-            Field::new("jwt", FieldKind::Text, "The signed token.").required().secret(),
+            Field::new("jwt", FieldKind::Text, "The signed token.").required_with("missing token").secret(),
             no_effect!("distributed_claim_access_token", Text, "the server fetches no groups with this token"),
         ],
         verbs: &[update("Returns a token.", serve!(log_in)).without_authentication()],

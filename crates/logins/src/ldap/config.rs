@@ -197,10 +197,7 @@ impl Config {
                 filter::parse(&filled).map_err(|reason| Error::field(field, &reason))?;
             }
         }
-        match DEREFERENCE.contains(&self.dereference_aliases.as_str()) {
-            true => Ok(()),
-            false => Err(Error::field("dereference_aliases", "expected never, finding, searching or always")),
-        }
+        Ok(())
     }
 }
 

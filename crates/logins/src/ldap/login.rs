@@ -80,8 +80,7 @@ impl UserLookup {
 pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     fields::check_write_path(name)?;
     let config = require_config(call.txn).await?;
-    let password = call.request.text("password")?.filter(|password| !password.is_empty());
-    let password = password.ok_or_else(|| Error::invalid("password cannot be of zero length"))?;
+    let password = call.request.required_text("password")?;
     // A directory ignores repeated spaces and the case of letters in a name. So lockouts and aliases ignore them, too.
     let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
     let question = build_query(&config, &name, Some(&password));

@@ -71,7 +71,7 @@ const OWN_CONFIG_FIELDS: &[Field] = &[
         FieldKind::Text,
         "When searches follow aliases of the directory; `never` by default."
     ).defaults_to("never")
-    .one_of(&config::DEREFERENCE),
+    .one_of(&config::DEREFERENCE).or_blank().in_any_case(),
     no_effect!("deny_null_bind", Flag, "a login always needs a password").defaults_to("true"),
     Field::new("password_policy", FieldKind::Text, "The password policy for `config/rotate-root`.").names_from("/sys/policies/password"),
     Field::new("rotation_url", FieldKind::Text, "URLs for `config/rotate-root`, if the servers of `url` cannot write."),
@@ -102,7 +102,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "login/{username...}",
         about: "Logs a user of the directory in.",
-        fields: &[Field::new("password", FieldKind::Text, "The user's password in the directory.").required().secret()],
+        fields: &[Field::new("password", FieldKind::Text, "The user's password in the directory.")
+            .required_with("password cannot be of zero length")
+            .secret()],
         verbs: &[update("Returns a token.", serve!(log_in, param(0))).without_authentication()],
     },
     Endpoint {

@@ -160,9 +160,8 @@ pub(super) fn request(data: Value) -> Request {
         token: Some(Secret::from("hvs.the-callers-token")),
         wrap_ttl: None,
         client: Client { address: "10.0.1.45".into(), port: 49152, ..Client::default() },
-        resolved_namespace: None,
-        upload: None,
         headers: BTreeMap::from([("x-app".into(), "shop".into()), ("x-key".into(), "head-secret".into())]),
+        ..Request::internal("")
     }
 }
 

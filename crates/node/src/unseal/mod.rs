@@ -38,15 +38,10 @@ const PAUSE: Duration = Duration::from_millis(10);
 impl Node {
     /// Serves `PUT sys/seal`: seals the whole cluster, or with `scope=node` only this node.
     pub async fn seal_cluster(&self, request: &Request) -> Result<Response> {
-        match request.text("scope")?.unwrap_or_default().as_str() {
-            "" | "cluster" => {}
-            "node" => {
-                self.seals.suspend_auto_unseal();
-                self.seal_locally("an operator sealed this node");
-                return Ok(Response::empty());
-            }
-            // A mistyped `node` must not stop the whole cluster.
-            _ => return Err(Error::field("scope", "expected node or cluster; nothing was sealed")),
+        if request.text("scope")?.as_deref() == Some("node") {
+            self.seals.suspend_auto_unseal();
+            self.seal_locally("an operator sealed this node");
+            return Ok(Response::empty());
         }
         let id = self.runtime.entropy.bytes();
         match tokio::time::timeout(SEAL_WAIT, propose_seal(self, id)).await {

@@ -10,6 +10,7 @@ mod marked_secrets;
 mod namespaces;
 mod parameters;
 mod rights;
+mod rules;
 mod snapshots;
 mod vault;
 

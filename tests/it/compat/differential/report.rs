@@ -192,6 +192,8 @@ The test also sends all requests to Vault 2.0.1. Where Vault and OpenBao differ,
 - `null` for a text, a number or a flag counts as not given, also for `required_parameters`. Vault reads it as empty, 0 or false; here
   only the patch of a PKI role does, and an `allow_...` flag that is on by default.
 - `pki/root/generate/existing` ignores `key_type`, which Vault refuses. `ssh/issue` creates RSA keys of 2048 bits unless `key_bits` is set.
+- Vault ignores the query of a write, and the body of other requests. Here a write refuses its fields in the query, and an option such as
+  `dry_run`, `cas` or `version` is [obeyed or refused](users/clients.md#put-a-field-into-the-query-or-the-body) in both places.
 - A rule is refused if it has a single value twice in JSON, or a label at a block of parameters.
 ";
 

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
-use crate::api::identity::{alias_response, alias_to_json, optional_text, require_mount, required_text};
+use crate::api::identity::{alias_response, alias_to_json, optional_text, require_mount};
 use crate::request::login::AliasCreator;
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
@@ -138,7 +138,7 @@ pub(super) async fn list_aliases(core: &Core, context: &mut EndpointContext<'_>)
 }
 
 pub(super) async fn read_matching(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let accessor = required_text(context, "mount_accessor")?;
+    let accessor = context.request.required_text("mount_accessor")?;
     require_mount(core, context, &accessor).await?;
     let rule = match alias::can_have_twins(&accessor) {
         true => twins::case_rule(context.txn, &accessor).await?,
@@ -155,9 +155,9 @@ pub(super) async fn read_matching(core: &Core, context: &mut EndpointContext<'_>
 }
 
 pub(super) async fn write_matching(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let accessor = required_text(context, "mount_accessor")?;
+    let accessor = context.request.required_text("mount_accessor")?;
     require_mount(core, context, &accessor).await?;
-    let ignores_case = context.request.flag("ignore_case")?.ok_or_else(|| Error::invalid("missing ignore_case"))?;
+    let ignores_case = context.request.flag("ignore_case")?.unwrap_or_default();
     if !ignores_case && !alias::can_have_twins(&accessor) {
         return Err(Error::field("ignore_case", "this auth method always ignores the case of aliases"));
     }

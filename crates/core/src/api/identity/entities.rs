@@ -8,7 +8,7 @@ use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::records::RecordCursor;
 use crate::api::identity::{
-    LookupBy, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store, required_text,
+    LookupBy, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store,
 };
 use crate::api::references::WARNINGS_MAX;
 use crate::api::references::policies::{merge_warnings, rename_warnings};
@@ -138,8 +138,7 @@ pub(super) async fn delete_entity(_: &Core, context: &mut EndpointContext<'_>, b
 }
 
 pub(super) async fn delete_entities(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let ids = context.request.list("entity_ids")?.filter(|ids| !ids.is_empty());
-    let ids = ids.ok_or_else(|| Error::invalid("missing entity ids to delete"))?;
+    let ids = context.request.list("entity_ids")?.unwrap_or_default();
     if ids.len() > limits::IDENTITY_CHANGES {
         return Err(Error::invalid(format!("a request can change at most {} entities", limits::IDENTITY_CHANGES)));
     }
@@ -155,9 +154,8 @@ pub(super) async fn delete_entities(_: &Core, context: &mut EndpointContext<'_>)
 /// Merges entities into another one, which gets their aliases, tokens, second factors and groups, and so the policies
 /// of these groups. The entities' own policies are not kept.
 pub(super) async fn merge_entities(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let to = required_text(context, "to_entity_id")?;
-    let from = context.request.list("from_entity_ids")?.filter(|ids| !ids.is_empty());
-    let from = from.ok_or_else(|| Error::invalid("missing entity ids to merge from"))?;
+    let to = context.request.required_text("to_entity_id")?;
+    let from = context.request.list("from_entity_ids")?.unwrap_or_default();
     let kept = context.request.list("conflicting_alias_ids_to_keep")?.unwrap_or_default();
     let old =
         store::entity(context.txn, &to).await?.ok_or_else(|| Error::invalid("entity id to merge to is invalid"))?;
@@ -281,7 +279,7 @@ pub(super) async fn look_up_entity(core: &Core, context: &mut EndpointContext<'_
         (_, Some(name), ..) => store::entity_by_name(context.txn, &name).await?,
         (_, _, Some(id), _) => store::entity_by_alias_id(context.txn, &id).await?,
         (_, _, _, Some(name)) => {
-            let accessor = required_text(context, "alias_mount_accessor")?;
+            let accessor = context.request.required_text("alias_mount_accessor")?;
             store::entity_by_alias(context.txn, &accessor, &name).await?
         }
         _ => return Err(Error::invalid("query parameter not supplied")),

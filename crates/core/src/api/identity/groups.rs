@@ -10,7 +10,7 @@ use crate::api::identity::records::RecordCursor;
 use crate::api::identity::upper_members::{self, MemberKind};
 use crate::api::identity::{
     LookupBy, alias_response, alias_to_json, check_name_not_denied, check_not_denied, optional_text, policies_to_store,
-    require_mount, required_text,
+    require_mount,
 };
 use crate::api::references::policies::rename_warnings;
 use crate::jobs::usage::count_keys_with_prefix;
@@ -56,10 +56,9 @@ pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, 
     let mut group = old.clone().unwrap_or_else(|| new_group(core, context));
     match (optional_text(context, "type")?.as_deref(), &old) {
         (None, _) => {}
-        (Some(kind @ ("internal" | "external")), None) => group.external = kind == "external",
+        (Some(kind), None) => group.external = kind == "external",
         (Some(kind), Some(old)) if (kind == "external") == old.external => {}
         (Some(_), Some(_)) => return Err(Error::invalid("group type cannot be changed")),
-        (Some(kind), None) => return Err(Error::invalid(format!("invalid group type {kind:?}"))),
     }
     let name = if by == LookupBy::Name { Some(context.param().to_string()) } else { optional_text(context, "name")? };
     if let Some(name) = name {
@@ -383,7 +382,7 @@ pub(super) async fn look_up_group(core: &Core, context: &mut EndpointContext<'_>
         (_, Some(name), ..) => store::group_by_name(context.txn, &name).await?,
         (_, _, Some(id), _) => store::group_by_alias_id(context.txn, &id).await?,
         (_, _, _, Some(name)) => {
-            let accessor = required_text(context, "alias_mount_accessor")?;
+            let accessor = context.request.required_text("alias_mount_accessor")?;
             store::group_by_alias(context.txn, &accessor, &name).await?
         }
         _ => return Err(Error::invalid("query parameter not supplied")),

@@ -91,11 +91,6 @@ fn lost_alias_warnings(owner: &str, restrictions: Result<Vec<Restriction>>) -> V
     warnings_or_failure(restrictions.map(|found| found.into_iter().take(WARNINGS_MAX).map(warning).collect()))
 }
 
-/// Returns a required text of the body.
-fn required_text(context: &EndpointContext<'_>, field: &str) -> Result<String> {
-    optional_text(context, field)?.ok_or_else(|| Error::invalid(format!("missing {field}")))
-}
-
 /// Returns a text of the body; `None` if it is empty or missing.
 fn optional_text(context: &EndpointContext<'_>, field: &str) -> Result<Option<String>> {
     Ok(context.request.text(field)?.filter(|text| !text.is_empty()))

@@ -90,7 +90,9 @@ const GROUP: &[Field] = &[
     Field::new("type", FieldKind::Text, "`internal`, or `external` if an auth method decides who is a member.")
         .main()
         .defaults_to("internal")
-        .one_of(&["internal", "external"]),
+        .one_of(&["internal", "external"])
+        .or_blank()
+        .refused_with("invalid group type {:?}"),
     Field::new("member_entity_ids", FieldKind::List, "Ids of the entities in the group.")
         .main()
         .names_from("entity/id")
@@ -210,7 +212,9 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "entity/batch-delete",
         about: "Deletion of several entities.",
-        fields: &[Field::new("entity_ids", FieldKind::List, "Ids of the entities.").user_data().required()],
+        fields: &[Field::new("entity_ids", FieldKind::List, "Ids of the entities.")
+            .user_data()
+            .required_with("missing entity ids to delete")],
         verbs: &[update("Deletes the entities.", serve!(entities::delete_entities))
             .risky("The entities and their aliases are deleted.")],
     },
@@ -219,7 +223,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "Merge of several entities into one.",
         fields: &[
             Field::new("from_entity_ids", FieldKind::List, "Ids of the entities to merge, which are deleted.")
-                .required(),
+                .required_with("missing entity ids to merge from"),
             Field::new(
                 "to_entity_id",
                 FieldKind::Text,

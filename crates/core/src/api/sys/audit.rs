@@ -42,6 +42,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new("path", FieldKind::Text, "Path of the audit device."),
             Field::new("type", FieldKind::Text, "Type of the device: `file`, `syslog` or `socket`.")
                 .one_of(&["file", "syslog", "socket"])
+                .checked_by_function()
                 .required(),
             Field::new("description", FieldKind::Text, "Description of the device."),
             Field::new(
@@ -69,7 +70,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Hash of a text, as an audit device writes it.",
         fields: &[
             Field::new("path", FieldKind::Text, "Path of the audit device."),
-            Field::new("input", FieldKind::Text, "The text to hash.").user_data().required(),
+            Field::new("input", FieldKind::Text, "The text to hash.")
+                .user_data()
+                .required_with("the \"input\" parameter is empty"),
         ],
         verbs: &[update("Returns the hash of the text.", serve!(compute_audit_hash))
             .scope(RowScope::Administrative)
@@ -272,10 +275,7 @@ async fn disable_device(core: &Core, context: &mut EndpointContext<'_>) -> Resul
 
 async fn compute_audit_hash(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let path = requested_device_path(context)?;
-    let input = context.request.text("input")?.unwrap_or_default();
-    if input.is_empty() {
-        return Err(Error::invalid("the \"input\" parameter is empty"));
-    }
+    let input = context.request.required_text("input")?;
     let hash = core.auditing.broker.hash(&path, &input);
     let hash = hash.ok_or_else(|| Error::invalid(format!("unknown audit backend \"{path}\"")))?;
     Ok(Response::data(json!({ "hash": hash })).with_top_level_data())

@@ -28,7 +28,11 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "capabilities",
         about: "Capabilities of a token on the given paths.",
-        fields: &[PATHS, PATH, Field::new("token", FieldKind::Text, "The token.").required().secret()],
+        fields: &[
+            PATHS,
+            PATH,
+            Field::new("token", FieldKind::Text, "The token.").required_with(INVALID_TOKEN).secret(),
+        ],
         verbs: &capability_operations(serve!(read_for_token)),
     },
     Endpoint {
@@ -68,8 +72,7 @@ async fn read_for_caller(core: &Core, context: &mut EndpointContext<'_>) -> Resu
 }
 
 async fn read_for_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let accessor = context.request.text("accessor")?.filter(|accessor| !accessor.is_empty());
-    let accessor = accessor.ok_or_else(|| Error::invalid("missing accessor"))?;
+    let accessor = context.request.required_text("accessor")?;
     let paths = requested_paths(context.request)?;
     let found = token_store::find_by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await?;
     let (hash, _) = found.ok_or_else(|| Error::invalid("1 error occurred:\n\t* invalid accessor\n\n"))?;
@@ -91,8 +94,10 @@ async fn read_for_token(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     build_response(core, context, &paths, &entry, &sources).await
 }
 
+const INVALID_TOKEN: &str = "1 error occurred:\n\t* invalid token\n\n";
+
 fn invalid_token() -> Error {
-    Error::invalid("1 error occurred:\n\t* invalid token\n\n")
+    Error::invalid(INVALID_TOKEN)
 }
 
 fn requested_paths(request: &Request) -> Result<Vec<String>> {

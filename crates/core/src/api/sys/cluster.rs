@@ -13,23 +13,29 @@ use holdfast_raft::MemberStatus;
 
 const CONFIGURATION: &[Field] =
     &[Field::new("config", FieldKind::Any, "`servers`, and the log `index` of the last change of members.")];
-const MEMBER: &[Field] =
-    &[Field::new("server_id", FieldKind::Text, "Node id of the member.").required(), operation_token::FIELD];
+const MEMBER: &[Field] = &[
+    Field::new("server_id", FieldKind::Text, "Node id of the member.").required_with("no server id provided"),
+    operation_token::FIELD,
+];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "seal",
         about: "Seals the cluster or one node: the keys are removed from memory until the next unseal.",
-        fields: &[Field::new(
-            "scope",
-            FieldKind::Text,
-            "`node` seals only the node that gets the request; by default all nodes are sealed.",
-        )
-        .one_of(&["cluster", "node"])],
+        fields: &[
+            Field::new(
+                "scope",
+                FieldKind::Text,
+                "`node` seals only the node that gets the request; by default all nodes are sealed.",
+            )
+            .one_of(&["cluster", "node"]),
+            operation_token::FIELD,
+        ],
         verbs: &[update("Seals the cluster, or only this node.", serve!(seal))
             .journaled()
             .in_rehearsal()
             .risky("Sealed nodes serve no secrets until they are unsealed.")
+            .refusing_unknown_fields()
             .this_node()
             .with_audit_mode(AuditMode::Later)
             .with_duration_metrics(&[Metric::SealWithRequest])
@@ -174,10 +180,7 @@ async fn ha_status(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response>
 /// Removes a member by its label from the membership and from the network, and adds its incarnation to the list of
 /// removed ones.
 async fn remove_peer(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let label = match context.request.text("server_id")? {
-        Some(label) if !label.is_empty() => label,
-        _ => return Err(Error::invalid("no server id provided")),
-    };
+    let label = context.request.required_text("server_id")?;
     core.node.remove_member(context.unsealed, &label).await?;
     Ok(Response::empty())
 }

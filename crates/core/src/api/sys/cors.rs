@@ -31,7 +31,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     about: "Cross-origin requests of browsers (CORS). If this is set, requests from all other origins are refused.",
     fields: &[
         Field::new("enable", FieldKind::Flag, "Ignored: stored settings are always enabled."),
-        ORIGINS.required(),
+        ORIGINS.required_with("at least one origin or the wildcard must be provided"),
         HEADERS,
         CREDENTIALS,
     ],
@@ -81,9 +81,6 @@ fn parse_cors(request: &Request) -> Result<Cors> {
         credentials: request.flag("allow_credentials")?.unwrap_or(false),
     };
     let all = cors.origins.iter().any(|origin| origin == "*");
-    if cors.origins.is_empty() {
-        return Err(Error::invalid("at least one origin or the wildcard must be provided"));
-    }
     if cors.origins.len() > 1 && all {
         return Err(Error::invalid("to allow all origins the '*' must be the only value for allowed_origins"));
     }

@@ -85,8 +85,9 @@ const ATTEMPT_FIELDS: &[Field] = &[
         "A PGP key in base64, which encrypts the token instead of a one-time password.",
     ),
 ];
+const EMPTY_INPUT: &str = "provided 'encoded_token' or 'otp' is empty";
 const UPDATE_FIELDS: &[Field] = &[
-    Field::new("key", FieldKind::Text, "An unseal share, in hex or base64.").required().secret(),
+    Field::new("key", FieldKind::Text, "An unseal share, in hex or base64.").required().checked_by_function().secret(),
     Field::new("nonce", FieldKind::Text, "Id of the attempt."),
 ];
 
@@ -160,8 +161,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "decode-token",
         about: "Decoding of an encoded root token.",
         fields: &[
-            Field::new("encoded_token", FieldKind::Text, "The encoded token.").required(),
-            Field::new("otp", FieldKind::Text, "The one-time password that encoded the token.").required().secret(),
+            Field::new("encoded_token", FieldKind::Text, "The encoded token.").required_with(EMPTY_INPUT),
+            Field::new("otp", FieldKind::Text, "The one-time password that encoded the token.")
+                .required_with(EMPTY_INPUT)
+                .secret(),
         ],
         verbs: &[update("Decodes a token with its one-time password.", serve!(anonymous = decode_token))
             .this_node()
@@ -439,10 +442,7 @@ fn attempt_to_json(purpose: TokenPurpose, attempt: Option<&Attempt>, config: &Se
 
 /// Decodes a token. The caller needs no token of its own, since it must know the one-time password.
 fn decode_with_otp(request: &Request) -> Result<Response> {
-    let (encoded, otp) = (request.text("encoded_token")?.unwrap_or_default(), request.text("otp")?.unwrap_or_default());
-    if encoded.is_empty() || otp.is_empty() {
-        return Err(Error::invalid("provided 'encoded_token' or 'otp' is empty"));
-    }
+    let (encoded, otp) = (request.required_text("encoded_token")?, request.required_text("otp")?);
     let mixed = STANDARD_NO_PAD.decode(&encoded).map_err(|error| {
         let at = match error {
             base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => at,

@@ -5,14 +5,17 @@ use serde_json::json;
 use crate::Core;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use holdfast_backend::logical::route::{Field, FieldKind};
-use holdfast_backend::logical::{Error, Response, Result};
+use holdfast_backend::logical::{Response, Result};
 
 const FIELD: &str = "group_policy_application_mode";
 const WITHIN_HIERARCHY: &str = "within_namespace_hierarchy";
 
 const MODE: Field =
     Field::new(FIELD, FieldKind::Text, "Always `within_namespace_hierarchy`. The mode `any` is refused.")
-        .one_of(&[WITHIN_HIERARCHY]);
+        .one_of(&[WITHIN_HIERARCHY])
+        .refused_with(
+            "expected within_namespace_hierarchy: to use several namespaces, log in at their common ancestor",
+        );
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "config/group-policy-application",
@@ -28,12 +31,6 @@ async fn read_mode(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(Response::data(json!({ FIELD: WITHIN_HIERARCHY })))
 }
 
-async fn write_mode(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    match context.request.text(FIELD)?.as_deref() {
-        Some(WITHIN_HIERARCHY) => Ok(Response::empty()),
-        _ => Err(Error::field(
-            FIELD,
-            "expected within_namespace_hierarchy: to use several namespaces, log in at their common ancestor",
-        )),
-    }
+async fn write_mode(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+    Ok(Response::empty())
 }

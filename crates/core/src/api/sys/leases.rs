@@ -39,7 +39,9 @@ const SYNC: Field = Field::new(
     "Whether the answer waits for the end of the revocation, which is the default.",
 );
 const PREFIX: Field = Field::new("prefix", FieldKind::Text, "Prefix of the lease ids.");
-const TYPE: Field = Field::new("type", FieldKind::Text, "Must be `irrevocable`.").one_of(&["irrevocable"]);
+const NO_LEASE: &str = "lease_id must be specified";
+const TYPE: Field =
+    Field::new("type", FieldKind::Text, "Must be `irrevocable`.").one_of(&["irrevocable"]).checked_by_function();
 const WITH_CHILDREN: Field = Field::new(
     "include_child_namespaces",
     FieldKind::Flag,
@@ -132,7 +134,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "leases/lookup",
         about: "Details of a lease.",
-        fields: &[LEASE_ID.required()],
+        fields: &[LEASE_ID.required_with(NO_LEASE)],
         verbs: &[
             update("Returns the times of the lease and whether it can be renewed.", serve!(look_up_lease))
                 .in_namespaces()
@@ -158,13 +160,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[PREFIX],
         verbs: &[LIST],
     },
-    renewal_endpoint("leases/renew", &[LEASE_ID.required(), INCREMENT]),
+    renewal_endpoint("leases/renew", &[LEASE_ID.required_with(NO_LEASE), INCREMENT]),
     renewal_endpoint("leases/renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
-    renewal_endpoint("renew", &[LEASE_ID.required(), INCREMENT]),
+    renewal_endpoint("renew", &[LEASE_ID.required_with(NO_LEASE), INCREMENT]),
     renewal_endpoint("renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
-    revocation_endpoint("leases/revoke", &[LEASE_ID.required(), SYNC]),
+    revocation_endpoint("leases/revoke", &[LEASE_ID.required_with(NO_LEASE), SYNC]),
     revocation_endpoint("leases/revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
-    revocation_endpoint("revoke", &[LEASE_ID.required(), SYNC]),
+    revocation_endpoint("revoke", &[LEASE_ID.required_with(NO_LEASE), SYNC]),
     revocation_endpoint("revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
     prefix_revocation_endpoint("leases/revoke-prefix/{prefix...}", REVOKE_PREFIX),
     prefix_revocation_endpoint("leases/revoke-force/{prefix...}", REVOKE_FORCE),
@@ -571,7 +573,7 @@ pub(super) async fn revoke_mount_leases(
 fn lease_id(context: &EndpointContext<'_>) -> Result<String> {
     let in_body = context.request.data.get("lease_id").and_then(Value::as_str).unwrap_or_default();
     match (context.param(), in_body) {
-        ("", "") => Err(Error::invalid("lease_id must be specified")),
+        ("", "") => Err(Error::invalid(NO_LEASE)),
         (in_path, "") => Ok(in_path.to_string()),
         // Policies have checked the path, so the body must not name another lease.
         (in_path, in_body) if !in_path.is_empty() && in_path != in_body => {

@@ -25,9 +25,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
             FieldKind::Text,
             "Lowest level to send: trace, debug, info (the default), warn or error.",
         )
-        .one_of(&["trace", "debug", "info", "warn", "error"]),
+        .one_of(&["trace", "debug", "info", "warn", "error"])
+        .checked_by_function(),
         Field::new("log_format", FieldKind::Text, "Format of the lines: `standard` (the default) or `json`.")
-            .one_of(&["standard", "json"]),
+            .one_of(&["standard", "json"])
+            .or_blank()
+            .refused_with("unknown log format"),
         Field::new("recent", FieldKind::Flag, "Begins with the last 128 KiB of the server's log."),
     ],
     verbs: &[read("Streams log lines until the client disconnects or the node is sealed.", serve!(follow_log))
@@ -99,9 +102,5 @@ fn parse_log_options(request: &Request) -> Result<(Level, LogFormat)> {
         "" => Level::Info,
         level => Level::parse(level).map_err(|_| Error::invalid("unknown log level"))?,
     };
-    match text("log_format")?.as_str() {
-        "" | "standard" => Ok((level, LogFormat::Standard)),
-        "json" => Ok((level, LogFormat::Json)),
-        _ => Err(Error::invalid("unknown log format")),
-    }
+    Ok((level, if text("log_format")? == "json" { LogFormat::Json } else { LogFormat::Standard }))
 }

@@ -45,11 +45,12 @@ const SHOWN: &[Field] = &[
     Field::new("uuid", FieldKind::Text, "Id of the mount's data, which stays the same when the mount is moved."),
 ];
 
+const NO_TYPE: &str = "backend type must be specified as a string";
 const BY_PATH: &[Field] = &[Field::new("*", FieldKind::Any, "The mount at this path.")];
 
 const ENABLE: &[Field] = &[
     Field::new("path", FieldKind::Text, "Path of the mount."),
-    Field::new("type", FieldKind::Text, "Type of the secret engine or auth method, such as kv.").required(),
+    Field::new("type", FieldKind::Text, "Type of the secret engine or auth method, such as kv.").required_with(NO_TYPE),
     Field::new("description", FieldKind::Text, "Description of the mount.").main(),
     Field::new("config", FieldKind::Any, "Settings of the mount, with the same fields as `tune`."),
     Field::new("options", FieldKind::Map, "Options of the engine, such as version for kv."),
@@ -202,7 +203,7 @@ fn new_mount(core: &Core, namespace: NamespaceId, request: &Request, class: Moun
         kind => kind,
     };
     if kind.is_empty() {
-        return Err(Error::invalid("backend type must be specified as a string"));
+        return Err(Error::invalid(NO_TYPE));
     }
     if class == MountClass::Secret && is_reserved(&path) {
         return Err(Error::invalid(format!("cannot mount \"{path}\"")));

@@ -21,6 +21,7 @@ use holdfast_node::unseal::response_without_envelope;
 
 const LEVEL: Field = Field::new("level", FieldKind::Text, "Log level: trace, debug, info, warn or error.")
     .one_of(&["trace", "debug", "info", "warn", "error"])
+    .checked_by_function()
     .required();
 const LOGGER_VERBS: &[OperationHandler<HandlerFunctions>] = &[
     read("Returns the log levels by logger.", serve!(read_loggers)),

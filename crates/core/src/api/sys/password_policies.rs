@@ -24,7 +24,8 @@ const SOURCE: Field = Field::new(
     FieldKind::Text,
     "Source of randomness: `platform`, which is the operating system's. There is no other.",
 )
-.one_of(&["", "platform"]);
+.one_of(&["platform"])
+.or_blank();
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -92,8 +93,7 @@ async fn read_policy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Resp
 }
 
 async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let text = context.request.text("policy")?.filter(|text| !text.is_empty());
-    let text = decode_base64(text.ok_or_else(|| Error::invalid("missing policy"))?);
+    let text = decode_base64(context.request.required_text("policy")?);
     let (policy, entropy) = (PasswordPolicy::parse(&text).map_err(invalid_policy)?, core.runtime.entropy.fork());
     policy.check(&entropy).map_err(invalid_policy)?;
     let source = context.request.text("entropy_source")?.unwrap_or_default();
@@ -101,8 +101,7 @@ async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     context.txn.put_record(key, &StoredPolicy { text });
     match source.as_str() {
         "" => context.txn.delete(source_key),
-        "platform" => context.txn.put_record(source_key, &EntropySource(source)),
-        _ => return Err(Error::field("entropy_source", "expected 'platform', which is the only source")),
+        _ => context.txn.put_record(source_key, &EntropySource(source)),
     }
     Ok(Response::empty())
 }

@@ -41,7 +41,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[
             TYPE,
             NAME,
-            Field::new("version", FieldKind::Text, "Ignored: there is only one version."),
+            Field::new("version", FieldKind::Text, "Ignored: there is only one version.").or_blank(),
             Field::new("sha256", FieldKind::Text, "Not supported: external plugins cannot be added."),
             Field::new("command", FieldKind::Text, "Not supported: external plugins cannot be added."),
             Field::new("args", FieldKind::List, "Not supported: external plugins cannot be added."),

@@ -38,7 +38,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "policies/acl/{name...}",
         about: "A policy, which grants capabilities to tokens.",
-        fields: &[NAME, TEXT.required(), CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
+        fields: &[NAME, TEXT.required_with(NO_TEXT), CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
         verbs: &[
             read(READS, serve!(read_policy, value("policy")))
                 .in_namespaces()

@@ -196,7 +196,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 FieldKind::Text,
                 "`prometheus`, `openmetrics` or `json`; by default the format in the header `Accept`, else JSON.",
             )
-            .one_of(&["prometheus", "openmetrics", "json"]),
+            .one_of(&["prometheus", "openmetrics", "json"])
+            .or_blank(),
             Field::new(
                 "sealedok",
                 FieldKind::Flag,
@@ -488,13 +489,9 @@ fn render_metrics(core: &Core, request: &Request) -> Result<Response> {
         }
         Some("prometheus") => (PROMETHEUS_TYPE, core.metrics.render_prometheus()),
         Some("openmetrics") => (OPENMETRICS_TYPE, core.metrics.render_openmetrics()),
-        None | Some("json") => {
+        _ => {
             let figures = core.metrics.render_json();
             return Ok(Response { data: Some(figures), ..Response::default() }.with_top_level_data());
-        }
-        Some(other) => {
-            let message = format!("{other:?} must be prometheus, openmetrics or json");
-            return Err(Error::field("format", &message));
         }
     };
     let raw = RawBody { content_type, body: body.into(), status: 200 };

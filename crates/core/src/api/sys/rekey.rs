@@ -88,7 +88,7 @@ const INIT_FIELDS: &[Field] = &[
     Field::new("backup", FieldKind::Flag, "Whether to keep a backup of the encrypted shares until it is deleted."),
 ];
 const SHARE_FIELDS: &[Field] = &[
-    Field::new("key", FieldKind::Text, "A share, in hex or base64.").required().secret(),
+    Field::new("key", FieldKind::Text, "A share, in hex or base64.").required().checked_by_function().secret(),
     Field::new("nonce", FieldKind::Text, "Id of the attempt or of the verification."),
 ];
 

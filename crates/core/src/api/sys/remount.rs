@@ -27,9 +27,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Move of a mount to another path. Its data is kept, but its leases are revoked.",
         fields: &[
             Field::new("from", FieldKind::Text, "Current path of the mount; that of an auth method begins with auth/.")
-                .required(),
+                .required_with(NO_PATH),
             Field::new("to", FieldKind::Text, "New path of the mount; that of an auth method begins with auth/.")
-                .required(),
+                .required_with(NO_PATH),
         ],
         verbs: &[update(
             "Moves the mount. Within one namespace, the move is complete when the answer arrives.",
@@ -55,6 +55,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 ];
 
 /// Some clients search for words of this text.
+const NO_PATH: &str = "both 'from' and 'to' path must be specified as a string";
 const QUEUED: &str = "Mount move has been queued. Progress will be reported in Holdfast's server log, tagged with the \
                       returned migration_id";
 
@@ -62,11 +63,7 @@ const OTHER_NAMESPACE: &str = "The mount keeps its roles and connections. They n
                                of the new namespace: review them.";
 
 async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let text = |name| context.request.text(name).map(Option::unwrap_or_default);
-    let (from, to) = (text("from")?, text("to")?);
-    if from.is_empty() || to.is_empty() {
-        return Err(Error::invalid("both 'from' and 'to' path must be specified as a string"));
-    }
+    let (from, to) = (context.request.required_text("from")?, context.request.required_text("to")?);
     for (name, path) in [("from", &from), ("to", &to)] {
         if path.ends_with(char::is_whitespace) {
             return Err(Error::invalid(format!("'{name}' path cannot contain trailing whitespace")));

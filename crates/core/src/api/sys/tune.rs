@@ -1,6 +1,5 @@
 //! `sys/mounts/:path/tune` and `sys/auth/:path/tune`: the settings of a mount that can change while it is in use.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Map, Value};
@@ -13,7 +12,7 @@ use crate::jobs::mount_transfer::check_record_sizes;
 use crate::request::audit::reveals_foreign_tokens;
 use holdfast_backend::logical::endpoint::OperationHandler;
 use holdfast_backend::logical::route::{Field, FieldKind};
-use holdfast_backend::logical::{Error, Operation, Request, Response, Result};
+use holdfast_backend::logical::{Error, Request, Response, Result};
 use holdfast_node::mounts::table::{Mount, MountClass, TuneValue};
 
 pub const TRIM_SLASHES: &str = "trim_request_trailing_slashes";
@@ -34,7 +33,9 @@ const CONFIG: &[Field] = &[
         FieldKind::Text,
         "`unauth` makes the mount visible to callers without a token; `hidden` or an empty text hides it.",
     )
-    .one_of(&["unauth", "hidden"]),
+    .one_of(&["unauth", "hidden"])
+    .or_blank()
+    .checked_by_function(),
     Field::new("passthrough_request_headers", FieldKind::List, "Request headers that are passed to the engine."),
     Field::new("allowed_response_headers", FieldKind::List, "Response headers that the engine may set."),
     Field::new(
@@ -54,7 +55,9 @@ const CONFIG: &[Field] = &[
         "Type of the tokens that an auth method creates: default-service, default-batch, service or batch.",
     )
     .defaults_to("default-service")
-    .one_of(&["default-service", "default-batch", "service", "batch"]),
+    .one_of(&["default-service", "default-batch", "service", "batch"])
+    .or_blank()
+    .checked_by_function(),
     Field::new(
         "user_lockout_config",
         FieldKind::Any,
@@ -345,16 +348,5 @@ fn invalid_duration_message(text: &str) -> String {
 
 /// Wraps an object in a request, whose accessors convert types as leniently as for request fields.
 fn wrap_in_request(data: &Map<String, Value>) -> Request {
-    Request {
-        id: String::new(),
-        operation: Operation::Update,
-        path: String::new(),
-        data: data.clone(),
-        token: None,
-        wrap_ttl: None,
-        client: holdfast_backend::logical::Client::default(),
-        headers: BTreeMap::new(),
-        resolved_namespace: None,
-        upload: None,
-    }
+    Request { data: data.clone(), ..Request::internal("") }
 }

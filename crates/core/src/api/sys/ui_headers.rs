@@ -15,35 +15,35 @@ use holdfast_base::records::codec::Record;
 use holdfast_node::state::settings;
 use holdfast_raft::barrier::BarrierTxn;
 
-pub(super) static ENDPOINTS: &[Endpoint] = &[
-    Endpoint {
-        path: "config/ui/headers",
-        about: "HTTP headers for the user interface. They are stored and returned, but have no effect.",
-        fields: &[],
-        verbs: &[list("Lists the names of the headers.", serve!(list_headers)).with_response_fields(&[Field::new(
-            "keys",
-            FieldKind::List,
-            "Names of the headers.",
-        )])],
-    },
-    Endpoint {
-        path: "config/ui/headers/{header}",
-        about: "One HTTP header for the user interface.",
-        fields: &[
-            Field::new("header", FieldKind::Text, "Name of the header.").ignores_case(),
-            no_effect!("values", List, "the console sends only the custom_response_headers of its listener").required(),
-            Field::new("multivalue", FieldKind::Flag, "Whether to return all values."),
-        ],
-        verbs: &[
-            read("Returns the first value of the header, or all values.", serve!(read_header)).with_response_fields(&[
-                Field::new("value", FieldKind::Text, "The first value."),
-                Field::new("values", FieldKind::List, "All values, if `multivalue` is set."),
-            ]),
-            update("Stores the header.", serve!(write_header)),
-            delete("Deletes the header.", serve!(delete_header)),
-        ],
-    },
-];
+pub(super) static ENDPOINTS: &[Endpoint] =
+    &[
+        Endpoint {
+            path: "config/ui/headers",
+            about: "HTTP headers for the user interface. They are stored and returned, but have no effect.",
+            fields: &[],
+            verbs: &[list("Lists the names of the headers.", serve!(list_headers))
+                .with_response_fields(&[Field::new("keys", FieldKind::List, "Names of the headers.")])],
+        },
+        Endpoint {
+            path: "config/ui/headers/{header}",
+            about: "One HTTP header for the user interface.",
+            fields: &[
+                Field::new("header", FieldKind::Text, "Name of the header.").ignores_case(),
+                no_effect!("values", List, "the console sends only the custom_response_headers of its listener")
+                    .required_with("header and values must be specified"),
+                Field::new("multivalue", FieldKind::Flag, "Whether to return all values."),
+            ],
+            verbs: &[
+                read("Returns the first value of the header, or all values.", serve!(read_header))
+                    .with_response_fields(&[
+                        Field::new("value", FieldKind::Text, "The first value."),
+                        Field::new("values", FieldKind::List, "All values, if `multivalue` is set."),
+                    ]),
+                update("Stores the header.", serve!(write_header)),
+                delete("Deletes the header.", serve!(delete_header)),
+            ],
+        },
+    ];
 
 pub const UI_HEADERS: &str = "ui-headers";
 

@@ -7,7 +7,6 @@ use serde_json::Value;
 
 use super::*;
 use crate::api::token::roles::find_role;
-use crate::api::token::routes::RENEWABLE;
 use crate::request::issued_token;
 use crate::request::lease_counts::LeaseRequest;
 use crate::request::source_entities::SourceEntities;
@@ -298,13 +297,8 @@ impl CreateTokenParams {
             period,
             num_uses: u64::try_from(request.integer("num_uses")?.unwrap_or(0))
                 .map_err(|_| Error::invalid("number of uses cannot be negative"))?,
-            renewable: request.flag_or_default(&RENEWABLE)?,
-            batch: match request.text("type")?.as_deref() {
-                None | Some("") => None,
-                Some("service") => Some(false),
-                Some("batch") => Some(true),
-                Some(_) => return Err(Error::invalid("invalid 'token_type' value")),
-            },
+            renewable: request.flag("renewable")?.unwrap_or_default(),
+            batch: request.text("type")?.filter(|kind| !kind.is_empty()).map(|kind| kind == "batch"),
         })
     }
 

@@ -64,10 +64,12 @@ fn token_in_request(context: &EndpointContext<'_>) -> Result<(Option<String>, Op
     }
 }
 
+const NO_TOKEN: &str = "missing token ID";
+
 /// Like [`token_in_request`], but fails if the request has no token.
 fn required_token(context: &EndpointContext<'_>) -> Result<(String, Option<&'static str>)> {
     let (id, warning) = token_in_request(context)?;
-    Ok((id.ok_or_else(|| Error::invalid("missing token ID"))?, warning))
+    Ok((id.ok_or_else(|| Error::invalid(NO_TOKEN))?, warning))
 }
 
 /// Returns the accessor in the request's path or body, with a warning if it is in the path. The request may also
@@ -75,11 +77,7 @@ fn required_token(context: &EndpointContext<'_>) -> Result<(String, Option<&'sta
 async fn accessor_in_request(core: &Core, context: &EndpointContext<'_>) -> Result<(String, Option<&'static str>)> {
     let (accessor, warning) = match context.params.first() {
         Some(accessor) => ((*accessor).to_string(), Some(ACCESSOR_IN_PATH)),
-        None => {
-            let accessor = context.request.text("accessor")?.filter(|accessor| !accessor.is_empty());
-            let missing = || Error::invalid("1 error occurred:\n\t* missing accessor\n\n");
-            (accessor.ok_or_else(missing)?, None)
-        }
+        None => (context.request.required_text("accessor")?, None),
     };
     if !accessor.starts_with(HASH_PREFIX) {
         return Ok((accessor, warning));

@@ -93,10 +93,7 @@ fn apply_fields(role: &mut Role, request: &Request) -> Result<Vec<String>> {
         }
         role.path_suffix = suffix;
     }
-    if let Some(name) = request.text("token_type")? {
-        let unknown = || Error::invalid(format!("invalid 'token_type' value {name:?}"));
-        role.token_type = TokenType::parse(&name).ok_or_else(unknown)?;
-    }
+    role.token_type = request.text("token_type")?.and_then(|name| TokenType::parse(&name)).unwrap_or(role.token_type);
     if let Some(uses) = request.integer("token_num_uses")? {
         let negative = |_| Error::invalid("error parsing role fields: 'token_num_uses' cannot be negative");
         role.num_uses = u64::try_from(uses).map_err(negative)?;

@@ -7,7 +7,8 @@ use holdfast_base::telemetry::Metric;
 
 const TOKEN: Field = Field::new("token", FieldKind::Text, "The token.").secret();
 
-const ACCESSOR: Field = Field::new("accessor", FieldKind::Text, "Accessor of the token.").required();
+const ACCESSOR: Field = Field::new("accessor", FieldKind::Text, "Accessor of the token.")
+    .required_with("1 error occurred:\n\t* missing accessor\n\n");
 
 const ROLE_NAME: Field = Field::new("role_name", FieldKind::Text, "Name of the role.").names_from("roles");
 
@@ -34,7 +35,10 @@ const CREATE: &[Field] = &[
         FieldKind::Integer,
         "Number of requests that the token allows; 0, the default, for no limit.",
     ),
-    Field::new("type", FieldKind::Text, "Type of the token: service or batch.").one_of(&["service", "batch"]),
+    Field::new("type", FieldKind::Text, "Type of the token: service or batch.")
+        .one_of(&["service", "batch"])
+        .or_blank()
+        .refused_with("invalid 'token_type' value"),
     Field::new("display_name", FieldKind::Text, "Name of the token for display.").main(),
     Field::new("meta", FieldKind::Map, "Metadata of the token, which is also in the audit log."),
     Field::new(
@@ -138,7 +142,8 @@ const ROLE: &[Field] = &[
     ),
     Field::new("token_type", FieldKind::Text, "Type of the tokens: service, batch, default-service or default-batch.")
         .defaults_to("default-service")
-        .one_of(&["service", "batch", "default-service", "default-batch"]),
+        .one_of(&["service", "batch", "default-service", "default-batch"])
+        .refused_with("invalid 'token_type' value {:?}"),
     Field::new("bound_cidrs", FieldKind::List, "Older name of `token_bound_cidrs`.").deprecated(),
     Field::new("explicit_max_ttl", FieldKind::Duration, "Older name of `token_explicit_max_ttl`.").deprecated(),
     Field::new("period", FieldKind::Duration, "Older name of `token_period`.").deprecated(),
@@ -297,7 +302,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "renew",
         about: "Renewal of a token.",
-        fields: &[TOKEN.required(), INCREMENT],
+        fields: &[TOKEN.required_with(super::NO_TOKEN), INCREMENT],
         verbs: &[update("Renews the token.", serve!(renew::renew))
             .acts_on(Subject::Token)
             .renews()
@@ -333,7 +338,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "revoke",
         about: "Revocation of a token and its descendants.",
-        fields: &[TOKEN.required()],
+        fields: &[TOKEN.required_with(super::NO_TOKEN)],
         verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke))
             .acts_on(Subject::Token)
             .urgent()
@@ -387,7 +392,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "revoke-orphan",
         about: "Revocation of a token without its children, which become orphans. Needs sudo.",
-        fields: &[TOKEN.required()],
+        fields: &[TOKEN.required_with(super::NO_TOKEN)],
         verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan))
             .acts_on(Subject::Token)
             .urgent()
@@ -448,5 +453,5 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .runs_in_background()],
     },
 ];
-pub(super) const RENEWABLE: Field =
+const RENEWABLE: Field =
     Field::new("renewable", FieldKind::Flag, "Whether the token can be renewed; true by default.").defaults_to("true");

@@ -85,6 +85,7 @@ impl Dispatch<'_> {
 
     /// Serves a recovery from the snapshot `id`, without the commit.
     pub(super) async fn recover(&mut self, id: &str) -> Result<Response> {
+        snapshot::RECOVERY.filter_request(self.request)?;
         let is_dry_run = self.request.flag(snapshot::DRY_RUN)?.unwrap_or(false);
         if !is_dry_run {
             return self.write_object(id).await;

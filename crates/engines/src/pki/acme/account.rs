@@ -172,12 +172,8 @@ pub(super) async fn read(mut call: Call<'_>, id: &str) -> Result<Response, Error
 /// Revokes an account, or makes it valid again. Its certificates stay valid.
 pub(super) async fn set_status(mut call: Call<'_>, id: &str) -> Result<Response, Error> {
     let mut account = load_by_id(&mut call, id).await?;
-    let status = call.request.text("status")?.unwrap_or_default();
-    account.revoked = match status.as_str() {
-        "valid" => None,
-        "revoked" => account.revoked.or(Some(call.now)),
-        _ => return Err(Error::field("status", "expected valid or revoked")),
-    };
+    let status = call.request.required_text("status")?;
+    account.revoked = (status == "revoked").then(|| account.revoked.unwrap_or(call.now));
     // RFC 8555, section 7.3.6: the client may have given the account up because its key was stolen.
     if account.status == "deactivated" {
         return Err(Error::field("status", "the client has deactivated this account, which is final"));

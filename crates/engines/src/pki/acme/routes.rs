@@ -213,9 +213,13 @@ const ANY: &[Field] = &[Field::new("*", FieldKind::Any, "Fields of the resource,
 const ABOUT: &str =
     "ACME (RFC 8555): issues certificates to clients that prove control of a name. Used by ACME clients.";
 const JWS: &[Field] = &[
-    Field::new("protected", FieldKind::Text, "Protected header of the signed request (JWS), base64url.").required(),
-    Field::new("payload", FieldKind::Text, "Payload of the request, base64url; empty to read.").required(),
-    Field::new("signature", FieldKind::Text, "Signature, base64url.").required(),
+    Field::new("protected", FieldKind::Text, "Protected header of the signed request (JWS), base64url.")
+        .required()
+        .checked_by_function(),
+    Field::new("payload", FieldKind::Text, "Payload of the request, base64url; empty to read.")
+        .required()
+        .checked_by_function(),
+    Field::new("signature", FieldKind::Text, "Signature, base64url.").required().checked_by_function(),
 ];
 const BINDING: &[Field] = &[
     Field::new("id", FieldKind::Text, "Id of the secret; ACME clients call it the key id."),

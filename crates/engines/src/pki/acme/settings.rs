@@ -66,10 +66,6 @@ impl Settings {
         if self.enabled && authority.cluster_path.is_empty() {
             return Err(Error::invalid("ACME needs the URL of this mount: set 'path' in config/cluster first"));
         }
-        if !["not-required", "new-account-required", "always-required"].contains(&self.eab_policy.as_str()) {
-            let text = "field \"eab_policy\": expected 'not-required', 'new-account-required' or 'always-required'";
-            return Err(Error::invalid(text));
-        }
         for (field, list) in [("allowed_issuers", &self.allowed_issuers), ("allowed_roles", &self.allowed_roles)] {
             if list.is_empty() {
                 return Err(Error::field(field, "expected names, or '*' for all; to disable ACME, set enabled=false"));

@@ -10,8 +10,8 @@ use serde_json::json;
 use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::oidc::list_in_read_set;
+use crate::api::identity::optional_text;
 use crate::api::identity::upper_members::{MemberKind, find_above};
-use crate::api::identity::{optional_text, required_text};
 use crate::request::second_factor::{ENFORCEMENTS, Enforcement, METHODS, MfaMethod, secret_key};
 use holdfast_backend::logical::list_page::ListPage;
 use holdfast_backend::logical::{Error, Response, Result};
@@ -54,7 +54,7 @@ pub(super) async fn generate_caller_secret(core: &Core, context: &mut EndpointCo
 
 /// Creates a secret for any entity.
 pub(super) async fn generate_entity_secret(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let entity = required_text(context, "entity_id")?;
+    let entity = context.request.required_text("entity_id")?;
     check_entity_not_denied(context, &entity).await?;
     generate_secret(core, context, &entity).await
 }
@@ -66,7 +66,7 @@ async fn check_entity_not_denied(context: &mut EndpointContext<'_>, id: &str) ->
 }
 
 pub(super) async fn destroy_secret(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let (method, entity) = (required_text(context, "method_id")?, required_text(context, "entity_id")?);
+    let (method, entity) = (context.request.required_text("method_id")?, context.request.required_text("entity_id")?);
     check_entity_not_denied(context, &entity).await?;
     context.mount_view().delete(&secret_key(&method, &entity));
     // The secret is in the entity's namespace, which need not be that of the method.
@@ -138,9 +138,7 @@ pub(super) async fn write_method(core: &Core, context: &mut EndpointContext<'_>)
     if let Some(period) = context.request.duration("period")? {
         method.period = period.as_secs();
     }
-    if let Some(name) = optional_text(context, "algorithm")? {
-        method.algorithm = Algorithm::from_name(&name)?.name().into();
-    }
+    method.algorithm = optional_text(context, "algorithm")?.unwrap_or(method.algorithm);
     let request = context.request;
     let number = |field: &str, least: u64, most: u64| -> Result<Option<u64>> {
         let Some(number) = request.integer(field)? else { return Ok(None) };
@@ -202,7 +200,7 @@ pub(super) async fn delete_method(core: &Core, context: &mut EndpointContext<'_>
 /// Creates a secret for an entity unless it has one. An existing secret is never replaced: otherwise a stolen token
 /// would be enough to take over the second factor.
 async fn generate_secret(core: &Core, context: &mut EndpointContext<'_>, entity: &str) -> Result<Response> {
-    let id = required_text(context, "method_id")?;
+    let id = context.request.required_text("method_id")?;
     let method = core.usable_mfa_method(context.unsealed, context.txn, &id).await?;
     let method = method.ok_or_else(|| Error::invalid(format!("there is no MFA method {id:?}")))?;
     if store::entity(context.txn, entity).await?.is_none() {

@@ -23,7 +23,8 @@ const METHOD_FIELDS: &[Field] = &[
         "Hash algorithm: SHA1 (the default; many apps support no other), SHA256 or SHA512.",
     )
     .defaults_to("SHA1")
-    .one_of(&["SHA1", "SHA256", "SHA512"]),
+    .one_of(&["SHA1", "SHA256", "SHA512"])
+    .or_blank(),
     Field::new("digits", FieldKind::Integer, "Number of digits in a code: 6 or 8.").defaults_to("6"),
     Field::new("skew", FieldKind::Integer, "1 to accept also the codes before and after the current one, else 0.")
         .defaults_to("1"),

@@ -242,9 +242,6 @@ pub(super) async fn write_key(core: &Core, context: &mut EndpointContext<'_>) ->
     let algorithm = optional_text(context, "algorithm")?;
     let algorithm = algorithm.or(Some(key.algorithm.clone()).filter(|known| !known.is_empty()));
     let algorithm = algorithm.unwrap_or_else(|| "RS256".into());
-    if !ALGORITHMS.contains(&algorithm.as_str()) {
-        return Err(Error::invalid(format!("unknown signing algorithm {algorithm:?}")));
-    }
     if is_new && list_in_read_set(context, KEYS).await?.len() >= KEYS_MAX {
         return Err(Error::invalid(format!("there are already {KEYS_MAX} keys, which is the maximum")));
     }

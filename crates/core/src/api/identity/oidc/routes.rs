@@ -26,7 +26,9 @@ const KEY_FIELDS: &[Field] = &[
         "Signature algorithm: RS256 (the default), RS384, RS512, ES256, ES384, ES512 or EdDSA.",
     )
     .defaults_to("RS256")
-    .one_of(&keys::ALGORITHMS),
+    .one_of(&keys::ALGORITHMS)
+    .or_blank()
+    .refused_with("unknown signing algorithm {:?}"),
     Field::new("allowed_client_ids", FieldKind::List, "Client ids of the roles that may use the key; `*` allows all."),
     Field::new("rotation_period", FieldKind::Duration, "Time until the key is rotated; a day by default.")
         .defaults_to("24h"),

@@ -8,7 +8,7 @@ use crate::Core;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::oidc::keys::{NamedKey, load_signing_key, public_keys};
 use crate::api::identity::oidc::{FOREIGN_ENTITY, find_role, issuer_url, template};
-use crate::api::identity::{optional_text, required_text};
+use crate::api::identity::optional_text;
 use holdfast_backend::jws::{self, JwsHeader};
 use holdfast_backend::lifetime::limit_lifetime;
 use holdfast_backend::logical::{Error, Response, Result};
@@ -58,7 +58,7 @@ pub(super) async fn sign_token(core: &Core, context: &mut EndpointContext<'_>) -
 
 /// Returns whether this server signed the token, it has not expired, and its entity still exists.
 pub(super) async fn introspect(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let token = required_text(context, "token")?;
+    let token = context.request.required_text("token")?;
     let audience = optional_text(context, "client_id")?;
     Ok(response_without_envelope(match check_token_active(core, context, &token, audience.as_deref()).await? {
         Ok(()) => json!({ "active": true }),

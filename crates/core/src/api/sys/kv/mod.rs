@@ -113,8 +113,7 @@ struct TreeWalk<'a> {
 impl KvPath {
     /// Finds the mount of the path in a field, and adds it to the read set.
     async fn from_field(core: &Core, context: &mut EndpointContext<'_>, field: &str) -> Result<KvPath> {
-        let path = context.request.text(field)?.filter(|path| !path.is_empty());
-        let path = path.ok_or_else(|| Error::field(field, "is required"))?;
+        let path = context.request.required_text(field)?;
         let path = policy::path::canonicalize(&path).map_err(|error| Error::field(field, &error.to_string()))?;
         let router = core.mounts.table_of(context.unsealed, context.namespace()).await?;
         let routed = router.route(&path);

@@ -318,12 +318,7 @@ pub(super) async fn write_client(core: &Core, context: &mut EndpointContext<'_>)
         ..Client::default()
     });
     let key = optional_text(context, "key")?.unwrap_or_else(|| client.key.clone());
-    let is_public = match optional_text(context, "client_type")?.as_deref() {
-        None => client.is_public,
-        Some("confidential") => false,
-        Some("public") => true,
-        Some(_) => return Err(Error::field("client_type", "expected confidential or public")),
-    };
+    let is_public = optional_text(context, "client_type")?.map_or(client.is_public, |kind| kind == "public");
     if !is_new && (key != client.key || is_public != client.is_public) {
         return Err(Error::invalid("key and client_type of a client cannot be changed"));
     }

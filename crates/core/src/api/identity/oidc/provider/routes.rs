@@ -33,7 +33,7 @@ const CLIENT_FIELDS: &[Field] = &[
         FieldKind::Text,
         "`confidential` (the default), or `public` for a client that cannot keep a secret. It cannot be changed later.",
     ).defaults_to("confidential")
-    .one_of(&["confidential", "public"]),
+    .one_of(&["confidential", "public"]).or_blank(),
     Field::new("redirect_uris", FieldKind::List, "URIs to which users may be redirected after the login."),
     Field::new(
         "assignments",
@@ -60,11 +60,14 @@ const SCOPE_FIELDS: &[Field] = &[
     Field::new("description", FieldKind::Text, "Description of the scope."),
 ];
 const AUTHORIZE_FIELDS: &[Field] = &[
-    Field::new("client_id", FieldKind::Text, "Id of the client.").required(),
-    Field::new("redirect_uri", FieldKind::Text, "URI to which the user is redirected with the code.").required(),
-    Field::new("response_type", FieldKind::Text, "Must be `code`.").one_of(&["code"]).required(),
+    Field::new("client_id", FieldKind::Text, "Id of the client.").required().checked_by_function(),
+    Field::new("redirect_uri", FieldKind::Text, "URI to which the user is redirected with the code.")
+        .required()
+        .checked_by_function(),
+    Field::new("response_type", FieldKind::Text, "Must be `code`.").one_of(&["code"]).required().checked_by_function(),
     Field::new("scope", FieldKind::Text, "Requested scopes, separated by spaces. They must include `openid`.")
-        .required(),
+        .required()
+        .checked_by_function(),
     Field::new("state", FieldKind::Text, "Text that is returned with the code."),
     Field::new("nonce", FieldKind::Text, "Text that is returned in the ID token."),
     Field::new("max_age", FieldKind::Integer, "Maximum time since the user's login, in seconds."),
@@ -74,7 +77,8 @@ const AUTHORIZE_FIELDS: &[Field] = &[
         FieldKind::Text,
         "Method of the code challenge: `S256` or `plain` (the default).",
     )
-    .one_of(&["S256", "plain"]),
+    .one_of(&["S256", "plain"])
+    .checked_by_function(),
     Field::new("request", FieldKind::Text, "Refused with the error `request_not_supported`."),
     Field::new("request_uri", FieldKind::Text, "Refused with the error `request_uri_not_supported`."),
 ];
@@ -85,9 +89,15 @@ const GRANTED: &[Field] = &[
 const TOKEN_FIELDS: &[Field] = &[
     Field::new("grant_type", FieldKind::Text, "Must be `authorization_code`.")
         .one_of(&["authorization_code"])
-        .required(),
-    Field::new("code", FieldKind::Text, "The code from the authorization endpoint.").required().secret(),
-    Field::new("redirect_uri", FieldKind::Text, "The same `redirect_uri` as in the request for the code.").required(),
+        .required()
+        .checked_by_function(),
+    Field::new("code", FieldKind::Text, "The code from the authorization endpoint.")
+        .required()
+        .checked_by_function()
+        .secret(),
+    Field::new("redirect_uri", FieldKind::Text, "The same `redirect_uri` as in the request for the code.")
+        .required()
+        .checked_by_function(),
     Field::new(
         "client_id",
         FieldKind::Text,
